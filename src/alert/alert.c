@@ -196,6 +196,7 @@ int alert_compare(const struct alert *a, const struct alert *b)
 
 uint64_t alert_source_of_group(uint64_t replica_id, uint64_t group)
 {
+    /* The lowest bit keeps the ID from being 0, which is the anonymous source. */
     return (replica_id ^ group * UINT64_C(0x9e3779b97f4a7c15)) | 1;
 }
 
@@ -237,6 +238,8 @@ struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct
         merged.starts_offset_s = stored->starts_offset_s;
     }
 
+    /* A later stored end is kept if both are resolutions, or if the update is firing and that end
+     * was set by a sender and not by resolve_timeout. */
     bool stored_ends_later = wire_time_cmp(stored->ends_at, fresh->ends_at) > 0;
     bool keep_stored_end = is_resolved(fresh, now) ? is_resolved(stored, now) && stored_ends_later
                                                    : stored_ends_later && !stored->timeout;

@@ -55,7 +55,8 @@ struct alert_spec {
     /* The rule is not firing yet, or could not be evaluated. See alert_reports_note_pending(). */
     bool pending;
 
-    /* The rule is pending or firing. If ends_at has passed, the update was delayed and is ignored. */
+    /* The rule is pending or firing. If ends_at has passed, the update was delayed and is
+     * ignored. */
     bool active;
     uint32_t interval_ms; /* How often a source of this replica reports, or 0 for other senders. */
     uint64_t source;      /* The ID of an external sender, or 0 if it is anonymous. */

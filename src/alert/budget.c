@@ -4,7 +4,8 @@
  * in the store, in a snapshot or journal batch that is being written, and in the body of a
  * notification, and all three can coincide.
  *
- * Invariant: charged_bytes is the sum of all charges, and also the sum of each array of counters. */
+ * Invariant: charged_bytes is the sum of all charges, and also the sum of each array of
+ * counters. */
 #include "alert/budget.h"
 
 #include "alert/builtin.h"
@@ -130,6 +131,8 @@ size_t alert_budget_copy_bytes(const struct alert_budget *budget)
 
 bool alert_budget_is_tight(const struct alert_budget *budget)
 {
+    /* The alerts matter from a quarter of the limit on, and during a shortage from half of their
+     * guaranteed share on. */
     const size_t divisor = budget->was_short ? 2 * GUARANTEED_DIVISOR : 4;
     return budget->limit_bytes && alert_budget_used_bytes(budget) > budget->limit_bytes / divisor;
 }
@@ -146,8 +149,8 @@ static enum memory_class class_of(const struct alert_budget *budget, struct aler
     return MEMORY_ALERTS;
 }
 
-/* Returns the size of an alert for the policy, as a multiple of the memory of all alerts. The alerts
- * with its name, those with its origin, and its neighbours in routing each count half. */
+/* Returns the size of an alert for the policy, as a multiple of the memory of all alerts. The
+ * alerts with its name, those with its origin, and its neighbours in routing each count half. */
 static double resemblance(const struct alert_budget *budget, struct alert_charge charge,
                           struct alert_rank rank)
 {
@@ -163,6 +166,7 @@ static double resemblance(const struct alert_budget *budget, struct alert_charge
     return (name + origin + routing) / 2;
 }
 
+/* Returns true if the alert with this charge may take more_bytes of additional memory. */
 static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
                  struct alert_charge charge, size_t more_bytes)
 {
@@ -171,6 +175,8 @@ static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
     if (budget->memory)
         usage = memory_get_usage(budget->memory);
 
+    /* Ranking is costly, so try the worst case first: the lowest class, and an alert that resembles
+     * all others, for which resemblance() is 1.5. */
     budget->was_short =
         memory_decide(MEMORY_MUTED_ALERTS, used_bytes / 2 * 3, more_bytes, usage) != MEMORY_GRANT;
     if (!budget->was_short)
@@ -181,6 +187,8 @@ static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
     const enum memory_class class = class_of(budget, rank);
     const double factor = resemblance(budget, charge, rank);
 
+    /* Within the guaranteed share, the memory of other components does not count. The 1 keeps the
+     * limit from being 0, which would mean no limit. */
     const struct memory_usage guaranteed = { .limit_bytes =
                                                  budget->limit_bytes / GUARANTEED_DIVISOR + 1,
                                              .used_bytes = budget->charged_bytes };

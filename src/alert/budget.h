@@ -1,9 +1,10 @@
 /* Applies the memory policy (base/memory_policy.h) to new alerts.
  *
- * The budget estimates the peak memory of the stored alerts and reports it to the policy. While even
- * the least important alert would fit, nothing else happens. Otherwise the owner ranks the alert,
- * which gives its class. Its size is the memory of the alerts that resemble it, so a flood stops
- * before an alert that differs from the flood in its name, its origin, its route or its group.
+ * The budget estimates the peak memory of the stored alerts and reports it to the policy. While
+ * even the least important alert would fit, nothing else happens. Otherwise the owner ranks the
+ * alert, which gives its class. Its size is the memory of the alerts that resemble it, so a flood
+ * stops before an alert that differs from the flood in its name, its origin, its route or its
+ * group.
  *
  * Stored alerts are never evicted. The built-in alerts (builtin.h) are always admitted and hold no
  * charge.
@@ -32,8 +33,8 @@ struct alert_charge {
 
 struct alert_budget;
 
-/* Creates a budget. If `memory` is NULL, its own estimate is judged against the limit bytes_max, and 0
- * admits every alert. */
+/* Creates a budget. If `memory` is NULL, its own estimate is judged against the limit bytes_max,
+ * and 0 admits every alert. */
 struct alert_budget *alert_budget_new(struct memory_policy *memory, size_t bytes_max);
 
 /* What the routing configuration says about an alert. */
@@ -43,7 +44,8 @@ struct alert_rank {
     size_t route_groups; /* The number of groups of that group's route. */
 };
 
-/* Sets the function that ranks an alert while memory is short, or NULL. It must not change alerts. */
+/* Sets the function that ranks an alert while memory is short, or NULL. It must not change
+ * alerts. */
 typedef struct alert_rank alert_rank_fn(void *arg, struct labels labels);
 void alert_budget_set_ranking(struct alert_budget *budget, alert_rank_fn *rank, void *arg);
 

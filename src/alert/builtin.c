@@ -124,9 +124,9 @@ static struct str describe_metrics_process(const struct builtin_alerts *alerts,
 }
 
 /* Returns the conditions that the main process observes itself. */
-static struct builtin_conditions own_conditions(const struct builtin_alerts *alerts,
-                                                const struct builtin_inputs *inputs,
-                                                struct arena *arena)
+static struct builtin_conditions main_process_conditions(const struct builtin_alerts *alerts,
+                                                         const struct builtin_inputs *inputs,
+                                                         struct arena *arena)
 {
     struct builtin_conditions conditions = { 0 };
     conditions.text[BUILTIN_METRICS_PROCESS_DOWN] = describe_metrics_process(alerts, inputs, arena);
@@ -151,14 +151,16 @@ static void hold_until(struct state *state, mono_ms until)
         state->until = until;
 }
 
-/* Advances one alert. Returns true if it started or resolved. */
+/* Advances one alert. `observed` describes the fault as the main process sees it, and
+ * state->reported as the Prometheus component does. The condition holds if either is not empty.
+ * Returns true if the alert started or resolved. */
 static bool advance(struct builtin_alerts *alerts, enum builtin_kind kind, mono_ms now,
-                    struct wire_time wall, struct str own)
+                    struct wire_time wall, struct str observed)
 {
     struct state *state = &alerts->states[kind];
     const enum phase before = state->phase;
 
-    if (own.n || state->reported.n) {
+    if (observed.n || state->reported.n) {
         if (before != FIRING) {
             struct label v[LABELS];
             state->phase = FIRING;
@@ -171,8 +173,8 @@ static bool advance(struct builtin_alerts *alerts, enum builtin_kind kind, mono_
             state->until = now;
 
         buf_reset(&state->description);
-        buf_str(&state->description, own);
-        if (own.n && state->reported.n)
+        buf_str(&state->description, observed);
+        if (observed.n && state->reported.n)
             buf_byte(&state->description, ' ');
         buf_str(&state->description, buf_view(&state->reported));
     } else if (before != INACTIVE && !mono_before(now, state->until)) {
@@ -225,7 +227,7 @@ size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struc
                                const struct builtin_inputs *inputs, struct arena *arena,
                                struct alert_spec out[BUILTIN_KINDS])
 {
-    const struct builtin_conditions own = own_conditions(alerts, inputs, arena);
+    const struct builtin_conditions observed = main_process_conditions(alerts, inputs, arena);
     alerts->is_recovering =
         !inputs->metrics_ready && (alerts->is_recovering || inputs->failures > alerts->failures);
     alerts->failures = inputs->failures;
@@ -238,7 +240,7 @@ size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struc
             buf_reset(reported);
             buf_str(reported, utf8_prefix(inputs->metrics.text[kind], BUILTIN_TEXT_RUNES_MAX));
         }
-        is_due |= advance(alerts, kind, now, wall, own.text[kind]);
+        is_due |= advance(alerts, kind, now, wall, observed.text[kind]);
     }
     if (!is_due)
         return 0;

@@ -6,8 +6,8 @@
  *
  * An alert fires as soon as its condition holds. It keeps firing for some time after the condition
  * has ended, so that a crash loop is one alert, and at least until its groups have been flushed, so
- * that a brief fault is notified too. The exception is an invalid configuration, which ends only when an
- * operator repairs it.
+ * that a brief fault is notified too. The exception is an invalid configuration, which ends only
+ * when an operator repairs it.
  *
  * The module performs no I/O. A struct builtin_alerts must be used by one thread at a time. */
 #ifndef TOCSIN_ALERT_BUILTIN_H

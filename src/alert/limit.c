@@ -72,6 +72,8 @@ bool alert_limit_admit(struct limit *limit, struct wire_time now, struct str ale
         return true;
     }
 
+    /* The bucket is full, so a counted alert must have ended. The first test uses the lower bound,
+     * and the second the exact value that bucket_first() stores. */
     if (wire_time_cmp(bucket->first_end, now) > 0)
         return false;
     size_t at = bucket_first(bucket, store);

@@ -16,8 +16,8 @@
  * The snapshot's checksum covers everything before it. The code maintains these invariants:
  *
  * - R1: The parser accepts only what the writer produces: at least one label, sorted unique labels
- *   without empty values, valid UTF-8, an end time, and nanoseconds in range. It skips unknown kinds,
- *   and unknown fields and flags of REPORTS, so that later versions can add them.
+ *   without empty values, valid UTF-8, an end time, and nanoseconds in range. It skips unknown
+ *   kinds, and unknown fields and flags of REPORTS, so that later versions can add them.
  * - R2: Every time has a four-digit year, in UTC and in the sender's zone. Otherwise, API clients
  *   would fail to parse any list that contains the alert. */
 #include "alert/record.h"
@@ -165,6 +165,8 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *timer)
     write_text(out, timer->route_id);
     buf_le64(out, timer->labels);
     write_time(out, timer->due);
+
+    /* The optional fields are positional, so the second needs the first even if that is 0. */
     if (timer->config || timer->failing_since)
         buf_le64(out, timer->config);
     if (timer->failing_since)
@@ -224,7 +226,7 @@ static bool parse_offset(struct str *rest, struct wire_time t, int32_t *offset_s
     return true;
 }
 
-static bool parse_pairs(struct arena *arena, struct str *rest, bool empty_values,
+static bool parse_pairs(struct arena *arena, struct str *rest, bool allow_empty_values,
                         struct labels *labels)
 {
     uint64_t n;
@@ -235,7 +237,8 @@ static bool parse_pairs(struct arena *arena, struct str *rest, bool empty_values
     for (size_t i = 0; i < n; i++) {
         if (!parse_text(rest, &v[i].name) || !parse_text(rest, &v[i].value) || v[i].name.n == 0)
             return false;
-        if ((!empty_values && v[i].value.n == 0) || (i && str_cmp(v[i - 1].name, v[i].name) >= 0))
+        if ((!allow_empty_values && v[i].value.n == 0) ||
+            (i && str_cmp(v[i - 1].name, v[i].name) >= 0))
             return false;
     }
     *labels = (struct labels){ v, (size_t)n };
@@ -283,11 +286,12 @@ static bool parse_content(struct arena *arena, struct str labels, struct str res
 {
     struct alert_spec *spec = ARENA_NEW(arena, struct alert_spec);
     update->content = spec;
-    return parse_pairs(arena, &labels, false, &spec->labels) && spec->labels.n > 0 &&
-           labels_fingerprint(spec->labels) == update->fp && parse_time(&rest, &spec->starts_at) &&
+    return parse_pairs(arena, &labels, /*allow_empty_values=*/false, &spec->labels) &&
+           spec->labels.n > 0 && labels_fingerprint(spec->labels) == update->fp &&
+           parse_time(&rest, &spec->starts_at) &&
            parse_offset(&rest, spec->starts_at, &spec->starts_offset_s) &&
            parse_offset(&rest, (struct wire_time){ 0 }, &spec->ends_offset_s) &&
-           parse_pairs(arena, &rest, true, &spec->annotations) &&
+           parse_pairs(arena, &rest, /*allow_empty_values=*/true, &spec->annotations) &&
            parse_text(&rest, &spec->generator_url);
 }
 
@@ -334,7 +338,8 @@ static bool parse_update(struct arena *arena, struct str message, struct alert_u
         (content.n && !parse_content(arena, fields[FIELD_LABELS].bytes, content, update)))
         return false;
 
-    /* Format version 2 has no incident, so the report stands in for it. */
+    /* Format version 2 has no incident, so derive one from the reports. In later versions,
+     * FIELD_SHARED_TIMES overwrites these defaults below. */
     struct alert_incident *incident = &set->incident;
     incident->seen_at = set->content_at = wire_time_to_ms(alert_reports_newest(set)->updated_at);
     incident->began_at =

@@ -91,10 +91,12 @@ static wall_ms objection_deadline(const struct alert_reports *set,
                                   const struct alert_report *resolution)
 {
     /* An anonymous resolution is final, which is how Alertmanager treats every sender. */
-    const struct alert_report *anonymous = alert_reports_find(set, 0);
+    const struct alert_report *anonymous = alert_reports_find(set, /*source=*/0);
     if (anonymous && anonymous->resolved && !updated_after(firing, anonymous))
         return 0;
 
+    /* A source objects by reporting the alert again. If its interval is unknown, it has until its
+     * report expires. */
     const wall_ms expiry = wire_time_to_ms(firing->ends_at);
     if (firing->interval_ms == 0)
         return expiry;
@@ -111,22 +113,26 @@ static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
 struct alert_status alert_reports_status(const struct alert_reports *set, struct wire_time now)
 {
     const struct alert_report *resolution = latest_resolution(set);
-    const struct alert_report *longest = NULL;
+    const struct alert_report *last_to_expire = NULL;
     struct alert_status status = { .ends_at = WIRE_TIME_ZERO };
 
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++) {
         if (report->resolved)
             continue;
+
+        /* A firing report from before another source's resolution only makes the alert
+         * uncertain. */
         if (resolution && !updated_after(report, resolution))
             status.disputed_until =
                 max_i64(status.disputed_until, objection_deadline(set, report, resolution));
-        else if (!longest || wire_time_cmp(report->ends_at, longest->ends_at) > 0)
-            longest = report;
+        else if (!last_to_expire || wire_time_cmp(report->ends_at, last_to_expire->ends_at) > 0)
+            last_to_expire = report;
     }
 
-    /* A resolution may come from a peer whose clock is a little ahead. */
-    if (longest)
-        status.ends_at = longest->ends_at;
+    /* The alert fires as long as any report that is newer than the last resolution. Otherwise it
+     * ends by now, even if the resolution came from a peer whose clock is a little ahead. */
+    if (last_to_expire)
+        status.ends_at = last_to_expire->ends_at;
     else if (resolution)
         status.ends_at = earlier_time(resolution->ends_at, now);
 
@@ -180,9 +186,10 @@ uint64_t alert_reports_hash(const struct alert_reports *set, struct wire_time no
 
 /* ---- The order of reports ---- */
 
-/* A Prometheus server has a queue for each replica, so replicas can receive its reports far apart.
- * They are ordered by the start of their firing first, or else a late resolution of one firing
- * would replace the next. */
+/* Returns true for the report of a Prometheus server, which has a source ID but no rule group. It
+ * has a queue for each replica, so replicas can receive its reports far apart. They are ordered by
+ * the start of their firing first, or else a late resolution of one firing would replace the
+ * next. */
 static bool is_ordered_by_start(const struct alert_report *report)
 {
     return report->source != 0 && report->group == 0;
@@ -212,8 +219,9 @@ static bool is_greater(const struct alert_report *a, const struct alert_report *
     return false;
 }
 
-/* Returns the report that a new one of this source has to replace, or NULL if there is room. A full
- * set gives up its least report. That one only grows, so a report that loses never wins later. */
+/* Returns the report that a new one of this source has to replace, or NULL if there is room. That
+ * is the source's previous report, or the least report of a full set. The least report never
+ * decreases, so a report that was rejected once is always rejected. */
 static const struct alert_report *find_rival(const struct alert_reports *set, uint64_t source)
 {
     const struct alert_report *rival = alert_reports_find(set, source);
@@ -239,6 +247,8 @@ void alert_report_date_after(struct alert_report *report, const struct alert_rep
     if (newest && !updated_after(report, newest))
         report->updated_at = wire_time_add_ns(newest->updated_at, 1);
 
+    /* is_greater() compares the start of a Prometheus server's report first, so that must not be
+     * behind either. */
     const struct alert_report *rival = find_rival(set, report->source);
     if (rival && is_ordered_by_start(report))
         report->starts_at = max_i64(report->starts_at, is_ordered_by_start(rival)
@@ -290,6 +300,8 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
             local->grace_until = wire_time_to_ms(report->ends_at) + ALERT_GRACE_MS_MAX;
     }
 
+    /* Keep a resolution until the reports that it supersedes have expired, or a peer could make the
+     * alert fire again with one of them. */
     if (report->resolved) {
         wall_ms superseded_until = wire_time_to_ms(report->updated_at);
         for (size_t i = 0; i < set->n; i++)
@@ -310,7 +322,8 @@ static bool has_fired_throughout(const struct alert_reports *set, struct wire_ti
     if (previous && !previous->resolved && report->starts_at <= previous->starts_at)
         return true;
 
-    /* A rule that fires later than at its next evaluation may have had a break. */
+    /* Otherwise the rule must have been pending throughout. pending_at is its last such evaluation.
+     * If it began to fire later than at the next one, it may have had a break. */
     const wall_ms pending_at = set->local.pending_until - alert_report_wait_ms(report->interval_ms);
     return set->local.pending_throughout && wire_time_to_ms(now) < set->local.pending_until &&
            report->starts_at <= pending_at + (int64_t)report->interval_ms * 3 / 2;
@@ -348,6 +361,9 @@ static struct alert_incident next_incident(const struct alert_reports *set, stru
         next.after = max_i64(wire_time_to_ms(newest->updated_at), set->incident.seen_at + 1);
     next.seen_at = max_i64(wire_time_to_ms(now), next.after);
     next.began_at = min_i64(wire_time_to_ms(now), max_i64(starts_at, previous_end + 1));
+
+    /* The end of the previous incident was not notified if it was withheld or happened while this
+     * replica was down. reopened_at keeps the old log entry from suppressing the new incident. */
     const bool missed_end = set->local.is_restored && previous_end > wire_time_to_ms(now);
     if (set->local.withheld || missed_end)
         next.reopened_at = wire_time_to_ms(now);
@@ -367,17 +383,19 @@ static wall_ms earliest_from(wall_ms floor, wall_ms a, wall_ms b)
 
 /* Merges what a peer knows about an incident. Two replicas on which the alert fires have the same
  * incident unless either has received a resolution in between. */
-static void merge_incident(struct alert_incident *own, const struct alert_incident *peer)
+static void merge_incident(struct alert_incident *ours, const struct alert_incident *peer)
 {
-    if (own->seen_at < peer->after) {
-        own->seen_at = peer->seen_at;
-        own->began_at = peer->began_at;
-    } else if (peer->seen_at >= own->after) {
-        own->seen_at = min_i64(own->seen_at, peer->seen_at);
-        own->began_at = min_i64(own->began_at, peer->began_at);
+    /* If the peer knows of a resolution after this incident, its incident replaces this one. If
+     * neither knows of one in between, the earlier times count. */
+    if (ours->seen_at < peer->after) {
+        ours->seen_at = peer->seen_at;
+        ours->began_at = peer->began_at;
+    } else if (peer->seen_at >= ours->after) {
+        ours->seen_at = min_i64(ours->seen_at, peer->seen_at);
+        ours->began_at = min_i64(ours->began_at, peer->began_at);
     }
-    own->after = max_i64(own->after, peer->after);
-    own->reopened_at = min_i64(max_i64(own->reopened_at, peer->reopened_at), own->seen_at);
+    ours->after = max_i64(ours->after, peer->after);
+    ours->reopened_at = min_i64(max_i64(ours->reopened_at, peer->reopened_at), ours->seen_at);
 }
 
 /* Merges escalation timers: the earliest start since the latest reset counts. A reset is dated
@@ -392,11 +410,11 @@ static bool merge_escalations(struct alert_reports *set, const struct alert_repo
             !alert_reports_escalation(set, theirs->route))
             continue;
 
-        struct alert_escalation *own = alert_reports_add_escalation(set, theirs->route);
-        const wall_ms before = own->started_at;
-        own->reset_at = min_i64(max_i64(own->reset_at, theirs->reset_at), reset_at_max);
-        own->started_at = earliest_from(own->reset_at, own->started_at, theirs->started_at);
-        changed |= own->started_at != before;
+        struct alert_escalation *ours = alert_reports_add_escalation(set, theirs->route);
+        const wall_ms before = ours->started_at;
+        ours->reset_at = min_i64(max_i64(ours->reset_at, theirs->reset_at), reset_at_max);
+        ours->started_at = earliest_from(ours->reset_at, ours->started_at, theirs->started_at);
+        changed |= ours->started_at != before;
     }
     return changed;
 }
@@ -411,7 +429,8 @@ bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
     if (!continues) {
         incident = next_incident(*address, now, report->starts_at);
 
-        /* An incident from a report that was dated back must not supersede a later one on a peer. */
+        /* An incident from a report that was dated back must not supersede a later one on a
+         * peer. */
         const wall_ms reported_at = max_i64(wire_time_to_ms(report->updated_at), incident.after);
         incident.seen_at = min_i64(incident.seen_at, reported_at);
         incident.began_at = min_i64(incident.began_at, incident.seen_at);
@@ -479,7 +498,8 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     struct alert_reports *set = *address;
     set->keep_until = max_i64(set->keep_until, peer->keep_until);
 
-    /* A client may never repeat its report, so a copy counts again once a peer shares it again. */
+    /* A copy of a client's report is withdrawn when a peer's configuration differs. The client may
+     * never repeat it, so it counts again once a peer shares it as firing. */
     const bool peer_fires = alert_reports_state(peer, now) == ALERT_FIRING;
     if (peer_fires && before == ALERT_UNCERTAIN && set->local.withdrawn_at &&
         alert_reports_is_copy(set) && !alert_reports_newest(set)->group) {
@@ -487,14 +507,17 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
         changed = continues = true;
     }
 
+    /* An alert that is not firing keeps its incident, and takes the peer's only if it has none. */
     if (alert_reports_state(set, now) != ALERT_FIRING) {
         if (set->incident.seen_at == 0)
             set->incident = peer->incident;
         if (alert_reports_state(set, now) == ALERT_RESOLVED)
-            changed |= merge_escalations(set, peer, INT64_MAX);
+            changed |= merge_escalations(set, peer, /*reset_at_max=*/INT64_MAX);
         return changed;
     }
 
+    /* The alert is firing. Even if the incident seems to continue, the peer may have received a
+     * resolution in between. If this replica withheld the end, the alert must be notified again. */
     if (!continues)
         set->incident = next;
     else if (set->local.withheld && peer->incident.after > previous.seen_at)
@@ -503,7 +526,8 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     if (peer_fires) {
         merge_incident(&set->incident, &peer->incident);
 
-        /* A reset within the common incident follows from an end that only one replica saw. */
+        /* A timer reset after the incident began comes from an end that only one replica saw. It is
+         * dated back, so that it does not restart the escalation. */
         changed |= merge_escalations(set, peer, set->incident.seen_at);
     }
     return changed || memcmp(&previous, &set->incident, sizeof previous) != 0;
@@ -521,7 +545,7 @@ void alert_reports_restore(struct alert_reports **address, struct wire_time now,
 
     struct alert_reports *set = *address;
     set->keep_until = max_i64(set->keep_until, stored->keep_until);
-    (void)merge_escalations(set, stored, INT64_MAX);
+    (void)merge_escalations(set, stored, /*reset_at_max=*/INT64_MAX);
     if (!is_outdated) {
         set->incident = stored->incident;
         set->local = stored->local;
@@ -547,7 +571,8 @@ void alert_reports_correct_clock(struct alert_reports *set, struct wire_time now
             timer->reset_at = 0;
     }
 
-    /* The true age of the reports is unknown. All move by the same time, which keeps their order. */
+    /* The true age of the reports is unknown. All move by the same time, which keeps their
+     * order. */
     const int64_t ahead_ms = wire_time_to_ms(alert_reports_newest(set)->updated_at) - now_ms;
     for (size_t i = 0; ahead_ms > ALERT_CLOCK_TOLERANCE_MS && i < set->n; i++) {
         const wall_ms updated_at = wire_time_to_ms(set->v[i].updated_at);

@@ -165,12 +165,13 @@ void alert_report_date_after(struct alert_report *report, const struct alert_rep
 /* Returns true if the set would accept the report. */
 bool alert_reports_accepts(const struct alert_reports *set, const struct alert_report *report);
 
-/* Applies a sender's report, which the set must accept. Returns true if it starts a new incident. */
+/* Applies a sender's report, which the set must accept. Returns true if it starts a new
+ * incident. */
 bool alert_reports_receive(struct alert_reports **set, struct wire_time now,
                            const struct alert_report *report);
 
-/* Notes that a rule with this evaluation interval has the alert as pending since active_at, or could not be
- * evaluated. That never starts or prolongs a firing. */
+/* Notes that a rule with this evaluation interval has the alert as pending since active_at, or
+ * could not be evaluated. That never starts or prolongs a firing. */
 void alert_reports_note_pending(struct alert_reports *set, struct wire_time now, wall_ms active_at,
                                 uint32_t interval_ms);
 

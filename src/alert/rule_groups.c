@@ -5,14 +5,15 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 
-/* An even group ID has the number of its shard in the bits from this one up. */
+/* The IDs of shard 0 are odd. All others are even, and have the shard from this bit up. */
 enum { SHARD_SHIFT = 48 };
 
 struct rule_groups {
     struct alert_store *alerts;
     uint16_t shard;
 
-    /* Maps the ID of a group to the time, cast to a pointer, of its last evaluation on fresh samples. */
+    /* Maps the ID of a group to the time, cast to a pointer, of its last evaluation on fresh
+     * samples. */
     struct map64 evaluated_at;
 
     /* The set of all IDs. It is unknown while a rule file could not be loaded. */
@@ -58,7 +59,7 @@ static void configure(struct rule_groups *groups, const uint64_t *ids, size_t co
     map64_reset(&groups->configured);
     map64_reset(&groups->evaluated_at);
     for (size_t i = 0; i < count; i++)
-        map64_put(&groups->configured, ids[i], groups);
+        map64_put(&groups->configured, ids[i], groups); /* Any value but NULL will do. */
     groups->is_configured = true;
 }
 
@@ -66,6 +67,9 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
                         const struct alert_publication *publication)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
+
+    /* A run is a period in which the rule engine works without a restart or a stall. Its start is
+     * also taken again after the wall clock was set back. */
     if (!groups->run_started_at || groups->run != publication->run ||
         groups->run_started_at > now_ms)
         groups->run_started_at = now_ms;
@@ -90,13 +94,15 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     if (!groups->fresh || slot->uncertain_until <= now_ms)
         return;
 
+    /* Only an alert that a rule group of this shard last reported as firing is reviewed. */
     struct alert_local *local = &slot->reports->local;
     const struct alert_report *report = alert_reports_newest(slot->reports);
     if (report->resolved || !report->group || report->group == ALERT_GROUP_BUILTIN ||
         shard_of_group(report->group) != groups->shard)
         return;
 
-    /* Within one run, the alerts of a slow evaluation arrive some time before its end. */
+    /* Only an evaluation that ends after present_until shows that the group no longer has the
+     * alert. The margin is needed because the alerts of a slow evaluation arrive before its end. */
     const wall_ms reported_at = wire_time_to_ms(report->updated_at);
     wall_ms present_until = max_i64(groups->run_started_at, local->pending_until);
     if (reported_at >= groups->run_started_at)
@@ -105,8 +111,12 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
 
     const bool is_removed = groups->is_configured && !map64_get(&groups->configured, report->group);
     const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, report->group);
+
+    /* A restored alert that its rule has not confirmed stops inhibiting other alerts. */
     if (local->is_restored && !report->is_copy && (is_removed || evaluated_at))
         local->is_reevaluated = true;
+
+    /* Wait while a rule still has the alert as pending, or the group has yet to run without it. */
     if (is_removed ? now_ms < local->pending_until : evaluated_at <= present_until)
         return;
 
@@ -114,10 +124,14 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     if (local->withdrawn_at && report->is_copy && reported_at >= groups->run_started_at)
         return;
 
-    /* Samples from after a restart may be too few for a rule, unless it has found the alert in them. */
-    const bool was_found = local->pending_until >= groups->run_started_at;
+    /* After a restart, a rule may have too few samples, so it gets one alert lifetime to find the
+     * alert again. If it has had the alert as pending in this run, it had enough. */
+    const bool was_pending_in_run = local->pending_until >= groups->run_started_at;
     const wall_ms grace_until =
-        groups->run_started_at + (was_found ? 0 : alert_report_lifetime_ms(report));
+        groups->run_started_at + (was_pending_in_run ? 0 : alert_report_lifetime_ms(report));
+
+    /* A report from before this run stops counting at once. Any other fires until it expires, and
+     * only the uncertainty after that is shortened. */
     if (!is_removed && reported_at < groups->run_started_at && !local->withdrawn_at) {
         alert_store_withdraw(groups->alerts, now, slot, grace_until);
     } else if (local->grace_until > grace_until) {

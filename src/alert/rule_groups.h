@@ -10,8 +10,8 @@
  *   because its rule may only have been edited or moved.
  * - If the last report is from before the rule engine started, the alert is uncertain at once.
  *
- * Both apply only within one shard, because a replica of another shard has other targets. The ID of a
- * group therefore includes its shard. The module must be used on the alert thread. */
+ * Both apply only within one shard, because a replica of another shard has other targets. The ID of
+ * a group therefore includes its shard. The module must be used on the alert thread. */
 #ifndef TOCSIN_ALERT_RULE_GROUPS_H
 #define TOCSIN_ALERT_RULE_GROUPS_H
 
@@ -30,9 +30,9 @@ struct alert_publication {
 };
 
 /* Returns the ID of a rule group, which is neither 0 nor ALERT_GROUP_BUILTIN. `hash` identifies the
- * group's file and name, and `shard` is the value of --cluster.shard. IDs are persisted and compared
- * between replicas, so the formula in docs/formats/alerts.md must not change. It may be called on
- * any thread. */
+ * group's file and name, and `shard` is the value of --cluster.shard. IDs are persisted and
+ * compared between replicas, so the formula in docs/formats/alerts.md must not change. It may be
+ * called on any thread. */
 uint64_t rule_groups_id(uint64_t hash, uint16_t shard);
 
 struct rule_groups;

@@ -19,7 +19,8 @@ struct alert_sink {
     void (*send)(void *arg, const struct alert_spec *alerts, size_t n);
 
     /* If set, this receives all pending and firing alerts of a rule at each successful evaluation,
-     * and its resolved alerts when they are due. `send` still receives what Prometheus would send. */
+     * and its resolved alerts when they are due. `send` still receives what Prometheus would
+     * send. */
     void (*publish)(void *arg, const struct alert_spec *alerts, size_t n);
 };
 static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts,

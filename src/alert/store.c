@@ -11,7 +11,8 @@
  *
  * - S1: A listed slot is in the fingerprint index and the label index, and is included in `count`.
  * - S2: An unlisted slot has refs > 0 and is only in the fingerprint index.
- * - S3: A listed slot has at least one report. An alert has a tombstone only while it is not listed.
+ * - S3: A listed slot has at least one report. An alert has a tombstone only while it is not
+ *   listed.
  *
  * The hot path is the unchanged re-send, which costs a fingerprint, one lookup, a comparison of the
  * annotations and the replacement of one report. */
@@ -33,8 +34,9 @@ enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
  * long. One that could wait less than DEFER_MS_MIN is saved at once. */
 static const int64_t DEFER_MS_MAX = 240000, DEFER_MS_MIN = 2000;
 
-/* See alert_slot_has_own_content(). With the interval of anti-entropy, it is less than a minute. */
-static const int64_t OWN_CONTENT_MS = 30000;
+/* After a sender's report, the annotations of peers are not adopted for this long. Together with
+ * the interval of anti-entropy, it is less than a minute. */
+static const int64_t SENDER_CONTENT_MS = 30000;
 
 /* The longest that senders get to renew an alert that expired during downtime. */
 static const int64_t DOWNTIME_GRACE_MS_MAX = 300000;
@@ -70,7 +72,8 @@ struct alert_store {
     struct map64 tombstones; /* Maps fingerprints to struct alert_reports. */
     size_t tombstone_bytes, tombstone_bytes_max;
 
-    /* The last gaps: the start of this process, a suspension, and the end of sharing with a peer. */
+    /* The last gaps: the start of this process, a suspension, and the end of sharing with a
+     * peer. */
     wall_ms started_at, suspended_at, resumed_at, sharing_ended_at;
     int64_t clock_lag_ms;
 
@@ -145,6 +148,7 @@ static void tombstone_put(struct alert_store *store, struct wire_time now, finge
     map64_put(&store->tombstones, fp, set);
 }
 
+/* Rebuilds the table from the tombstones that are still needed, and frees the others. */
 static void expire_tombstones(struct alert_store *store, struct wire_time now)
 {
     struct map64 all = store->tombstones;
@@ -296,7 +300,8 @@ static void slot_derive(struct alert_store *store, struct wire_time now, struct 
     slot->updated_at = newest->updated_at;
     slot->timeout = newest->timeout;
 
-    /* The end and its UTC offset can come from different reports. The year must have four digits. */
+    /* The end and its UTC offset can come from different reports. The year must have four
+     * digits. */
     int64_t local_s = slot->ends_at.s + slot->value->ends_offset_s;
     if (UNLIKELY(local_s > SECONDS_MAX || local_s < SECONDS_MIN))
         slot->ends_at.s -= slot->value->ends_offset_s;
@@ -328,6 +333,8 @@ void alert_store_free(struct alert_store *store)
 {
     if (!store)
         return;
+
+    /* Without room for tombstones, the calls below free all reports instead of keeping them. */
     store->tombstone_bytes_max = 0;
     for (uint32_t i = 0; i < store->used; i++)
         if (slot_at(store, i)->listed)
@@ -404,6 +411,9 @@ static void save_later(struct alert_store *store, struct wire_time now, struct a
     const struct alert_unsaved *unsaved = &slot->reports->unsaved;
     const wall_ms now_ms = wire_time_to_ms(now), end = wire_time_to_ms(slot->ends_at);
     wall_ms at = now_ms + DEFER_MS_MAX;
+
+    /* An earlier end is saved at once. A later one is saved half a lifetime before the alert would
+     * expire on the disk and on the peers. */
     if (end > now_ms && end < unsaved->saved_end)
         at = now_ms;
     else if (end > now_ms && end > unsaved->saved_end)
@@ -436,13 +446,15 @@ struct alert_save alert_slot_begin_save(struct alert_slot *slot, struct wire_tim
     unsaved->needs_broadcast = false;
     if (save.with_content)
         unsaved->content_due = 0;
+
+    /* Content that is not due yet needs another save. */
     slot->save_at = unsaved->content_due;
     return save;
 }
 
-bool alert_slot_has_own_content(const struct alert_slot *slot, struct wire_time now)
+bool alert_slot_has_sender_content(const struct alert_slot *slot, struct wire_time now)
 {
-    return wire_time_to_ms(now) - slot->reports->local.received_at < OWN_CONTENT_MS;
+    return wire_time_to_ms(now) - slot->reports->local.received_at < SENDER_CONTENT_MS;
 }
 
 void alert_store_changed(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
@@ -500,8 +512,9 @@ static bool same_content(const struct alert *alert, const struct alert_spec *spe
            same_annotations(alert, spec->annotations);
 }
 
-/* Gives a listed alert the content of spec, which was reported at `at`. If the budget has no room for
- * that, the alert gets the times of spec and keeps its text. Returns true if the content changed. */
+/* Gives a listed alert the content of spec, which was reported at `at`. If the budget has no room
+ * for that, the alert gets the times of spec and keeps its text. Returns true if the content
+ * changed. */
 static bool set_content(struct alert_store *store, struct alert_slot *slot,
                         const struct alert_spec *spec, wall_ms at)
 {
@@ -535,8 +548,8 @@ static void keep_earlier_start(struct alert_spec *spec, const struct alert *stor
     }
 }
 
-/* Lists an alert with the content of spec. *slot is its slot if that is still referenced, or NULL. The
- * slot gets the reports of the tombstone, if any, and the caller must establish S3. */
+/* Lists an alert with the content of spec. *slot is its slot if that is still referenced, or NULL.
+ * The slot gets the reports of the tombstone, if any, and the caller must establish S3. */
 static enum alert_change list_new(struct alert_store *store, struct wire_time now,
                                   const struct alert_spec *spec, fingerprint fp,
                                   struct alert_slot **slot)
@@ -568,7 +581,7 @@ static enum alert_change list_new(struct alert_store *store, struct wire_time no
 struct update_outcome {
     enum alert_state before;
     bool newly_listed, new_incident, new_content;
-    bool is_edit;   /* It is no renewal, so its sender may never repeat new content. */
+    bool is_edit;   /* The end was not extended, so the sender may never repeat this content. */
     bool is_urgent; /* It must be saved at once even if the state is unchanged. */
 };
 
@@ -599,8 +612,9 @@ static enum alert_change finish_update(struct alert_store *store, struct wire_ti
     return new_state || outcome.new_content ? ALERT_CHANGED : ALERT_RESENT;
 }
 
-/* A peer whose clock is behind takes a resolution for a firing report, and may log it as one. The
- * log then does not show whether the end of the last incident was notified. */
+/* Makes sure that the next incident of an alert that is not firing is notified while a peer's clock
+ * is behind. That peer takes a resolution for a firing report and may log it as one, so the
+ * notification log does not show whether the last incident has ended. */
 static void distrust_log_if_clocks_differ(const struct alert_store *store, struct alert_slot *slot,
                                           enum alert_state state)
 {
@@ -648,8 +662,8 @@ static void merge_from_disk(struct alert_store *store, struct wire_time now,
     slot->reports->unsaved.saved_end = wire_time_to_ms(slot->ends_at);
 }
 
-/* Gives the content of the previous incident the start of the current one. A renewal without content
- * can overtake the message that has it. */
+/* Gives the content of the previous incident the start of the current one. A renewal without
+ * content can overtake the message that has it. */
 static bool restart_content(struct alert_store *store, struct alert_slot *slot)
 {
     struct arena arena;
@@ -681,15 +695,18 @@ static enum alert_change merge_from_peer(struct alert_store *store, struct wire_
     outcome.new_incident = set->incident.seen_at > previous.seen_at;
     outcome.is_urgent = alert_reports_hash(set, now) != hash_before;
 
-    /* The peer may be waiting for a report that this replica has deferred. */
+    /* The peer derives another state, so it may lack a report whose broadcast this replica has
+     * deferred. */
     if (set->unsaved.needs_broadcast && alert_reports_state(peer, now) != state)
         save_by(store, slot, wire_time_to_ms(now));
 
     const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
     const bool is_newer =
-        peer->content_at > set->content_at && !alert_slot_has_own_content(slot, now);
+        peer->content_at > set->content_at && !alert_slot_has_sender_content(slot, now);
     if (update->content && (new_state || is_newer)) {
         struct alert_spec content = *update->content;
+
+        /* Within one incident, the earliest start that any replica knows is kept. */
         if (!outcome.newly_listed && !outcome.new_incident &&
             peer->incident.after <= previous.seen_at)
             keep_earlier_start(&content, slot->value);
@@ -698,11 +715,12 @@ static enum alert_change merge_from_peer(struct alert_store *store, struct wire_
         outcome.new_content = restart_content(store, slot);
     }
     if (!merged && !outcome.new_content && !outcome.newly_listed)
-        return ALERT_OLDER;
+        return ALERT_IGNORED;
 
-    /* The groups may have notified the resolution already, and must not get the alert again. */
+    /* An alert that was resolved and stays so is reported as ignored. Its groups may have notified
+     * the resolution already, and must not get the alert again. */
     const enum alert_change change = finish_update(store, now, slot, outcome);
-    return state == ALERT_RESOLVED && !new_state ? ALERT_OLDER : change;
+    return state == ALERT_RESOLVED && !new_state ? ALERT_IGNORED : change;
 }
 
 enum alert_change alert_store_merge(struct alert_store *store, struct wire_time now,
@@ -712,7 +730,7 @@ enum alert_change alert_store_merge(struct alert_store *store, struct wire_time 
     ASSERT(update->reports->n > 0 && origin != ALERT_FROM_SENDER);
     *slot_out = NULL;
     if (origin == ALERT_FROM_PEER && alert_reports_are_from_future(update->reports, now))
-        return ALERT_OLDER;
+        return ALERT_IGNORED;
 
     struct alert_slot *slot = alert_store_get(store, update->fp);
     struct update_outcome outcome = { .before = ALERT_RESOLVED,
@@ -728,7 +746,7 @@ enum alert_change alert_store_merge(struct alert_store *store, struct wire_time 
             return change;
     } else {
         merge_into_tombstone(store, now, update);
-        return update->content ? ALERT_OLDER : ALERT_UNKNOWN;
+        return update->content ? ALERT_IGNORED : ALERT_UNKNOWN;
     }
 
     *slot_out = slot;
@@ -740,35 +758,39 @@ enum alert_change alert_store_merge(struct alert_store *store, struct wire_time 
 
 /* ---- Updates from senders ---- */
 
-/* Returns true if a Prometheus server sent the update before its stored report `own`. It has a
- * queue for each replica, so a lagging queue can deliver the resolution of an earlier firing. */
+/* Returns true if a Prometheus server sent the update before `previous`, which is its stored report
+ * or NULL. It has a queue for each replica, so a lagging queue can deliver the resolution of an
+ * earlier firing. */
 static bool is_delayed(struct wire_time now, const struct alert_spec *spec,
-                       const struct alert_report *own)
+                       const struct alert_report *previous)
 {
     /* A start in the future may be a mistake, which the sender can correct. */
-    return spec->source && own && wire_time_to_ms(spec->ends_at) < own->starts_at &&
-           own->starts_at <= wire_time_to_ms(now) && wire_time_cmp(own->ends_at, now) > 0;
+    return spec->source && previous && wire_time_to_ms(spec->ends_at) < previous->starts_at &&
+           previous->starts_at <= wire_time_to_ms(now) && wire_time_cmp(previous->ends_at, now) > 0;
 }
 
-/* Returns true if an update that has ended by the local clock may be a firing report by the clock of
- * a peer. One that shortens the stored report `own` is a resolution by any clock. */
+/* Returns true if an update that has ended by the local clock may be a firing report by the clock
+ * of a peer. One that shortens `previous`, the stored report of its source, is a resolution by any
+ * clock. */
 static bool has_ended_only_here(const struct alert_store *store, struct wire_time now,
-                                const struct alert_spec *spec, const struct alert_report *own)
+                                const struct alert_spec *spec, const struct alert_report *previous)
 {
-    const bool shortens = own && !own->resolved && wire_time_cmp(spec->ends_at, own->ends_at) < 0;
+    const bool shortens =
+        previous && !previous->resolved && wire_time_cmp(spec->ends_at, previous->ends_at) < 0;
     return !spec->group && !shortens &&
            wire_time_to_ms(spec->ends_at) > wire_time_to_ms(now) - store->clock_lag_ms;
 }
 
-/* Returns true if an update that has ended may be a firing report that has expired in a socket
- * during a suspension. It is not if it shortens the source's stored report `own`. */
+/* Returns true if an update that has ended may be a firing report that expired while it waited in a
+ * socket during a suspension. One that does not extend `previous`, the stored report of its source,
+ * is a real resolution. */
 static bool may_have_expired_unread(const struct alert_store *store, struct wire_time now,
-                                    struct wire_time ends_at, const struct alert_report *own)
+                                    struct wire_time ends_at, const struct alert_report *previous)
 {
     const wall_ms end = wire_time_to_ms(ends_at);
-    return wire_time_to_ms(now) - store->resumed_at < alert_report_wait_ms(0) &&
+    return wire_time_to_ms(now) - store->resumed_at < alert_report_wait_ms(/*interval_ms=*/0) &&
            end > store->suspended_at && end < store->resumed_at &&
-           (!own || wire_time_cmp(ends_at, own->ends_at) > 0);
+           (!previous || wire_time_cmp(ends_at, previous->ends_at) > 0);
 }
 
 /* Applies alert_spec_merge() to a stored time range and an update. */
@@ -786,19 +808,22 @@ static struct alert_spec merge_range(const struct alert *value, struct wire_time
 }
 
 /* Returns the content and the times of a listed alert after an update within one incident. The end
- * is merged with the source's own report. The start is merged with the whole alert, so that it stays
- * the same while sources come and go. */
-static struct alert_spec merged_spec(const struct alert_slot *slot, const struct alert_report *own,
+ * is merged with `previous`, the stored report of the same source, which may be NULL. The start is
+ * merged with the whole alert, so that it stays the same while sources come and go. */
+static struct alert_spec merged_spec(const struct alert_slot *slot,
+                                     const struct alert_report *previous,
                                      const struct alert_spec *spec, struct wire_time now)
 {
     struct alert_spec merged = *spec;
-    if (own && !slot->reports->local.withdrawn_at)
-        merged = merge_range(slot->value, own->ends_at, own->timeout, spec, now);
+    if (previous && !slot->reports->local.withdrawn_at)
+        merged = merge_range(slot->value, previous->ends_at, previous->timeout, spec, now);
 
     const struct alert_spec whole =
         merge_range(slot->value, slot->ends_at, slot->timeout, spec, now);
+
+    /* The sender posts to every replica, so a peer may have shared this same report already. */
     const bool peer_was_faster =
-        own && own->is_copy && wire_time_cmp(own->ends_at, spec->ends_at) == 0;
+        previous && previous->is_copy && wire_time_cmp(previous->ends_at, spec->ends_at) == 0;
     if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster ||
         alert_slot_state(slot, now) == ALERT_UNCERTAIN)
         keep_earlier_start(&merged, slot->value);
@@ -811,28 +836,33 @@ static struct alert_spec merged_spec(const struct alert_slot *slot, const struct
  * samples. Such a report gets the earliest time at which it can have been made, so that it loses to
  * what the peers have received since. An anonymous client may never repeat a report that loses, so
  * one without a usable start time is applied as Alertmanager would, but is not shared. */
-static bool date_report(const struct alert_store *store, struct wire_time now,
-                        const struct alert_reports *set, struct alert_report *report)
+static bool assign_report_time(const struct alert_store *store, struct wire_time now,
+                               const struct alert_reports *set, struct alert_report *report)
 {
     const int64_t since_resumed_ms = wire_time_to_ms(now) - store->resumed_at;
     const bool may_be_old =
         since_resumed_ms >= 0 && since_resumed_ms < alert_report_wait_ms(report->interval_ms);
-    const struct alert_report *own = alert_reports_find(set, report->source);
+    const struct alert_report *previous = alert_reports_find(set, report->source);
     const bool is_resolution =
         report->resolved &&
-        (report->group || !may_have_expired_unread(store, now, report->ends_at, own));
+        (report->group || !may_have_expired_unread(store, now, report->ends_at, previous));
     const wall_ms not_before = is_resolution ? wire_time_to_ms(report->ends_at) : report->starts_at;
 
+    /* The report counts as the newest. That is the usual case, without a recent suspension. */
     if (!may_be_old || not_before >= store->resumed_at || set->local.is_private) {
         alert_report_date_after(report, set);
         const bool is_undated = report->source == 0 && !report->resolved;
         return !may_be_old || !(is_undated || set->local.is_private);
     }
 
+    /* Date the report back. If it is the newest even then, it must replace the stored report of its
+     * source whatever its start time is. */
     report->updated_at = wire_time_from_ms(max_i64(store->suspended_at, not_before));
     const struct alert_report *newest = alert_reports_newest(set);
     if (newest && wire_time_cmp(report->updated_at, newest->updated_at) > 0)
-        alert_report_date_after(report, set); /* It must win whatever its start time is. */
+        alert_report_date_after(report, set);
+
+    /* It still follows the reports that senders delivered to this replica before it. */
     for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
         if (!other->is_copy && wire_time_cmp(other->updated_at, report->updated_at) >= 0)
             report->updated_at = wire_time_add_ns(other->updated_at, 1);
@@ -843,8 +873,8 @@ static bool date_report(const struct alert_store *store, struct wire_time now,
  * state unchanged. The report is not stored yet. */
 static bool is_urgent(const struct alert_reports *set, const struct alert_report *report)
 {
-    const struct alert_report *own = alert_reports_find(set, report->source);
-    if (!own || own->resolved != report->resolved || alert_reports_is_copy(set) ||
+    const struct alert_report *previous = alert_reports_find(set, report->source);
+    if (!previous || previous->resolved != report->resolved || alert_reports_is_copy(set) ||
         set->local.is_private)
         return true;
 
@@ -873,43 +903,53 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
     const fingerprint fp = labels_fingerprint(spec->labels);
     const uint64_t source =
         spec->group ? alert_source_of_group(store->replica_id, spec->group) : spec->source;
-    const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
+    const bool has_ended = wire_time_cmp(spec->ends_at, now) <= 0;
 
     struct alert_slot *slot = alert_store_get(store, fp);
     const bool listed = slot && slot->listed;
-    const enum alert_state before = listed ? alert_slot_state(slot, now) : ALERT_RESOLVED;
+    const enum alert_state state_before = listed ? alert_slot_state(slot, now) : ALERT_RESOLVED;
     const struct alert_reports *set = listed ? slot->reports : alert_store_tombstone(store, fp);
     if (!set)
         set = &no_reports;
-    const struct alert_report *own = alert_reports_find(set, source);
+    const struct alert_report *previous = alert_reports_find(set, source);
     *slot_out = listed ? slot : NULL;
 
-    /* Some updates are no evidence of a firing or of an end, and can only prolong uncertainty. That
-     * includes the alert of a rule whose evaluation took longer than its lifetime. */
-    if (spec->pending || (spec->active && resolves)) {
+    /* Four kinds of update are not stored as reports. The first is from a rule that is pending, has
+     * failed, or took longer to evaluate than the alert's lifetime. It shows neither a firing nor
+     * an end, and can only keep the alert uncertain. */
+    if (spec->pending || (spec->active && has_ended)) {
         if (listed) {
             alert_reports_note_pending(slot->reports, now, wire_time_to_ms(spec->starts_at),
                                        spec->interval_ms);
             slot_derive(store, now, slot);
         }
-        return ALERT_OLDER;
+        return ALERT_IGNORED;
     }
-    if (resolves && before != ALERT_FIRING && has_ended_only_here(store, now, spec, own)) {
-        if (before == ALERT_UNCERTAIN && own && !own->resolved) {
+
+    /* The update may only look resolved because the local clock is ahead of a peer's. An uncertain
+     * alert stays so until the slowest clock reaches that end. */
+    if (has_ended && state_before != ALERT_FIRING &&
+        has_ended_only_here(store, now, spec, previous)) {
+        if (state_before == ALERT_UNCERTAIN && previous && !previous->resolved) {
             slot->reports->local.grace_until = wire_time_to_ms(spec->ends_at) + store->clock_lag_ms;
             slot_derive(store, now, slot);
         }
-        return ALERT_OLDER;
+        return ALERT_IGNORED;
     }
-    if (before == ALERT_UNCERTAIN && !spec->group && own && !own->resolved &&
-        may_have_expired_unread(store, now, spec->ends_at, own))
-        return ALERT_OLDER;
-    if (is_delayed(now, spec, own))
-        return ALERT_OLDER;
 
-    /* Alertmanager would no longer have a report that another source has resolved. */
-    const bool own_is_unexpired = own && wire_time_cmp(own->ends_at, now) > 0;
-    struct alert_spec content = listed ? merged_spec(slot, own, spec, now) : *spec;
+    /* A renewal that expired while this process was suspended must not count as a resolution. */
+    if (state_before == ALERT_UNCERTAIN && !spec->group && previous && !previous->resolved &&
+        may_have_expired_unread(store, now, spec->ends_at, previous))
+        return ALERT_IGNORED;
+
+    /* The late resolution of an earlier firing must not end the current one. */
+    if (is_delayed(now, spec, previous))
+        return ALERT_IGNORED;
+
+    /* Build the report that replaces `previous`, the last one of the same source. `previous` points
+     * into the set, so it must be read before the set changes. */
+    const bool previous_is_unexpired = previous && wire_time_cmp(previous->ends_at, now) > 0;
+    struct alert_spec content = listed ? merged_spec(slot, previous, spec, now) : *spec;
     struct alert_report report = { .source = source,
                                    .group = spec->group,
                                    .starts_at = wire_time_to_ms(spec->starts_at),
@@ -917,37 +957,43 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                                    .ends_at = content.ends_at,
                                    .interval_ms = spec->interval_ms,
                                    .timeout = spec->timeout,
-                                   .resolved = resolves };
-    const bool is_shared = date_report(store, now, set, &report);
+                                   .resolved = has_ended };
+    const bool is_shared = assign_report_time(store, now, set, &report);
     if (!alert_reports_accepts(set, &report))
-        return ALERT_OLDER;
+        return ALERT_IGNORED;
 
-    struct update_outcome outcome = { .before = before,
+    struct update_outcome outcome = { .before = state_before,
                                       .newly_listed = !listed,
                                       .is_urgent = is_urgent(set, &report) };
-    outcome.is_edit =
-        own && !own->is_copy && !resolves && wire_time_cmp(report.ends_at, own->ends_at) <= 0;
+
+    /* A renewal moves the end forward. A firing update that does not is an edit of the content. */
+    outcome.is_edit = previous && !previous->is_copy && !has_ended &&
+                      wire_time_cmp(report.ends_at, previous->ends_at) <= 0;
     *slot_out = NULL;
     if (!listed) {
         const enum alert_change change = list_new(store, now, spec, fp, &slot);
         if (change != ALERT_NEW)
             return change;
-    } else if (store->limit.max && !resolves && before != ALERT_FIRING &&
+    } else if (store->limit.max && !has_ended && state_before != ALERT_FIRING &&
                !readmit(store, now, spec, slot)) {
         return ALERT_REJECTED;
     }
     *slot_out = slot;
 
-    distrust_log_if_clocks_differ(store, slot, before);
+    distrust_log_if_clocks_differ(store, slot, state_before);
     outcome.new_incident = alert_reports_receive(&slot->reports, now, &report);
     slot->reports->local.is_private = !is_shared;
     slot->reports->unsaved.needs_broadcast = true;
-    if (outcome.new_incident && (before != ALERT_RESOLVED || own_is_unexpired)) {
+
+    /* merged_spec() may have kept the start of the previous incident, because the alert had not
+     * resolved or this source's report had not expired. The new incident has its own start. */
+    if (outcome.new_incident && (state_before != ALERT_RESOLVED || previous_is_unexpired)) {
         content.starts_at = spec->starts_at;
         content.starts_offset_s = spec->starts_offset_s;
     }
 
-    /* One server of a pair can still repeat the resolution of the previous incident. */
+    /* One Prometheus server of a pair can still repeat the resolution of the previous incident. Its
+     * content must not replace that of the current incident. */
     const bool is_of_earlier_incident = wire_time_cmp(spec->ends_at, slot->value->starts_at) < 0 &&
                                         alert_reports_state(slot->reports, now) == ALERT_UNCERTAIN;
     if (!is_of_earlier_incident)
@@ -967,9 +1013,10 @@ static void extend_grace(struct alert_store *store, struct wire_time now, struct
     alert_store_changed(store, now, slot);
 }
 
-/* Gives the senders one lifetime to renew the alerts that expired while the process was not running,
- * or that have less time left than the gap lasted. */
-static void excuse_downtime(struct alert_store *store, struct wire_time since, struct wire_time now)
+/* Gives the senders one lifetime to renew the alerts that expired while the process was not
+ * running, or that have less time left than the gap lasted. */
+static void extend_grace_after_downtime(struct alert_store *store, struct wire_time since,
+                                        struct wire_time now)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
     struct alert_slot *slot;
@@ -987,9 +1034,11 @@ static void excuse_downtime(struct alert_store *store, struct wire_time since, s
 void alert_store_restored(struct alert_store *store, struct wire_time alive, struct wire_time now)
 {
     store->started_at = wire_time_to_ms(now);
-    excuse_downtime(store, alive, now);
+    extend_grace_after_downtime(store, alive, now);
 
-    /* The disk does not say what the last flushes of the previous process withheld. */
+    /* The disk does not record which resolutions the previous process withheld, so every alert that
+     * is not firing counts as withheld. received_at must predate this process, because
+     * alert_store_was_received() compares the two. */
     struct alert_slot *slot;
     for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
         struct alert_local *local = &slot->reports->local;
@@ -1003,7 +1052,7 @@ void alert_store_resumed(struct alert_store *store, struct wire_time since, stru
 {
     store->suspended_at = wire_time_to_ms(since);
     store->resumed_at = wire_time_to_ms(now);
-    excuse_downtime(store, since, now);
+    extend_grace_after_downtime(store, since, now);
 }
 
 void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
@@ -1071,7 +1120,9 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
         (source->listed && source->reports->local.is_reevaluated))
         return false;
 
-    /* A target that only peers have received is theirs to notify if they disagree. */
+    /* A source from before a gap may have resolved unnoticed, so it does not inhibit a later
+     * incident. The exception is a target that no sender has reported to this process: the replicas
+     * that received it notify it if they know that the source has ended. */
     return !alert_store_predates_gap(store, source) ||
            target->incident.seen_at < last_gap(store, source) ||
            !alert_store_was_received(store, target);
@@ -1079,8 +1130,8 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
 
 /* ---- Garbage collection ---- */
 
-/* Returns true if a flush has yet to stop one of the alert's escalation timers. Until then the alert
- * stays listed, or its next incident would inherit the timer. */
+/* Returns true if a flush has yet to stop one of the alert's escalation timers. Until then the
+ * alert stays listed, or its next incident would inherit the timer. */
 static bool is_escalating(const struct alert_reports *set)
 {
     for (size_t i = 0; i < set->escalations_count; i++)
@@ -1106,6 +1157,8 @@ bool alert_store_gc(struct alert_store *store, enum alert_gc which, struct wire_
 
     if (*cursor < store->used || which == ALERT_GC_UNUSED)
         return *cursor < store->used;
+
+    /* A full pass of ALERT_GC_ALL has ended. */
     notified_set_age(&store->notified);
     expire_tombstones(store, now);
     return false;

@@ -2,11 +2,12 @@
  *
  * Each alert has one slot. It holds the alert's reports (reports.h) and caches the status that they
  * imply. The value (alert.h) has the content of the newest report. It is immutable and excludes the
- * times that every re-send changes, so an unchanged re-send allocates nothing. Groups, the inhibitor
- * and the silencer refer to slots and copy nothing.
+ * times that every re-send changes, so an unchanged re-send allocates nothing. Groups, the
+ * inhibitor and the silencer refer to slots and copy nothing.
  *
  * The store also decides when a change is journaled and broadcast. A change of state is saved at
- * once. A renewal or a change of annotations can wait, because senders repeat them to every replica.
+ * once. A renewal or a change of annotations can wait, because senders repeat them to every
+ * replica.
  *
  * A slot lives while the store lists it or a reference to it exists. Garbage collection unlists
  * resolved alerts. An unlisted slot that is still referenced can be found by fingerprint, and is
@@ -16,8 +17,8 @@
  *
  * Times are wall-clock times with nanosecond resolution. The store must be used on the alert
  * thread; other threads get views (dispatch/dispatch.h). It holds at most ALERT_SLOTS_MAX alerts,
- * within a memory budget (budget.h) and an optional limit per alertname. It corresponds to Alertmanager's provider/mem, store and
- * limit packages. */
+ * within a memory budget (budget.h) and an optional limit per alertname. It corresponds to
+ * Alertmanager's provider/mem, store and limit packages. */
 #ifndef TOCSIN_ALERT_STORE_H
 #define TOCSIN_ALERT_STORE_H
 
@@ -121,7 +122,7 @@ enum alert_change {
     ALERT_CHANGED,     /* The alert was known, and its value or its state changed. */
     ALERT_FIRES_AGAIN, /* The alert was known, and has resumed firing or has a new incident. */
     ALERT_NEW,         /* The alert was not listed before. */
-    ALERT_OLDER,       /* The update has no effect on notifications. */
+    ALERT_IGNORED,     /* The update has no effect on notifications. */
     ALERT_REJECTED,    /* A limit was reached. The caller logs it. */
     ALERT_OVER_BUDGET, /* The alert is new, and the memory budget has no room for it. */
     ALERT_UNKNOWN,     /* The alert is not listed, and the update has no content. */
@@ -129,10 +130,11 @@ enum alert_change {
 
 enum alert_origin { ALERT_FROM_SENDER, ALERT_FROM_PEER, ALERT_FROM_DISK };
 
-/* Stores an alert from a sender, after merging its times with the stored ones by alert_spec_merge().
- * spec->updated_at must be the time of receipt, and spec->ends_at must be set. *slot receives the
- * slot, without a reference, or NULL. An update of a stored alert never fails for lack of memory: if
- * larger annotations do not fit, the alert gets the new times and keeps its text. */
+/* Stores an alert from a sender, after merging its times with the stored ones by
+ * alert_spec_merge(). spec->updated_at must be the time of receipt, and spec->ends_at must be set.
+ * *slot receives the slot, without a reference, or NULL. An update of a stored alert never fails
+ * for lack of memory: if larger annotations do not fit, the alert gets the new times and keeps its
+ * text. */
 enum alert_change alert_store_put(struct alert_store *store, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot);
 
@@ -145,8 +147,8 @@ struct alert_update {
     const struct alert_spec *content;
 };
 
-/* Merges an update from a peer or from the disk, with the same results as alert_store_put(). Only an
- * update with content can list an alert, and one from a peer only if it has not ended more than
+/* Merges an update from a peer or from the disk, with the same results as alert_store_put(). Only
+ * an update with content can list an alert, and one from a peer only if it has not ended more than
  * ALERT_RECENT_MS ago. */
 enum alert_change alert_store_merge(struct alert_store *store, struct wire_time now,
                                     const struct alert_update *update, enum alert_origin origin,
@@ -179,7 +181,7 @@ bool alert_reports_are_shared(const struct alert_reports *set);
 
 /* Returns true if a sender has reported a listed alert to this replica so recently that it does not
  * need a peer's annotations. */
-bool alert_slot_has_own_content(const struct alert_slot *slot, struct wire_time now);
+bool alert_slot_has_sender_content(const struct alert_slot *slot, struct wire_time now);
 
 /* ---- Gaps, in which this replica may have missed reports. Each call scans all alerts. ---- */
 
@@ -209,12 +211,13 @@ void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms);
  * have the alert only in that case. */
 bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot);
 
-/* Returns true if the alert has not been reported since a restart or, if only peers have received it,
- * since sharing with a peer ended. */
+/* Returns true if the alert has not been reported since a restart or, if only peers have received
+ * it, since sharing with a peer ended. */
 bool alert_store_predates_gap(const struct alert_store *store, const struct alert_slot *slot);
 
-/* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it has
- * not been reported since a gap, the target must have been known before that. A restored alert stops inhibiting when its rule has not confirmed it. */
+/* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it
+ * has not been reported since a gap, the target must have been known before that. A restored alert
+ * stops inhibiting when its rule has not confirmed it. */
 bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now);
 

@@ -18,8 +18,8 @@
  * - A1: LIST and RECORDS responses are produced by jobs. A step performs at most one slice of a
  *   job.
  * - A2: A peer has at most one list job, which a newer digest replaces, and FETCHES_MAX fetch jobs.
- * - A3: An alert is fetched at most once per round and hash, however many peers list it. If it does not
- *   arrive, the next round fetches it again.
+ * - A3: An alert is fetched at most once per round and hash, however many peers list it. If it does
+ *   not arrive, the next round fetches it again.
  * - A4: A peer drops a digest if it does not know the sender yet or considers it dead. A node
  *   therefore replies to a differing digest with its own, until that peer has responded once since
  *   it joined or since this process was suspended. The exchange terminates, because one of two
@@ -35,26 +35,26 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 
-#define VERSION        2
-#define ENTRY_BYTES    24
-#define NAME_BYTES_MAX 255
-#define PEERS_MAX      8192
-#define PEERS_FEW      4
+#define VERSION             2
+#define ENTRY_BYTES         24
+#define NAME_BYTES_MAX      255
+#define PEERS_MAX           8192
+#define SMALL_CLUSTER_PEERS 4
 
 /* The most peers that get a digest in one round. A larger cluster is sampled at random. */
-#define PEERS_ROUND   16
-#define ENTRIES_MAX   8192   /* The most entries in a LIST or FETCH message. */
-#define EXPIRING_MAX  32768  /* The most expiring alerts in a digest. */
-#define FETCHES_MAX   8      /* The most fetch jobs per peer. */
-#define WANTED_MAX    262144 /* The most alerts fetched in one round. */
-#define SLICE_ENTRIES 4096
-#define SLICE_RECORDS 256
+#define ROUND_PEERS_MAX 16
+#define ENTRIES_MAX     8192   /* The most entries in a LIST or FETCH message. */
+#define EXPIRING_MAX    32768  /* The most expiring alerts in a digest. */
+#define FETCHES_MAX     8      /* The most fetch jobs per peer. */
+#define WANTED_MAX      262144 /* The most alerts fetched in one round. */
+#define SLICE_ENTRIES   4096
+#define SLICE_RECORDS   256
 
 /* A RECORDS message is sent once it reaches this size. */
 #define RECORDS_BYTES (128u << 10)
 /* An alert counts as expiring if it ends within this many rounds. Two suffice if every peer gets
- * each digest. With sampling, a re-send spreads by a factor of PEERS_ROUND per round, so six rounds
- * cover thousands of peers. */
+ * each digest. With sampling, a re-send spreads by a factor of ROUND_PEERS_MAX per round, so six
+ * rounds cover thousands of peers. */
 #define ROUNDS_ALL    2
 #define ROUNDS_RANDOM 6
 
@@ -88,7 +88,7 @@ struct alert_sync {
     struct sync_peer **peers;
     size_t peers_count, peers_capacity;
     struct map by_name;
-    struct map64 wanted;
+    struct map64 wanted; /* The set of alert versions that were requested in this round (A3). */
     uint32_t round;
     size_t next_peer; /* The round-robin position among the peers. */
     bool more;        /* Jobs may remain. */
@@ -146,7 +146,7 @@ void alert_sync_out_deinit(struct alert_sync_out *out)
 
 /* Converts the messages' data pointers to offsets, or back. Offsets are used during a step, because
  * the buffer may be reallocated. */
-static void out_shift(struct alert_sync_out *out, bool to_pointers)
+static void convert_message_offsets(struct alert_sync_out *out, bool to_pointers)
 {
     for (size_t i = 0; i < out->count; i++) {
         struct str *bytes = &out->msgs[i].bytes;
@@ -230,7 +230,7 @@ static void peer_up(struct alert_sync *sync, struct str name)
 
     /* Start a round early for a peer that joins. The random delay keeps a large cluster from
      * contacting it all at once. */
-    const uint64_t delay_ms_max = sync->peers_count <= PEERS_FEW ? 50 : 1000;
+    const uint64_t delay_ms_max = sync->peers_count <= SMALL_CLUSTER_PEERS ? 50 : 1000;
     const int64_t delay_ms = (int64_t)rng_below(&sync->rng, delay_ms_max);
     sync->round_at = mono_min(sync->round_at, mono_add(sync->now, delay_ms));
 }
@@ -290,7 +290,8 @@ static void append_entry(void *arg, struct alert_sync_entry entry)
 /* Returns the time span within which an alert counts as expiring. */
 static int64_t expiry_horizon_ms(const struct alert_sync *sync)
 {
-    return ALERT_SYNC_INTERVAL_MS * (sync->peers_count <= PEERS_ROUND ? ROUNDS_ALL : ROUNDS_RANDOM);
+    return ALERT_SYNC_INTERVAL_MS *
+           (sync->peers_count <= ROUND_PEERS_MAX ? ROUNDS_ALL : ROUNDS_RANDOM);
 }
 
 /* Sends a digest to the first n peers. */
@@ -310,7 +311,8 @@ static void send_digest(struct alert_sync *sync, struct sync_peer *const *peers,
     counter_add(&sync->stats->digests_sent, n);
 }
 
-/* Sends the digest to a random sample of up to PEERS_ROUND peers and schedules the next round. */
+/* Sends the digest to a random sample of up to ROUND_PEERS_MAX peers and schedules the next
+ * round. */
 static void round_begin(struct alert_sync *sync)
 {
     const struct alert_sync_store *store = &sync->config.store;
@@ -321,7 +323,8 @@ static void round_begin(struct alert_sync *sync)
     if (sync->peers_count == 0)
         return;
 
-    size_t sample_count = min_size(sync->peers_count, PEERS_ROUND);
+    /* A partial Fisher-Yates shuffle moves the sample to the front of the array. */
+    size_t sample_count = min_size(sync->peers_count, ROUND_PEERS_MAX);
     for (size_t i = 0; i < sample_count; i++) {
         size_t j = i + rng_below(&sync->rng, sync->peers_count - i);
         struct sync_peer *peer = sync->peers[j];
@@ -393,7 +396,9 @@ static bool is_wanted(const struct alert_sync *sync, struct alert_sync_entry the
     if (ours.hash == 0) /* The alert is unknown here, or was resolved long ago. */
         return theirs.ends_at > sync->now_wall - ALERT_RECENT_MS &&
                !(store->was_rejected && store->was_rejected(store->arg, theirs.fp));
-    const uint64_t compared = ours.has_own_content ? ~ALERT_SYNC_CONTENT_BITS : UINT64_MAX;
+
+    /* Different annotations do not count while a sender keeps this replica's own up to date. */
+    const uint64_t compared = ours.has_sender_content ? ~ALERT_SYNC_CONTENT_BITS : UINT64_MAX;
     const bool differs = ((theirs.hash ^ ours.hash) & compared) != 0;
     const bool expires_here = ours.ends_at <= sync->now_wall + expiry_horizon_ms(sync);
     const bool lasts_longer_there =
@@ -485,6 +490,8 @@ static void run_list_job(struct alert_sync *sync, struct sync_peer *peer)
             store->bucket_list(store->arg, sync->now_wall, bucket, append_entry, &entries);
     }
 
+    /* Add the alerts that are about to expire on the peer and last longer here, unless their whole
+     * bucket is listed. */
     size_t examined = entries.count;
     for (; job->expiring_done < job->expiring_count && examined < SLICE_ENTRIES; examined++) {
         struct alert_sync_entry theirs = job->expiring[job->expiring_done++], ours;
@@ -568,7 +575,7 @@ void alert_sync_step(struct alert_sync *sync, mono_ms now, wall_ms now_wall,
     sync->now = now;
     sync->now_wall = now_wall;
     sync->out = out;
-    out_shift(out, false);
+    convert_message_offsets(out, /*to_pointers=*/false);
 
     switch (event->kind) {
     case ALERT_SYNC_TIMER:
@@ -593,7 +600,7 @@ void alert_sync_step(struct alert_sync *sync, mono_ms now, wall_ms now_wall,
 
     if (!mono_before(now, sync->round_at))
         round_begin(sync);
-    out_shift(out, true);
+    convert_message_offsets(out, /*to_pointers=*/true);
     sync->out = NULL;
 }
 

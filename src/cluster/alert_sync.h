@@ -9,8 +9,8 @@
  * 1. Every ALERT_SYNC_INTERVAL_MS, the node sends ALERT_SYNC_DIGEST to its tocsin peers, or to a
  *    sample of them in a large cluster. The digest has one hash per bucket of fingerprints and
  *    lists the alerts that are about to expire.
- * 2. The peer responds with ALERT_SYNC_LIST. It contains fingerprint, endsAt and hash of each alert in the
- *    buckets that differ, and for expiring alerts that last longer on the peer.
+ * 2. The peer responds with ALERT_SYNC_LIST. It contains fingerprint, endsAt and hash of each alert
+ *    in the buckets that differ, and for expiring alerts that last longer on the peer.
  * 3. The node sends ALERT_SYNC_FETCH for the alerts that have another hash or that it would lose.
  *    It receives all of their records in ALERT_SYNC_RECORDS and merges them. If its own records are
  *    the greater ones, the peer fetches them in its own round.
@@ -52,9 +52,10 @@ struct alert_sync_entry {
     uint64_t fp;
     wall_ms ends_at;
 
-    /* The result of alert_reports_hash(), with a hash of the annotations in ALERT_SYNC_CONTENT_BITS. */
+    /* The result of alert_reports_hash(), with a hash of the annotations in
+     * ALERT_SYNC_CONTENT_BITS. */
     uint64_t hash;
-    bool has_own_content; /* See alert_slot_has_own_content(). It is not transmitted. */
+    bool has_sender_content; /* See alert_slot_has_sender_content(). It is not transmitted. */
 };
 
 /* Access to the alert store. The callbacks are only invoked from alert_sync_step(). */
@@ -64,8 +65,8 @@ struct alert_sync_store {
     /* Computes out[bucket] ^= alert_sync_mix(fp, hash) for each alert whose hash is not 0. */
     void (*bucket_hashes)(void *arg, wall_ms now_wall, uint64_t out[ALERT_SYNC_BUCKETS]);
 
-    /* Calls visit for every alert and tombstone in the bucket, even if it resolved long ago, because the peer may
-     * have been down since then. */
+    /* Calls visit for every alert and tombstone in the bucket, even if it resolved long ago,
+     * because the peer may have been down since then. */
     void (*bucket_list)(void *arg, wall_ms now_wall, unsigned bucket,
                         void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
     /* Calls visit for firing alerts with ends_at <= before, at most `max` of them. */

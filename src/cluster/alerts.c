@@ -21,9 +21,9 @@ static const size_t SCAN_SLICE = 2000;
 
 /* ---- Rejected alerts ----
  *
- * A Bloom filter remembers the alerts from peers that a limit has rejected, so that anti-entropy does
- * not fetch them in every round. A false positive delays only a repair, until the filter is cleared.
- */
+ * A Bloom filter remembers the alerts from peers that a limit has rejected, so that anti-entropy
+ * does not fetch them in every round. A false positive delays only a repair, until the filter is
+ * cleared. */
 
 enum { FILTER_BITS = 20, FILTER_PROBES = 3 };
 
@@ -88,6 +88,7 @@ static void save_if_due(struct alert_engine *engine, struct engine_time now,
 
 mono_ms engine_scan_deadline(const struct alert_engine *engine)
 {
+    /* A scan that is in progress continues at once. */
     if (engine->saving.scan_cursor)
         return (mono_ms){ 0 };
     const mono_ms earliest = mono_add(engine->saving.scanned_at, SCAN_GAP_MS);
@@ -115,7 +116,8 @@ void engine_scan_alerts(struct alert_engine *engine, struct engine_time now)
     submit_records(engine);
 }
 
-/* Passes at most DISPATCH_ALERTS_MAX alerts to the dispatcher, and saves and reports the changes. */
+/* Passes at most DISPATCH_ALERTS_MAX alerts to the dispatcher, and saves and reports the
+ * changes. */
 static void apply_slice(struct alert_engine *engine, struct engine_time now,
                         struct dispatch_alert *alerts, size_t n, enum alert_origin origin)
 {
@@ -131,12 +133,14 @@ static void apply_slice(struct alert_engine *engine, struct engine_time now,
         if (!slot)
             continue;
         save_if_due(engine, now, slot);
-        if (alerts[i].change == ALERT_RESENT || alerts[i].change == ALERT_OLDER)
+        if (alerts[i].change == ALERT_RESENT || alerts[i].change == ALERT_IGNORED)
             continue;
 
         struct engine_effect *effect = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
         effect->alert = alert_retain(slot->value);
         effect->fires = alert_slot_state(slot, now.wall) != ALERT_RESOLVED;
+
+        /* An expiry counts from the end time, and a resolution from its receipt. */
         effect->ended = wire_time_to_ms(
             wire_time_cmp(slot->ends_at, slot->updated_at) > 0 ? slot->ends_at : slot->updated_at);
     }
@@ -243,7 +247,7 @@ static struct alert_sync_entry entry_of_slot(const struct alert_slot *slot, wall
         .fp = slot->fp,
         .ends_at = wire_time_to_ms(slot->ends_at),
         .hash = alert_reports_hash(slot->reports, at) & ~ALERT_SYNC_CONTENT_BITS,
-        .has_own_content = alert_slot_has_own_content(slot, at),
+        .has_sender_content = alert_slot_has_sender_content(slot, at),
     };
     if (alert_slot_state(slot, at) == ALERT_FIRING)
         entry.hash |= annotations_hash(slot->value) & ALERT_SYNC_CONTENT_BITS;

@@ -1,14 +1,14 @@
 /* Handles the outcome of the engine's disk jobs. It completes the requests that waited for a batch,
- * times them out if the disk stalls, and recovers from a failure. The invariants D1 to D3 are stated
- * in journal_writer.c. */
+ * times them out if the disk stalls, and recovers from a failure. The invariants D1 to D3 are
+ * stated in journal_writer.c. */
 #include "cluster/engine_int.h"
 
 static const int64_t STALL_CHECK_MS = 250;
 
 /* ---- Waiting requests ---- */
 
-/* Completes the requests with tickets up to last_ticket, which have been written. Returns their number.
- */
+/* Completes the requests with tickets up to last_ticket, which have been written. Returns their
+ * number. */
 static size_t complete_written(struct alert_engine *engine, struct engine_time now,
                                uint64_t last_ticket)
 {
@@ -18,7 +18,7 @@ static size_t complete_written(struct alert_engine *engine, struct engine_time n
         struct engine_request *request = engine_request_list_pop(&engine->writer.waiting);
         completed++;
         if (request->kind == ENGINE_PUT_ALERTS) {
-            engine_respond(engine, request, true);
+            engine_respond(engine, request, /*ok=*/true);
         } else {
             ASSERT(!engine->writer.unsynced ||
                    engine->disk.jobs[ENGINE_JOB_WRITE].batch.reserved); /* D1 */
@@ -28,7 +28,7 @@ static size_t complete_written(struct alert_engine *engine, struct engine_time n
     }
 
     if (silences_changed)
-        engine_run_dispatcher(engine, now, NULL);
+        engine_run_dispatcher(engine, now, /*event=*/NULL);
     engine_plan_blocked(engine, now);
     return completed;
 }
@@ -38,10 +38,11 @@ static size_t complete_written(struct alert_engine *engine, struct engine_time n
 static void complete_failed(struct alert_engine *engine, struct engine_time now,
                             uint64_t last_ticket, const struct err *why)
 {
+    /* Visit each request once. Those of a later batch return to the queue in their order. */
     for (size_t n = engine->writer.waiting.n; n > 0; n--) {
         struct engine_request *request = engine_request_list_pop(&engine->writer.waiting);
         if (request->kind == ENGINE_PUT_ALERTS)
-            engine_respond(engine, request, true);
+            engine_respond(engine, request, /*ok=*/true);
         else if (request->ticket <= last_ticket)
             engine_reject(engine, request, ERR_IO, why->text);
         else
@@ -70,7 +71,7 @@ static void time_out_requests(struct alert_engine *engine, struct engine_time no
     journal_withdraw(engine->journal);
     engine->disk.timed_out = true;
     err_set(&why, ERR_IO, "the disk has been unresponsive for %.0f s", seconds_since(now, since));
-    complete_failed(engine, now, UINT64_MAX, &why);
+    complete_failed(engine, now, /*last_ticket=*/UINT64_MAX, &why);
     ASSERT(engine->writer.waiting.n == 0 && engine->silence_requests.blocked.n == 0); /* D1 */
 }
 
@@ -182,7 +183,8 @@ void alert_engine_job_done(struct alert_engine *engine, struct engine_time now,
     } else if (job->kind == ENGINE_JOB_SNAPSHOT) {
         engine_snapshot_done(engine, now, job);
     } else if (!job->ok) {
+        /* ENGINE_JOB_SYNC has failed. It has no size, so one byte suffices for the test writes. */
         engine->writer.unsynced = true;
-        engine_disk_failed(engine, &job->err, 1);
+        engine_disk_failed(engine, &job->err, /*bytes=*/1);
     }
 }

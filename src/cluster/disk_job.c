@@ -1,5 +1,5 @@
-/* Performs the engine's disk jobs. This is the only part of the engine that runs on the disk thread,
- * and it uses nothing but the job. */
+/* Performs the engine's disk jobs. This is the only part of the engine that runs on the disk
+ * thread, and it uses nothing but the job. */
 #include "cluster/engine_int.h"
 
 /* Writes the next snapshot file, or removes the covered journal segments once all files are

@@ -52,7 +52,7 @@ static void put_alerts(struct alert_engine *engine, struct engine_time now,
      * buffered, no batch would complete the request. */
     if (engine->disk.failing || engine->disk.timed_out || engine->disk.records_dropped ||
         journal_buffered_bytes(engine->journal) == 0)
-        engine_respond(engine, request, true);
+        engine_respond(engine, request, /*ok=*/true);
     else
         engine_await_write(engine, request);
 }
@@ -63,7 +63,7 @@ void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
     request->since = now.mono;
     if (engine->stopping) {
         err_set(request->err, ERR_UNAVAILABLE, "the server is shutting down");
-        engine_respond(engine, request, false);
+        engine_respond(engine, request, /*ok=*/false);
     } else if (request->kind == ENGINE_PUT_ALERTS) {
         put_alerts(engine, now, request);
     } else {
@@ -132,7 +132,7 @@ static void collect_alerts(struct alert_engine *engine, struct engine_time now)
 void alert_engine_step(struct alert_engine *engine, struct engine_time now)
 {
     if (is_due(dispatch_deadline(engine->dispatch), now))
-        alert_engine_dispatch_event(engine, now, NULL);
+        alert_engine_dispatch_event(engine, now, /*event=*/NULL);
     engine_merge_step(engine, now);
     engine_check_stall(engine, now);
     engine_disk_step(engine, now);
@@ -154,10 +154,10 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
 {
     if (engine->merge_queue || engine->gc.running)
         return (mono_ms){ 0 };
-    mono_ms own = mono_min(engine->snapshot.next_at, engine->gc.regular_at);
-    own = mono_min(own, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
-    own = mono_min(own, engine->heartbeats.step_at);
-    return mono_min(mono_min(own, dispatch_deadline(engine->dispatch)),
+    mono_ms earliest = mono_min(engine->snapshot.next_at, engine->gc.regular_at);
+    earliest = mono_min(earliest, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
+    earliest = mono_min(earliest, engine->heartbeats.step_at);
+    return mono_min(mono_min(earliest, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
 
@@ -200,7 +200,7 @@ void alert_engine_free(struct alert_engine *engine)
         return;
     alert_engine_output_reset(engine);
     engine_merge_queue_free(engine);
-    engine_heartbeats_configure(engine, NULL);
+    engine_heartbeats_configure(engine, /*config=*/NULL);
     metric_stats_deinit(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
 
     journal_close(engine->journal);
@@ -253,7 +253,7 @@ void alert_engine_reject_pending(struct alert_engine *engine)
     while ((request = engine_request_list_pop(&engine->writer.waiting)) != NULL ||
            (request = engine_request_list_pop(&engine->silence_requests.blocked)) != NULL) {
         if (request->kind == ENGINE_PUT_ALERTS)
-            engine_respond(engine, request, true);
+            engine_respond(engine, request, /*ok=*/true);
         else
             engine_reject(engine, request, ERR_UNAVAILABLE, "the server is shutting down");
     }

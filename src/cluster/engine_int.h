@@ -28,7 +28,8 @@ enum journal_type { /* The types of journal records. See docs/formats/journal.md
                     JOURNAL_ALERTS = 4,
                     /* Padding that tests whether a write of this size succeeds. */
                     JOURNAL_TEST_WRITE = 5,
-                    /* Like JOURNAL_ALERTS, for the record kinds that format version 1 does not have. */
+                    /* Like JOURNAL_ALERTS, for the record kinds that format version 1 does not
+                     * have. */
                     JOURNAL_SOURCES = 6,
 };
 
@@ -191,7 +192,8 @@ void engine_log(struct alert_engine *engine, enum log_level level, const char *t
 
 /* ---- dispatcher.c ---- */
 
-/* Runs a step of the dispatcher and journals its changes. event may be NULL, as for dispatch_step(). */
+/* Runs a step of the dispatcher and journals its changes. event may be NULL, as for
+ * dispatch_step(). */
 void engine_run_dispatcher(struct alert_engine *engine, struct engine_time now,
                            const struct dispatch_event *event);
 

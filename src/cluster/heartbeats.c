@@ -1,9 +1,9 @@
 /* Records heartbeats, and fires HeartbeatMissed while one is overdue.
  *
- * The time of the last heartbeat is the timestamp of a notification log entry. The log already keeps
- * the latest timestamp of each key, persists it and replicates it, also through Alertmanager peers.
- * A second entry records when the cluster began to expect the heartbeat, so that restarts do not
- * postpone the alert for one that never arrives. docs/formats/snapshots.md has the keys.
+ * The time of the last heartbeat is the timestamp of a notification log entry. The log already
+ * keeps the latest timestamp of each key, persists it and replicates it, also through Alertmanager
+ * peers. A second entry records when the cluster began to expect the heartbeat, so that restarts do
+ * not postpone the alert for one that never arrives. docs/formats/snapshots.md has the keys.
  *
  * Every replica derives the alert from these entries and submits it as the anonymous source. A
  * resolution by any replica therefore ends it, even if the replica that fired it has failed. */
@@ -29,7 +29,8 @@ struct heartbeat {
         struct buf key;
         wall_ms logged; /* The timestamp that was last read, or 0. */
 
-        /* That time by the local clock. A peer's clock must neither raise nor suppress the alert. */
+        /* That time by the local clock. A peer's clock must neither raise nor suppress the
+         * alert. */
         wall_ms at;
     } entries[ENTRY_KINDS];
 };
@@ -42,7 +43,8 @@ static struct nflog_receiver entry_receiver(const struct heartbeat *heartbeat, e
                                     kind == ENTRY_RECEIVED ? STR("received") : STR("expected"), 0 };
 }
 
-/* Returns the time of an entry, or 0 if there is none. */
+/* Updates the cache from the notification log. Returns the time of the entry by the local clock, or
+ * 0 if there is none. */
 static wall_ms entry_read(const struct alert_engine *engine, struct engine_time now,
                           struct heartbeat_entry *cached)
 {
@@ -86,8 +88,8 @@ static int64_t entry_life_ms(const struct heartbeat *heartbeat)
     return 2 * heartbeat->config->timeout_ms + ALERT_LIFETIME_MS;
 }
 
-/* Sets an entry to the current time. The timestamp advances by at least a millisecond, so that peers
- * see a change even if the stored one is in the future. */
+/* Sets an entry to the current time. The timestamp advances by at least a millisecond, so that
+ * peers see a change even if the stored one is in the future. */
 static void entry_write(struct alert_engine *engine, struct engine_time now,
                         struct heartbeat *heartbeat, enum entry_kind kind)
 {
@@ -101,7 +103,7 @@ static void entry_write(struct alert_engine *engine, struct engine_time now,
                                            wire_time_add_ms(at, entry_life_ms(heartbeat)) };
 
     struct buf record = { 0 };
-    nflog_log(engine->nflog, at, &entry, 0, &record);
+    nflog_log(engine->nflog, at, &entry, /*repeat_interval_ms=*/0, &record);
     publish_record(engine, &record);
     entry_read(engine, now, cached);
 }
@@ -154,6 +156,9 @@ void engine_heartbeats_receive(struct alert_engine *engine, struct engine_time n
             continue;
 
         entry_write(engine, now, heartbeat, ENTRY_RECEIVED);
+
+        /* A HeartbeatMissed alert may be firing, so resolve it without waiting for the next
+         * poll. */
         if (alert_store_get(engine->alerts, heartbeat->alert))
             engine->heartbeats.step_at = now.mono;
     }
@@ -210,11 +215,12 @@ static void resolve_alert(struct alert_engine *engine, struct engine_time now,
     put_alert(engine, now, heartbeat, starts_at, now.wall);
 }
 
-/* Brings one heartbeat's entries and alert up to date. Returns the time until it is due, or POLL_MS if
- * it is missed. */
+/* Brings one heartbeat's entries and alert up to date. Returns the time until it is due, or POLL_MS
+ * if it is missed. */
 static int64_t evaluate(struct alert_engine *engine, struct engine_time now,
                         struct heartbeat *heartbeat)
 {
+    /* Without either entry, the heartbeat is new to the cluster and its timeout starts now. */
     if (status_of(engine, now, heartbeat).due_at == 0)
         entry_write(engine, now, heartbeat, ENTRY_EXPECTED);
     const struct heartbeat_status status = status_of(engine, now, heartbeat);
@@ -230,8 +236,8 @@ static int64_t evaluate(struct alert_engine *engine, struct engine_time now,
         return POLL_MS;
     }
 
-    /* The alert starts at the due time. If that is about the same here, a peer's clock is merely a
-     * little ahead, and no heartbeat has arrived. */
+    /* Resolve the alert only if a heartbeat has moved the due time past the alert's start. If the
+     * two are about equal, a peer whose clock is a little ahead has merely fired it first. */
     if (is_open &&
         status.due_at > wire_time_to_ms(slot->value->starts_at) + granularity_ms(heartbeat) / 2)
         resolve_alert(engine, now, heartbeat, wire_time_to_ms(slot->value->starts_at));

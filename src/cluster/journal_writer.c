@@ -3,7 +3,8 @@
  *
  * - D1: A request that changed state completes after the batch with its records has been written,
  *   and for silences also synced. If the disk fails or stalls, posted alerts succeed anyway, and
- *   silence requests fail and have their records cancelled, unless those reached the journal's reserve.
+ *   silence requests fail and have their records cancelled, unless those reached the journal's
+ *   reserve.
  * - D2: At most one batch is outstanding. A batch that no request waits for starts at least
  *   GATHER_MS after the previous one. A batch with a silence request is synced at once, and other
  *   data every ENGINE_SYNC_INTERVAL_MS.
@@ -74,7 +75,8 @@ void engine_journal_append(struct alert_engine *engine, enum journal_type type, 
         return;
     }
 
-    if (journal_append(engine->journal, (uint8_t)type, record, NULL, &err) ||
+    /* A full buffer is logged only for the first record that it drops. */
+    if (journal_append(engine->journal, (uint8_t)type, record, /*ticket=*/NULL, &err) ||
         engine->disk.records_dropped)
         return;
     engine->disk.records_dropped = true;
@@ -102,7 +104,8 @@ static void write_batch(struct alert_engine *engine, struct engine_time now)
         !journal_next_batch(engine->journal, &job->batch))
         return;
 
-    /* Only a batch that contains proposed records is synced. Each segment has its own batch. */
+    /* Only a batch with proposed records, which are silences and test writes, is synced. They
+     * follow the appended records. */
     job->sync = job->batch.bytes.n > job->batch.appended_bytes;
     engine->writer.has_silence = false;
     engine_post_job(engine, now, ENGINE_JOB_WRITE);
@@ -163,8 +166,11 @@ static void start_test_write(struct alert_engine *engine, struct engine_time now
     struct err full;
     buf_reset(&engine->scratch);
     buf_fill(&engine->scratch, 0, bytes);
-    if (journal_propose(engine->journal, JOURNAL_TEST_WRITE, buf_view(&engine->scratch), NULL,
-                        &full) ||
+
+    /* If the buffer of a failing disk has no room for the padding, its records serve as the
+     * test. */
+    if (journal_propose(engine->journal, JOURNAL_TEST_WRITE, buf_view(&engine->scratch),
+                        /*ticket=*/NULL, &full) ||
         engine->disk.failing)
         write_batch(engine, now);
 }
@@ -173,7 +179,7 @@ void alert_engine_probe_disk(struct alert_engine *engine, struct engine_time now
 {
     bool idle = !mono_before(now.mono, mono_add(engine->writer.written_at, PROBE_INTERVAL_MS));
     if (idle && !engine->disk.failing && !engine->disk.outstanding[ENGINE_JOB_WRITE])
-        start_test_write(engine, now, 1);
+        start_test_write(engine, now, /*bytes=*/1);
 }
 
 /* ---- Disk failures ---- */

@@ -40,7 +40,7 @@ static struct str merge_slice(struct alert_engine *engine, struct engine_time no
     ASSERT(consumed > 0 && consumed <= bytes.n);
 
     *changed = context.changed;
-    engine_run_dispatcher(engine, now, NULL);
+    engine_run_dispatcher(engine, now, /*event=*/NULL);
     return str_from(bytes, consumed);
 }
 

@@ -185,6 +185,7 @@ void peer_status_receive(struct peer_status_table *table, mono_ms now, struct st
     if (!decode_status(text, &status, &clock, &leaving) || str_eq(status.name, self))
         return;
 
+    /* Another name at the same address is the same peer before a restart. */
     for (size_t k = table->n; k-- > 0;)
         if (status.address.n && str_eq(table->v[k]->status.address, status.address) &&
             !str_eq(table->v[k]->status.name, status.name))
@@ -251,7 +252,7 @@ static void copy_strings(struct arena *arena, struct replica_status *status)
 
 /* Returns true if a member has the node's name, or has its address because it restarted under a new
  * name. */
-static bool is_replaced(const struct replica_view *view, const struct replica_status *status)
+static bool is_in_view(const struct replica_view *view, const struct replica_status *status)
 {
     for (size_t i = 0; i < view->members_count; i++)
         if (str_eq(view->members[i].name, status->name) ||
@@ -279,20 +280,21 @@ struct replica_status *peer_status_list(struct peer_status_table *table, struct 
         statuses[n].address = member->address;
         statuses[n].up = true;
     }
-    if (!is_replaced(view, self)) { /* Clustering is disabled or has not started yet. */
+    if (!is_in_view(view, self)) { /* Clustering is disabled or has not started yet. */
         statuses[n] = *self;
         statuses[n++].up = true;
     }
     for (size_t i = 0; i < n; i++)
         copy_strings(arena, &statuses[i]);
 
+    /* Add the missing peers, which have sent a status but are no longer members. */
     for (size_t i = 0; i < table->n;) {
         const struct peer_entry *entry = table->v[i];
         if (now.ms - entry->last_seen.ms > table->missing_ms) {
             remove_entry(table, i);
             continue;
         }
-        if (!is_replaced(view, &entry->status)) {
+        if (!is_in_view(view, &entry->status)) {
             statuses[n] = status_of(entry, now, wall);
             copy_strings(arena, &statuses[n++]);
         }

@@ -149,6 +149,8 @@ void replica_advance_startup(struct replica *replica, struct startup_event event
 {
     const enum startup_action action =
         startup_transition(&replica->startup, replica->now.mono, event);
+
+    /* The dispatcher must learn of every suspension, even of one that does not change the phase. */
     const bool hold = replica->startup.phase == REPLICA_SYNCING;
     if (event.kind == STARTUP_ON_SUSPENDED)
         dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_PAUSED,

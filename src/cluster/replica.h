@@ -22,9 +22,9 @@
  * 2. For each event, call replica_step() and perform the returned effects in order.
  * 3. After each batch of events, send REPLICA_FLUSH. Then schedule REPLICA_TIMER for
  *    replica_deadline().
- * 4. To shut down, send REPLICA_QUIESCE, then GOSSIP_LEAVE to the gossip side, and REPLICA_STOP once
- *    that side has left. When replica_is_done() returns true, send REPLICA_CLOSE. To simulate a
- *    crash, drop the outstanding disk jobs and call replica_free() at any point.
+ * 4. To shut down, send REPLICA_QUIESCE, then GOSSIP_LEAVE to the gossip side, and REPLICA_STOP
+ *    once that side has left. When replica_is_done() returns true, send REPLICA_CLOSE. To simulate
+ *    a crash, drop the outstanding disk jobs and call replica_free() at any point.
  *
  * The replica reads no clock, and all randomness derives from its options. It detects a suspension
  * by itself, from a step that is long overdue or a jump of the wall clock. Unless noted, the
@@ -40,8 +40,8 @@ struct replica;
 /* ---- Lifecycle ---- */
 
 struct replica_options {
-    /* engine.clustered must be set if the replica has a gossip side. engine.dispatch.peer_timeout_ms
-     * is --cluster.peer-timeout in that case, and 0 otherwise. */
+    /* engine.clustered must be set if the replica has a gossip side.
+     * engine.dispatch.peer_timeout_ms is --cluster.peer-timeout in that case, and 0 otherwise. */
     struct alert_engine_options engine;
     struct str name;    /* The name of the gossip node, or empty without clustering. */
     struct str version; /* The version that peers show for this replica. */
@@ -81,7 +81,8 @@ void replica_free(struct replica *replica);
 /* An opaque message from the gossip side to the alert side. */
 struct replica_message;
 
-/* Frees a message that will not be delivered. message may be NULL. It may be called on any thread. */
+/* Frees a message that will not be delivered. message may be NULL. It may be called on any
+ * thread. */
 void replica_message_free(struct replica_message *message);
 
 /* Connects a gossip node to a replica. The callbacks run on the gossip thread. */
@@ -126,8 +127,8 @@ enum replica_event_kind {
     REPLICA_CLOSE,      /* Completes the pending requests. Must be the last event. */
 };
 
-/* Summarizes the recording and alerting rules that a replica has loaded. Both fields are 0 if it has
- * no Prometheus component or has not loaded its rules yet. */
+/* Summarizes the recording and alerting rules that a replica has loaded. Both fields are 0 if it
+ * has no Prometheus component or has not loaded its rules yet. */
 struct replica_rules {
     uint64_t hash, count;
 };
@@ -159,7 +160,8 @@ struct replica_member {
 enum replica_effect_kind {
     REPLICA_EFFECT_GOSSIP, /* Pass `gossip` to gossip_node_step(). */
 
-    /* Perform `notify`, which is NOTIFY_ATTEMPT, NOTIFY_CANCEL, NOTIFY_WITHDRAW or NOTIFY_NOTICE. */
+    /* Perform `notify`, which is NOTIFY_ATTEMPT, NOTIFY_CANCEL, NOTIFY_WITHDRAW or
+     * NOTIFY_NOTICE. */
     REPLICA_EFFECT_NOTIFY,
 
     /* Perform `engine`, which has any kind except ENGINE_EFFECT_BROADCAST and ENGINE_EFFECT_RELAY.

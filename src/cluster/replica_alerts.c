@@ -1,9 +1,10 @@
 /* The exchange of alerts with tocsin peers. This file runs anti-entropy (alert_sync.h) and passes
  * the records that peers send to the engine.
  *
- * Records contain what their writer concluded from its clock. Every message therefore starts with the
- * time of that clock, and is discarded if the local one differs too much. The same check discards the
- * messages that waited while this process was suspended. Anti-entropy repairs both later. */
+ * Records contain what their writer concluded from its clock. Every message therefore starts with
+ * the time of that clock, and is discarded if the local one differs too much. The same check
+ * discards the messages that waited while this process was suspended. Anti-entropy repairs both
+ * later. */
 #include "cluster/replica_int.h"
 
 #include "base/bytes.h"
@@ -28,6 +29,9 @@ static bool check_stamp(struct replica *replica, struct str message)
         return true;
 
     counter_add(&replica->stats.messages_mistimed, 1);
+
+    /* The message may have held renewals, so the store treats the peer as lost. That scans all
+     * alerts and is therefore rate-limited. */
     if (replica_is_due(replica, replica->discard_reported_until)) {
         replica->discard_reported_until = mono_add(replica->now.mono, ALERT_CLOCK_TOLERANCE_MS);
         alert_store_sharing_ended(alert_engine_alerts(replica->engine), replica->now.wall,

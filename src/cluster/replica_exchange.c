@@ -26,6 +26,8 @@ bool replica_exchange_encode(struct replica *replica, struct replica_message *me
     static const struct str keys[] = { STR_INIT("sil"), STR_INIT("nfl") };
     const struct replicated_state *from =
         alert_engine_replicated_state(replica->engine, keys[message->part]);
+
+    /* encode() returns false once the part is complete. */
     if (!from->encode(from->state, &message->cursor, STATE_SLICE_BYTES, &message->part_data)) {
         size_t begin = pb_begin(&message->bytes, 1);
         pb_write_str(&message->bytes, 1, keys[message->part]);

@@ -129,7 +129,8 @@ struct replica_effect *replica_add_effect(struct replica *replica, enum replica_
  * dropped without clustering, or if it has one of tocsin's keys and extensions are disabled. */
 void replica_to_gossip(struct replica *replica, struct gossip_event event);
 
-/* Sends a copy of bytes to the named tocsin peer, or to all if `to` is empty. key must be static. */
+/* Sends a copy of bytes to the named tocsin peer, or to all if `to` is empty. key must be
+ * static. */
 void replica_send(struct replica *replica, struct str to, struct str key, struct str bytes);
 
 /* Applies an event of the startup sequence and performs the resulting action. */

@@ -2,10 +2,9 @@
  * complete view. This file remembers which peers run tocsin, and derives the list of members that
  * the dispatcher uses to decide when it sends.
  *
- * It also decides what the replica shares with each peer, from the metadata of both (gossip/meta.h).
- * A peer that delivers differently gets no alerts.
- * The gossip side applies the same rule to each
- * message that carries alerts. */
+ * It also decides what the replica shares with each peer, from the metadata of both
+ * (gossip/meta.h). A peer that delivers differently gets no alerts. The gossip side applies the
+ * same rule to each message that carries alerts. */
 #include "cluster/replica_int.h"
 
 #include "base/mem.h"
@@ -59,7 +58,8 @@ static void update_sharing(struct replica *replica, const struct replica_member 
     const bool differs = member->sharing == GOSSIP_SHARING_CONFIG_DIFFERS && meta->delivery_hash;
     set_sharing(replica, peer, member->sharing == GOSSIP_SHARING_ACTIVE);
     if (differs && !peer->differs) {
-        /* The peers that still share alerts restore the copies that came from them. */
+        /* The store does not know which peer a copy came from, so it withdraws all copies. A round
+         * of anti-entropy restores those of the peers that still share alerts. */
         alert_store_sharing_ended(alert_engine_alerts(replica->engine), replica->now.wall,
                                   ALERT_PEER_DIFFERS);
         replica_alerts_sync(replica, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
@@ -93,7 +93,7 @@ void replica_member_changed(struct replica *replica, const struct replica_messag
         buf_str(&known->name, message->name);
         map_put(&replica->tocsin, buf_view(&known->name), known);
     } else if (!message->up && known) {
-        set_sharing(replica, known, false);
+        set_sharing(replica, known, /*shares_alerts=*/false);
         map_remove(&replica->tocsin, message->name);
         tocsin_member_free(known);
     }
@@ -195,7 +195,7 @@ void replica_view_changed(struct replica *replica, struct replica_message *messa
 void replica_stand_alone(struct replica *replica)
 {
     const struct sender_member self = { .name = STR("self") };
-    apply_members(replica, &(struct sender_members){ &self, 1, 0 }, true);
+    apply_members(replica, &(struct sender_members){ &self, 1, 0 }, /*settled=*/true);
 }
 
 const struct replica_view *replica_view(const struct replica *replica)

@@ -33,7 +33,7 @@ static const int64_t REPLAY_GC_INTERVAL_MS = 5000;
 
 struct restoring {
     struct alert_engine *engine;
-    struct wire_time alive, now;
+    struct wire_time alive, now; /* The previous process is known to have run until `alive`. */
     wall_ms next_gc_at; /* The time of the records from which the replay may collect again. */
     struct arena arena;
     bool skips_alerts; /* The current journal segment has a newer format version. */
@@ -427,20 +427,20 @@ static bool begin_journal(struct alert_engine *engine, struct engine_time now, s
                           struct err *err)
 {
     struct journal_batch batch;
-    struct err full = { 0 };
+    struct err write_err = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     journal_replica_id(engine);
     bool has_batch = journal_next_batch(engine->journal, &batch);
     ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
-    bool ok = journal_write(engine->journal, &batch, true, &full);
+    bool ok = journal_write(engine->journal, &batch, /*sync=*/true, &write_err);
     journal_done(engine->journal, &batch);
 
-    if (!ok && full.code != ERR_LIMIT) {
-        *err = full;
+    if (!ok && write_err.code != ERR_LIMIT) {
+        *err = write_err;
         return err_wrap(err, "storage path \"%.*s\" cannot be written", STR_ARG(dir));
     }
     if (!ok)
-        engine_disk_failed(engine, &full, 1);
+        engine_disk_failed(engine, &write_err, /*bytes=*/1);
     return true;
 }
 
@@ -485,7 +485,8 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     alert_store_restored(engine->alerts, restore.alive, now.wall);
     log_restored(engine, &stats);
 
-    /* The alerts that became uncertain are journaled before the record that ends the downtime. */
+    /* Journal the alerts that the downtime has made uncertain before begin_journal() records the
+     * current time. After another crash, the downtime could no longer be derived from that time. */
     do
         engine_scan_alerts(engine, now);
     while (engine->saving.scan_cursor);

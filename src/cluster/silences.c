@@ -21,7 +21,7 @@ void engine_reject(struct alert_engine *engine, struct engine_request *request, 
         map_remove(&engine->silence_requests.uncommitted, id);
     silence_changes_deinit(&request->changes);
     err_set(request->err, code, "%s", why);
-    engine_respond(engine, request, false);
+    engine_respond(engine, request, /*ok=*/false);
 }
 
 /* Proposes all changes of a request as one journal record, which makes them atomic. */
@@ -89,7 +89,7 @@ void engine_commit_silence(struct alert_engine *engine, struct engine_request *r
     }
 
     silence_changes_deinit(&request->changes);
-    engine_respond(engine, request, true);
+    engine_respond(engine, request, /*ok=*/true);
 }
 
 void engine_plan_blocked(struct alert_engine *engine, struct engine_time now)

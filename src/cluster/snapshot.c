@@ -91,7 +91,7 @@ static void end_alerts(struct alert_engine *engine, struct engine_file *files)
     struct alert_reports *set;
     fingerprint fp;
     for (size_t cursor = 0; (set = alert_store_next_tombstone(engine->alerts, &cursor, &fp));)
-        alert_record_write(out, fp, set, NULL, ALERT_TO_DISK);
+        alert_record_write(out, fp, set, /*content=*/NULL, ALERT_TO_DISK);
 
     alert_store_write_notified(engine->alerts, &notified);
     for (struct str rest = buf_view(&notified); rest.n;
@@ -147,6 +147,8 @@ static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
 void engine_snapshot_step(struct alert_engine *engine, struct engine_time now)
 {
     struct engine_file *files = engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files;
+
+    /* SNAP_IDLE and SNAP_WRITING always return here, because other events end them. */
     if (work_on_phase(engine, now, files))
         return;
 
@@ -184,6 +186,8 @@ void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
     } else {
         gauge_set(&silence_stats->snapshot_size, (double)job->files[ENGINE_FILE_SILENCES].bytes.n);
         gauge_set(&log_stats->snapshot_size, (double)job->files[ENGINE_FILE_NFLOG].bytes.n);
+
+        /* The files are not timed separately, so each gets an equal share of the write time. */
         histogram_observe(&silence_stats->snapshot_duration,
                           engine->snapshot.phase_seconds[SNAP_SILENCES] +
                               job->seconds / ENGINE_FILES);

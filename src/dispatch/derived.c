@@ -1,19 +1,19 @@
 /* Implements escalation and fallback on top of the derived routes of route.h.
  *
  * An alert is a member of the groups of all its derived routes from the start. Those groups are
- * flushed like any other, which gives them muting, deduplication, failover, retries and resolutions.
- * This file adds two things:
+ * flushed like any other, which gives them muting, deduplication, failover, retries and
+ * resolutions. This file adds two things:
  *
- * - Selection. A flush notifies only the alerts that are due. An alert is due for an escalation step
- *   once the step's `after` has passed on its escalation timer, unless it is acknowledged.
- *   It is due for a fallback while the primary's delivery is overdue.
+ * - Selection. A flush notifies only the alerts that are due. An alert is due for an escalation
+ *   step once the step's `after` has passed on its escalation timer, unless it is acknowledged. It
+ *   is due for a fallback while the primary's delivery is overdue.
  * - Timers. A group is also flushed when an alert becomes due. An additional flush is harmless,
  *   because it is deduplicated.
  *
  * An escalation timer (struct alert_escalation) is stored and replicated with its alert. It starts
- * at the first flush of the configured route in which the alert is firing and not muted, and stops at
- * the first in which it is resolved. Flapping between flushes therefore does not affect it. A new
- * incident starts the steps again if it is notified, or if it ends an acknowledgement.
+ * at the first flush of the configured route in which the alert is firing and not muted, and stops
+ * at the first in which it is resolved. Flapping between flushes therefore does not affect it. A
+ * new incident starts the steps again if it is notified, or if it ends an acknowledgement.
  *
  * A fallback group has failing_since, which is local to the replica and is persisted with the
  * group's timer. */
@@ -41,7 +41,8 @@ static bool is_acknowledged_since(struct dispatch *dispatcher, const struct aler
                           dispatcher->wall) != NULL;
 }
 
-/* Returns from when the group notifies an alert, disregarding acknowledgements, or 0 if it is not going to. */
+/* Returns from when the group notifies an alert, disregarding acknowledgements, or 0 if it is not
+ * going to. */
 static wall_ms due_at(const struct dispatch *dispatcher, const struct group *group,
                       const struct alert_slot *slot)
 {
@@ -67,7 +68,8 @@ static bool has_passed(const struct dispatch *dispatcher, wall_ms due)
     return due != 0 && due <= wire_time_to_ms(dispatcher->wall);
 }
 
-/* Makes sure that the group is flushed at a wall-clock time, or as soon as its batch is complete. */
+/* Makes sure that the group is flushed at a wall-clock time, or as soon as its batch is
+ * complete. */
 static void flush_at(struct dispatch *dispatcher, struct group *group, wall_ms due)
 {
     const int64_t wait_ms = max_i64(due - wire_time_to_ms(dispatcher->wall), 0);
@@ -106,7 +108,8 @@ static bool has_steps(const struct group *group)
     return group->route->kind == ROUTE_CONFIGURED && group->route->escalation_id != 0;
 }
 
-/* Starts the timers of the alerts that the flush of the group has to notify, and schedules their steps. */
+/* Starts the timers of the alerts that the flush of the group has to notify, and schedules their
+ * steps. */
 static void start_timers(struct dispatch *dispatcher, const struct group *group)
 {
     size_t n;
@@ -129,7 +132,7 @@ static void start_timers(struct dispatch *dispatcher, const struct group *group)
             struct group *step =
                 route->step ? dispatch_group_find(dispatcher, route, group->fp) : NULL;
             if (step)
-                dispatch_derived_alert_updated(dispatcher, step, slot, true);
+                dispatch_derived_alert_updated(dispatcher, step, slot, /*is_new=*/true);
         }
     }
 }
@@ -152,7 +155,8 @@ void dispatch_escalation_stop_resolved(struct dispatch *dispatcher, const struct
     }
 }
 
-/* Follows a delivery that has waited, and sends newer states than those of its flush. */
+/* Stops and starts timers again when a delivery has something to send. After a wait, it may send
+ * newer alert states than those with which its flush began. */
 static void update_timers(struct dispatch *dispatcher, const struct group *group)
 {
     size_t n;
@@ -161,8 +165,8 @@ static void update_timers(struct dispatch *dispatcher, const struct group *group
     start_timers(dispatcher, group);
 }
 
-/* Starts the steps again if a timer belongs to an earlier incident, and the primary receiver is going
- * to be notified of the new one or had acknowledged the earlier one. */
+/* Starts the steps again if a timer belongs to an earlier incident, and the primary receiver is
+ * going to be notified of the new one or had acknowledged the earlier one. */
 static void restart_for_new_incident(struct dispatch *dispatcher, const struct group *group,
                                      struct alert_slot *slot)
 {
@@ -170,7 +174,10 @@ static void restart_for_new_incident(struct dispatch *dispatcher, const struct g
     if (!timer || !timer->started_at || timer->started_at >= slot->incident.seen_at)
         return;
 
-    /* A replica that was down may report long afterwards that it withheld a resolution. */
+    /* If the new incident is notified again, the timer stops, and the next flush starts it. That
+     * applies only to a recent incident, because a replica that was down may report reopened_at
+     * long afterwards. If only the earlier incident is acknowledged, the timer counts from the new
+     * one. */
     const bool is_recent = wire_time_to_ms(dispatcher->wall) - slot->incident.seen_at <=
                            group->route->group_interval_ms;
     if (is_recent && timer->started_at < slot->incident.reopened_at)
@@ -192,6 +199,9 @@ void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *g
     if (group->route->step)
         restart_for_new_incident(dispatcher, group, slot);
     const wall_ms due = due_at(dispatcher, group, slot);
+
+    /* The last flush has covered the due times up to checked_at, but not an alert that has joined
+     * an escalation step since then. */
     if (due != 0 && (due > group->checked_at || (is_new && group->route->kind == ROUTE_ESCALATION)))
         flush_at(dispatcher, group, due);
 }
@@ -217,8 +227,8 @@ size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group 
     }
     group->checked_at = wire_time_to_ms(dispatcher->wall);
 
-    /* Alerts that arrived one by one also become due one by one. They are batched for group_wait, or a
-     * storm would cause one notification per alert. */
+    /* Alerts that arrived one by one also become due one by one. They are batched for group_wait,
+     * or a storm would cause one notification per alert. */
     if (newly_due && group->route->step)
         group->batch_until = mono_add(dispatcher->now, group->route->group_wait_ms);
     if (next)
@@ -226,6 +236,7 @@ size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group 
     return newly_due;
 }
 
+/* Returns true if the flush left out a due alert because it is muted, acknowledged or uncertain. */
 static bool has_withheld_alert(const struct dispatch *dispatcher, const struct group *group,
                                const struct notify_flush *flush)
 {
@@ -274,10 +285,15 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
     case NOTIFY_PROGRESS_NEEDED:
         if (has_steps(group))
             update_timers(dispatcher, group);
+
+        /* The primary counts as failing from the time it has something to send until a flush
+         * succeeds. */
         if (fallback)
             start_failing(dispatcher, fallback, now);
         break;
     case NOTIFY_PROGRESS_REJECTED:
+        /* A permanent error ends the wait, so date the failure back by its whole length. The time
+         * must not be 0, which means no failure. */
         if (fallback) {
             start_failing(dispatcher, fallback,
                           max_i64(now - fallback->route->fallback_after_ms, 1));

@@ -15,8 +15,9 @@
  *   alerts. If work remains, the deadline is already due.
  * - D4: Each configuration has a stamp. A route cache entry with another stamp is stale and is
  *   replaced when it is next used.
- * - D5: Nothing is flushed while loading, so loading must be short. A reload therefore first matches
- *   the stored alerts against the new routes, while the previous configuration keeps notifying. */
+ * - D5: Nothing is flushed while loading, so loading must be short. A reload therefore first
+ *   matches the stored alerts against the new routes, while the previous configuration keeps
+ *   notifying. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -165,6 +166,8 @@ static size_t groups_cost(const struct dispatch *dispatcher)
     if (dispatcher->memory.renderings > alerts)
         bytes += (dispatcher->memory.renderings - alerts) *
                  alert_budget_copy_bytes(alert_store_budget(dispatcher->alerts));
+
+    /* Until the groups are rebuilt, their previous cost stays reserved. */
     return dispatcher->phase != PHASE_RUNNING && dispatcher->memory.previous_bytes > bytes
                ? dispatcher->memory.previous_bytes
                : bytes;
@@ -203,6 +206,8 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
     }
 
     ASSERT(dispatcher->timers.count == 0);
+
+    /* A new stamp invalidates all route cache entries, which point to these groups (D4). */
     dispatcher->stamp = (uint32_t)alert_store_stamp(dispatcher->alerts);
     dispatcher->due.first = dispatcher->due.last = NULL;
     dispatcher->groups_count = 0;
@@ -367,8 +372,8 @@ static void on_alerts(struct dispatch *dispatcher, struct dispatch_alert *alerts
         if (alerts[i].change == ALERT_NEW)
             events_alert_created(dispatcher->options.events, dispatcher->wall,
                                  alerts[i].slot->value, alerts[i].slot->ends_at);
-        if (!alerts[i].slot || alerts[i].change == ALERT_OLDER || dispatcher->phase == PHASE_IDLE ||
-            dispatcher->phase == PHASE_STOPPED)
+        if (!alerts[i].slot || alerts[i].change == ALERT_IGNORED ||
+            dispatcher->phase == PHASE_IDLE || dispatcher->phase == PHASE_STOPPED)
             continue;
 
         if (routing_steps(dispatcher) < steps_end ||
@@ -383,6 +388,8 @@ static void on_alerts(struct dispatch *dispatcher, struct dispatch_alert *alerts
         return;
     counter_add(&dispatcher->stats.writes_dispatcher, count);
     counter_add(&dispatcher->stats.writes_inhibitor, count);
+
+    /* The batch is timed as a whole, so each alert is observed with the average. */
     double seconds = stopwatch_seconds(watch) / (double)count;
     for (size_t i = 0; i < count; i++)
         histogram_observe(&dispatcher->stats.processing, seconds);
@@ -390,6 +397,7 @@ static void on_alerts(struct dispatch *dispatcher, struct dispatch_alert *alerts
 
 static void on_stop(struct dispatch *dispatcher, struct notify_out *out)
 {
+    /* The first DISPATCH_STOP lets attempts in flight finish, and the second cancels them. */
     if (dispatcher->phase == PHASE_STOPPED)
         notifier_cancel_all(dispatcher->notifier, out);
 
@@ -622,6 +630,8 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
     if (event)
         on_event(dispatcher, event, out);
 
+    /* A reload advances in this order: match the alerts against the next configuration, activate
+     * it, free the old groups and build the new ones. */
     if (dispatcher->next.router && !prepare_slice(dispatcher))
         activate_config(dispatcher, out);
     if (!retire_slice(dispatcher) && dispatcher->phase == PHASE_LOADING)
@@ -682,7 +692,11 @@ bool dispatch_prepare_view(struct dispatch *dispatcher, struct wire_time now, ui
             return false;
         if (silencer_has_cached(slot) && !silencer_pending(dispatcher->silencer))
             continue;
-        if (silencer_query(dispatcher->silencer, now, slot, NULL, 0) == SILENCER_UNFINISHED)
+
+        /* The query only fills the alert's cache. An unfinished one continues with the same
+         * alert. */
+        if (silencer_query(dispatcher->silencer, now, slot, /*ids=*/NULL, /*ids_max=*/0) ==
+            SILENCER_UNFINISHED)
             *cursor = before;
     }
     return true;
@@ -703,6 +717,8 @@ struct buf *dispatch_timer_records(struct dispatch *dispatcher)
 void dispatch_restore_timer(struct dispatch *dispatcher, const struct alert_timer *timer)
 {
     uint64_t id = dispatch_group_id(timer->route_id, timer->labels);
+
+    /* A record without a time means that the group was deleted. */
     if (wire_time_is_zero(timer->due)) {
         mem_free(map64_remove(&dispatcher->timers_restored, id));
     } else {

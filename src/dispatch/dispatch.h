@@ -52,8 +52,8 @@ struct dispatch_options {
     struct event_lines *events; /* Destination of recorded events, or NULL. */
 };
 
-/* The immutable parts of a configuration that the dispatcher uses. `rules` and `heartbeats` point into memory that
- * receivers->context owns. */
+/* The immutable parts of a configuration that the dispatcher uses. `rules` and `heartbeats` point
+ * into memory that receivers->context owns. */
 struct dispatch_config {
     struct route_tree *routes;          /* Retained by the dispatcher. */
     struct notify_receivers *receivers; /* Retained by the dispatcher. */
@@ -172,19 +172,21 @@ int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher);
  * waits until this is first true. */
 bool dispatch_loaded(const struct dispatch *dispatcher);
 
-/* Returns true if groups may be flushed: the alerts are routed, and the replica has its peers' state. */
+/* Returns true if groups may be flushed: the alerts are routed, and the replica has its peers'
+ * state. */
 bool dispatch_is_active(const struct dispatch *dispatcher);
 size_t dispatch_groups_count(const struct dispatch *dispatcher);
 
 /* Returns the next flush time of the group with these labels at the route. It is in the past while
- * the group is due or being flushed. Returns MONO_NEVER if there is no such group or the route belongs to
- * an older tree. */
+ * the group is due or being flushed. Returns MONO_NEVER if there is no such group or the route
+ * belongs to an older tree. */
 mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct route *route,
                             fingerprint group_labels);
 
 /* Returns from when the derived route notifies an alert, which is in the group with these labels.
- * That is the time of the escalation step, or the time at which the fallback takes over. Returns 0 if the
- * alert is not firing, the primary receiver is not failing, or the route belongs to an older tree. */
+ * That is the time of the escalation step, or the time at which the fallback takes over. Returns 0
+ * if the alert is not firing, the primary receiver is not failing, or the route belongs to an older
+ * tree. */
 wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct route *route,
                              fingerprint group_labels, fingerprint alert);
 
@@ -240,8 +242,9 @@ struct dispatch_view {
     struct notify_receivers *receivers; /* Retained. */
     struct dispatch_alert_row *alerts;  /* In no particular order. */
     size_t alerts_count;
-    struct dispatch_group_row *
-        groups; /* In no particular order; NULL if not requested. Groups of derived routes are omitted. */
+
+    /* In no particular order; NULL if not requested. Groups of derived routes are omitted. */
+    struct dispatch_group_row *groups;
     size_t groups_count;
     struct arena arena;
     uint64_t version;

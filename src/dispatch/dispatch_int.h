@@ -205,10 +205,12 @@ alert_rank_fn dispatch_rank_alert;
 void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
                           enum alert_origin origin, enum alert_change change);
 
-/* The progress callback of every flush, whose argument is the dispatcher and whose owner is the group. */
+/* The progress callback of every flush, whose argument is the dispatcher and whose owner is the
+ * group. */
 notify_progress_fn dispatch_group_progress;
 
-/* Marks the group as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
+/* Marks the group as due for the flush scheduled at `tick`, and queues it unless a flush is in
+ * progress. */
 void dispatch_group_make_due(struct dispatch *dispatcher, struct group *group, mono_ms tick);
 
 /* Brings the next flush of the group forward to `at`, unless it is earlier already. */
@@ -248,15 +250,18 @@ struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *dispat
 
 /* ---- derived.c ---- */
 
-/* Schedules the flush for a member of a derived group that has been updated, or added if is_new is set. */
+/* Schedules the flush for a member of a derived group that has been updated, or added if is_new is
+ * set. */
 void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *group,
                                     struct alert_slot *slot, bool is_new);
 
-/* Schedules the following flush of a derived group whose flush is starting. Returns the number of alerts that have become due since the previous one. */
+/* Schedules the following flush of a derived group whose flush is starting. Returns the number of
+ * alerts that have become due since the previous one. */
 size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
                                       struct notify_alert *alerts, size_t n);
 
-/* Stops the escalation timers of the resolved alerts in the flush that a configured route starts. */
+/* Stops the escalation timers of the resolved alerts in the flush that a configured route
+ * starts. */
 void dispatch_escalation_stop_resolved(struct dispatch *dispatcher, const struct group *group,
                                        const struct notify_alert *alerts, size_t n);
 

@@ -76,6 +76,9 @@ static struct route_cache_entry *cache_entry_new(struct dispatch *dispatcher,
     struct route_cache_entry *cached = cache_entry_storage(dispatcher, slot);
     ASSERT(!cached->set); /* The previous owner of this slot index has cleared it. */
     cached->stamp = dispatcher->stamp;
+
+    /* Once a reload has activated its configuration, next.router is NULL and the routes that were
+     * matched in advance apply, unless another alert has taken the slot. */
     if (!dispatcher->next.router && slot->index < dispatcher->next.matched_count &&
         dispatcher->next.matched[slot->index].fp == slot->fp)
         cached->set = dispatcher->next.matched[slot->index].set;
@@ -140,21 +143,22 @@ static bool restore_timer(struct dispatch *dispatcher, struct group *group,
     return true;
 }
 
-/* Appends a journal record with the group's next flush time, or with its removal if `gone` is true.
- */
-static void journal_timer(struct dispatch *dispatcher, const struct group *group, bool gone)
+/* Appends a journal record with the group's next flush time, or with its removal if `removed` is
+ * true. */
+static void journal_timer(struct dispatch *dispatcher, const struct group *group, bool removed)
 {
     ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 */
     mono_ms due = group->due ? group->tick : group->timer.deadline;
 
-    const struct alert_timer timer = { .route_id = group->route->id,
-                                       .labels = group->fp,
-                                       .due = gone ? WIRE_TIME_ZERO
-                                                   : wire_time_add_ms(dispatcher->wall,
-                                                                      due.ms - dispatcher->now.ms),
-                                       .flushed = group->flushed,
-                                       .config = dispatcher->config.hash,
-                                       .failing_since = group->failing_since };
+    const struct alert_timer timer = {
+        .route_id = group->route->id,
+        .labels = group->fp,
+        .due = removed ? WIRE_TIME_ZERO
+                       : wire_time_add_ms(dispatcher->wall, due.ms - dispatcher->now.ms),
+        .flushed = group->flushed,
+        .config = dispatcher->config.hash,
+        .failing_since = group->failing_since
+    };
 
     buf_reset(&dispatcher->text);
     alert_record_write_timer(&dispatcher->text, &timer);
@@ -163,7 +167,7 @@ static void journal_timer(struct dispatch *dispatcher, const struct group *group
 
 void dispatch_group_save(struct dispatch *dispatcher, const struct group *group)
 {
-    journal_timer(dispatcher, group, false);
+    journal_timer(dispatcher, group, /*removed=*/false);
 }
 
 /* Copies s to *text, advances *text and returns the copy. */
@@ -238,7 +242,7 @@ static struct group *group_new(struct dispatch *dispatcher, const struct route *
     if (!restore_timer(dispatcher, group, first, &tick))
         tick = first_tick(dispatcher, route, first);
     timer_arm(&dispatcher->timers, &group->timer, tick);
-    journal_timer(dispatcher, group, false);
+    journal_timer(dispatcher, group, /*removed=*/false);
     return group;
 }
 
@@ -256,7 +260,7 @@ static void group_end(struct dispatch *dispatcher, struct group *group)
 {
     ASSERT(group->members.count == 0); /* G4 */
 
-    journal_timer(dispatcher, group, true);
+    journal_timer(dispatcher, group, /*removed=*/true);
     timer_disarm(&dispatcher->timers, &group->timer);
 
     const struct group *listed =
@@ -305,13 +309,16 @@ static struct event_group event_group_of(const struct group *group)
                                  .labels = group->identity->labels };
 }
 
-/* Flushes the group no later than Alertmanager would flush a group that it creates for this update. */
+/* Flushes the group no later than Alertmanager would flush a group that it creates for this
+ * update. */
 static void flush_like_new_group(struct dispatch *dispatcher, struct group *group,
                                  const struct alert_slot *slot, enum alert_origin origin,
                                  enum alert_change change)
 {
     const bool starts_firing = change == ALERT_NEW || change == ALERT_FIRES_AGAIN;
     const bool is_awaited = group->awaits_firing && starts_firing;
+
+    /* Alertmanager would create the group only for an alert that a sender has posted to it. */
     const bool creates_upstream = !group->exists_upstream && origin != ALERT_FROM_PEER &&
                                   alert_store_was_received(dispatcher->alerts, slot);
     group->exists_upstream |= creates_upstream;
@@ -346,6 +353,9 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         struct labels labels = route_group_labels(&dispatcher->scratch, route,
                                                   alert_labels(slot->value, &dispatcher->scratch));
         fingerprint fp = labels_fingerprint(labels);
+
+        /* As in Alertmanager, a resolution that a sender repeats enters the group again. One from a
+         * peer or the disk does not if the group has already notified it. */
         if (origin != ALERT_FROM_SENDER && resolution_was_notified(dispatcher, slot, route, fp))
             continue;
 
@@ -356,6 +366,8 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
 
         group_members_add(&group->members, slot);
         dispatcher->memory.renderings += integrations_count(dispatcher, group);
+
+        /* An alert that rejoins a flushed group during a reload or restart is not new to it. */
         group->gained |= !group->flushed || dispatcher->phase == PHASE_RUNNING;
         alert_slot_retain(slot);
         groups[i] = group;
@@ -365,7 +377,7 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
             events_alert_grouped(dispatcher->options.events, dispatcher->wall, &event_group,
                                  slot->value, slot->ends_at);
         else
-            dispatch_derived_alert_updated(dispatcher, group, slot, true);
+            dispatch_derived_alert_updated(dispatcher, group, slot, /*is_new=*/true);
         cached->groups++;
         dispatcher->version++;
     }
@@ -598,8 +610,8 @@ static void set_muted_by(struct dispatch *dispatcher, struct group *group, const
         group->muted_by[i] = copy_text(&text, names[i]);
 }
 
-/* Returns true if a resolved alert was updated during its flush. A peer's copy of the resolution does
- * not count, because Alertmanager would not keep the group for it. */
+/* Returns true if a resolved alert was updated during its flush. A peer's copy of the resolution
+ * does not count, because Alertmanager would not keep the group for it. */
 static bool was_updated(const struct notify_alert *alert)
 {
     const struct alert_slot *slot = alert->slot;
@@ -609,8 +621,9 @@ static bool was_updated(const struct notify_alert *alert)
            slot->incident.seen_at > wire_time_to_ms(alert->updated_at);
 }
 
-/* If only a peer has received a muted resolution, Alertmanager would keep the alert until it expires,
- * and could notify its end then. */
+/* Marks the end of a muted alert as withheld if only a peer has received the resolution.
+ * Alertmanager would keep the alert until it expires and could notify its end then, so the next
+ * incident must be notified. */
 static void note_muted_resolution(struct alert_slot *slot)
 {
     if (slot->listed && alert_reports_newest(slot->reports)->resolved &&
@@ -650,6 +663,8 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
             continue;
         }
         alert_store_mark_notified(dispatcher->alerts, slot, group->id);
+
+        /* Once the last group has sent the resolution, it is no longer withheld. */
         if (slot->listed && dispatch_route_cache_get(dispatcher, slot)->groups == 0)
             slot->reports->local.withheld = false;
     }
@@ -659,9 +674,12 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
         return;
     }
 
+    /* After a failure, the journal keeps the old flush time, so a restart retries at once. */
     group->failed = !notify_flush_ok(flush);
     if (!group->failed)
-        journal_timer(dispatcher, group, false);
+        journal_timer(dispatcher, group, /*removed=*/false);
+
+    /* The timer fired during the flush, when the group could not be queued (G3). */
     if (group->due) {
         group->due = false;
         dispatch_group_make_due(dispatcher, group, group->tick);

@@ -64,15 +64,16 @@ const struct bind_type heartbeat_config_bind =
 bool heartbeat_config_check_all(const struct heartbeat_config *v, size_t n, struct err *err)
 {
     if (n > HEARTBEATS_MAX)
-        return err_set_at(err, ERR_INVALID, v[HEARTBEATS_MAX].line, 0, "more than %d heartbeats",
-                          HEARTBEATS_MAX);
+        return err_set_at(err, ERR_INVALID, v[HEARTBEATS_MAX].line, /*column=*/0,
+                          "more than %d heartbeats", HEARTBEATS_MAX);
 
     for (size_t i = 0; i < n; i++) {
         if (v[i].name.n == 0)
-            return err_set_at(err, ERR_INVALID, v[i].line, 0, "empty or null entry in heartbeats");
+            return err_set_at(err, ERR_INVALID, v[i].line, /*column=*/0,
+                              "empty or null entry in heartbeats");
         if (heartbeat_config_find(v, i, v[i].name))
-            return err_set_at(err, ERR_INVALID, v[i].line, 0, "heartbeat name %s is not unique",
-                              bind_quote(v[i].name).text);
+            return err_set_at(err, ERR_INVALID, v[i].line, /*column=*/0,
+                              "heartbeat name %s is not unique", bind_quote(v[i].name).text);
     }
     return true;
 }

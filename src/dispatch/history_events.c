@@ -3,7 +3,9 @@
  * map lookup. */
 #include "dispatch/dispatch_int.h"
 
-#define AHEAD_MS 1000 /* An end time this close to the update is the sender's "now". */
+/* An end at most this long after the last update is a resolution from a sender whose clock is
+ * ahead. A later end is an expiry. */
+#define RESOLUTION_SKEW_MS 1000
 
 /* Maximum number of mute events per flush, which takes about 1 ms. The next flush records the
  * others. */
@@ -14,8 +16,8 @@ void dispatch_set_history(struct dispatch *dispatcher, struct history *history)
     dispatcher->history = history;
 }
 
-/* Returns a description of what mutes the alert, in dispatcher->text, or an empty string if nothing does any
- * more. Sets *since to the earliest time at which the muting can have begun. */
+/* Returns a description of what mutes the alert, in dispatcher->text, or an empty string if nothing
+ * does any more. Sets *since to the earliest time at which the muting can have begun. */
 static struct str describe_mute(struct dispatch *dispatcher, const struct group *group,
                                 struct alert_slot *slot, struct wire_time *since)
 {
@@ -24,7 +26,7 @@ static struct str describe_mute(struct dispatch *dispatcher, const struct group 
     *since = slot->value->starts_at;
     buf_reset(&dispatcher->text);
 
-    if (silencer_query_cached(dispatcher->wall, slot, &id, 1)) {
+    if (silencer_query_cached(dispatcher->wall, slot, &id, /*ids_max=*/1)) {
         const struct silence *silence = silencer_get(dispatcher->silencer, id);
         *since = silence->starts_at;
         buf_printf(&dispatcher->text, "by silence %.*s of %.*s", STR_ARG(id),
@@ -99,8 +101,8 @@ void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group
         enum history_kind last = history_last_of(dispatcher->history, slot->fp);
 
         if (alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED) {
-            bool expired =
-                wire_time_cmp(slot->ends_at, wire_time_add_ms(slot->updated_at, AHEAD_MS)) > 0;
+            bool expired = wire_time_cmp(slot->ends_at, wire_time_add_ms(slot->updated_at,
+                                                                         RESOLUTION_SKEW_MS)) > 0;
             if (last != HISTORY_RESOLVED)
                 add_alert_event(
                     dispatcher, slot,

@@ -1,5 +1,5 @@
-/* Finds out what would happen to an alert that is not stored yet, so that the memory policy rejects the
- * alerts that matter least (alert/budget.h). It runs only while memory is short. */
+/* Finds out what would happen to an alert that is not stored yet, so that the memory policy rejects
+ * the alerts that matter least (alert/budget.h). It runs only while memory is short. */
 #include "dispatch/dispatch_int.h"
 
 #include "model/matcher_effort.h"
@@ -14,7 +14,8 @@ static uint64_t matching_steps(const struct dispatch *dispatcher)
            silencer_steps(dispatcher->silencer);
 }
 
-/* Ranks an alert by the smallest group that would notify somebody of it, or else by its first group. */
+/* Ranks an alert by the smallest group that would notify somebody of it, or else by its first
+ * group. */
 static struct alert_rank rank_by_routes(struct dispatch *dispatcher, struct labels labels)
 {
     const struct route_set *set = router_match(dispatcher->router, labels);

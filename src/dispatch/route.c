@@ -48,6 +48,8 @@ static void set_group_by(struct compiler *compiler, struct route *route,
         route->group_by_all = true;
         return;
     }
+
+    /* An absent group_by keeps the inherited value. An empty list replaces it. */
     if (!config->group_by.v && config->group_by_labels_count == 0)
         return;
 
@@ -144,14 +146,15 @@ static void set_names(struct compiler *compiler, struct route *route, size_t sib
     struct arena *arena = &compiler->tree->arena;
     buf_reset(&compiler->text);
     matchers_write(&compiler->text, &route->matchers);
-    const struct str own = buf_view(&compiler->text);
+    const struct str matchers_text = buf_view(&compiler->text);
 
     if (!route->parent) {
-        route->id = route->key = arena_str(arena, own);
+        route->id = route->key = arena_str(arena, matchers_text);
         return;
     }
 
-    route->key = arena_concat(arena, (const struct str[]){ route->parent->key, STR("/"), own }, 3);
+    route->key =
+        arena_concat(arena, (const struct str[]){ route->parent->key, STR("/"), matchers_text }, 3);
     buf_printf(&compiler->text, "/%zu", sibling);
     route->id = arena_concat(
         arena, (const struct str[]){ route->parent->id, STR("/"), buf_view(&compiler->text) }, 3);
@@ -212,7 +215,8 @@ static struct route *derive(struct compiler *compiler, const struct route *origi
     return set_receiver(compiler, route) ? route : NULL;
 }
 
-/* Derives a route for each receiver in the chain of fallbacks that starts at the route's receiver. */
+/* Derives a route for each receiver in the chain of fallbacks that starts at the route's
+ * receiver. */
 static bool derive_fallbacks(struct compiler *compiler, struct route *route)
 {
     const struct delayed_receiver *config;
@@ -231,8 +235,9 @@ static bool derive_fallbacks(struct compiler *compiler, struct route *route)
     return true;
 }
 
-/* Derives the routes of the route, with the escalation steps of `steps`. A step's key names its receiver
- * instead of its position, so that a reload that adds or delays a step repeats no notification. */
+/* Derives the routes of the route, with the escalation steps of `steps`. A step's key names its
+ * receiver instead of its position, so that a reload that adds or delays a step repeats no
+ * notification. */
 static bool derive_routes(struct compiler *compiler, struct route *route,
                           const struct route_config *steps)
 {
@@ -243,21 +248,24 @@ static bool derive_routes(struct compiler *compiler, struct route *route,
     if (!derive_fallbacks(compiler, route))
         return false;
 
-    /* The ID is stored and replicated. Sibling routes can have the same key. */
+    /* The ID is stored and replicated, so it needs a stable hash, and 0 means no escalation. It
+     * includes the receiver because sibling routes can have the same key. */
     route->escalation_id =
         steps->escalation_count ? (sender_key(route->key) ^ sender_key(route->receiver)) | 1 : 0;
     for (size_t i = 0; i < steps->escalation_count; i++) {
         const struct delayed_receiver *config = &steps->escalation[i];
-        size_t use = 1;
+
+        /* If several steps have the same receiver, the keys of the later ones also get a number. */
+        size_t occurrence = 1;
         for (size_t k = 0; k < i; k++)
             if (str_eq(steps->escalation[k].receiver, config->receiver))
-                use++;
+                occurrence++;
 
         const struct label distinction[] = { { STR("to"), config->receiver },
-                                             { STR("use"),
-                                               arena_printf(&compiler->tree->arena, "%zu", use) } };
+                                             { STR("use"), arena_printf(&compiler->tree->arena,
+                                                                        "%zu", occurrence) } };
         struct route *step = derive(compiler, route, ROUTE_ESCALATION, config->receiver,
-                                    (struct labels){ distinction, use > 1 ? 2 : 1 });
+                                    (struct labels){ distinction, occurrence > 1 ? 2 : 1 });
         if (!step)
             return false;
 
@@ -292,8 +300,8 @@ static size_t keys_count(const struct matcher_keys *keys)
     return keys->prefix.n > 0 ? 1 : 0;
 }
 
-/* Returns the matcher of the route whose keys the fewest siblings use so far, or NULL if none has keys.
- * `uses` maps the hash of a key to that number, cast to a pointer. */
+/* Returns the matcher of the route whose keys the fewest siblings use so far, or NULL if none has
+ * keys. `uses` maps the hash of a key to that number, cast to a pointer. */
 static const struct matcher *best_matcher(const struct route *route, const struct map64 *uses)
 {
     const struct matcher *best = NULL;
@@ -443,7 +451,7 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
         map_put(&compiler.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
 
     uint32_t index;
-    bool ok = compile(&compiler, root, NULL, root, 0, &index);
+    bool ok = compile(&compiler, root, /*parent=*/NULL, root, /*sibling=*/0, &index);
     ASSERT(!ok || compiler.next == n);
 
     map_deinit(&compiler.windows);

@@ -1,9 +1,9 @@
 /* The compiled routing tree, equivalent to Alertmanager's dispatch.Route.
  *
  * Compilation resolves inherited settings, computes keys and IDs, and indexes children, so that a
- * thousand siblings that differ in one value or one literal prefix of a regex cost a few lookups. The tree is immutable
- * and reference counted, and any thread may match against it. A router shares equal sets of
- * routes, measures the cost of matching, and belongs to one thread. */
+ * thousand siblings that differ in one value or one literal prefix of a regex cost a few lookups.
+ * The tree is immutable and reference counted, and any thread may match against it. A router shares
+ * equal sets of routes, measures the cost of matching, and belongs to one thread. */
 #ifndef TOCSIN_DISPATCH_ROUTE_H
 #define TOCSIN_DISPATCH_ROUTE_H
 
@@ -60,7 +60,8 @@ struct route {
     uint32_t step;
     int64_t step_after_ms;
 
-    /* Names the escalation timer of a route with steps and of its derived routes. Otherwise it is 0. */
+    /* Names the escalation timer of a route with steps and of its derived routes. Otherwise it is
+     * 0. */
     uint64_t escalation_id;
 };
 struct route_tree;
@@ -111,8 +112,8 @@ struct route_set {
 };
 struct router;
 
-/* Creates a router with one reference; it retains the tree. Any thread may retain or release a router, for
- * example to keep its route sets alive in a view. */
+/* Creates a router with one reference; it retains the tree. Any thread may retain or release a
+ * router, for example to keep its route sets alive in a view. */
 struct router *router_new(struct route_tree *tree);
 struct router *router_retain(struct router *router);
 void router_release(struct router *router);

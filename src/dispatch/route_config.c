@@ -103,6 +103,9 @@ static bool check_group_by(struct binding *b, struct route_config *route, struct
     if (ok && route->group_by_all && route->group_by_labels_count)
         ok = err_set(err, ERR_INVALID,
                      "cannot have wildcard group_by (`...`) and other labels at the same time");
+
+    /* `seen` is a set with an arbitrary value. map_put() returns the previous one for a
+     * duplicate. */
     for (size_t i = 0; ok && i < route->group_by_labels_count; i++)
         if (map_put(&seen, labels[i], labels))
             ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by",
@@ -158,24 +161,24 @@ bool route_config_check_escalation(const struct route_config *route, route_name_
                                    const void *arg, struct err *err)
 {
     if (route->escalation_count > ESCALATION_STEPS_MAX)
-        return err_set_at(err, ERR_INVALID, route->line, 0, "escalation has more than %d steps",
-                          ESCALATION_STEPS_MAX);
+        return err_set_at(err, ERR_INVALID, route->line, /*column=*/0,
+                          "escalation has more than %d steps", ESCALATION_STEPS_MAX);
 
     for (size_t i = 0; i < route->escalation_count; i++) {
         const struct delayed_receiver *step = &route->escalation[i];
         const uint32_t line = step->line ? step->line : route->line;
         if (step->receiver.n == 0)
-            return err_set_at(err, ERR_INVALID, line, 0, "missing receiver in escalation step %zu",
-                              i + 1);
+            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
+                              "missing receiver in escalation step %zu", i + 1);
         if (!known(arg, step->receiver))
-            return err_set_at(err, ERR_INVALID, line, 0,
+            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
                               "undefined receiver %s used in escalation step %zu",
                               bind_quote(step->receiver).text, i + 1);
         if (step->after_ms <= 0)
-            return err_set_at(err, ERR_INVALID, line, 0,
+            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
                               "escalation step %zu needs a positive duration in after", i + 1);
         if (i > 0 && step->after_ms <= step[-1].after_ms)
-            return err_set_at(err, ERR_INVALID, line, 0,
+            return err_set_at(err, ERR_INVALID, line, /*column=*/0,
                               "escalation steps are out of order: after must be longer in step %zu "
                               "than in step %zu",
                               i + 1, i);

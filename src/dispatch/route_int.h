@@ -18,9 +18,9 @@ struct child_name {
 };
 
 /* Locates the children of a route that can match. A child appears in `refs` once for each index key
- * of one of its matchers (matcher_keys_of()), and `refs` is sorted by (hash, child). The others are in `plain`, in
- * order. `names` lists the label names that occur in refs. If there are few children, all are in
- * `plain`. */
+ * of one of its matchers (matcher_keys_of()), and `refs` is sorted by (hash, child). The others are
+ * in `plain`, in order. `names` lists the label names that occur in refs. If there are few
+ * children, all are in `plain`. */
 struct child_index {
     const struct child_name *names;
     size_t names_count;

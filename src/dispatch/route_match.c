@@ -31,19 +31,19 @@ struct walk {
 
 static bool node_matches(struct walk *walk, const struct route_node *node)
 {
-    return matchers_match_counted(&node->route.matchers, walk->labels, 0, &walk->steps);
+    return matchers_match_counted(&node->route.matchers, walk->labels, /*shares=*/0, &walk->steps);
 }
 
 static void walk_node(struct walk *walk, const struct route_node *node);
 
-/* Descends into the child if it matches, and then sets *any. Returns false if its later siblings
- * must be skipped. */
-static bool try_child(struct walk *walk, uint32_t child, bool *any)
+/* Descends into the child if it matches, and then sets *child_matched. Returns false if its later
+ * siblings must be skipped. */
+static bool try_child(struct walk *walk, uint32_t child, bool *child_matched)
 {
     const struct route_node *node = &walk->tree->v[child];
     if (!node_matches(walk, node))
         return true;
-    *any = true;
+    *child_matched = true;
     walk_node(walk, node);
     return node->route.continues;
 }
@@ -75,7 +75,7 @@ static uint32_t next_indexed(const struct walk *walk, const struct child_index *
         if (value.n == 0)
             continue;
 
-        /* A prefix that equals the whole value has the hash of that value. */
+        /* Look up the whole value, and then each shorter prefix whose length is indexed. */
         best = first_child(index, route_child_hash(name, value), from, best);
         for (uint64_t lengths = index->names[i].prefix_lengths; lengths; lengths &= lengths - 1) {
             size_t n = (size_t)__builtin_ctzll(lengths);
@@ -90,21 +90,22 @@ static uint32_t next_indexed(const struct walk *walk, const struct child_index *
 static void walk_node(struct walk *walk, const struct route_node *node)
 {
     const struct child_index *index = &node->index;
-    bool any = false, more = true;
+    bool child_matched = false, more = true;
 
     /* Merge the plain and the indexed children, which are both in ascending order. */
-    uint32_t indexed = next_indexed(walk, index, 0);
+    uint32_t indexed = next_indexed(walk, index, /*from=*/0);
     for (size_t plain = 0; more && (plain < index->plain_count || indexed != UINT32_MAX);) {
         if (plain < index->plain_count && index->plain[plain] < indexed) {
-            more = try_child(walk, index->plain[plain++], &any);
+            more = try_child(walk, index->plain[plain++], &child_matched);
         } else {
-            more = try_child(walk, indexed, &any);
+            more = try_child(walk, indexed, &child_matched);
             if (more)
                 indexed = next_indexed(walk, index, indexed + 1);
         }
     }
 
-    if (any)
+    /* A route is a match itself only if none of its children is. */
+    if (child_matched)
         return;
 
     ASSERT(walk->n == 0 || walk->n > walk->max ||

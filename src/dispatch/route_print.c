@@ -17,8 +17,8 @@ struct printer {
     struct buf indent;
 };
 
-/* Stores the children of the route that are drawn in out, which must have room for all children, and
- * returns their number. */
+/* Stores the children of the route that are drawn in out, which must have room for all children,
+ * and returns their number. */
 static size_t shown_children(const struct printer *printer, const struct route *route,
                              uint32_t *out)
 {
@@ -58,6 +58,8 @@ static void print_branch(struct printer *printer, const struct route *route, boo
 {
     uint32_t *children = mem_alloc_array(route->children_count, sizeof *children);
     size_t n = shown_children(printer, route, children);
+
+    /* The whole tree shows every receiver. The paths for an alert show only those at their ends. */
     print_line(printer, route, last, !printer->labels || n == 0);
 
     size_t indent = printer->indent.n;
@@ -74,13 +76,13 @@ static void print(struct buf *out, const struct route_tree *tree, const char *ti
     struct printer printer = { .out = out, .tree = tree, .labels = labels };
     buf_c(out, title);
     buf_c(out, "\n.\n");
-    print_branch(&printer, route_tree_at(tree, 0), true);
+    print_branch(&printer, route_tree_at(tree, 0), /*last=*/true);
     buf_deinit(&printer.indent);
 }
 
 void route_print_tree(struct buf *out, const struct route_tree *tree)
 {
-    print(out, tree, "Routing tree:", NULL);
+    print(out, tree, "Routing tree:", /*labels=*/NULL);
     buf_byte(out, '\n');
 }
 

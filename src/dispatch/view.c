@@ -91,6 +91,8 @@ static void reserve_rows(struct view_cache *cache, size_t count)
 
 /* ---- Alerts ---- */
 
+/* Makes row i hold a reference to the slot's value, and releases the one that it held before
+ * (V3). */
 static void set_alert(struct view_cache *cache, size_t i, struct dispatch_alert_row *row,
                       const struct alert_slot *slot)
 {
@@ -160,7 +162,7 @@ static void set_alerts(struct view_builder *builder)
     struct alert_store *alerts = builder->dispatcher->alerts;
     struct view_cache *cache = builder->cache;
     size_t count = alert_store_count(alerts), i = 0;
-    bool fresh = cache->retained == 0;
+    bool has_no_rows = cache->retained == 0;
     reserve_rows(cache, count);
 
     struct alert_slot *slot;
@@ -171,7 +173,7 @@ static void set_alerts(struct view_builder *builder)
         if (ahead) {
             __builtin_prefetch(ahead->cache[ALERT_CACHE_INHIBIT]);
             __builtin_prefetch(ahead->cache[ALERT_CACHE_SILENCE]);
-            if (fresh)
+            if (has_no_rows)
                 __builtin_prefetch(ahead->value, 1);
         }
         set_row(builder, i, slot);
@@ -291,7 +293,8 @@ static void build_view(struct dispatch *dispatcher, struct view_cache *cache, st
     cache->view.version = ++dispatcher->views.built_count;
 }
 
-/* Returns true if the cache is still valid at `now` and includes the groups if they are requested. */
+/* Returns true if the cache is still valid at `now` and includes the groups if they are
+ * requested. */
 static bool is_current(const struct dispatch *dispatcher, const struct view_cache *cache,
                        struct wire_time now, bool groups)
 {

@@ -32,7 +32,7 @@ struct ack_index {
 static struct str format_time(struct arena *arena, struct wire_time t)
 {
     struct buf text = { 0 };
-    rfc3339_write_nano(&text, t, 0);
+    rfc3339_write_nano(&text, t, /*offset_s=*/0);
     return arena_str_take(arena, &text);
 }
 
@@ -89,6 +89,8 @@ bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, 
 {
     enum { SKEW_MS = 60000 }; /* The record may come from a replica whose clock is ahead. */
     struct wire_time created_at, expires_at;
+
+    /* Without both times, the silence acknowledges nothing and needs no check. */
     if (!rfc3339_parse(labels_get(spec->annotations, STR(ANNOTATION_CREATED)), &created_at, NULL) ||
         !rfc3339_parse(labels_get(spec->annotations, STR(ANNOTATION_EXPIRES)), &expires_at, NULL))
         return true;

@@ -1,14 +1,14 @@
 /* Acknowledgements record that a person is handling a fixed set of firing alerts.
  *
- * An acknowledgement lists the fingerprints of its alerts, the time at which it was created and
- * the time at which it expires. It covers an alert if it lists the fingerprint, the alert's incident
- * began no later than the creation time, and it has neither expired nor been removed. Coverage is thus a
- * pure function of the record, the alert and the time. No replica renews or ends a record when
- * alerts change: an alert that resolves and fires again is a new incident, so the record no
+ * An acknowledgement lists the fingerprints of its alerts, the time at which it was created and the
+ * time at which it expires. It covers an alert if it lists the fingerprint, the alert's incident
+ * began no later than the creation time, and it has neither expired nor been removed. Coverage is
+ * thus a pure function of the record, the alert and the time. No replica renews or ends a record
+ * when alerts change: an alert that resolves and fires again is a new incident, so the record no
  * longer covers it.
  *
- * Coverage only suppresses repeated notifications (see dispatch/notify/stages.c). An acknowledged alert is
- * not muted, so first notifications, resolved notifications and inhibition are unaffected.
+ * Coverage only suppresses repeated notifications (see dispatch/notify/stages.c). An acknowledged
+ * alert is not muted, so first notifications, resolved notifications and inhibition are unaffected.
  *
  * The record is a silence whose matchers contradict each other and whose annotations hold the
  * data. The silence store therefore persists and replicates it, expiring the silence removes it,
@@ -69,8 +69,9 @@ struct ack_index;
 struct ack_index *ack_index_new(const struct silence_view *silences, struct wire_time now);
 void ack_index_free(struct ack_index *index);
 
-/* Returns the acknowledgement that covers an incident of the alert fp at now, or NULL. began_at
- * is that of struct alert_incident. If several do, it returns the one that expires last. The result is valid until the index is freed. */
+/* Returns the acknowledgement that covers an incident of the alert fp at now, or NULL. began_at is
+ * that of struct alert_incident. If several do, it returns the one that expires last. The result is
+ * valid until the index is freed. */
 const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, wall_ms began_at,
                                  struct wire_time now);
 

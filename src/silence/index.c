@@ -1,8 +1,8 @@
 /* The index from labels to silences. The code maintains these invariants:
  *
  * - X1: Each matcher set of an indexed entry is filed under the value of one exact matcher, under
- *   each literal of one finite regular expression, under the literal prefix of another one, or in `unkeyed`. Among several candidates, the
- *   matcher with the shortest lists is used.
+ *   each literal of one finite regular expression, under the literal prefix of another one, or in
+ *   `unkeyed`. Among several candidates, the matcher with the shortest lists is used.
  * - X2: Lists are keyed by a hash of name and value, so a lookup must verify each set that it
  *   finds.
  * - X3: Empty lists are removed.
@@ -159,7 +159,8 @@ size_t silence_index_visit(const struct index *index, struct labels labels,
         struct str name = labels.v[i].name, value = labels.v[i].value;
         examined += visit_list(map64_get(&index->lists, key_of(name, value)), visit, arg);
 
-        /* A prefix that equals the whole value has the key of that value. */
+        /* Look up each prefix of the value whose length is indexed, shortest first. The lookup
+         * above has covered a prefix that equals the whole value. */
         for (uint64_t lengths = index->prefix_lengths; lengths; lengths &= lengths - 1) {
             size_t prefix_bytes = (size_t)__builtin_ctzll(lengths);
             if (prefix_bytes >= value.n)

@@ -69,7 +69,8 @@ static bool is_message(const struct pb_field *field, uint32_t number)
     return field->number == number && field->type == PB_LEN;
 }
 
-/* Returns the last length-delimited field with this number, which is the one that counts in protobuf. */
+/* Returns the last length-delimited field with this number, which is the one that counts in
+ * protobuf. */
 static struct str last_text(struct str message, uint32_t number)
 {
     struct pb_reader reader = { .rest = message };
@@ -204,6 +205,7 @@ static void copy_field(struct buf *out, const struct pb_field *field)
     }
 }
 
+/* Copies the fields of a message whose numbers are not in the bit mask `known`. */
 static void copy_unknown(struct buf *out, struct str message, uint32_t known)
 {
     struct pb_reader reader = { .rest = message };
@@ -222,6 +224,7 @@ static void write_text(struct buf *out, uint32_t number, struct str s)
 
 static void write_matchers(struct buf *out, uint32_t number, const struct matchers *ms)
 {
+    /* The protobuf enum values. MATCH_EQ is the default, 0, and is not written. */
     static const uint64_t types[] = { [MATCH_RE] = 1, [MATCH_NE] = 2, [MATCH_NRE] = 3 };
     for (size_t i = 0; i < ms->n; i++) {
         size_t mark = pb_begin(out, number);
@@ -266,6 +269,8 @@ size_t silence_record_limited_bytes(struct str record)
         counted_bytes -= 1 + uvarint_size(matcher.n) + matcher.n;
     ASSERT(!reader.failed &&
            counted_bytes <= message_bytes); /* The record comes from silence_record_write(). */
+
+    /* Replace the size of the Silence message and of its length prefix with the reduced ones. */
     return record.n - message_bytes - uvarint_size(message_bytes) + counted_bytes +
            uvarint_size(counted_bytes);
 }
@@ -291,6 +296,8 @@ static struct str normalize_record(struct str record, const struct record_scan *
 
     buf_reset(scratch);
     size_t silence_mark = pb_begin(scratch, MESH_SILENCE);
+
+    /* Write the first set as field 2, then the unchanged fields, then the converted comment. */
     struct pb_reader set = { .rest = scan->first_set }, r = { .rest = scan->silence };
     struct pb_field field;
     for (struct str matcher; scan->sets_count && pb_next_bytes(&set, SET_MATCHERS, &matcher);)
@@ -352,7 +359,8 @@ static size_t fill_matchers(struct matcher *matchers, struct str message, uint32
     return count;
 }
 
-/* Decodes the matcher sets into the two arrays. A record from an old peer has only a list of matchers. */
+/* Decodes the matcher sets into the two arrays. A record from an old peer has only a list of
+ * matchers. */
 static void fill_sets(struct silence *silence, struct matchers *sets, struct matcher *matchers,
                       const struct record_scan *scan, struct err *why)
 {

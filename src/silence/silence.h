@@ -2,7 +2,8 @@
  *
  * The store keeps each silence as an immutable, reference-counted value that other threads may
  * hold, together with the encoded record for peers and the snapshot. Unknown fields in a peer's
- * record are preserved. An index maps the name and value of exact matchers, and the literal prefix of regular expressions, to silences.
+ * record are preserved. An index maps the name and value of exact matchers, and the literal prefix
+ * of regular expressions, to silences.
  *
  * Each alert caches the silences that match its labels, whatever their state, and the state is
  * checked at query time. silencer_step() matches a new silence once, in slices, against the
@@ -103,8 +104,8 @@ struct silence_options {
     int64_t size_bytes_max; /* There is no limit if this is 0 or less. */
     enum matcher_mode mode; /* Determines which label names are valid. */
 
-    /* Clients cannot grow the stored silences beyond this much memory, and beyond half of it only with
-     * small silences. There is no limit if this is 0. */
+    /* Clients cannot grow the stored silences beyond this much memory, and beyond half of it only
+     * with small silences. There is no limit if this is 0. */
     size_t memory_bytes_max;
 };
 struct silence_store;
@@ -137,8 +138,8 @@ struct silence_spec {
 };
 
 /* Validates and compiles the matchers, whose `re` must be NULL. This is the expensive part of
- * silence_store_set(), and may be done ahead on any thread. It fails with the same errors. In either
- * case, the caller must call silence_spec_deinit(). */
+ * silence_store_set(), and may be done ahead on any thread. It fails with the same errors. In
+ * either case, the caller must call silence_spec_deinit(). */
 MUST_CHECK bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode,
                                      struct err *err);
 
@@ -273,15 +274,16 @@ bool silencer_step(struct silencer *silencer, size_t slots_max);
 size_t silencer_query(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
                       struct str *ids, size_t ids_max);
 
-/* Returns true if silencer_query() could spend more than about a millisecond on complex silences. It
- * runs no regular expression. */
+/* Returns true if silencer_query() could spend more than about a millisecond on complex silences.
+ * It runs no regular expression. */
 bool silencer_query_is_costly(struct silencer *silencer, const struct alert_slot *slot);
 
 /* Returns true if an active silence matches the labels of an alert that is not stored. It
  * returns false if the matching takes more than one slice. */
 bool silencer_predict(struct silencer *silencer, struct wire_time now, struct labels labels);
 
-/* Like silencer_query(), but runs no matcher and reports only the silences that are known to match. */
+/* Like silencer_query(), but runs no matcher and reports only the silences that are known to
+ * match. */
 size_t silencer_query_cached(struct wire_time now, struct alert_slot *slot, struct str *ids,
                              size_t ids_max);
 

@@ -13,10 +13,10 @@
  * - M4: A query removes the dead entries that it finds.
  * - M5: A list that would exceed SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It is
  *   used while one of its entries is active, and is then rebuilt from the active entries.
- * - M6: New entries do not reach an unlisted slot. Its list is therefore rebuilt for each query, and
- *   the alert store discards it when the slot is listed again.
- * - M7: Matching through an index cannot be resumed, so it stops after MATCHER_SLICE_STEPS. A query then scans
- *   all entries in slices, and M2 holds for its list only at the end of the scan. */
+ * - M6: New entries do not reach an unlisted slot. Its list is therefore rebuilt for each query,
+ *   and the alert store discards it when the slot is listed again.
+ * - M7: Matching through an index cannot be resumed, so it stops after MATCHER_SLICE_STEPS. A query
+ *   then scans all entries in slices, and M2 holds for its list only at the end of the scan. */
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "silence/ack.h"
@@ -149,8 +149,8 @@ static struct labels labels_of(struct silencer *silencer, const struct alert_slo
     return alert_labels(slot->value, &silencer->labels);
 }
 
-/* Returns false if the entry cannot mute, whatever the time. A silence that a client has expired thus
- * costs nothing more. */
+/* Returns false if the entry cannot mute, whatever the time. That includes a silence that a client
+ * has expired, whose end equals its update time. */
 static bool needs_matching(const struct entry *entry)
 {
     return !entry->dead && !entry->value->inert &&
@@ -233,6 +233,7 @@ static bool match_by_index(struct silencer *silencer, struct entry *entry, size_
 
     uint64_t steps_before = silencer->silences->steps;
     for (size_t i = 0; i < entry->value->sets_count; i++) {
+        /* This call only selects `best` for the set. */
         candidates_count(silencer, &entry->value->sets[i], &best);
         if (!match_candidates(silencer, entry, best, steps_before + MATCHER_SLICE_STEPS))
             return false;
@@ -381,7 +382,9 @@ static void add_if_active(void *arg, struct entry *entry)
         cache_insert(query->slot, entry);
 }
 
-/* Completes a list that was rebuilt from the active entries only (M5). */
+/* Completes a list that was rebuilt from the active entries only, and returns their number. It
+ * lacks the pending silences, so it stays partial (M5). An empty one is dropped, and the next query
+ * builds a complete list. */
 static size_t end_rebuild(struct wire_time now, struct alert_slot *slot, struct str *ids,
                           size_t ids_max)
 {
@@ -436,6 +439,8 @@ struct cost_estimate {
     uint64_t steps;
 };
 
+/* Adds the estimated steps of one matcher set to a struct cost_estimate, if its silence is complex
+ * and has yet to be matched. */
 static void add_cost(void *arg, struct entry *entry, size_t set)
 {
     struct cost_estimate *estimate = arg;

@@ -117,7 +117,7 @@ static void set_tombstone(struct silence_store *store, struct entry *entry, bool
 static void entry_remove(struct silence_store *store, struct entry *entry)
 {
     ASSERT(!entry->dead);
-    set_tombstone(store, entry, false);
+    set_tombstone(store, entry, /*tombstone=*/false);
     silence_index_remove(&store->index, entry);
     const struct entry *live = map_remove(&store->by_id, entry->value->id);
     ASSERT(live == entry && store->entries[entry->at] == entry); /* S1 */
@@ -175,7 +175,8 @@ static struct entry *store_value(struct silence_store *store, const struct silen
 {
     struct entry *entry = map_get(&store->by_id, value->id);
 
-    /* An alert that was queried while the silence was expired has not cached it. */
+    /* The silence must be matched against the alerts if it is new, had expired or now ends later.
+     * An alert that was queried while it was expired has not cached it. */
     bool mutes_more = true;
     store->version++;
 
@@ -197,6 +198,9 @@ static struct entry *store_value(struct silence_store *store, const struct silen
     } else {
         /* The map's key points into the value that is about to be released. */
         map_remove(&store->by_id, value->id);
+
+        /* An expired silence may have left the index. If a client expired it, its end equals its
+         * update time. */
         mutes_more = entry->positions_count == 0 ||
                      wire_time_cmp(entry->value->ends_at, entry->value->updated_at) == 0 ||
                      wire_time_cmp(entry->value->ends_at, value->ends_at) < 0;
@@ -208,7 +212,7 @@ static struct entry *store_value(struct silence_store *store, const struct silen
     entry->value = value;
     entry->expires_at = expires_at;
     entry->unverified = false;
-    set_tombstone(store, entry, false);
+    set_tombstone(store, entry, /*tombstone=*/false);
     const struct entry *previous = map_put(&store->by_id, value->id, entry);
     ASSERT(!previous); /* S1 */
     ASSERT(store->by_id.count + store->free_count == store->entries_count);
@@ -329,8 +333,8 @@ static struct go_quoted quoted(struct str s)
     return go_quoted(str_sub(s, 0, 256));
 }
 
-/* Validates a matcher, sets *matches_empty if it is a positive matcher that matches the empty string, and
- * adds its regular expression's cost to *effort. */
+/* Validates a matcher, sets *matches_empty if it is a positive matcher that matches the empty
+ * string, and adds its regular expression's cost to *effort. */
 static bool validate_matcher(enum matcher_mode mode, const struct matcher *matcher,
                              bool *matches_empty, size_t *effort, struct err *err)
 {
@@ -341,7 +345,7 @@ static bool validate_matcher(enum matcher_mode mode, const struct matcher *match
 
     struct regex *re = NULL;
     if (matcher->op == MATCH_RE || matcher->op == MATCH_NRE) {
-        re = regex_compile(matcher->value, 0, err);
+        re = regex_compile(matcher->value, /*flags=*/0, err);
         if (!re)
             return err_wrap(err, "invalid regular expression %s", quoted(matcher->value).text);
     } else if (!utf8_valid(matcher->value)) {
@@ -355,6 +359,7 @@ static bool validate_matcher(enum matcher_mode mode, const struct matcher *match
     return affordable;
 }
 
+/* Validates the matcher set with this index, and adds the cost of its patterns to *effort. */
 static bool validate_set(enum matcher_mode mode, const struct matchers *set, size_t number,
                          size_t *effort, struct err *err)
 {
@@ -401,7 +406,7 @@ bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode, str
 
     size_t effort = 0;
     for (size_t i = 0; i < spec->sets_count; i++)
-        if (!silence_compile_set(&spec->sets[i], NULL, &effort, err))
+        if (!silence_compile_set(&spec->sets[i], /*known=*/NULL, &effort, err))
             return err_wrap(err, "invalid silence");
     spec->compiled = true;
     return true;
@@ -431,6 +436,9 @@ static bool can_update(const struct silence *prev, const struct silence_spec *sp
 {
     if (!silence_sets_eq(prev->sets, prev->sets_count, spec->sets, spec->sets_count))
         return false;
+
+    /* An active silence must keep its start, to the second, and must not end in the past. A pending
+     * one must not start in the past. */
     enum silence_state state = silence_state_at(prev, now);
     if (state == SILENCE_ACTIVE)
         return starts_at.s == prev->starts_at.s && wire_time_cmp(spec->ends_at, now) >= 0;
@@ -498,7 +506,8 @@ static struct wire_time expiry_of_change(const struct silence_store *store, stru
     if (!entry)
         return retained;
 
-    /* An expiry beyond the retention period stands for the end of a still earlier version. */
+    /* The change must outlast every version that it replaces. If the entry is already kept beyond
+     * its retention, that is because a still earlier version ends then. */
     struct wire_time needed = entry->value->ends_at;
     if (wire_time_cmp(entry->expires_at, wire_time_add_ms(needed, store->options.retention_ms)) > 0)
         needed = entry->expires_at;
@@ -509,8 +518,8 @@ static struct wire_time expiry_of_change(const struct silence_store *store, stru
     return wire_time_cmp(needed, retained) > 0 ? needed : retained;
 }
 
-/* Builds a silence from its parts and sets parts->expires_at. Returns NULL with err set if it is too
- * large. The configured size limit applies only if `limited` is set. */
+/* Builds a silence from its parts and sets parts->expires_at. Returns NULL with err set if it is
+ * too large. The configured size limit applies only if `limited` is set. */
 static struct silence *build_silence(struct silence_store *store, struct silence_parts *parts,
                                      bool limited, struct err *err)
 {
@@ -566,7 +575,7 @@ static struct silence *build_expired(struct silence_store *store, const struct s
     parts.ends_at = now;
     parts.updated_at = newer_than(now, prev);
     struct err err;
-    struct silence *silence = build_silence(store, &parts, false, &err);
+    struct silence *silence = build_silence(store, &parts, /*limited=*/false, &err);
     ASSERT(silence); /* can_be_expired() has guaranteed success. */
     return silence;
 }
@@ -591,8 +600,8 @@ static size_t memory_limit_for(const struct silence_store *store, const struct s
     return silence->bytes > SMALL_SILENCE_BYTES ? bytes_max / 2 : bytes_max;
 }
 
-/* Checks that a client's silence fits beside the others. prev is the one that it updates or replaces,
- * or NULL. */
+/* Checks that a client's silence fits beside the others. prev is the one that it updates or
+ * replaces, or NULL. */
 static bool check_capacity(const struct silence_store *store, struct wire_time now,
                            const struct silence_spec *spec, const struct silence *silence,
                            const struct silence *prev, struct err *err)
@@ -672,7 +681,7 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
             parts.starts_at = now;
     }
 
-    struct silence *silence = build_silence(store, &parts, true, err);
+    struct silence *silence = build_silence(store, &parts, /*limited=*/true, err);
     if (!silence || !can_be_expired(silence, err) ||
         !check_capacity(store, now, spec, silence, prev, err)) {
         silence_release(silence);
@@ -769,10 +778,10 @@ static size_t merge_cost(const struct silence *silence)
     return 1 + effort / ORDINARY_EFFORT;
 }
 
-/* Merges one record and returns its entry, or NULL if it was ignored. Records past their retention
- * are accepted only when loading. */
+/* Merges one record, adds its merge_cost() to *cost and returns its entry, or NULL if it was
+ * ignored. Records past their retention are accepted only when loading from the disk. */
 static struct entry *merge_record(struct silence_store *store, struct str record, bool loading,
-                                  struct wire_time now, size_t *weight, struct err *why)
+                                  struct wire_time now, size_t *cost, struct err *why)
 {
     struct err err;
     struct wire_time expires_at;
@@ -785,7 +794,7 @@ static struct entry *merge_record(struct silence_store *store, struct str record
     const struct entry *known = map_get(&store->by_id, silence->id);
     if (rejected || !is_valid_id(silence->id) || !supersedes(known, silence) ||
         !can_be_expired(silence, &err)) {
-        *weight += merge_cost(silence);
+        *cost += merge_cost(silence);
         silence_release(silence);
         return NULL;
     }
@@ -794,28 +803,30 @@ static struct entry *merge_record(struct silence_store *store, struct str record
         known && silence_sets_eq(known->value->sets, known->value->sets_count, silence->sets,
                                  silence->sets_count);
     silence_compile(silence, same_matchers ? known->value->sets : NULL, why);
-    *weight += merge_cost(silence);
+    *cost += merge_cost(silence);
     if (silence->too_costly && silence_state_at(silence, now) != SILENCE_EXPIRED)
         log_warn("Silence is too costly to evaluate and mutes no alerts",
                  LOG_STR("component", STR("silences")), LOG_STR("id", silence->id), LOG_ERR(why));
     return store_value(store, silence, expires_at);
 }
 
-/* Implements the merge operation of struct replicated_state. A costly record counts as several towards records_max. Returns the number of bytes consumed. */
+/* Implements the merge operation of struct replicated_state. A costly record counts as several
+ * towards records_max. Returns the number of bytes consumed. */
 static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
                     replica_changed *changed, void *arg)
 {
     struct silence_store *store = state;
     struct str rest = bytes, record;
     struct buf framed = { 0 };
-    for (size_t weight = 0; weight < records_max;) {
+    for (size_t cost = 0; cost < records_max;) {
         if (!uvarint_take_str(&rest, &record)) {
             rest = STR_EMPTY;
             break;
         }
 
         struct err why = { 0 };
-        const struct entry *entry = merge_record(store, record, false, now, &weight, &why);
+        const struct entry *entry =
+            merge_record(store, record, /*loading=*/false, now, &cost, &why);
         if (!entry)
             continue;
         if (entry->value->uncompiled)
@@ -825,6 +836,9 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
 
         buf_reset(&framed);
         silence_record_append(&framed, entry->value);
+
+        /* The caller gets every change for the journal. The metric counts only the records that are
+         * small enough to be relayed to peers. */
         if (framed.n <= GOSSIP_BYTES_MAX)
             counter_add(&store->stats.propagated, 1);
         if (changed)
@@ -848,13 +862,13 @@ static bool encode_all(const struct silence_store *store, uint64_t *cursor, size
 
 static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
 {
-    return encode_all(state, cursor, bytes_max, false, out);
+    return encode_all(state, cursor, bytes_max, /*include_unsendable=*/false, out);
 }
 
 bool silence_store_snapshot(const struct silence_store *store, uint64_t *cursor, size_t bytes_max,
                             struct buf *out)
 {
-    return encode_all(store, cursor, bytes_max, true, out);
+    return encode_all(store, cursor, bytes_max, /*include_unsendable=*/true, out);
 }
 
 struct replicated_state silence_store_replica(struct silence_store *store)
@@ -881,9 +895,9 @@ bool silence_store_load(struct silence_store *store, struct str bytes,
     struct str record;
     while (uvarint_take_str(&bytes, &record)) {
         struct err why = { 0 };
-        size_t weight = 0;
+        size_t cost = 0;
         const struct entry *entry =
-            merge_record(store, record, true, WIRE_TIME_ZERO, &weight, &why);
+            merge_record(store, record, /*loading=*/true, WIRE_TIME_ZERO, &cost, &why);
         if (!entry || !entry->value->uncompiled)
             continue;
         counter_add(&store->stats.compile_errors_load, 1);
@@ -947,8 +961,9 @@ bool silence_store_match_set(struct silence_store *store, const struct silence *
     const bool matches =
         matchers_match_counted(&silence->sets[set], labels, silence->sets_count, &steps);
 
-    /* That count assumes that every instruction sees every byte. For a long list of names, the cost of
-     * the silence is a far closer bound. */
+    /* `steps` assumes that every regex instruction runs for every byte, which is far too high for a
+     * pattern such as a|b|c with many alternatives. Cap it at the silence's cost for a value of
+     * REGEX_COST_VALUE_BYTES, scaled to the longest label. */
     if (steps > silence->match_steps + MATCHER_STEPS_PER_ALERT) {
         size_t longest = 0;
         for (size_t i = 0; i < labels.n; i++)
@@ -966,7 +981,7 @@ struct match_walk {
     struct labels labels;
     uint64_t steps_end;
     bool stopped;
-    struct silence_store *st;
+    struct silence_store *store;
     struct wire_time now;
     void (*visit)(void *arg, struct entry *e);
     void *arg;
@@ -979,14 +994,16 @@ static void match_visit(void *arg, struct entry *entry, size_t set)
 {
     struct match_walk *walk = arg;
     ASSERT(!entry->dead); /* S1 */
-    if (entry->seen == walk->st->queries)
+
+    /* Skip an entry of which another matcher set has already matched in this query. */
+    if (entry->seen == walk->store->queries)
         return;
     if (silence_state_at(entry->value, walk->now) == SILENCE_EXPIRED) {
         walk->stale = entry;
-    } else if (walk->st->steps >= walk->steps_end) {
+    } else if (walk->store->steps >= walk->steps_end) {
         walk->stopped = true;
-    } else if (silence_store_match_set(walk->st, entry->value, set, walk->labels)) {
-        entry->seen = walk->st->queries;
+    } else if (silence_store_match_set(walk->store, entry->value, set, walk->labels)) {
+        entry->seen = walk->store->queries;
         walk->visit(walk->arg, entry);
     }
 }
@@ -997,7 +1014,7 @@ bool silence_store_visit(struct silence_store *store, uint64_t steps_end, struct
 {
     struct match_walk walk = { .labels = labels,
                                .steps_end = steps_end,
-                               .st = store,
+                               .store = store,
                                .now = now,
                                .visit = visit,
                                .arg = arg };

@@ -103,8 +103,8 @@ bool silence_store_match_set(struct silence_store *store, const struct silence *
                              struct labels labels);
 
 /* Calls visit once for each unexpired entry that matches the labels. It also removes one expired
- * entry from the index if it finds any. Returns false if it had to stop because store->steps reached
- * steps_end. */
+ * entry from the index if it finds any. Returns false if it had to stop because store->steps
+ * reached steps_end. */
 MUST_CHECK bool silence_store_visit(struct silence_store *store, uint64_t steps_end,
                                     struct wire_time now, struct labels labels,
                                     void (*visit)(void *arg, struct entry *entry), void *arg);

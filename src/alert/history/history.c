@@ -121,6 +121,8 @@ enum history_part history_list_at(const struct history_event *event, size_t i, f
     const char *item = event->list.p + i * ITEM_BYTES;
     bool resolved = item[ITEM_BYTES - 1] != 0;
     *fp = get_be64(item);
+
+    /* max_alerts has removed the alerts from this position on, so they were not sent. */
     if (i >= event->count - event->truncated)
         return resolved ? HISTORY_PART_NONE : HISTORY_PART_TRUNCATED;
     return resolved ? HISTORY_PART_RESOLVED : HISTORY_PART_FIRING;
@@ -144,6 +146,7 @@ enum history_part history_part_of(const struct history_event *event, fingerprint
 
 /* ---- writing ---- */
 
+/* Appends a length-prefixed string, truncated so that the event stays within about EVENT_MAX. */
 static void encode_text(struct buf *out, struct str s)
 {
     s = str_sub(s, 0, out->n < EVENT_MAX ? EVENT_MAX - out->n : 0);
@@ -168,6 +171,8 @@ static void encode(struct buf *out, const struct history_event *event)
         encode_text(out, event->labels.v[i].value);
     }
 
+    /* The remaining fields are optional and positional. Each is written if it or a later one is
+     * set. */
     if (event->node.n || event->list.n || event->host.n)
         encode_text(out, event->node);
     if (event->list.n || event->host.n) {
@@ -287,6 +292,8 @@ bool history_note_annotations(struct history *history, fingerprint fp, uint64_t 
     status.versions++;
     status.annotations = (uint32_t)hash;
     map64_put(&history->firing, fp, status.word);
+
+    /* The first annotations of a firing are not a change. */
     return status.versions > 1;
 }
 
@@ -348,7 +355,8 @@ static int by_time(const void *a, const void *b)
     return x->order < y->order ? -1 : 1;
 }
 
-/* Lists the events of a block, last first, and returns their number. */
+/* Lists the events of a block, last first, and returns their number. They are numbered downwards
+ * from `order`, so that sorting keeps the sequence of events with equal times. */
 static size_t list_entries(const struct block *block, struct entry *out, uint32_t order)
 {
     size_t n = 0;
@@ -414,7 +422,7 @@ size_t history_restore(struct history *history, struct str bytes)
             set_last(history, fp, event.kind);
 
             /* The annotations are not persisted, so the next ones count as a change. */
-            history_note_annotations(history, fp, 0);
+            history_note_annotations(history, fp, /*hash=*/0);
         }
         valid_bytes = all - bytes.n;
         arena_reset(&arena);
@@ -458,6 +466,8 @@ void history_merge(struct history *history, wall_ms now, struct str bytes)
     while (uvarint_take_str(&bytes, &encoded) && encoded.n <= EVENT_MAX &&
            decode(encoded, &arena, &event)) {
         event.at = min_i64(event.at, now);
+
+        /* This range of kinds consists of the notification and silence events. */
         if (event.kind >= HISTORY_SENT && event.kind <= HISTORY_SILENCE_EXPIRED && event.node.n &&
             event.at > 0 && is_first_receipt(history, encoded)) {
             bool disorder = event.at < last || event.at < history->newest - LATE_MS;

@@ -75,7 +75,7 @@ static struct labels labels_of(struct inhibitor *inhibitor, const struct alert_s
 static bool matches(struct inhibitor *inhibitor, const struct matchers *matchers,
                     struct labels labels)
 {
-    return matchers_match_counted(matchers, labels, 0, &inhibitor->steps);
+    return matchers_match_counted(matchers, labels, /*shares=*/0, &inhibitor->steps);
 }
 
 static uint64_t equal_key(struct inhibitor *inhibitor, const struct inhibit_rule *rule,
@@ -130,6 +130,8 @@ static void link_offer(struct source_link *link)
 
 /* ---- Sources and markers ---- */
 
+/* Returns the cache value for an alert that is the source of no rule (I3). Bit 0 distinguishes it
+ * from a pointer, and the stamp from the markers of earlier configurations. */
 static void *marker(const struct inhibitor *inhibitor, bool is_target)
 {
     return (void *)(uintptr_t)(inhibitor->stamp << 2 | (uint64_t)is_target << 1 | 1);
@@ -271,7 +273,8 @@ size_t inhibitor_bytes(const struct inhibitor *inhibitor)
 void inhibitor_put(struct inhibitor *inhibitor, struct alert_slot *slot)
 {
     void **word = &slot->cache[ALERT_CACHE_INHIBIT];
-    if (*word == marker(inhibitor, false) || *word == marker(inhibitor, true))
+    if (*word == marker(inhibitor, /*is_target=*/false) ||
+        *word == marker(inhibitor, /*is_target=*/true))
         return;
 
     struct source *source = source_of(slot);
@@ -328,7 +331,7 @@ static const struct inhibit_rule *find_rule(struct inhibitor *inhibitor, struct 
                                             const struct alert_slot *slot, fingerprint *by)
 {
     if (LIST_EMPTY(&inhibitor->sources) ||
-        slot->cache[ALERT_CACHE_INHIBIT] == marker(inhibitor, false))
+        slot->cache[ALERT_CACHE_INHIBIT] == marker(inhibitor, /*is_target=*/false))
         return NULL;
 
     struct labels labels = labels_of(inhibitor, slot);
@@ -336,6 +339,7 @@ static const struct inhibit_rule *find_rule(struct inhibitor *inhibitor, struct 
     bool has_key = false;
     for (struct compiled_rule *compiled = inhibitor->rules;
          compiled < inhibitor->rules + inhibitor->rules_count; compiled++) {
+        /* Consecutive rules with the same `equal` labels reuse the hash of their values. */
         has_key = has_key && compiled->shares_key;
         if (compiled->one_sided.count == 0 && compiled->two_sided.count == 0)
             continue;

@@ -156,7 +156,8 @@ static bool skip_frame(struct str *rest, uint8_t *type, struct str *payload)
     return true;
 }
 
-/* Passes the valid frames to replay and sets *good_bytes to the offset at which the last one ends. */
+/* Passes the valid frames to replay and sets *good_bytes to the offset at which the last one
+ * ends. */
 static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
                          struct journal_stats *stats, uint64_t *good_bytes, struct err *err)
 {
@@ -253,7 +254,8 @@ static bool open_reserve(struct journal *journal, journal_replay *replay, void *
     if (!ok)
         return err_wrap(err, "journal reserve");
 
-    /* As with a segment, the records that were just replayed may not be durable yet. */
+    /* As with a segment, the records that were just replayed may not be durable yet. An empty
+     * append syncs the file. */
     if (good_bytes && !reserve_append(reserve, STR_EMPTY))
         log_warn("Failed to sync journal reserve", LOG_STR("file", buf_view(&reserve->path)));
     reserve_truncate(reserve, good_bytes);
@@ -372,13 +374,13 @@ static bool buffer_record(struct journal *journal, bool proposed, uint8_t type, 
 bool journal_append(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
                     struct err *err)
 {
-    return buffer_record(journal, false, type, payload, ticket, err);
+    return buffer_record(journal, /*proposed=*/false, type, payload, ticket, err);
 }
 
 bool journal_propose(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
                      struct err *err)
 {
-    return buffer_record(journal, true, type, payload, ticket, err);
+    return buffer_record(journal, /*proposed=*/true, type, payload, ticket, err);
 }
 
 void journal_withdraw(struct journal *journal)
@@ -474,7 +476,7 @@ static void requeue_batch(struct journal *journal, struct journal_batch *batch)
 
     if (batch->reserved) {
         struct buf others = { 0 };
-        split_frames(journal, buf_view(&all.appended), NULL, &others);
+        split_frames(journal, buf_view(&all.appended), /*reserved=*/NULL, &others);
         journal->buffered_bytes -= all.appended.n - others.n;
         buf_deinit(&all.appended);
         all.appended = others;
@@ -488,6 +490,8 @@ static void requeue_batch(struct journal *journal, struct journal_batch *batch)
     }
 
     journal->pending_count = 0;
+
+    /* Leave a segment that has data, because the failure may have damaged it (J6). */
     if (journal->segment_used)
         journal->segment++;
     journal->segment_used = false;
@@ -526,6 +530,7 @@ static bool sync_all(struct journal *journal, struct err *err)
     ASSERT(journal->file || !journal->unsynced); /* J4 */
     if (journal->unsynced) {
         if (!fs->sync(fs, journal->file, err)) {
+            /* Only a segment that holds earlier batches can have lost any (J6). */
             journal->sync_failed = journal->good_bytes > 0;
             return false;
         }
@@ -588,6 +593,9 @@ static bool open_segment(struct journal *journal, uint64_t segment, struct err *
 {
     if (journal->file && journal->file_segment == segment)
         return check_segment_file(journal, err);
+
+    /* A segment with sync_failed is left even if it still cannot be synced, because it accepts no
+     * more writes (J6). */
     if (!truncate_torn_tail(journal, err) || (!sync_all(journal, err) && !journal->sync_failed))
         return false;
     close_file(journal);
@@ -657,13 +665,16 @@ static void write_reserve(struct journal *journal, struct journal_batch *batch)
 {
     struct buf frames = { 0 };
     size_t used_before = journal->reserve.used_bytes;
-    split_frames(journal, buf_view(&batch->bytes), &frames, NULL);
+    split_frames(journal, buf_view(&batch->bytes), &frames, /*others=*/NULL);
 
     if (frames.n && reserve_append(&journal->reserve, buf_view(&frames))) {
         int expected = BATCH_PENDING;
         batch->reserved =
             atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_RESERVED);
         journal->reserve_until = batch->segment + 1;
+
+        /* The owner may have cancelled the batch meanwhile. Its records must then not be
+         * replayed. */
         if (!batch->reserved)
             reserve_truncate(&journal->reserve, used_before);
     }
@@ -676,12 +687,14 @@ bool journal_write(struct journal *journal, struct journal_batch *batch, bool sy
     ASSERT(!batch->written);
     ASSERT(batch->bytes.n >= FRAME_HEADER_BYTES && batch->appended_bytes <= batch->bytes.n);
 
+    /* A batch for a dropped segment needs no write, unless it has proposed records. */
     if (batch->segment < journal->dropped && batch->appended_bytes == batch->bytes.n &&
         mark_written(batch, err)) {
         batch->written = true; /* A durable snapshot already covers these records. */
         return true;
     }
 
+    /* mark_written() fails for a cancelled batch, and is called only to set the error. */
     if (atomic_load(&batch->outcome) == BATCH_CANCELLED)
         return mark_written(batch, err);
     if (!write_bytes(journal, batch, sync, err)) {

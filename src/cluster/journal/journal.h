@@ -4,8 +4,8 @@
  *      frame = u32 length | u32 crc32c | u8 type | payload
  *
  * Integers are little-endian. The length counts the payload, and the checksum covers the type and
- * the payload. A segment starts with a frame of type JOURNAL_VERSION_TYPE, whose payload is one byte
- * for the format version. A segment without that frame has version 1.
+ * the payload. A segment starts with a frame of type JOURNAL_VERSION_TYPE, whose payload is one
+ * byte for the format version. A segment without that frame has version 1.
  *
  * Two threads share a journal. The owner thread appends records to a buffer and the disk thread
  * writes them, so a slow disk never blocks the owner:
@@ -134,8 +134,8 @@ void journal_done(struct journal *journal, struct journal_batch *batch);
 /* Disk thread */
 
 /* Appends the batch to its segment, opening the file if necessary, and syncs it if sync is set. On
- * failure, none of the batch will be replayed, except as batch->reserved reports: the segment is truncated at once or before the next
- * write. */
+ * failure, none of the batch will be replayed, except as batch->reserved reports: the segment is
+ * truncated at once or before the next write. */
 MUST_CHECK bool journal_write(struct journal *journal, struct journal_batch *batch, bool sync,
                               struct err *err);
 

@@ -9,8 +9,9 @@
  * - N4: A local entry larger than NFLOG_RECORD_BYTES_MAX stays in memory only. Peers would reject
  *   the whole message, and Alertmanager the whole file.
  * - N5: The later timestamp wins a merge, but a timestamp from the future does not show that the
- *   notification was sent later. If such a record replaces a different notification of this replica,
- *   the receiver may have got either one last. The entry then suppresses nothing on this replica. */
+ *   notification was sent later. If such a record replaces a different notification of this
+ *   replica, the receiver may have got either one last. The entry then suppresses nothing on this
+ *   replica. */
 #include "dispatch/nflog/nflog.h"
 
 #include "base/map.h"
@@ -205,6 +206,8 @@ static bool parse_record(struct str record, struct parsed *parsed, struct err *e
 
     while (ok && pb_next(&reader, &field)) {
         if (field.number == RECORD_ENTRY && field.type == PB_LEN) {
+            /* A repeated Entry replaces the earlier one. The expiry is outside of it and is
+             * kept. */
             *parsed =
                 (struct parsed){ { .group_key = STR_EMPTY, .expires_at = parsed->entry.expires_at },
                                  field.bytes,
@@ -248,7 +251,7 @@ static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
 static const uint64_t *read_list(struct arena *arena, struct str body, uint32_t number,
                                  size_t *count)
 {
-    uint64_t *list = arena_alloc_array(arena, walk_list(body, number, NULL), sizeof *list);
+    uint64_t *list = arena_alloc_array(arena, walk_list(body, number, /*into=*/NULL), sizeof *list);
     *count = walk_list(body, number, list);
     return list;
 }
@@ -471,6 +474,8 @@ bool nflog_record(const struct nflog *log, struct str key, struct buf *record)
 wall_ms nflog_entry_local_time(const struct nflog_entry *entry, int64_t clock_lag_ms)
 {
     const wall_ms written_at = wire_time_to_ms(entry->timestamp);
+
+    /* An entry that was loaded from the disk has no time of receipt. */
     if (entry->received_at == INT64_MAX)
         return written_at;
     return min_i64(written_at + clock_lag_ms, entry->received_at);
@@ -598,7 +603,7 @@ static bool supersedes(const struct stored_entry *stored, struct wire_time times
 /* Returns a hash of the firing alerts in an Entry message that does not depend on their order. */
 static uint64_t firing_digest(struct str body)
 {
-    const size_t n = walk_list(body, ENTRY_FIRING, NULL);
+    const size_t n = walk_list(body, ENTRY_FIRING, /*into=*/NULL);
     uint64_t *hashes = mem_alloc_array(n, sizeof *hashes), digest = n;
     walk_list(body, ENTRY_FIRING, hashes);
     for (size_t i = 0; i < n; i++)
@@ -615,12 +620,12 @@ static enum entry_origin origin_after_merge(const struct stored_entry *stored,
         wire_time_cmp(record->entry.timestamp, wire_time_add_ms(now, CLOCK_TOLERANCE_MS)) <= 0)
         return ORIGIN_OTHER;
 
-    struct parsed own;
+    struct parsed replaced;
     struct err err;
-    bool ok = parse_record(stored->record, &own, &err);
+    bool ok = parse_record(stored->record, &replaced, &err);
     ASSERT(ok); /* The record was validated before it was stored. */
-    return firing_digest(own.body) == firing_digest(record->body) ? stored->origin
-                                                                  : ORIGIN_UNORDERED;
+    return firing_digest(replaced.body) == firing_digest(record->body) ? stored->origin
+                                                                       : ORIGIN_UNORDERED;
 }
 
 /* Merges one record and returns true if the log changed. Unless a snapshot is being loaded, records
@@ -660,10 +665,13 @@ static size_t merge_records(void *state, struct wire_time now, struct str bytes,
         const char *begin = rest.p;
         if (!uvarint_take_str(&rest, &record))
             return bytes.n;
-        if (!merge_record(log, record, false, now))
+        if (!merge_record(log, record, /*loading=*/false, now))
             continue;
 
         struct str whole = str_of(begin, (size_t)(rest.p - begin));
+
+        /* The caller gets every change for the journal. The metric counts only the records that are
+         * small enough to be relayed to peers. */
         if (whole.n <= GOSSIP_BYTES_MAX)
             counter_add(&log->stats.propagated, 1);
         if (changed)
@@ -707,7 +715,7 @@ bool nflog_load(struct nflog *log, struct str bytes, struct err *err)
         return false;
     struct str record;
     while (uvarint_take_str(&bytes, &record))
-        merge_record(log, record, true, WIRE_TIME_ZERO);
+        merge_record(log, record, /*loading=*/true, WIRE_TIME_ZERO);
     ASSERT(bytes.n == 0); /* check_records() has validated the framing. */
     return true;
 }

@@ -51,8 +51,8 @@ struct nflog_entry {
     wall_ms received_at; /* When this process wrote or merged it, or INT64_MAX if it was loaded. */
 };
 
-/* Returns the time of an entry by the local clock, given that the clock of its writer may be behind by
- * up to clock_lag_ms. A timestamp from a clock that is ahead counts as the time of receipt. */
+/* Returns the time of an entry by the local clock, given that the clock of its writer may be behind
+ * by up to clock_lag_ms. A timestamp from a clock that is ahead counts as the time of receipt. */
 wall_ms nflog_entry_local_time(const struct nflog_entry *entry, int64_t clock_lag_ms);
 
 /* A hash that matches no alert. */
@@ -73,8 +73,8 @@ extern const size_t nflog_metrics_count;
 
 struct nflog;
 
-/* Returns an empty log whose entries live for at most retention_ms unless they are extended. The caller frees it with
- * nflog_free(). */
+/* Returns an empty log whose entries live for at most retention_ms unless they are extended. The
+ * caller frees it with nflog_free(). */
 struct nflog *nflog_new(int64_t retention_ms);
 void nflog_free(struct nflog *log);
 struct nflog_stats *nflog_stats(struct nflog *log);
@@ -87,9 +87,9 @@ void nflog_on_merge(struct nflog *log, void (*merged)(void *arg, struct str key)
 /* Appends the key of an entry, "<group key>:<receiver>/<integration>/<idx>", to out. */
 void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *receiver);
 
-/* Decodes the entry for key into *entry. Returns false if there is none. An expired entry is returned
- * until it is garbage collected. If a record from the future has replaced a different notification
- * of this replica, *entry is as after nflog_entry_set_unordered(). */
+/* Decodes the entry for key into *entry. Returns false if there is none. An expired entry is
+ * returned until it is garbage collected. If a record from the future has replaced a different
+ * notification of this replica, *entry is as after nflog_entry_set_unordered(). */
 MUST_CHECK bool nflog_query(struct nflog *log, struct arena *arena, struct str key,
                             struct nflog_entry *entry);
 
@@ -98,8 +98,8 @@ MUST_CHECK bool nflog_query(struct nflog *log, struct arena *arena, struct str k
 MUST_CHECK bool nflog_timestamp(const struct nflog *log, struct str key,
                                 struct wire_time *timestamp);
 
-/* Appends the length-prefixed record of the entry for key. Returns false if there is none, or if it is
- * too large to send. */
+/* Appends the length-prefixed record of the entry for key. Returns false if there is none, or if it
+ * is too large to send. */
 MUST_CHECK bool nflog_record(const struct nflog *log, struct str key, struct buf *record);
 
 /* Records a notification. The timestamp is max(now, stored timestamp + 1 ns), and the entry expires
@@ -108,13 +108,15 @@ MUST_CHECK bool nflog_record(const struct nflog *log, struct str key, struct buf
  * length-prefixed record to `record` unless it exceeds NFLOG_RECORD_BYTES_MAX. */
 void nflog_log(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                int64_t repeat_interval_ms, struct buf *record);
-/* Makes an entry that nflog_query() returned expire one retention period after now, or min_life_ms if that is longer. Does nothing while more than half of that period
- * is left. The timestamp advances by one nanosecond so that peers accept the new record; the next repeat is due as before. The record
- * is appended to `record` as by nflog_log(). */
+/* Makes an entry that nflog_query() returned expire one retention period after now, or min_life_ms
+ * if that is longer. Does nothing while more than half of that period is left. The timestamp
+ * advances by one nanosecond so that peers accept the new record; the next repeat is due as before.
+ * The record is appended to `record` as by nflog_log(). */
 void nflog_extend(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                   int64_t min_life_ms, struct buf *record);
 
-/* Returns an estimate of the memory that the log needs while it is written or exchanged, in bytes. */
+/* Returns an estimate of the memory that the log needs while it is written or exchanged, in
+ * bytes. */
 size_t nflog_peak_bytes(const struct nflog *log);
 
 /* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.

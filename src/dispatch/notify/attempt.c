@@ -31,8 +31,8 @@ struct delivery *notify_concurrent_attempt(const struct delivery *delivery)
     return other;
 }
 
-/* Cancels the attempts for the same log entry that predate a reload, which may have fixed what makes
- * them hang. */
+/* Cancels the attempts for the same log entry that predate a reload, which may have fixed what
+ * makes them hang. */
 static void cancel_replaced_attempts(struct stage_call *call, const struct delivery *delivery)
 {
     struct delivery *other = map64_get(&call->notifier->by_key, delivery->key_hash);
@@ -49,7 +49,7 @@ void notify_attempt_start(struct stage_call *call, struct delivery *delivery)
     struct notifier *notifier = call->notifier;
     ASSERT(!timer_is_armed(&delivery->timer)); /* The timer moves to another heap. */
     cancel_replaced_attempts(call, delivery);
-    notify_turn_forget(delivery);
+    notify_turn_clear_failure(delivery);
 
     delivery->attempt = (struct delivery_attempt){ .id = ++notifier->last_attempt,
                                                    .number = delivery->attempt.number + 1,
@@ -82,8 +82,8 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
 {
     struct timer_heap *timers = &call->notifier->stall_timers;
     if (!delivery->attempt.stalled) {
-        /* After a suspension the response may be waiting to be read. In a queue, the request may not
-         * have been sent yet. */
+        /* After a suspension the response may be waiting to be read. In a queue, the request may
+         * not have been sent yet. */
         if (call->notifier->held || notify_load_queue_advances(delivery->load, call->now)) {
             timer_arm(timers, &delivery->timer, mono_add(call->now, TURN_DELAY_MS_MAX));
             return;
@@ -94,8 +94,9 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
         notify_wake_deliveries(call->notifier, delivery->key_hash);
     }
 
-    /* An early attempt gives way to the scheduled one. Otherwise a brief hang of the receiver could
-     * use up the attempts of all replicas. */
+    /* A stalled attempt that began before the end of the peer wait is cancelled after that end, so
+     * that the regular attempt can start. Otherwise a brief hang of the receiver could use up the
+     * attempts of all replicas. */
     if (!notify_attempt_was_early(delivery) || delivery->attempt.superseded ||
         delivery->flush->abandoned)
         return;
@@ -109,6 +110,8 @@ static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
 void notify_attempt_step(struct stage_call *call, struct delivery *delivery)
 {
     ASSERT(delivery->stage == AT_SEND && delivery->notification);
+
+    /* The timer is no longer armed once it has fired. */
     if (!timer_is_armed(&delivery->timer))
         on_stall_timer(call, delivery);
 
@@ -130,7 +133,7 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
     delivery->attempt.id = 0;
     notify_load_attempt_ended(call, delivery, result);
     if (result->outcome == SEND_DONE) {
-        notify_turn_forget(delivery);
+        notify_turn_clear_failure(delivery);
         log_stall_change(call, delivery, NOTIFY_NOTICE_RESPONSIVE);
     }
 }

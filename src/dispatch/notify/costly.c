@@ -1,9 +1,10 @@
 /* Schedules the flushes whose next alert needs costly matching against silences.
  *
- * In the ordinary queue, a thousand such flushes would delay every other one by minutes. They wait in
- * separate queues instead, which together get one budget per step and do not count as backlog. The
- * queues take turns, and a receiver always uses the same one. The flood of one receiver therefore does
- * not hold up another receiver even if both need costly matching, unless they share a queue. */
+ * In the ordinary queue, a thousand such flushes would delay every other one by minutes. They wait
+ * in separate queues instead, which together get one budget per step and do not count as backlog.
+ * The queues take turns, and a receiver always uses the same one. The flood of one receiver
+ * therefore does not hold up another receiver even if both need costly matching, unless they share
+ * a queue. */
 #include "dispatch/notify/notifier_int.h"
 
 static struct costly_queue *queue_of(struct costly_flushes *costly,
@@ -26,7 +27,8 @@ void notify_costly_add(struct costly_flushes *costly, struct notify_flush *flush
     flush->waits_as_costly = true;
     costly->count++;
 
-    /* The matching of one alert is completed before the next begins. Otherwise all would end last. */
+    /* A flush that was interrupted in its turn stays first. If the flushes of a queue alternated,
+     * none would finish until nearly all the matching was done. */
     struct costly_queue *queue = queue_of(costly, flush);
     if (costly->has_turn)
         TAILQ_INSERT_HEAD(queue, flush, costly_link);

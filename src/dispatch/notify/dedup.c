@@ -32,6 +32,10 @@ enum notify_reason notify_decide(const struct notify_dedup_input *input)
 
     bool resolved_logged = is_subset(input->resolved, input->resolved_count, input->entry_resolved,
                                      input->entry_resolved_count);
+
+    /* The group has resolved, which matters only if the receiver knows of firing alerts. If an
+     * entry from after the flush has these resolutions, its firing alerts are newer than the
+     * flush. */
     if (!any_firing)
         return input->entry_firing_count && !(input->entry_is_later && resolved_logged)
                    ? NOTIFY_REASON_ALL_RESOLVED

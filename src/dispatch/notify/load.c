@@ -2,9 +2,9 @@
  *
  * - Queues. Peers wait longer for a replica that has many attempts open and keeps succeeding.
  * - Rate limits. Status 429 pauses the integration on this replica for Retry-After, or else for a
- *   short backoff, but at most until the flush that got the response ends. The deliveries then resume
- *   one at a time at first, and with one more for each success. First attempts precede retries,
- *   because the limit may apply to only one of the destinations that a template selects.
+ *   short backoff, but at most until the flush that got the response ends. The deliveries then
+ *   resume one at a time at first, and with one more for each success. First attempts precede
+ *   retries, because the limit may apply to only one of the destinations that a template selects.
  *
  * No other failure of one group affects another. */
 #include "base/mem.h"
@@ -17,6 +17,8 @@ enum { QUEUE_ATTEMPTS_MIN = 32 };
 void notify_load_attach(struct delivery *delivery)
 {
     struct map64 *loads = &delivery->flush->notifier->loads;
+
+    /* The part of the log key after the group key names the receiver and the integration. */
     const uint64_t key = sender_key(str_from(delivery->key, delivery->flush->group_key.n));
     delivery->load = map64_get(loads, key);
     if (!delivery->load) {
@@ -86,6 +88,8 @@ void notify_load_leave(struct delivery *delivery)
 mono_ms notify_load_wait(struct delivery *delivery, mono_ms now)
 {
     struct integration_load *load = delivery->load;
+
+    /* `window` limits the open attempts after status 429, and is 0 without a rate limit. */
     if (load->window == 0)
         return now;
 
@@ -157,6 +161,9 @@ void notify_load_attempt_ended(struct stage_call *call, const struct delivery *d
     if (result->outcome == SEND_DONE) {
         load->advances_until = mono_add(call->now, TURN_DELAY_MS_MAX);
         load->pauses = 0;
+
+        /* After the pause, each success allows one more open attempt. The limit ends when no
+         * delivery waits. */
         if (load->window && !mono_before(call->now, load->paused_until))
             load->window = first_waiting(load) ? load->window + 1 : 0;
     } else if (result->reason == SEND_REASON_RATE_LIMITED && !delivery->flush->abandoned) {

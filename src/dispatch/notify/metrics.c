@@ -155,6 +155,8 @@ void notify_count_attempt(struct notifier *notifier, const struct delivery *deli
                                         delivery->flush->receiver->name };
     counter_add(metric_vec_counter(notifier->stats.requests, label_values),
                 result->requests ? result->requests : 1);
+
+    /* An attempt that was cancelled in favour of another is no failure, unless it had stalled. */
     if (result->outcome != SEND_DONE &&
         (delivery->attempt.stalled || !delivery->attempt.superseded))
         counter_add(metric_vec_counter(notifier->stats.requests_failed, label_values), 1);

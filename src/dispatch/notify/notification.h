@@ -56,8 +56,8 @@ struct notification {
 struct notification *notification_new(void);
 struct notification *notification_retain(struct notification *notification);
 
-/* Drops a reference, on any thread. The last one releases the alerts and frees the arena. notification may be
- * NULL. */
+/* Drops a reference, on any thread. The last one releases the alerts and frees the arena.
+ * notification may be NULL. */
 void notification_release(struct notification *notification);
 
 #endif

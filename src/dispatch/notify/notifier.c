@@ -7,8 +7,8 @@
  * Invariants:
  * - E1: A flush or delivery is either queued or waiting for its timer, a result or a wake-up event.
  *   Spurious wake-ups are harmless, because every stage checks its condition again.
- * - E2: A flush is finished when a stage ends it or all its deliveries have finished. It then enters the
- *   done list once, or is freed if it was abandoned.
+ * - E2: A flush is finished when a stage ends it or all its deliveries have finished. It then
+ *   enters the done list once, or is freed if it was abandoned.
  * - E3: A delivery is in by_attempt exactly while its attempt is open. Every attempt produces
  *   a result.
  * - E4: An abandoned flush keeps only the deliveries that are in flight and starts no new attempt.
@@ -161,6 +161,8 @@ static void on_log_merge(void *arg, struct str key)
 {
     struct notifier *notifier = arg;
     uint64_t key_hash = sender_key(key);
+
+    /* A peer has notified, so the earlier failures of all replicas no longer count. */
     map64_remove(&notifier->order.failed, key_hash);
 
     for (struct delivery *delivery = map64_get(&notifier->by_key, key_hash); delivery;
@@ -196,7 +198,8 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
     return notifier;
 }
 
-/* Unlinks the delivery from all queues, timers and indexes and frees what it owns. The flush owns the delivery itself. */
+/* Unlinks the delivery from all queues, timers and indexes and frees what it owns. The flush owns
+ * the delivery itself. */
 static void delivery_free(struct delivery *delivery)
 {
     struct notifier *notifier = delivery->flush->notifier;
@@ -214,6 +217,8 @@ static void delivery_free(struct delivery *delivery)
     ASSERT((delivery->prev_with_key
                 ? *delivery->prev_with_key
                 : map64_get(&notifier->by_key, delivery->key_hash)) == delivery);
+
+    /* The first delivery of a list has no prev_with_key, because the map points to it. */
     if (delivery->prev_with_key) {
         *delivery->prev_with_key = delivery->next_with_key;
         if (delivery->next_with_key)
@@ -340,7 +345,7 @@ static void delivery_closed(struct stage_call *call, struct notify_flush *flush)
     if (!all_ok)
         notify_notice(call->out,
                       flush->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED,
-                      flush, NULL, buf_view(&flush->errors));
+                      flush, /*delivery=*/NULL, buf_view(&flush->errors));
     flush_finish(flush, all_ok);
 }
 
@@ -367,6 +372,7 @@ static void delivery_cancel(struct stage_call *call, struct delivery *delivery)
         reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
     struct str last = delivery->last_error.n ? buf_view(&delivery->last_error) : str_c(context);
 
+    /* A delivery is counted once it has something to send. Only then has a notification failed. */
     if (delivery->counted) {
         flush_error(delivery->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
                     STR_ARG(delivery->flush->receiver->name), delivery->integration->name,
@@ -383,7 +389,7 @@ static void delivery_cancel(struct stage_call *call, struct delivery *delivery)
         flush_error(delivery->flush, "%s", context);
     }
 
-    delivery_finish(call, delivery, false);
+    delivery_finish(call, delivery, /*ok=*/false);
 }
 
 /* ---- Running the stages ---- */
@@ -421,7 +427,7 @@ static void delivery_step(struct stage_call *call, struct delivery *delivery)
     if (result == STAGE_MORE)
         notify_work_push(&call->notifier->deliveries, &delivery->work);
     else if (result == STAGE_END)
-        delivery_finish(call, delivery, true);
+        delivery_finish(call, delivery, /*ok=*/true);
 }
 
 /* Creates and queues one delivery per integration of the receiver. */
@@ -451,9 +457,15 @@ static void create_deliveries(struct notify_flush *flush, mono_ms now)
         nflog_key_write(&notifier->text, flush->group_key, &receiver);
         delivery->key = arena_str(&flush->arena, buf_view(&notifier->text));
         delivery->key_hash = sender_key(delivery->key);
-        notify_load_attach(delivery);
-        notify_turn_forget(delivery);
 
+        /* All deliveries to one integration share a record of its open attempts and its rate
+         * limit. */
+        notify_load_attach(delivery);
+
+        /* Peers must not skip this replica because the previous flush of the group failed. */
+        notify_turn_clear_failure(delivery);
+
+        /* Prepend the delivery to the list of those with the same log entry. */
         delivery->next_with_key = map64_put(&notifier->by_key, delivery->key_hash, delivery);
         if (delivery->next_with_key)
             delivery->next_with_key->prev_with_key = &delivery->next_with_key;
@@ -468,13 +480,14 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
     ASSERT(!flush->finished && !flush->abandoned);
     if (!mono_before(call->now, flush->deadline)) {
         flush_error(flush, "context deadline exceeded");
-        notify_notice(call->out, NOTIFY_NOTICE_FLUSH_FAILED, flush, NULL, buf_view(&flush->errors));
-        flush_finish(flush, false);
+        notify_notice(call->out, NOTIFY_NOTICE_FLUSH_FAILED, flush, /*delivery=*/NULL,
+                      buf_view(&flush->errors));
+        flush_finish(flush, /*ok=*/false);
         return;
     }
 
     if (!flush->begun)
-        notify_notice(call->out, NOTIFY_NOTICE_FLUSHING, flush, NULL, STR_EMPTY);
+        notify_notice(call->out, NOTIFY_NOTICE_FLUSHING, flush, /*delivery=*/NULL, STR_EMPTY);
     flush->begun = true;
 
     while (flush->stage < AT_WAIT) {
@@ -482,7 +495,7 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
         if (result == STAGE_MORE)
             notify_work_push(&call->notifier->flushes, &flush->work);
         else if (result == STAGE_END)
-            flush_finish(flush, true);
+            flush_finish(flush, /*ok=*/true);
         if (result != STAGE_PASS)
             return;
         flush->stage++;
@@ -494,7 +507,7 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
     /* From here on, each delivery checks the deadline itself. */
     timer_disarm(&call->notifier->flush_timers, &flush->timer);
     if (flush->receiver->n == 0)
-        flush_finish(flush, true);
+        flush_finish(flush, /*ok=*/true);
     else
         create_deliveries(flush, call->now);
 }
@@ -532,7 +545,8 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
     flush->deadline =
         mono_add(now, spec->timeout_ms + notify_peer_wait_ms(notifier, notifier->order.position));
 
-    /* Alertmanager has no hold, so the time in one counts towards the peer wait. */
+    /* The peer wait starts now, unless a hold (notifier_hold()) has delayed the flush. Alertmanager
+     * would have been waiting meanwhile, so that time counts towards the wait. */
     const mono_ms due = mono_add(now, wire_time_to_ms(spec->tick) - wire_time_to_ms(spec->taken));
     flush->wait_from =
         mono_before(due, notifier->held_until) ? mono_max(due, notifier->held_from) : now;
@@ -572,7 +586,8 @@ void notifier_abandon(struct notifier *notifier, struct notify_flush *flush, str
     }
 
     if (!flush->deliveries) {
-        notify_notice(out, NOTIFY_NOTICE_FLUSH_CANCELLED, flush, NULL, STR("context canceled"));
+        notify_notice(out, NOTIFY_NOTICE_FLUSH_CANCELLED, flush, /*delivery=*/NULL,
+                      STR("context canceled"));
         notify_flush_free(notifier, flush);
         return;
     }
@@ -667,8 +682,10 @@ void notifier_hold(struct notifier *notifier, mono_ms now, bool hold)
     if (!notifier->held)
         notifier->held_from = now;
     notifier->held_until = now;
-    notifier->held = hold; /* Continue even if already held, because this may be a second pause. */
+    notifier->held = hold;
 
+    /* Discard what the flushes and deliveries have concluded so far. This also applies if the
+     * pipeline is held already, because the process may have been suspended again. */
     for (struct notify_flush *flush = LIST_FIRST(&notifier->all_flushes); hold && flush;
          flush = LIST_NEXT(flush, link)) {
         for (size_t i = 0; i < flush->deliveries_count; i++)
@@ -702,8 +719,8 @@ static bool is_too_slow_for_handover(const struct stage_call *call, const struct
            turn_delay_ms(delivery) + duration_ms > TURN_DELAY_MS_MAX;
 }
 
-/* Sets the time of the attempt after a failed one. Attempts before the scheduled time are additional:
- * they neither postpone the scheduled attempt nor lengthen the backoff after it. */
+/* Sets the time of the attempt after a failed one. Attempts before the scheduled time are
+ * additional: they neither postpone the scheduled attempt nor lengthen the backoff after it. */
 static void schedule_retry(struct stage_call *call, struct delivery *delivery,
                            enum send_outcome outcome)
 {
@@ -750,7 +767,7 @@ static void fail_permanently(struct stage_call *call, struct delivery *delivery,
     notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
                   result->error);
     notify_count_failed(call->notifier, delivery, result->reason);
-    delivery_finish(call, delivery, false);
+    delivery_finish(call, delivery, /*ok=*/false);
 }
 
 /* Retries or ends a delivery whose attempt has not succeeded. */
@@ -763,11 +780,16 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     const bool is_permanent = result->outcome == SEND_FAIL && !is_paused;
     if (is_permanent)
         notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
+
+    /* Reporting the failure lets a peer take over. A very slow failure is only noted locally, a
+     * rate limit is not reported, and a stalled attempt has been reported already. */
     if (is_too_slow_for_handover(call, delivery, result))
         delivery->turn.has_failed = true;
     else if (!is_paused && !delivery->attempt.stalled)
         notify_turn_failed(call, delivery);
 
+    /* An attempt before the end of the peer wait is additional, so even after a permanent error the
+     * regular one is still made. */
     if (is_permanent && (flush->abandoned || !notify_attempt_was_early(delivery))) {
         fail_permanently(call, delivery, result);
         return;
@@ -831,6 +853,8 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
 
     notify_attempt_end(&call, delivery, result);
     gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
+
+    /* An attempt that was withdrawn because of a rate limit is left out of the metrics. */
     if (!delivery->attempt.paused || result->reason != SEND_REASON_CANCELED)
         notify_count_attempt(notifier, delivery, result);
 
@@ -849,7 +873,7 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
         delivery->stage = AT_RECORD;
         delivery_step(&call, delivery);
     } else if (delivery->attempt.superseded) {
-        delivery_finish(&call, delivery, true);
+        delivery_finish(&call, delivery, /*ok=*/true);
     } else {
         handle_failure(&call, delivery, result);
     }
@@ -911,7 +935,8 @@ void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall
 
     run_costly_flushes(call, budget);
 
-    /* Deliveries run before flushes: they are closer to completion, and finishing them frees memory. */
+    /* Deliveries run first, because they are closer to completion and finishing them frees memory.
+     * The last call runs those that the flushes have just created. */
     run_queue(&call, &notifier->deliveries);
     run_queue(&call, &notifier->flushes);
     run_queue(&call, &notifier->deliveries);

@@ -63,8 +63,8 @@ struct sender_order {
     bool ready;
     mono_ms sent_at, regular_at, extra_at; /* The last status, and the next of either kind. */
 
-    /* Maps the key_hash of a recently failed delivery to the monotonic time, cast to a pointer, until
-     * which statuses list it. If there are many, each status continues at failed_cursor. */
+    /* Maps the key_hash of a recently failed delivery to the monotonic time, cast to a pointer,
+     * until which statuses list it. If there are many, each status continues at failed_cursor. */
     struct map64 failed;
     size_t failed_cursor;
 };
@@ -173,8 +173,8 @@ struct notify_flush {
     notify_progress_fn *progress;
     void *arg;
 
-    /* If `select` is set, the alerts that any log entry of the receiver listed as firing at the start
-     * of the flush, in ascending order. */
+    /* If `select` is set, the alerts that any log entry of the receiver listed as firing at the
+     * start of the flush, in ascending order. */
     const uint64_t *notified;
     size_t notified_count;
     bool begun, abandoned, finished, ok;
@@ -251,7 +251,8 @@ struct notifier {
     struct notify_stats stats;
 };
 
-/* Arguments common to all stages. A stage subtracts its work from *budget. The unit is the cost of one alert without expensive matchers. */
+/* Arguments common to all stages. A stage subtracts its work from *budget. The unit is the cost of
+ * one alert without expensive matchers. */
 struct stage_call {
     struct notifier *notifier;
     mono_ms now;
@@ -338,9 +339,10 @@ void notify_turn_step(struct stage_call *call);
 /* Schedules an additional status. */
 void notify_turn_announce(struct notifier *notifier);
 
-/* Report to the peers that an attempt has failed or stalled, and stop reporting that. */
+/* The first function reports to the peers that an attempt has failed or stalled. The second stops
+ * reporting any failure for the delivery's log entry. */
 void notify_turn_failed(struct stage_call *call, struct delivery *delivery);
-void notify_turn_forget(const struct delivery *delivery);
+void notify_turn_clear_failure(const struct delivery *delivery);
 
 /* Returns the peer wait for a position in the cluster. */
 int64_t notify_peer_wait_ms(const struct notifier *notifier, size_t position);
@@ -360,7 +362,8 @@ mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *
 /* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
 void notify_attempt_start(struct stage_call *call, struct delivery *delivery);
 
-/* Checks whether the open attempt has stalled, and withdraws it if a peer has sent the same alerts. */
+/* Checks whether the open attempt has stalled, and withdraws it if a peer has sent the same
+ * alerts. */
 void notify_attempt_step(struct stage_call *call, struct delivery *delivery);
 
 /* Closes the open attempt. */
@@ -370,8 +373,8 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
 /* Returns true if the last attempt started before the scheduled time. */
 bool notify_attempt_was_early(const struct delivery *delivery);
 
-/* Returns a local delivery whose attempt for the same log entry is open and has not stalled, or NULL.
- * It belongs to an abandoned flush or a sibling route. */
+/* Returns a local delivery whose attempt for the same log entry is open and has not stalled, or
+ * NULL. It belongs to an abandoned flush or a sibling route. */
 struct delivery *notify_concurrent_attempt(const struct delivery *delivery);
 
 /* ---- Queues and rate limits (load.c) ---- */

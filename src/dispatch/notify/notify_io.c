@@ -7,8 +7,8 @@
  * Each integration has a queue. An attempt begins only when fewer than READY_MAX attempts of its
  * integration are rendered and waiting for a connection slot, so a burst of ten thousand groups is
  * rendered gradually. An attempt that has a slot no longer counts, so a slow response does not
- * block the queue. The HTTP client reserves slots for each integration. Email has a shared budget of
- * slots; without one, a delivery still starts but keeps counting towards READY_MAX.
+ * block the queue. The HTTP client reserves slots for each integration. Email has a shared budget
+ * of slots; without one, a delivery still starts but keeps counting towards READY_MAX.
  *
  * Route labels are rendered once per attempt, before the first step. Renderers are cached per
  * template set, so that templates are compiled once; the least recently used renderer is evicted.
@@ -61,7 +61,7 @@ struct attempt_state {
     struct http_call http;
     struct smtp_call smtp;
     uint32_t requests;
-    bool own_timeout; /* The request's timeout_ms ends before the deadline. */
+    bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;
     bool has_smtp_slot;
     bool withdrawn; /* No further request may follow the one that was sent. */
@@ -115,7 +115,7 @@ struct notify_io {
     struct active_attempt *spares;
     size_t spares_count;
     struct cached_renderer renderers[RENDERERS_MAX];
-    uint64_t clock;
+    uint64_t clock; /* Counts the uses of renderers, to find the least recently used one. */
     struct send_cache *cache;
     uint64_t tests_count;
 };
@@ -193,10 +193,11 @@ static struct counter *template_errors_of(const char *integration)
     return metric_vec_counter(template_errors, &label);
 }
 
-/* Logs and counts the attempt's template error, if it had one. Returns `error`, the error text of the result, with the template error
- * added; the history and `alert why` show that text.
+/* Logs and counts the attempt's template error, if it had one. Returns `error`, the error text of
+ * the result, with the template error added; the history and `alert why` show that text.
  *
- * Most integrations fail the attempt on a template error, but some send what they could render, as Alertmanager does. */
+ * Most integrations fail the attempt on a template error, but some send what they could render, as
+ * Alertmanager does. */
 static struct str report_template_error(struct active_attempt *attempt, struct str error)
 {
     if (!attempt->state || attempt->state->send.template_error.n == 0)
@@ -274,20 +275,24 @@ static void http_done(void *arg, const struct http_result *result)
     struct active_attempt *attempt = arg;
     struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
     attempt->state->in_call = false;
-    *response =
-        (struct send_response){ .arrived = result->arrived && result->err.code == ERR_NONE,
-                                .status = result->status,
-                                .err = result->err,
-                                .timed_out = result->timed_out && attempt->state->own_timeout };
-    /* A success status suffices even if the body is incomplete, unless the integration parses it. */
+    *response = (struct send_response){ .arrived = result->arrived && result->err.code == ERR_NONE,
+                                        .status = result->status,
+                                        .err = result->err,
+                                        .timed_out = result->timed_out &&
+                                                     attempt->state->uses_request_timeout };
+    /* A success status suffices even if the body is incomplete, unless the integration parses
+     * it. */
     if (result->head_status / 100 == 2 && !attempt->state->send.type->reads_success)
         *response = (struct send_response){ .arrived = true, .status = result->head_status };
+
+    /* A truncated body cannot be parsed, so it counts as no response. err_set() returns false. */
     if (result->body_truncated && result->status / 100 == 2 &&
         attempt->state->send.type->reads_success)
         response->arrived =
             err_set(&response->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
                     SEND_PARSED_RESPONSE_BYTES_MAX);
 
+    /* Credentials are listed only for a test notification, which has a report. */
     for (size_t i = 0; i < result->credentials_count; i++)
         test_report_secret(attempt->report, result->credentials[i]);
 
@@ -351,6 +356,9 @@ static void start_request(struct active_attempt *attempt)
             .job = request->smtp, .timeout_ms = left_ms, .done = smtp_done, .arg = attempt
         };
         smtp_client_send(attempt->io->smtp, &state->smtp);
+
+        /* Without a slot the email is still sent, but the attempt keeps counting towards
+         * READY_MAX. */
         if (!state->has_smtp_slot && attempt->io->smtp_slots_free > 0) {
             attempt->io->smtp_slots_free--;
             state->has_smtp_slot = true;
@@ -359,31 +367,32 @@ static void start_request(struct active_attempt *attempt)
         return;
     }
 
-    state->own_timeout = request->timeout_ms > 0 && (left_ms == 0 || request->timeout_ms < left_ms);
-    state->http =
-        (struct http_call){ .method = request->method,
-                            .url = request->url,
-                            .headers = request->headers,
-                            .headers_count = request->headers_count,
-                            .body = request->body,
-                            .config = request->http,
-                            .owner = owner_of(attempt),
-                            .timeout_ms = state->own_timeout ? request->timeout_ms : left_ms,
-                            .response_grace_ms = state->own_timeout ? 0 : RESPONSE_GRACE_MS,
-                            .response_bytes_max = state->send.type->reads_success
-                                                      ? SEND_PARSED_RESPONSE_BYTES_MAX
-                                                      : SEND_RESPONSE_BYTES_MAX,
-                            .secret_url = request->secret_url,
-                            .lists_credentials = attempt->report != NULL,
-                            .secrets = { request->secrets[0], request->secrets[1] },
-                            .started = on_request_started,
-                            .done = http_done,
-                            .arg = attempt };
+    state->uses_request_timeout =
+        request->timeout_ms > 0 && (left_ms == 0 || request->timeout_ms < left_ms);
+    state->http = (struct http_call){
+        .method = request->method,
+        .url = request->url,
+        .headers = request->headers,
+        .headers_count = request->headers_count,
+        .body = request->body,
+        .config = request->http,
+        .owner = owner_of(attempt),
+        .timeout_ms = state->uses_request_timeout ? request->timeout_ms : left_ms,
+        .response_grace_ms = state->uses_request_timeout ? 0 : RESPONSE_GRACE_MS,
+        .response_bytes_max = state->send.type->reads_success ? SEND_PARSED_RESPONSE_BYTES_MAX
+                                                              : SEND_RESPONSE_BYTES_MAX,
+        .secret_url = request->secret_url,
+        .lists_credentials = attempt->report != NULL,
+        .secrets = { request->secrets[0], request->secrets[1] },
+        .started = on_request_started,
+        .done = http_done,
+        .arg = attempt
+    };
     http_client_send(attempt->io->http, &state->http);
 }
 
-/* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client cannot
- * do that for every status, because the integration must still be able to parse the body. */
+/* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client
+ * cannot do that for every status, because the integration must still be able to parse the body. */
 static void mask_request_secrets(struct arena *arena, const struct send_request *request,
                                  struct err *err)
 {
@@ -412,6 +421,8 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         test_report_response(attempt->report, response);
     enum send_outcome outcome =
         state->send.type->step(&state->send, response, &state->request, &why);
+
+    /* The report of a test notification redacts its error itself. */
     if (response && response->status && why.err.code != ERR_NONE && !attempt->report)
         mask_request_secrets(&attempt->arena, &answered, &why.err);
 
@@ -462,7 +473,7 @@ static void run_first_step(struct active_attempt *attempt)
             : (struct labels){ 0 };
     if (attempt->report)
         test_report_begin(attempt->report, send);
-    step_attempt(attempt, NULL);
+    step_attempt(attempt, /*response=*/NULL);
 }
 
 /* Passes the files to the integration, which reports their errors. A file that hangs may recover,
@@ -521,6 +532,8 @@ static void begin_attempt(struct active_attempt *attempt)
         sources[i] = (struct file_source){ .path = state->send.files[i].path };
     state->files =
         file_set_read(io->loop, sources, state->send.files_count, on_files_read, attempt);
+
+    /* Without files to read, on_files_read() is not called. */
     if (!state->files)
         run_first_step(attempt);
 }
@@ -557,6 +570,8 @@ static void advance_queue(struct notify_io *io, struct attempt_queue *queue)
     }
 }
 
+/* Removes an attempt from the waiting list or, if it has begun, from the count of ready attempts.
+ * The next one may then begin. A repeated call has no effect. */
 static void leave_queue(struct active_attempt *attempt)
 {
     struct attempt_queue *queue = attempt->queue;
@@ -615,6 +630,8 @@ void notify_io_test(struct notify_io *io, const struct notify_attempt *spec,
 void notify_io_cancel(struct notify_io *io, uint64_t id)
 {
     struct active_attempt *attempt = map64_get(&io->running, id);
+
+    /* An attempt that has begun and waits for neither a request nor files is inside a step. */
     if (!attempt || (attempt->state && !attempt->state->in_call && !attempt->state->files))
         return;
 
@@ -662,6 +679,8 @@ void notify_io_free(struct notify_io *io)
 {
     size_t cursor = 0;
     struct active_attempt *attempt;
+
+    /* Each cancellation changes the map, so the iteration starts again. */
     while ((attempt = map64_next(&io->running, &cursor)) != NULL) {
         notify_io_cancel(io, attempt->spec.id);
         cursor = 0;

@@ -38,8 +38,8 @@ void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a);
 
 struct test_report;
 
-/* Like notify_io_attempt(), for a test notification. The driver sets the ID and the deadline itself,
- * and completes the report (test_report.h) instead of calling `result`. */
+/* Like notify_io_attempt(), for a test notification. The driver sets the ID and the deadline
+ * itself, and completes the report (test_report.h) instead of calling `result`. */
 void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
                     struct test_report *report);
 

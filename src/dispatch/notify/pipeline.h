@@ -77,9 +77,9 @@ struct notify_window {
 
 /* ---- Effects ---- */
 
-/* An instruction to render a notification and send it to the integration before the deadline. The sender owns
- * one reference to it and one to receivers. It must report exactly one result, even after
- * cancellation. */
+/* An instruction to render a notification and send it to the integration before the deadline. The
+ * sender owns one reference to it and one to receivers. It must report exactly one result, even
+ * after cancellation. */
 struct notify_attempt {
     uint64_t id;
     struct notification *notification;
@@ -284,8 +284,8 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
 
-/* Gives up a flush on reload or shutdown; the caller must not use the flush again. Attempts in flight
- * continue. Their success is still recorded, and a new attempt for the same key waits a few
+/* Gives up a flush on reload or shutdown; the caller must not use the flush again. Attempts in
+ * flight continue. Their success is still recorded, and a new attempt for the same key waits a few
  * seconds for them. */
 void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
                       struct notify_out *out);
@@ -315,8 +315,8 @@ void notifier_receive_status(struct notifier *notifier, struct wire_time wall, s
 /* Sets whether peers should wait for this replica to send. */
 void notifier_set_ready(struct notifier *notifier, bool ready);
 
-/* Returns how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
- * is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
+/* Returns how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if
+ * none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
 int64_t notifier_clock_lag_ms(const struct notifier *notifier);
 
 /* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */

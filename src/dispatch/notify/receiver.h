@@ -122,7 +122,8 @@ struct send_attempt {
     /* Receiver data for the log entry, initialized from the notification. */
     struct nflog_value *data;
     size_t data_count;
-    /* The first template error of the attempt and the field that caused it, in the arena. Each is empty if there is none. */
+    /* The first template error of the attempt and the field that caused it, in the arena. Each is
+     * empty if there is none. */
     struct str template_error, template_error_field;
 };
 
@@ -147,8 +148,8 @@ struct receiver_type {
     /* Called after finish() if a route uses the receiver. May be NULL. */
     void (*use)(void *config, struct arena *a);
 
-    /* Advances an attempt. response is NULL on the first call. Sets *next for SEND_REQUEST and *why on
-     * failure. */
+    /* Advances an attempt. response is NULL on the first call. Sets *next for SEND_REQUEST and *why
+     * on failure. */
     enum send_outcome (*step)(struct send_attempt *attempt, const struct send_response *response,
                               struct send_request *next, struct send_error *why);
 
@@ -165,15 +166,16 @@ struct receiver_type {
     uint64_t (*alerts_max)(const void *config);
 };
 
-/* Reads a file for load() and sets *out to its trimmed contents, allocated in the arena. An empty path
- * gives an empty string. An error starts with prefix. */
+/* Reads a file for load() and sets *out to its trimmed contents, allocated in the arena. An empty
+ * path gives an empty string. An error starts with prefix. */
 MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *arena,
                                      struct str path, const char *prefix, struct str *out,
                                      struct err *err);
 
 #define SEND_RESPONSE_BYTES_MAX (64 * 1024)
 
-/* The limit for integrations with reads_success, whose services repeat the message in the response. */
+/* The limit for integrations with reads_success, whose services repeat the message in the
+ * response. */
 #define SEND_PARSED_RESPONSE_BYTES_MAX (4 * 1024 * 1024)
 
 #define RECEIVER_DECLARE(kind, row, ...) extern const struct receiver_type row;

@@ -84,7 +84,8 @@ MUST_CHECK bool receiver_pair(struct str a, const char *a_name, struct str b, co
 MUST_CHECK bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name,
                                 struct err *err);
 
-/* Returns url with a trailing slash on its path. The result is url itself or is allocated in the arena. */
+/* Returns url with a trailing slash on its path. The result is url itself or is allocated in the
+ * arena. */
 struct str receiver_url_with_slash(struct arena *arena, struct str url);
 void receiver_inherit_http(struct receiver_common *c, const struct receiver_defaults *global);
 

@@ -110,6 +110,7 @@ static void kv_string(const struct tval *self, struct buf *out)
     }
 }
 
+/* Begins the definition of a method that templates can call. See struct tval_method. */
 #define METHOD(name_)                                                                              \
     static bool name_(struct tval_call *c, const struct tval *self, const struct tval *args,       \
                       size_t args_count, struct tval *out, struct err *err)
@@ -129,7 +130,7 @@ METHOD(kv_names)
     (void)args;
     (void)args_count;
     (void)err;
-    strings_of(c, self, false, out);
+    strings_of(c, self, /*values=*/false, out);
     return true;
 }
 
@@ -138,7 +139,7 @@ METHOD(kv_values)
     (void)args;
     (void)args_count;
     (void)err;
-    strings_of(c, self, true, out);
+    strings_of(c, self, /*values=*/true, out);
     return true;
 }
 
@@ -172,6 +173,8 @@ METHOD(kv_sorted_pairs)
     (void)args_count;
     (void)err;
     size_t n = self->v.ref.n;
+
+    /* An empty list needs a pointer other than NULL, which stands for Go's nil. */
     const void *p = n > 0 ? (const void *)sorted_pairs(c->arena, self) : "";
     *out = tval_ref(&pairs_class, p, n);
     return true;
@@ -192,6 +195,7 @@ METHOD(kv_remove)
     return true;
 }
 
+/* The second member lists the parameter types. "S" is a list of strings. */
 static const struct tval_method kv_methods[] = {
     { STR_INIT("SortedPairs"), "", kv_sorted_pairs },
     { STR_INIT("Remove"), "S", kv_remove },
@@ -249,6 +253,8 @@ static void alert_fingerprint(const void *self, struct tval *out)
     *out = tval_str(alert_of(self)->fingerprint);
 }
 
+/* Each entry has the name in templates, the JSON key, the getter and an optional shortcut for a
+ * string field. */
 static const struct tval_field alert_fields[] = {
     { STR_INIT("Status"), STR_INIT("status"), alert_status,
       TVAL_TEXT(struct render_alert, status) },
@@ -378,13 +384,13 @@ static void write_filter(struct buf *out, struct labels labels)
                                                   .value = labels.v[i].value });
     }
     buf_byte(&filter, '}');
-    http_uri_encode(out, buf_view(&filter), false);
+    http_uri_encode(out, buf_view(&filter), /*path=*/false);
     buf_deinit(&filter);
 }
 
 /* Returns the URL of the page that acknowledges the firing alerts, or an empty string if there are
- * none. It is a method, so that the printed and JSON forms of the data stay Alertmanager's. If there are
- * too many alerts for a link, it selects them by their common labels. */
+ * none. It is a method, so that the printed and JSON forms of the data stay Alertmanager's. If
+ * there are too many alerts for a link, it selects them by their common labels. */
 METHOD(data_ack_url)
 {
     (void)args;
@@ -529,8 +535,8 @@ void render_data_from(struct arena *arena, const struct notification *notificati
         .alerts_count = count,
         .notification_reason = notify_reason_text(notification->reason),
         .group_labels = non_nil(notification->group_labels),
-        .common_labels = common_labels(arena, pointers, count, false),
-        .common_annotations = common_labels(arena, pointers, count, true),
+        .common_labels = common_labels(arena, pointers, count, /*annotations=*/false),
+        .common_annotations = common_labels(arena, pointers, count, /*annotations=*/true),
         .route_labels = non_nil(notification->route_labels),
         .external_url = notification->external_url,
     };
@@ -547,7 +553,7 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *are
         return non_nil(raw);
 
     struct render_data data;
-    render_data_from(arena, notification, 0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
     struct template_hooks hooks = { .zone = zone, .route_labels = raw };
     struct template_run run = {

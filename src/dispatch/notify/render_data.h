@@ -35,13 +35,15 @@ struct render_data {
     struct str external_url;
 };
 
-/* Builds the data for the first alerts_max alerts of the notification, or all if it is 0. Common labels are
- * computed over those alerts. Route labels are not rendered; see render_route_labels(). */
+/* Builds the data for the first alerts_max alerts of the notification, or all if it is 0. Common
+ * labels are computed over those alerts. Route labels are not rendered; see
+ * render_route_labels(). */
 void render_data_from(struct arena *arena, const struct notification *notification,
                       size_t alerts_max, struct render_data *out);
 
-/* Returns the route labels of the notification, rendered with its data and allocated in the arena. A label that fails is
- * omitted and reported to `failed`, which may be NULL. `zone` is as in template_hooks. */
+/* Returns the route labels of the notification, rendered with its data and allocated in the arena.
+ * A label that fails is omitted and reported to `failed`, which may be NULL. `zone` is as in
+ * template_hooks. */
 struct labels render_route_labels(struct template_renderer *r, struct arena *arena,
                                   const struct notification *notification,
                                   struct zone *(*zone)(void *arg, struct str name),

@@ -18,6 +18,8 @@ void send_render_init(struct send_render *render, struct send_attempt *attempt, 
     *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
     render_data_from(attempt->arena, attempt->notification, alerts_max, &render->data);
     render->data.route_labels = attempt->route_labels;
+
+    /* A NULL array would be written as JSON null instead of {}. */
     if (!render->data.route_labels.v)
         render->data.route_labels = (struct labels){ ARENA_NEW(attempt->arena, struct label), 0 };
     render->hooks = (struct template_hooks){ .zone = attempt->env->zone,
@@ -58,8 +60,8 @@ static struct str string_field(const struct send_attempt *attempt, const struct 
     return *(const struct str *)(const void *)((const char *)attempt->config + field->offset);
 }
 
-/* Returns the key of the integration's string field that holds `text`, which is compared by address. Returns an empty string if the
- * text is nested in a list, map or object. */
+/* Returns the key of the integration's string field that holds `text`, which is compared by
+ * address. Returns an empty string if the text is nested in a list, map or object. */
 static struct str field_of(const struct send_attempt *attempt, struct str text)
 {
     const struct bind_type *type = &attempt->type->bind;
@@ -108,12 +110,12 @@ static struct str render_template(struct send_render *render, struct str text, b
 
 struct str send_text(struct send_render *render, struct str text)
 {
-    return render_template(render, text, false);
+    return render_template(render, text, /*html=*/false);
 }
 
 struct str send_html(struct send_render *render, struct str text)
 {
-    return render_template(render, text, true);
+    return render_template(render, text, /*html=*/true);
 }
 
 struct str send_field(struct send_render *render, struct str text, const char *name_fmt, ...)
@@ -164,6 +166,8 @@ struct str send_cut_bytes(struct arena *arena, struct str s, size_t n)
 {
     if (s.n <= n)
         return s;
+
+    /* Replace invalid UTF-8 first, because that changes the length. The ellipsis takes 3 bytes. */
     s = append_mark(arena, utf8_prefix(s, n), "");
     size_t end = n - 3;
     while ((s.p[end] & 0xC0) == 0x80) /* Back up to a character boundary. */
@@ -393,16 +397,16 @@ enum send_outcome send_hook_step(struct send_attempt *attempt, const struct send
                                  const struct send_hook *hook)
 {
     if (response)
-        return send_check_status(response, 0, response->body, why);
+        return send_check_status(response, /*retry_code=*/0, response->body, why);
 
     struct send_render render;
     struct str url = hook->url;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str body = hook->build_body(attempt, &render);
     if (render.failed)
-        return send_template_failed(why, &render, "");
+        return send_template_failed(why, &render, /*prefix=*/"");
 
-    if (!send_secret(attempt, &url, hook->url_file, true, "read webhook_url_file", why))
+    if (!send_secret(attempt, &url, hook->url_file, /*trim=*/true, "read webhook_url_file", why))
         return SEND_FAIL;
 
     send_post_json(attempt, next, url, body);
@@ -471,7 +475,7 @@ enum send_outcome send_check_status(const struct send_response *response, int re
                                     struct str detail, struct send_error *why)
 {
     if (!response->arrived)
-        return send_transport_failed(response, why, NULL, 0);
+        return send_transport_failed(response, why, /*what=*/NULL, /*timeout_ns=*/0);
     if (response->status / 100 == 2)
         return SEND_DONE;
 

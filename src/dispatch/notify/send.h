@@ -31,8 +31,9 @@ struct send_render {
     bool failed;
     struct err err;
 };
-/* Records a template error in attempt->template_error, unless the attempt already has one. `field` names the configuration field and may be
- * empty. The rendering functions below call it, so a receiver does not have to; notify_io.c reports the error when the attempt ends. */
+/* Records a template error in attempt->template_error, unless the attempt already has one. `field`
+ * names the configuration field and may be empty. The rendering functions below call it, so a
+ * receiver does not have to; notify_io.c reports the error when the attempt ends. */
 void send_record_template_error(struct send_attempt *attempt, struct str field,
                                 const struct err *err);
 
@@ -70,8 +71,8 @@ struct str send_cut_bytes(struct arena *arena, struct str s, size_t n);
 struct str send_cut_runes(struct send_attempt *attempt, struct str s, size_t n, const char *what);
 bool send_is_firing(const struct send_attempt *attempt);
 
-/* Sets the paths of attempt->files to the files that the integration may read. The driver calls this,
- * and stores the content or error of each file before the first step. */
+/* Sets the paths of attempt->files to the files that the integration may read. The driver calls
+ * this, and stores the content or error of each file before the first step. */
 void send_list_files(struct send_attempt *attempt);
 
 /* Adds a path to attempt->files unless it is empty. The path is borrowed. */
@@ -120,7 +121,8 @@ void send_json_optional(struct json_writer *writer, struct str key, struct str v
 /* Writes a member if value is true. */
 void send_json_flag(struct json_writer *writer, struct str key, bool value);
 
-/* Returns the webhook payload for the alerts in render. The incident.io integration also uses it. */
+/* Returns the webhook payload for the alerts in render. The incident.io integration also uses
+ * it. */
 struct str send_data_body(struct send_render *render, const char *version, size_t truncated);
 
 /* ---- Requests ---- */

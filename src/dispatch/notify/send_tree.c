@@ -16,8 +16,8 @@ struct entry {
     size_t order;
 };
 
-/* Writes node as JSON. If `rendered` is true, its strings are treated as templates. */
-static bool write_value(struct send_render *render, const struct yaml_node *node, bool rendered,
+/* Writes node as JSON. If is_template is true, its strings are treated as templates. */
+static bool write_value(struct send_render *render, const struct yaml_node *node, bool is_template,
                         struct json_writer *writer, struct err *err);
 
 static bool is_text(const struct yaml_node *node)
@@ -35,7 +35,7 @@ static int entry_order(const void *a, const void *b)
 }
 
 /* Writes a mapping, omitting entries whose key is not a string. */
-static bool write_map(struct send_render *render, const struct yaml_node *node, bool rendered,
+static bool write_map(struct send_render *render, const struct yaml_node *node, bool is_template,
                       struct json_writer *writer, struct err *err)
 {
     struct entry *entries = arena_alloc_array(render->attempt->arena, node->n, sizeof *entries);
@@ -43,8 +43,9 @@ static bool write_map(struct send_render *render, const struct yaml_node *node, 
     for (size_t i = 0; i < node->n; i++) {
         const struct yaml_node *key = node->pairs[i].key;
         if (is_text(key))
-            entries[count++] = (struct entry){ rendered ? send_text(render, key->text) : key->text,
-                                               node->pairs[i].value, i };
+            entries[count++] =
+                (struct entry){ is_template ? send_text(render, key->text) : key->text,
+                                node->pairs[i].value, i };
         if (render->failed)
             return false;
     }
@@ -55,7 +56,7 @@ static bool write_map(struct send_render *render, const struct yaml_node *node, 
         if (i + 1 < count && str_eq(entries[i].key, entries[i + 1].key))
             continue;
         jw_key(writer, entries[i].key);
-        if (!write_value(render, entries[i].value, rendered, writer, err))
+        if (!write_value(render, entries[i].value, is_template, writer, err))
             return false;
     }
     jw_object_end(writer);
@@ -93,13 +94,13 @@ static bool write_rendered(struct send_render *render, struct str text, struct j
         (doc.root && (is_text(doc.root) || !is_decodable(doc.root))))
         jw_str(writer, s);
     else
-        ok = write_value(render, doc.root, false, writer, err);
+        ok = write_value(render, doc.root, /*is_template=*/false, writer, err);
 
     yaml_doc_deinit(&doc);
     return ok;
 }
 
-static bool write_value(struct send_render *render, const struct yaml_node *node, bool rendered,
+static bool write_value(struct send_render *render, const struct yaml_node *node, bool is_template,
                         struct json_writer *writer, struct err *err)
 {
     switch (node ? node->kind : YAML_NULL) {
@@ -119,19 +120,19 @@ static bool write_value(struct send_render *render, const struct yaml_node *node
         return jw_f64_checked(writer, node->f, err);
     case YAML_TIMESTAMP:
     case YAML_STRING:
-        if (rendered)
+        if (is_template)
             return write_rendered(render, node->text, writer, err);
         jw_str(writer, node->text);
         break;
     case YAML_SEQUENCE:
         jw_array(writer);
         for (size_t i = 0; i < node->n; i++)
-            if (!write_value(render, node->items[i], rendered, writer, err))
+            if (!write_value(render, node->items[i], is_template, writer, err))
                 return false;
         jw_array_end(writer);
         break;
     case YAML_MAPPING:
-        return write_map(render, node, rendered, writer, err);
+        return write_map(render, node, is_template, writer, err);
     }
     return true;
 }
@@ -139,7 +140,7 @@ static bool write_value(struct send_render *render, const struct yaml_node *node
 bool send_tree_json(struct send_render *render, const struct yaml_node *tree,
                     struct json_writer *writer, struct err *err)
 {
-    bool ok = write_value(render, tree, true, writer, err);
+    bool ok = write_value(render, tree, /*is_template=*/true, writer, err);
     if (!ok && render->failed)
         *err = render->err;
     return ok;

@@ -1,8 +1,8 @@
 /* The stages of the notification pipeline, and the table that orders them.
  *
- * A per-flush stage processes flush->alerts from flush->cursor and can stop when the budget is exhausted.
- * Per-delivery stages are short, except for hashing and building the notification, which are
- * charged to the budget per alert.
+ * A per-flush stage processes flush->alerts from flush->cursor and can stop when the budget is
+ * exhausted. Per-delivery stages are short, except for hashing and building the notification, which
+ * are charged to the budget per alert.
  *
  * Invariants:
  * - T1: The stages up to "silence" only set `muted`. The set of alerts to notify is known once they
@@ -103,8 +103,9 @@ static bool is_selected(const struct notify_flush *flush, const struct alert_slo
     return !flush->select || flush->select(flush->arg, flush->owner, slot);
 }
 
-/* Leaves an alert out of the flush unless it is selected or the receiver knows it. After crossed
- * notifications, the receiver may know any resolved alert. */
+/* Leaves an alert out of the flush of an escalation step or a fallback, unless it is due (selected)
+ * or the receiver last got it as firing. If the log has nflog_no_alert, it is unknown what the
+ * receiver got last, so every resolved alert stays. */
 static void apply_selection(const struct stage_call *call, struct notify_flush *flush,
                             struct notify_alert *alert)
 {
@@ -347,8 +348,8 @@ static const uint64_t *sorted_copy(struct arena *arena, const uint64_t *v, size_
     return copy;
 }
 
-/* Reads the log entry of the delivery, with sorted hash lists in the scratch arena. If there is none, returns
- * false and sets *entry to an empty entry. */
+/* Reads the log entry of the delivery, with sorted hash lists in the scratch arena. If there is
+ * none, returns false and sets *entry to an empty entry. */
 static bool read_entry(struct stage_call *call, const struct delivery *delivery,
                        struct nflog_entry *entry)
 {
@@ -392,8 +393,9 @@ static void apply_new_silences(struct stage_call *call, struct delivery *deliver
         enum mute_result result = MUTE_UNFINISHED;
         if (silencer_steps(call->notifier->silencer) < steps_end)
             result = is_silenced(call, flush, alert->slot);
-        if (result == MUTED || (result == MUTE_UNFINISHED &&
-                                silencer_query_cached(call->wall, alert->slot, NULL, 0) > 0))
+        if (result == MUTED ||
+            (result == MUTE_UNFINISHED &&
+             silencer_query_cached(call->wall, alert->slot, /*ids=*/NULL, /*ids_max=*/0) > 0))
             mute_alert(flush, alert, &call->notifier->stats.suppressed_silence);
     }
     delivery->silences_checked_at = call->now;
@@ -410,7 +412,8 @@ static void apply_new_selection(struct stage_call *call, struct notify_flush *fl
     spend_budget(call, flush->alerts_count / CHEAP_ITEMS_PER_ALERT);
 }
 
-/* Returns when the notification of an entry was sent, by the local clock. */
+/* Returns when the notification of an entry was sent, by the local clock. A time in the future is
+ * not trusted and gives 0, so the entry counts as older than any report. */
 static wall_ms logged_at(const struct stage_call *call, const struct nflog_entry *entry)
 {
     const wall_ms at = nflog_entry_local_time(entry, call->notifier->order.clock_lag_ms);
@@ -419,14 +422,15 @@ static wall_ms logged_at(const struct stage_call *call, const struct nflog_entry
 
 /* Returns true if a notification from this time was about an earlier incident of the alert, or
  * belonged to an earlier run of its escalation steps. */
-static bool is_news_since(const struct notify_alert *alert, wall_ms notified_at)
+static bool was_reopened_since(const struct notify_alert *alert, wall_ms notified_at)
 {
     const wall_ms since = max_i64(alert->slot->incident.reopened_at, alert->restarted_at);
     return since != 0 && since > notified_at;
 }
 
-/* Ends each alert whose resolution a peer has notified since its last report, if this replica only
- * remembers the alert or has it from a peer. It has then missed the resolution. */
+/* Ends the alerts whose resolution this replica has missed. The log entry lists them as resolved
+ * and is newer than their last report, and they are uncertain or have not been reported since a
+ * restart or the loss of a peer. */
 static void apply_logged_resolutions(struct stage_call *call, struct delivery *delivery,
                                      const struct nflog_entry *entry)
 {
@@ -438,15 +442,15 @@ static void apply_logged_resolutions(struct stage_call *call, struct delivery *d
             !contains(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
             continue;
         if (state == ALERT_UNCERTAIN || alert_store_predates_gap(call->notifier->alerts, slot)) {
-            alert_store_withdraw(call->notifier->alerts, call->wall, slot, 0);
+            alert_store_withdraw(call->notifier->alerts, call->wall, slot, /*grace_until=*/0);
             delivery->needs_refresh = true;
         }
     }
 }
 
-/* Returns the state in which the delivery would now send alert i. If reread is false, that is the state of the
- * flush, because an alert that has ended during the wait would otherwise never be notified. Only an
- * alert that fires again before the first attempt is then updated. */
+/* Returns the state in which the delivery would now send alert i. If reread is false, that is the
+ * state of the flush, because an alert that has ended during the wait would otherwise never be
+ * notified. Only an alert that fires again before the first attempt is then updated. */
 static uint8_t current_state(const struct stage_call *call, const struct delivery *delivery,
                              size_t i, const struct nflog_entry *entry, bool reread)
 {
@@ -467,20 +471,23 @@ static uint8_t current_state(const struct stage_call *call, const struct deliver
     return (uint8_t)state;
 }
 
+/* Returns true if an alert that the delivery did not see as firing would now be sent
+ * differently. */
 static bool any_state_changed(const struct stage_call *call, const struct delivery *delivery,
                               const struct nflog_entry *entry)
 {
     for (size_t i = 0; i < delivery->flush->alerts_count; i++) {
         const uint8_t seen =
             delivery->states ? delivery->states[i] : (uint8_t)delivery->flush->alerts[i].state;
-        if (seen != ALERT_FIRING && current_state(call, delivery, i, entry, false) != seen)
+        if (seen != ALERT_FIRING &&
+            current_state(call, delivery, i, entry, /*reread=*/false) != seen)
             return true;
     }
     return false;
 }
 
-/* Rebuilds the hash lists of the delivery from the alerts that are not muted, and discards its notification.
- * See current_state() for reread. */
+/* Rebuilds the hash lists of the delivery from the alerts that are not muted, and discards its
+ * notification. See current_state() for reread. */
 static void refresh_alerts(struct stage_call *call, struct delivery *delivery,
                            const struct nflog_entry *entry, bool reread)
 {
@@ -498,8 +505,9 @@ static void refresh_alerts(struct stage_call *call, struct delivery *delivery,
         lists_add(hashes, (enum alert_state)states[i], slot->value->nflog_hash);
         flush->alerts[i].ended_later = states[i] == ALERT_RESOLVED;
 
-        /* Alertmanager would still send the resolution, and then notify the new incident. It
-         * has no flushes for escalation steps or fallbacks. */
+        /* The alert fires again before its resolution was sent. Alertmanager would send both, so
+         * reopened_at makes sure that the new incident is notified. That does not apply to
+         * escalation steps and fallbacks, which are the flushes with `select`. */
         if (state_seen(delivery, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING &&
             slot->listed && !flush->select) {
             slot->reports->incident.reopened_at =
@@ -519,39 +527,40 @@ static void refresh_alerts(struct stage_call *call, struct delivery *delivery,
     spend_budget(call, flush->alerts_count);
 }
 
-/* Returns the firing alerts of an entry, without those that the delivery has to notify again. The list is
- * sorted and is valid as long as the scratch arena. */
+/* Returns the firing alerts of an entry, without those that the delivery has to notify again. The
+ * list is sorted and is valid as long as the scratch arena. */
 static const uint64_t *still_notified(struct stage_call *call, const struct delivery *delivery,
                                       const struct nflog_entry *entry, size_t *count)
 {
     const struct notify_flush *flush = delivery->flush;
     const wall_ms notified_at = logged_at(call, entry);
-    uint64_t *news = NULL;
-    size_t news_count = 0, capacity = 0;
+    uint64_t *reopened = NULL;
+    size_t reopened_count = 0, capacity = 0;
     for (size_t i = 0; entry->firing_count && i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
         if (alert->muted || state_seen(delivery, i) != ALERT_FIRING ||
-            !is_news_since(alert, notified_at) ||
+            !was_reopened_since(alert, notified_at) ||
             (!flush->abandoned && !is_selected(flush, alert->slot)))
             continue;
-        ARENA_RESERVE(&call->notifier->scratch, news, capacity, news_count + 1);
-        news[news_count++] = alert->slot->value->nflog_hash;
+        ARENA_RESERVE(&call->notifier->scratch, reopened, capacity, reopened_count + 1);
+        reopened[reopened_count++] = alert->slot->value->nflog_hash;
     }
 
     *count = entry->firing_count;
-    if (news_count == 0)
+    if (reopened_count == 0)
         return entry->firing;
 
-    notify_sort_hashes(&call->notifier->scratch, news, news_count);
+    notify_sort_hashes(&call->notifier->scratch, reopened, reopened_count);
     uint64_t *kept = arena_alloc_array(&call->notifier->scratch, entry->firing_count, sizeof *kept);
     *count = 0;
     for (size_t i = 0; i < entry->firing_count; i++)
-        if (!contains(news, news_count, entry->firing[i]))
+        if (!contains(reopened, reopened_count, entry->firing[i]))
             kept[(*count)++] = entry->firing[i];
     return kept;
 }
 
-/* Returns true if an uncertain alert of the delivery would cause a notification if it were firing. */
+/* Returns true if an uncertain alert of the delivery would cause a notification if it were
+ * firing. */
 static bool withholds_alert(const struct stage_call *call, const struct delivery *delivery,
                             const struct nflog_entry *entry)
 {
@@ -563,12 +572,13 @@ static bool withholds_alert(const struct stage_call *call, const struct delivery
          delivery->hashes->firing_count < flush->unmuted_count && i < flush->alerts_count; i++)
         if (!flush->alerts[i].muted && state_seen(delivery, i) == ALERT_UNCERTAIN &&
             (repeat_is_due || is_omitted(delivery, i) ||
-             is_news_since(&flush->alerts[i], logged_at(call, entry))))
+             was_reopened_since(&flush->alerts[i], logged_at(call, entry))))
             return true;
     return false;
 }
 
-/* Compares the alerts of the delivery with the log entry and returns the reason to notify, if any. */
+/* Compares the alerts of the delivery with the log entry and returns the reason to notify, if
+ * any. */
 static enum notify_reason compare_with_entry(struct stage_call *call,
                                              const struct delivery *delivery, bool has_entry,
                                              const struct nflog_entry *entry)
@@ -605,10 +615,11 @@ bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
     struct nflog_entry entry;
     delivery->needs_dedup = false;
     return read_entry(call, delivery, &entry) &&
-           compare_with_entry(call, delivery, true, &entry) == NOTIFY_REASON_NONE;
+           compare_with_entry(call, delivery, /*has_entry=*/true, &entry) == NOTIFY_REASON_NONE;
 }
 
-/* Passes the notification log record in notifier.text, if there is one, to the journal and the peers. */
+/* Passes the notification log record in notifier.text, if there is one, to the journal and the
+ * peers. */
 static void publish_record(struct stage_call *call)
 {
     if (call->notifier->text.n == 0)
@@ -617,7 +628,8 @@ static void publish_record(struct stage_call *call)
     effect->bytes = arena_str(&call->out->arena, buf_view(&call->notifier->text));
 }
 
-/* Returns true if every firing alert that the delivery would send is acknowledged or not selected. */
+/* Returns true if every firing alert that the delivery would send is acknowledged or not
+ * selected. */
 static bool all_acknowledged(struct stage_call *call, const struct delivery *delivery)
 {
     const struct notify_flush *flush = delivery->flush;
@@ -633,8 +645,8 @@ static bool all_acknowledged(struct stage_call *call, const struct delivery *del
     return true;
 }
 
-/* Returns how long a log entry must live to be seen by the following flushes of its group, which can
- * extend it. It is at most two repeat intervals, which is the life of an entry under an ample
+/* Returns how long a log entry must live to be seen by the following flushes of its group, which
+ * can extend it. It is at most two repeat intervals, which is the life of an entry under an ample
  * retention. */
 static int64_t entry_min_life_ms(const struct notify_flush *flush)
 {
@@ -662,8 +674,9 @@ static bool expires_before_repeat(const struct notify_flush *flush, const struct
 
 /* Decides whether a repeat that is due is skipped because its alerts are acknowledged.
  *
- * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry, the group would be notified as new
- * and its resolution would not be notified at all. Skipping a repeat therefore extends the entry. */
+ * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry,
+ * the group would be notified as new and its resolution would not be notified at all. Skipping a
+ * repeat therefore extends the entry. */
 static bool skip_acknowledged_repeat(struct stage_call *call, const struct delivery *delivery,
                                      const struct nflog_entry *entry)
 {
@@ -671,13 +684,15 @@ static bool skip_acknowledged_repeat(struct stage_call *call, const struct deliv
         return false;
 
     extend_entry(call, delivery, entry);
+
+    /* The metric leaves out escalation steps and fallbacks, which are the flushes with `select`. */
     if (!delivery->flush->select)
         counter_add(&call->notifier->stats.repeats_acknowledged, 1);
     return true;
 }
 
-/* Refreshes the alerts of the delivery where necessary and returns the reason to notify according to the
- * current log entry, which is stored in *entry. */
+/* Refreshes the alerts of the delivery where necessary and returns the reason to notify according
+ * to the current log entry, which is stored in *entry. */
 static enum notify_reason decide(struct stage_call *call, struct delivery *delivery,
                                  struct nflog_entry *entry)
 {
@@ -709,7 +724,9 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     enum notify_reason reason =
         has_alerts ? compare_with_entry(call, delivery, has_entry, entry) : NOTIFY_REASON_NONE;
 
-    /* Uncertain alerts are not repeated, but their resolution still needs the entry. */
+    /* Keep the entry from expiring if no repeat will replace it in time. Either the retention is
+     * too short, or all alerts are uncertain. Those are not repeated, but their resolution needs
+     * the entry. */
     if (reason == NOTIFY_REASON_NONE && delivery->hashes->log_firing_count > 0 &&
         (delivery->hashes->firing_count == 0 || expires_before_repeat(flush, entry)))
         extend_entry(call, delivery, entry);
@@ -735,8 +752,8 @@ static bool is_redundant(struct stage_call *call, struct delivery *delivery)
     return decide(call, delivery, &entry) == NOTIFY_REASON_NONE;
 }
 
-/* Waits for this replica's turn, which includes the backoff, and then for the rate limit. A delivery
- * that has nothing to send ends here without waiting. */
+/* Waits for this replica's turn, which includes the backoff, and then for the rate limit. A
+ * delivery that has nothing to send ends here without waiting. */
 static enum stage_result stage_wait(struct stage_call *call, struct delivery *delivery)
 {
     mono_ms attempt_at = notify_turn_time(call, delivery);
@@ -752,6 +769,7 @@ static enum stage_result stage_wait(struct stage_call *call, struct delivery *de
     if (delivery->needs_dedup && is_redundant(call, delivery))
         return STAGE_END;
 
+    /* Only the rate limit delays the delivery. Record that as the cause in case it times out. */
     if (has_turn && delivery->last_error.n == 0) {
         count_once(call, delivery);
         notify_set_error(call, delivery, SEND_REASON_RATE_LIMITED,
@@ -772,8 +790,8 @@ const struct nflog_value *notify_data_copy(struct arena *arena, const struct nfl
     return v;
 }
 
-/* Creates the notification of the delivery, without alerts. `entry` supplies the receiver data and may be
- * NULL. */
+/* Creates the notification of the delivery, without alerts. `entry` supplies the receiver data and
+ * may be NULL. */
 static void begin_build(struct delivery *delivery, const struct nflog_entry *entry)
 {
     struct notify_flush *flush = delivery->flush;
@@ -851,6 +869,8 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
         !delivery->integration->send_resolved && delivery->hashes->log_firing_count == 0;
     if (nothing_to_send)
         return STAGE_PASS;
+
+    /* A first notification does not inherit receiver data, such as the ID of a Slack message. */
     if (!delivery->notification)
         begin_build(delivery, reason == NOTIFY_REASON_FIRST ? NULL : &entry);
 

@@ -1,15 +1,16 @@
 /* Records a test notification and redacts its secrets.
  *
- * The secrets are the fields that the configuration dump hides, the files that the integration reads,
- * the values that a request declares, and the credentials that the HTTP client adds. They are replaced
- * in every text, also in the URL-encoded and JSON-encoded forms that a request can contain.
+ * The secrets are the fields that the configuration dump hides, the files that the integration
+ * reads, the values that a request declares, and the credentials that the HTTP client adds. They
+ * are replaced in every text, also in the URL-encoded and JSON-encoded forms that a request can
+ * contain.
  *
  * A remote server can quote any part of a secret, with any escaping. Responses and errors are
  * therefore also searched for fragments of secrets (io/http/secret_fragments.h).
  *
- * Some integrations first fetch a token, which no list of secrets can contain. The body of a response
- * is therefore kept only if it is the last one, and either reports an error status or completes the
- * attempt. Headers are never recorded. */
+ * Some integrations first fetch a token, which no list of secrets can contain. The body of a
+ * response is therefore kept only if it is the last one, and either reports an error status or
+ * completes the attempt. Headers are never recorded. */
 #include "dispatch/notify/test_report.h"
 
 #include "base/mem.h"
@@ -32,8 +33,8 @@ static void add_secret_form(struct test_report *report, struct str text)
 static void add_json_forms(struct test_report *report, struct str text)
 {
     struct buf plain = { 0 }, html = { 0 };
-    json_escape(&plain, text, false);
-    json_escape(&html, text, true);
+    json_escape(&plain, text, /*html=*/false);
+    json_escape(&html, text, /*html=*/true);
     add_secret_form(report, arena_str_take(report->arena, &plain));
     add_secret_form(report, arena_str_take(report->arena, &html));
 }
@@ -44,13 +45,14 @@ static void add_secrets(struct test_report *report, const struct str_list *list)
         test_report_secret(report, list->v[i]);
 }
 
-/* Renders a template on a copy of the attempt, so that an error does not affect the attempt itself. */
+/* Renders a template on a copy of the attempt, so that an error does not affect the attempt
+ * itself. */
 static struct str render_field(struct test_report *report, const struct send_attempt *attempt,
                                struct str text)
 {
     struct send_attempt copy = *attempt;
     struct send_render render;
-    send_render_init(&render, &copy, 0);
+    send_render_init(&render, &copy, /*alerts_max=*/0);
     return arena_str(report->arena, send_text(&render, text));
 }
 
@@ -148,6 +150,8 @@ bool test_report_request(struct test_report *report, const struct send_request *
 
     for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
         test_report_secret(report, request->secrets[i]);
+
+    /* The previous response may contain a token for this request, so it is discarded. */
     if (report->exchanges_count)
         report->exchanges[report->exchanges_count - 1].response = STR_EMPTY;
     ARENA_RESERVE(arena, report->exchanges, report->exchanges_capacity,
@@ -240,6 +244,8 @@ void test_report_end(struct test_report *report, const struct send_attempt *atte
         redact(report, &report->fields[i].value, LOCAL_TEXT);
     for (size_t i = 0; i < report->exchanges_count; i++) {
         struct test_exchange *exchange = &report->exchanges[i];
+
+        /* If the attempt failed after a successful response, that response may contain a token. */
         if (!report->ok && exchange->status < 400)
             exchange->response = STR_EMPTY;
         redact(report, &exchange->url, LOCAL_TEXT);

@@ -40,12 +40,12 @@ struct test_report {
     struct map64 fragments; /* The set of their fragments. test_report_end() frees it. */
 };
 
-/* Renders the integration's template fields and collects its secrets. Call it before the first step,
- * after the attempt's files were read. */
+/* Renders the integration's template fields and collects its secrets. Call it before the first
+ * step, after the attempt's files were read. */
 void test_report_begin(struct test_report *report, const struct send_attempt *attempt);
 
-/* Records a request that step() produced. Returns false and sets err if it is an email that cannot be
- * rendered. */
+/* Records a request that step() produced. Returns false and sets err if it is an email that cannot
+ * be rendered. */
 MUST_CHECK bool test_report_request(struct test_report *report, const struct send_request *request,
                                     struct err *err);
 
@@ -55,13 +55,13 @@ void test_report_secret(struct test_report *report, struct str secret);
 /* Records the response to the last request. */
 void test_report_response(struct test_report *report, const struct send_response *response);
 
-/* Records the outcome, redacts all texts and calls report->done. `attempt` is NULL if the attempt never
- * began. */
+/* Records the outcome, redacts all texts and calls report->done. `attempt` is NULL if the attempt
+ * never began. */
 void test_report_end(struct test_report *report, const struct send_attempt *attempt,
                      enum send_outcome outcome, const struct err *err);
 
-/* Writes the results as members of an open JSON object. It may be called on any thread after `done`.
- */
+/* Writes the results as members of an open JSON object. It may be called on any thread after
+ * `done`. */
 void test_report_write(const struct test_report *report, struct json_writer *writer);
 
 #endif

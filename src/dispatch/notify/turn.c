@@ -1,9 +1,9 @@
-/* Decides when it is this replica's turn to attempt a delivery. The file keeps the last sender status
- * of each peer, broadcasts this replica's own, and applies rules 1 to 4 and 6 of
+/* Decides when it is this replica's turn to attempt a delivery. The file keeps the last sender
+ * status of each peer, broadcasts this replica's own, and applies rules 1 to 4 and 6 of
  * docs/formats/sender-order.md. Rule 5 is in attempt.c.
  *
- * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would send.
- * A wrong or missing status can therefore cause a duplicate or a short delay, but no loss. */
+ * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would
+ * send. A wrong or missing status can therefore cause a duplicate or a short delay, but no loss. */
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "dispatch/notify/notifier_int.h"
@@ -12,9 +12,12 @@ enum {
     /* At 5% loss, all messages of one failover timeout are lost less than once in 100,000. */
     STATUSES_PER_TIMEOUT = 6,
     STATUS_GAP_MS_MIN = 10,
+
+    /* The replicas divide this period among them while an integration is rate limited. */
     SHARE_PERIOD_MS = 1000,
 
-    /* Failures get the rest of a status. */
+    /* The items of a status that are set aside for integrations and for open attempts. Failures get
+     * the rest. */
     LOAD_ITEMS_MAX = SENDER_ITEMS_MAX / 4,
     ATTEMPT_ITEMS_MAX = SENDER_ITEMS_MAX / 2,
 };
@@ -85,10 +88,11 @@ void notify_turn_set_members(struct notifier *notifier, mono_ms now,
     order->position = members->self;
     summarize_peers(notifier);
 
-    bool has_readers = false;
+    /* Statuses are sent only while a peer uses them. Otherwise regular_at is MONO_NEVER. */
+    bool has_status_peers = false;
     for (size_t i = 0; i < members->n; i++)
-        has_readers |= members->v[i].sends_status && i != members->self;
-    if (!has_readers)
+        has_status_peers |= members->v[i].sends_status && i != members->self;
+    if (!has_status_peers)
         order->regular_at = order->extra_at = MONO_NEVER;
     else if (!mono_before(order->regular_at, MONO_NEVER))
         order->regular_at = now;
@@ -154,12 +158,15 @@ void notify_turn_failed(struct stage_call *call, struct delivery *delivery)
     const mono_ms until = mono_add(call->now, call->notifier->options.failover_timeout_ms);
     delivery->turn.has_failed = true;
     delivery->turn.handover_until = until;
+
+    /* List the failure only if this replica sends statuses: a peer must use them, and this replica
+     * must be among the members that take turns. */
     if (mono_before(order->regular_at, MONO_NEVER) && order->position < order->peers_count)
         map64_put(&order->failed, delivery->key_hash, (void *)(intptr_t)until.ms);
     notify_turn_announce(call->notifier);
 }
 
-void notify_turn_forget(const struct delivery *delivery)
+void notify_turn_clear_failure(const struct delivery *delivery)
 {
     map64_remove(&delivery->flush->notifier->order.failed, delivery->key_hash);
 }
@@ -173,8 +180,8 @@ static bool add_item(struct sender_status *status, size_t limit, struct sender_i
     return true;
 }
 
-/* Fills the rest of the status with recent failures, and forgets those that are no longer recent. If
- * they do not all fit, another status follows at once. */
+/* Fills the rest of the status with recent failures, and forgets those that are no longer recent.
+ * If they do not all fit, another status follows at once. */
 static void list_failures(struct stage_call *call, struct sender_status *status)
 {
     struct sender_order *order = &call->notifier->order;
@@ -183,6 +190,8 @@ static void list_failures(struct stage_call *call, struct sender_status *status)
 
     while (unvisited > 0 && status->items_count + expired_count < SENDER_ITEMS_MAX) {
         const intptr_t until_ms = (intptr_t)map64_next(&order->failed, &order->failed_cursor);
+
+        /* At the end of the map, continue from its start. */
         if (until_ms == 0) {
             order->failed_cursor = 0;
             continue;
@@ -249,8 +258,8 @@ void notify_turn_step(struct stage_call *call)
     if (mono_before(call->now, mono_min(order->regular_at, order->extra_at)))
         return;
 
-    /* Silence is counted in this replica's own messages and not in time. If this thread was stalled,
-     * the messages of the peers are still in its mailbox. */
+    /* A peer's missing statuses are counted against this replica's own and not against the clock.
+     * If this thread was stalled, the statuses of the peers are still in its mailbox. */
     if (!mono_before(call->now, order->regular_at)) {
         const int64_t interval_ms =
             call->notifier->options.failover_timeout_ms / STATUSES_PER_TIMEOUT;
@@ -300,12 +309,15 @@ struct peer_reports {
     bool any_ready; /* Another replica may attempt it. */
 };
 
-/* Reads the statuses of the peers, and notes in the delivery which of them are busy or have failed. */
+/* Reads the statuses of the peers, and notes in the delivery which of them are busy or have
+ * failed. */
 static struct peer_reports observe_peers(const struct stage_call *call, struct delivery *delivery)
 {
     const struct sender_order *order = &call->notifier->order;
     struct delivery_turn *turn = &delivery->turn;
     struct peer_reports reports = { 0 };
+
+    /* The bits are indexes of peers, which a change of membership invalidates. */
     if (turn->generation != order->generation)
         turn->failed_peers = turn->busy_peers = 0;
     turn->generation = order->generation;
@@ -332,7 +344,8 @@ static struct peer_reports observe_peers(const struct stage_call *call, struct d
         reports.has_queue |= has_queue && i < order->position;
         reports.any_ready |= peer->status.ready;
 
-        /* An attempt that has ended without a failure is followed by its log entry. */
+        /* A peer is busy while it may have an attempt open. If it stops without reporting a
+         * failure, it has probably succeeded, so its log entry is awaited. */
         if (has_queue || has_unlisted || (item && item->state == SENDER_SENDING))
             turn->busy_peers |= bit;
         else if ((were_busy & bit) && !has_failed)
@@ -368,8 +381,9 @@ static size_t turns_to_wait(const struct sender_order *order, const struct deliv
     return position > skipped ? position - skipped : position;
 }
 
-/* Returns the start of this replica's first time slot from `at` on. The slots follow the wall clock,
- * which replicas share, and are shifted by the key, which spreads the attempts of many groups. */
+/* Returns the start of this replica's first time slot from `at` on. The slots follow the wall
+ * clock, which replicas share, and are shifted by the key, which spreads the attempts of many
+ * groups. */
 static mono_ms next_slot(const struct stage_call *call, const struct delivery *delivery, mono_ms at)
 {
     const struct sender_order *order = &call->notifier->order;
@@ -403,10 +417,12 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
         return deadline;
     mono_ms at = mono_max(due, turn->entry_due_by);
 
-    /* Rule 3. Timers are round numbers, so the end of a peer wait often meets a flush of an earlier
-     * replica. The status that lists its attempt has to arrive first. */
+    /* Timers are round numbers, so the end of a peer wait often coincides with a flush of an
+     * earlier replica. Wait for two more statuses, which would list its attempt (rule 1). */
     if (reports.any_ready && turns > 0 && !turn->has_failed)
         at = mono_max(at, mono_add(due, options->failover_timeout_ms / 3));
+
+    /* Rule 3: after an attempt of any replica, each starts only in its own time slot. */
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
         at = next_slot(call, delivery, mono_max(at, turn->handover_until));
     return mono_min(at, deadline);
@@ -423,7 +439,8 @@ mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *
     if (!is_limited)
         return call->now;
 
-    /* The last third of a share is left for the status to arrive. */
+    /* Rule 6: each replica has an equal share of every period. It starts no attempt in the last
+     * third, so that its status reaches the next replica in time. */
     const uint64_t share_ms = SHARE_PERIOD_MS / order->peers_count;
     const uint64_t elapsed_ms =
         ((uint64_t)wire_time_to_ms(call->wall) - order->position * share_ms) % SHARE_PERIOD_MS;

@@ -156,7 +156,7 @@ static void peers_copies_win_by_updated_at_then_by_end(void **state)
     struct label l[] = { { STR("alertname"), STR("A") } };
     struct alert_spec a = spec_of(l, 1, 0, 300, 100), older = spec_of(l, 1, 0, 900, 99);
     assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_NEW);
-    assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_OLDER);
+    assert_int_equal(merge_spec(st, at(100), &a, &s), ALERT_IGNORED);
     merge_spec(st, at(100), &older, &s);
     assert_int_equal(s->ends_at.s, at(300).s);
     struct alert_spec longer = spec_of(l, 1, 0, 301, 100);
@@ -212,7 +212,7 @@ static void old_record_does_not_revive_collected_alert(void **state)
     put(st, "A", 0, 10, 10, &s);
     for (int64_t now = 20; now <= 30; now += 10) {
         alert_store_gc(st, ALERT_GC_ALL, at(now), &(uint32_t){ 0 }, 100);
-        assert_int_equal(merge_spec(st, at(now), &recorded, &s), ALERT_OLDER);
+        assert_int_equal(merge_spec(st, at(now), &recorded, &s), ALERT_IGNORED);
         assert_int_equal(alert_store_count(st), 0);
     }
     assert_int_equal(merge_spec(st, at(40), &again, &s), ALERT_NEW);
@@ -488,7 +488,7 @@ static void tombstone_blocks_older_records_until_original_end(void **state)
     static const struct {
         int64_t now_ms, updated_ms;
         enum alert_change change;
-    } rows[] = { { KEPT_MS - 1, 2, ALERT_OLDER },
+    } rows[] = { { KEPT_MS - 1, 2, ALERT_IGNORED },
                  { KEPT_MS - 1, 5, ALERT_NEW },
                  { KEPT_MS, 2, ALERT_NEW } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -681,9 +681,9 @@ static void rejected_update_has_no_slot_and_older_has_stored_slot(void **state)
     struct alert_slot *s = NULL;
     merge(st, 1, old);
     merge(st, 2, make_spec(2, 2));
-    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_OLDER && s == only(st));
+    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_IGNORED && s == only(st));
     collect(st, 3);
-    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_OLDER && !s);
+    assert_true(merge_spec(st, at_ms(3), &old, &s) == ALERT_IGNORED && !s);
     alert_store_free(st);
 }
 

@@ -1492,7 +1492,7 @@ static void peer_times_apply_and_older_update_creates_no_group(void **state)
         int64_t updated_ms;
         enum alert_change change;
     } reported[] = { { fp + 1, 0, ALERT_UNKNOWN },
-                     { fp, -30000, ALERT_OLDER },
+                     { fp, -30000, ALERT_IGNORED },
                      { fp, 0, ALERT_FIRES_AGAIN } };
     for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
         struct alert_update *renewal = update_of_spec(

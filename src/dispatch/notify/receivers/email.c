@@ -90,6 +90,7 @@ static const struct bind fields[] = {
                 &threading_bind),
 };
 
+/* Converts the header names to their canonical case, and rejects those that then collide. */
 static bool canonical_headers(struct binding *b, struct email_config *c, struct err *err)
 {
     struct str_pair *v = arena_alloc_array(b->arena, c->headers.n, sizeof *v);
@@ -133,10 +134,10 @@ static bool check(struct binding *b, void *object, struct err *err)
     return canonical_headers(b, object, err) && check_threading(object, err);
 }
 
-static void inherit_str(struct str *own, struct str global)
+static void inherit_str(struct str *value, struct str global)
 {
-    if (own->n == 0)
-        *own = global;
+    if (value->n == 0)
+        *value = global;
 }
 
 static bool finish(void *config, const struct receiver_defaults *global, struct arena *a,
@@ -335,7 +336,7 @@ static bool render_job(void *arg, struct smtp_job *job, struct err *err)
     const struct email_config *config = attempt->config;
     struct send_render render;
     struct email_addresses from, to;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
 
     struct str text = send_text(&render, config->from);
     if (report_render_error(&render, err, "'from' template"))
@@ -393,9 +394,9 @@ static enum send_outcome start(struct send_attempt *attempt, const struct email_
     };
 
     job->auth_password = load_secret(attempt, config->auth_password, config->auth_password_file,
-                                     true, &job->auth_password_error);
-    job->auth_secret = load_secret(attempt, config->auth_secret, config->auth_secret_file, false,
-                                   &job->auth_secret_error);
+                                     /*trim=*/true, &job->auth_password_error);
+    job->auth_secret = load_secret(attempt, config->auth_secret, config->auth_secret_file,
+                                   /*trim=*/false, &job->auth_secret_error);
 
     *next = (struct send_request){ .smtp = job };
     return SEND_REQUEST;

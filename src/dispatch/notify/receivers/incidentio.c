@@ -105,7 +105,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         return send_transport_failed(res, why, "incident.io", config->timeout_ns);
     if (res)
         return send_check_status(
-            res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(attempt, res->body), why);
+            res, /*retry_code=*/429,
+            res->status / 100 == 2 ? STR_EMPTY : error_detail(attempt, res->body), why);
 
     struct send_render render;
     send_render_init(&render, attempt, (size_t)min_u64(config->max_alerts, SIZE_MAX));
@@ -120,7 +121,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         body = send_data_body(&render, PAYLOAD_VERSION, truncated);
     }
 
-    if (!send_secret(attempt, &url, config->url_file, true, "read url_file", why))
+    if (!send_secret(attempt, &url, config->url_file, /*trim=*/true, "read url_file", why))
         return SEND_FAIL;
     token = config->alert_source_token.n > 0 ? config->alert_source_token
                                              : config->alert_source_token_loaded;
@@ -139,6 +140,7 @@ static uint64_t alerts_max(const void *config)
     return ((const struct incidentio_config *)config)->max_alerts;
 }
 
+/* Lists only url_file, because load() has read the token file. */
 static void list_files(struct send_attempt *attempt)
 {
     send_add_file(attempt, ((const struct incidentio_config *)attempt->config)->url_file);

@@ -206,7 +206,7 @@ static enum send_outcome start(struct send_attempt *attempt, const struct jira_c
     struct jira_state *state = ARENA_NEW(attempt->arena, struct jira_state);
     attempt->memory = state;
     struct buf jql = { 0 };
-    send_render_init(&state->render, attempt, 0);
+    send_render_init(&state->render, attempt, /*alerts_max=*/0);
     state->project = send_text(&state->render, config->project);
     if (state->render.failed)
         return send_template_failed(
@@ -434,7 +434,7 @@ static enum send_outcome handle_search_response(struct send_attempt *attempt,
 
     struct str body = build_issue(attempt, config, found);
     if (state->render.failed)
-        return send_template_failed(why, &state->render, "");
+        return send_template_failed(why, &state->render, /*prefix=*/"");
 
     if (!found)
         return build_request(attempt, next, STATE_CREATE, "POST", STR("issue"), body);
@@ -493,9 +493,11 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (!res)
         return start(attempt, config, next, why);
 
-    enum send_outcome outcome = send_check_status(res, 429, res->body, why);
+    enum send_outcome outcome = send_check_status(res, /*retry_code=*/429, res->body, why);
     if (outcome != SEND_DONE) {
         add_error_context(attempt, why);
+
+        /* As in Alertmanager, a transport error is not retried. */
         return res->arrived ? outcome : SEND_FAIL;
     }
 

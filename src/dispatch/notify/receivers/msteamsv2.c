@@ -39,11 +39,11 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
                    struct err *err)
 {
     struct msteamsv2_config *c = config;
-    struct http_client_config *own = c->common.http_config;
+    struct http_client_config *receiver_http = c->common.http_config;
     (void)a;
     (void)err;
-    if (own && !own->proxy.proxy_url.p)
-        own->proxy.proxy_url = global->http_config->proxy.proxy_url;
+    if (receiver_http && !receiver_http->proxy.proxy_url.p)
+        receiver_http->proxy.proxy_url = global->http_config->proxy.proxy_url;
     receiver_inherit_http(&c->common, global);
     return true;
 }

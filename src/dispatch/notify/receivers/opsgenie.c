@@ -291,7 +291,7 @@ static bool build_requests(struct send_attempt *attempt, const struct opsgenie_c
                            struct opsgenie_state *state, struct send_error *why)
 {
     struct send_render render;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str alias = send_group_id(attempt);
 
     if (send_is_firing(attempt)) {
@@ -311,8 +311,10 @@ static bool build_requests(struct send_attempt *attempt, const struct opsgenie_c
                     body_with_member(attempt, "source", send_text(&render, config->source)));
     }
 
+    /* The key is a template. One that comes from a file is trimmed after it has been rendered. */
     struct str key = config->api_key;
-    if (!send_secret(attempt, &key, config->api_key_file, false, "read key_file error", why))
+    if (!send_secret(attempt, &key, config->api_key_file, /*trim=*/false, "read key_file error",
+                     why))
         return false;
     state->api_key = send_text(&render, key);
     if (config->api_key.n == 0)
@@ -329,7 +331,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     const struct opsgenie_config *config = attempt->config;
     struct opsgenie_state *state = attempt->memory;
     if (res) {
-        enum send_outcome outcome = send_check_status(res, 429, res->body, why);
+        enum send_outcome outcome = send_check_status(res, /*retry_code=*/429, res->body, why);
         if (outcome != SEND_DONE || state->sent_count == state->requests_count)
             return outcome;
     } else {

@@ -349,14 +349,14 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (res)
         return check_response(attempt, config, res, why);
 
-    send_render_init(&event.render, attempt, 0);
+    send_render_init(&event.render, attempt, /*alerts_max=*/0);
     if (!render_details(attempt, config, &event, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
 
     const char *key_kind = uses_v1 ? "service" : "routing";
     if (event.key.n == 0 &&
         !send_read_file(attempt, uses_v1 ? config->service_key_file : config->routing_key_file,
-                        true, &event.key, &err))
+                        /*trim=*/true, &event.key, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", key_kind,
                          err.text);
 

@@ -117,19 +117,20 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct pushover_config *config = attempt->config;
     if (res)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
 
     struct send_render render;
     struct str user = config->user_key, token = config->token;
-    send_render_init(&render, attempt, 0);
-    if (!send_secret(attempt, &user, config->user_key_file, false, "read user_key_file", why) ||
-        !send_secret(attempt, &token, config->token_file, false, "read token_file", why))
+    send_render_init(&render, attempt, /*alerts_max=*/0);
+    if (!send_secret(attempt, &user, config->user_key_file, /*trim=*/false, "read user_key_file",
+                     why) ||
+        !send_secret(attempt, &token, config->token_file, /*trim=*/false, "read token_file", why))
         return SEND_FAIL;
 
     user = send_text(&render, user);
     struct str url = build_url(&render, config, user, send_text(&render, token));
     if (render.failed)
-        return send_template_failed(why, &render, "");
+        return send_template_failed(why, &render, /*prefix=*/"");
 
     *next = (struct send_request){
         .method = STR("POST"), .url = url, .http = config->common.http_config, .secret_url = true

@@ -203,7 +203,7 @@ static enum send_outcome check_response(struct send_attempt *attempt,
                                         const struct send_response *res, struct send_error *why)
 {
     if (res->status / 100 != 2)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
 
     struct err err = { 0 };
     json_t *body = js_parse_object(res->body, &err);
@@ -235,15 +235,15 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct rocketchat_config *config = attempt->config;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, NULL, 0);
+        return send_transport_failed(res, why, /*what=*/NULL, /*timeout_ns=*/0);
     if (res)
         return send_name_channel(attempt, why, check_response(attempt, res, why));
 
     struct send_render render;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str body = build_body(attempt, config, &render);
     if (render.failed)
-        return send_template_failed(why, &render, "");
+        return send_template_failed(why, &render, /*prefix=*/"");
 
     send_post_json(attempt, next,
                    send_url_join(attempt->arena, config->api_url, STR("api/v1/chat.postMessage")),

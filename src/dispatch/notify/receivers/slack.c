@@ -191,16 +191,16 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
                    struct err *err)
 {
     struct slack_config *c = config;
-    const struct http_client_config *own = c->common.http_config;
+    const struct http_client_config *receiver_http = c->common.http_config;
     if (!receiver_inherit_url(&c->app_url, global->slack_app_url, "no global Slack App URL set",
                               err))
         return false;
 
     /* As in Alertmanager, the global token is inherited even if api_url_file is set. */
-    if (c->api_url.n == 0 && !(own && own->authorization))
+    if (c->api_url.n == 0 && !(receiver_http && receiver_http->authorization))
         receiver_inherit_pair(&c->app_token, &c->app_token_file, global->slack_app_token,
                               global->slack_app_token_file);
-    if (!own) { /* Copy the global settings, because the token may be added to them. */
+    if (!receiver_http) { /* Copy the global settings, because the token may be added to them. */
         c->common.http_config = ARENA_NEW(a, struct http_client_config);
         *c->common.http_config = *global->http_config;
     }
@@ -384,7 +384,7 @@ static enum send_outcome check_response(struct send_attempt *attempt,
                                         const struct send_response *res, struct send_error *why)
 {
     if (res->status / 100 != 2)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
     if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")),
                    STR("application/json")))
         return check_json_response(attempt, res, why);
@@ -406,10 +406,10 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     struct send_render render;
     struct rendered_message message;
     struct str url = config->api_url, timestamp = STR_EMPTY;
-    if (!send_secret(attempt, &url, config->api_url_file, true, "read api_url_file", why))
+    if (!send_secret(attempt, &url, config->api_url_file, /*trim=*/true, "read api_url_file", why))
         return SEND_FAIL;
 
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     render_all(&render, config, &message);
 
     /* A first notification starts a new message. Later ones update the message whose ID is in the

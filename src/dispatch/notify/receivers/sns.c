@@ -145,7 +145,7 @@ static struct str environment(void *arg, const char *name)
 
 static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
 {
-    return send_read_file(arg, path, false, text, err);
+    return send_read_file(arg, path, /*trim=*/false, text, err);
 }
 
 static struct str cache_get(void *arg, struct str key)
@@ -192,7 +192,7 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
     struct sns_state *state = ARENA_NEW(attempt->arena, struct sns_state);
     attempt->memory = state;
     struct send_render render;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str url = render_field(&render, "api_url", config->api_url),
                region = aws_region(env, config->sigv4.region);
     if (!render.failed && region.n == 0)
@@ -220,7 +220,7 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
 
 static enum send_outcome check_response(const struct send_response *res, struct send_error *why)
 {
-    return send_check_status(res, 0, aws_element(res->body, "Message"), why);
+    return send_check_status(res, /*retry_code=*/0, aws_element(res->body, "Message"), why);
 }
 
 /* Obtains the credentials, which may take several requests, and then sends the signed Publish
@@ -248,6 +248,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         step = aws_credentials_start(credentials, &env, &request, &err);
     }
 
+    /* A rejected request for credentials is retried whatever its status. The call only sets
+     * *why. */
     if (res && step == AUTH_REJECTED) {
         (void)check_response(res, why);
         return SEND_RETRY;

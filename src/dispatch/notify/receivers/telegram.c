@@ -120,7 +120,7 @@ static bool read_file(struct send_attempt *attempt, struct str file, struct str 
                       struct send_error *why)
 {
     struct err err = { 0 };
-    if (file.n == 0 || send_read_file(attempt, file, true, text, &err))
+    if (file.n == 0 || send_read_file(attempt, file, /*trim=*/true, text, &err))
         return true;
     send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(file), err.text);
     return false;
@@ -157,17 +157,17 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct telegram_config *config = attempt->config;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, NULL, 0);
+        return send_transport_failed(res, why, /*what=*/NULL, /*timeout_ns=*/0);
     if (res)
         return check_response(attempt, res, why);
 
     struct send_render render;
     struct str token = config->bot_token, chat_text = STR_EMPTY;
     int64_t chat_id = config->chat_id;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str text = render_message(attempt, config, &render);
     if (render.failed)
-        return send_template_failed(why, &render, "");
+        return send_template_failed(why, &render, /*prefix=*/"");
 
     if (!read_file(attempt, config->bot_token_file, &token, why) ||
         !read_file(attempt, config->chat_id_file, &chat_text, why))

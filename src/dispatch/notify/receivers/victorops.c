@@ -135,13 +135,13 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct victorops_config *config = attempt->config;
     if (res)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
 
     struct send_render render;
     struct str key = config->api_key;
-    send_render_init(&render, attempt, 0);
-    if (!send_secret(attempt, &key, config->api_key_file, true, "failed to read API key from file",
-                     why))
+    send_render_init(&render, attempt, /*alerts_max=*/0);
+    if (!send_secret(attempt, &key, config->api_key_file, /*trim=*/true,
+                     "failed to read API key from file", why))
         return SEND_FAIL;
 
     struct str routing_key = send_text(&render, config->routing_key);

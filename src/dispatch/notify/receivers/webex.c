@@ -48,13 +48,13 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct webex_config *config = attempt->config;
     if (res)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
 
     struct send_render render;
-    send_render_init(&render, attempt, 0);
+    send_render_init(&render, attempt, /*alerts_max=*/0);
     struct str markdown = send_text(&render, config->message);
     if (render.failed)
-        return send_template_failed(why, &render, "");
+        return send_template_failed(why, &render, /*prefix=*/"");
 
     struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("markdown"), send_cut_bytes(attempt->arena, markdown, MARKDOWN_BYTES_MAX));

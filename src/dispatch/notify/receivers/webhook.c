@@ -83,7 +83,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (res && !res->arrived)
         return send_transport_failed(res, why, "webhook", config->timeout_ns);
     if (res)
-        return send_check_status(res, 0, res->body, why);
+        return send_check_status(res, /*retry_code=*/0, res->body, why);
 
     struct send_render render;
     struct str url = config->url, body;
@@ -92,7 +92,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (!build_body(&render, config, &body, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render custom payload: %s", err.text);
 
-    if (!send_secret(attempt, &url, config->url_file, true, "read url_file", why))
+    if (!send_secret(attempt, &url, config->url_file, /*trim=*/true, "read url_file", why))
         return SEND_FAIL;
     url = send_text(&render, url);
     if (render.failed)

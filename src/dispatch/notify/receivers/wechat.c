@@ -69,6 +69,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
         return err_set(err, ERR_INVALID,
                        "no global Wechat Api Secret set either inline or in a file");
 
+    /* The corp ID is not a URL, but is inherited in the same way. */
     if (!receiver_inherit_url(&c->corp_id, global->wechat_api_corp_id,
                               "no global Wechat CorpID set", err))
         return false;
@@ -175,7 +176,7 @@ static enum send_outcome start(struct send_attempt *attempt, const struct wechat
     struct wechat_state *state = ARENA_NEW(attempt->arena, struct wechat_state);
     attempt->memory = state;
     struct str secret = config->api_secret;
-    send_render_init(&state->render, attempt, 0);
+    send_render_init(&state->render, attempt, /*alerts_max=*/0);
 
     state->cache_key =
         arena_printf(attempt->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", attempt->config,
@@ -185,7 +186,8 @@ static enum send_outcome start(struct send_attempt *attempt, const struct wechat
     if (token.n > 0)
         return send_message(attempt, config, arena_str(attempt->arena, token), next, why);
 
-    if (!send_secret(attempt, &secret, config->api_secret_file, true, "read api_secret_file", why))
+    if (!send_secret(attempt, &secret, config->api_secret_file, /*trim=*/true,
+                     "read api_secret_file", why))
         return SEND_FAIL;
     state->secret = send_text(&state->render, secret);
     state->corp_id = send_text(&state->render, config->corp_id);
@@ -241,7 +243,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     if (!res)
         return start(attempt, config, next, why);
     if (!res->arrived)
-        return send_transport_failed(res, why, NULL, 0);
+        return send_transport_failed(res, why, /*what=*/NULL, /*timeout_ns=*/0);
     return attempt->state == STATE_TOKEN ? handle_token_response(attempt, config, res, next, why)
                                          : check_response(attempt, res, why);
 }
