@@ -164,6 +164,8 @@ struct matchers matchers_merge(struct arena *arena, const struct matchers *const
 static enum bind_result matchers_read(struct binding *binding, const struct yaml_node *node,
                                       void *out)
 {
+    /* This only checks that the node is a list of strings. The loop below reads the nodes
+     * themselves, because errors need their line numbers. */
     struct str_list lines;
     enum bind_result result = bind_read_strs(binding, node, &lines);
     if (result != BIND_OK)
@@ -288,6 +290,7 @@ static enum bind_result match_re_read(struct binding *binding, const struct yaml
         struct str value =
             arena_printf(binding->arena, "^(?:%.*s)$", STR_ARG(map->texts.v[i].value));
         const struct yaml_node *written = yaml_get(node, name);
+        /* An invalid name takes precedence over a null value, and add_match() reports it. */
         if (label_name_is_classic(name) && written && bind_is_null(written))
             return bind_fail(binding, node, "invalid regexp value for %s", bind_quote(name).text);
         if (!add_match(binding, map, MATCH_RE, name, value, &err))

@@ -119,13 +119,13 @@ static bool report_go_fault(enum go_duration_fault fault, struct str text, struc
 bool go_duration_parse(struct str text, int64_t *ns, struct err *err)
 {
     struct str unit = STR_EMPTY;
-    enum go_duration_fault fault = go_duration_read(text, false, ns, &unit);
+    enum go_duration_fault fault = go_duration_read(text, /*long_units=*/false, ns, &unit);
     return fault == GO_DURATION_OK || report_go_fault(fault, text, unit, err);
 }
 
 bool flag_duration_parse(struct str text, int64_t *ns, struct err *err)
 {
     struct str unit = STR_EMPTY;
-    enum go_duration_fault fault = go_duration_read(text, true, ns, &unit);
+    enum go_duration_fault fault = go_duration_read(text, /*long_units=*/true, ns, &unit);
     return fault == GO_DURATION_OK || report_go_fault(fault, text, unit, err);
 }

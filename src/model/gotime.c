@@ -10,6 +10,7 @@
 struct go_quoted go_time_quoted(struct str s)
 {
     struct go_quoted quoted;
+    /* The limit is below the capacity, so the buffer never reallocates the array. */
     struct buf out = { .p = quoted.text,
                        .capacity = sizeof quoted.text,
                        .limit_bytes = sizeof quoted.text - 1 };

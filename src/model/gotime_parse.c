@@ -128,6 +128,7 @@ static bool read_year(struct parser *parser, size_t digits)
 static bool read_name(struct parser *parser, const struct layout_chunk *chunk)
 {
     bool is_month = chunk->element == LAYOUT_MONTH_NAME;
+    /* Months are 1 to 12 and weekdays are 0 to 6. Any other number has an empty name. */
     for (int i = 0; i <= 12; i++) {
         struct str name = is_month ? go_month_name(i) : go_weekday_name(i);
         if (chunk->text.n == 3)
@@ -306,7 +307,7 @@ static const char *resolve_date(const struct parser *parser, struct civil *date)
 
     if (parser->present[LAYOUT_YEARDAY]) {
         int64_t days = values[LAYOUT_YEARDAY] - 1;
-        civil_from_unix(civil_to_unix(date) + days * DAY_S, 0, 0, date);
+        civil_from_unix(civil_to_unix(date) + days * DAY_S, /*ns=*/0, /*offset_s=*/0, date);
         if (date->year != values[LAYOUT_YEAR])
             return "day-of-year out of range";
         if (parser->present[LAYOUT_MONTH] && date->month != values[LAYOUT_MONTH])

@@ -290,6 +290,8 @@ static bool walk_side(struct histogram_walk *walk, struct histogram_bucket *buck
 {
     const struct float_histogram *h = walk->h;
     bool first = walk->stage == HISTOGRAM_WALK_FIRST_SIDE;
+    /* An ascending walk starts on the negative side and a descending one on the positive side. Both
+     * move towards zero first. */
     bool negative = first != walk->descending;
     const struct float_side *side = negative ? &h->negative : &h->positive;
     int32_t index;
@@ -429,7 +431,7 @@ void float_histogram_write(struct buf *out, const struct float_histogram *h)
     buf_c(out, ", sum:");
     num_write_f64(out, h->sum, 'g', -1);
 
-    histogram_walk_start(&walk, h, false);
+    histogram_walk_start(&walk, h, /*descending=*/false);
     while (histogram_walk_next(&walk, &bucket)) {
         if (bucket.count == 0)
             continue;

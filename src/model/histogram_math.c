@@ -53,6 +53,7 @@ static void add_to(double *sum, double *lost, double x)
     *sum = total;
 }
 
+/* Converts a side to a sparse list. `lost` holds the rounding errors of its buckets, or is NULL. */
 static struct sparse to_sparse(struct arena *arena, const struct float_side *side,
                                const struct float_side *lost)
 {
@@ -122,6 +123,7 @@ static void operand_from(struct arena *arena, const struct float_histogram *h,
     };
 }
 
+/* Returns the magnitude of the bound of an exponential bucket that is farther from zero. */
 static double outer_bound(int32_t schema, int32_t index)
 {
     return histogram_bound(schema, index, NULL, 0);
@@ -291,6 +293,7 @@ static void map_to_bounds(struct sparse *side, const struct float_histogram *h,
 
 /* Addition */
 
+/* Returns the reset hint of a sum. Sets *collision for RESET_YES together with RESET_NO. */
 static enum counter_reset_hint join_hints(enum counter_reset_hint x, enum counter_reset_hint y,
                                           bool *collision)
 {
@@ -309,6 +312,8 @@ static bool same_spans(const struct float_side *x, const struct float_side *y)
             memcmp(x->spans, y->spans, x->spans_count * sizeof *x->spans) == 0);
 }
 
+/* Computes side += sign * other for equal spans. `lost`, if not NULL, accumulates the rounding
+ * errors. */
 static void add_side(struct float_side *side, struct float_side *lost,
                      const struct float_side *other, double sign)
 {
@@ -325,7 +330,7 @@ static void add_totals(struct float_histogram *h, struct float_histogram *lost,
 }
 
 /* Adds exponential histograms with different layouts, at the lower schema and a common zero
- * threshold. */
+ * threshold. `lost`, if not NULL, holds the rounding errors of h and receives the same layout. */
 static void add_exponential(struct arena *arena, struct float_histogram *h,
                             struct float_histogram *lost, const struct float_histogram *other,
                             double sign)
@@ -335,11 +340,13 @@ static void add_exponential(struct arena *arena, struct float_histogram *h,
     operand_from(arena, other, NULL, &y);
     bool compensated = lost != NULL;
 
+    /* A threshold can be raised beyond its target, to the end of a populated bucket. The other
+     * operand must then follow. */
     while (x.zero_threshold != y.zero_threshold) {
         if (isnan(x.zero_threshold) || isnan(y.zero_threshold))
             break; /* A corrupt threshold cannot be reconciled. */
         if (x.zero_threshold > y.zero_threshold)
-            raise_threshold(&y, x.zero_threshold, false);
+            raise_threshold(&y, x.zero_threshold, /*compensated=*/false);
         else
             raise_threshold(&x, y.zero_threshold, compensated);
     }
@@ -347,7 +354,7 @@ static void add_exponential(struct arena *arena, struct float_histogram *h,
     add_to(&x.zero_count, compensated ? &x.zero_lost : NULL, sign * y.zero_count);
     int32_t schema = min_int(x.schema, y.schema);
     reduce_operand(&x, schema, compensated);
-    reduce_operand(&y, schema, false);
+    reduce_operand(&y, schema, /*compensated=*/false);
 
     add_sparse(arena, &x.positive, &y.positive, sign, compensated, schema, x.zero_threshold);
     add_sparse(arena, &x.negative, &y.negative, sign, compensated, schema, x.zero_threshold);
@@ -376,7 +383,7 @@ static void add_custom(struct arena *arena, struct float_histogram *h, struct fl
         notes->bounds_reconciled = true;
         struct bounds common = common_bounds(arena, h, other);
         map_to_bounds(&x, h, common, lost != NULL);
-        map_to_bounds(&y, other, common, false);
+        map_to_bounds(&y, other, common, /*compensated=*/false);
         h->custom_values = common.v;
         h->custom_values_count = common.n;
         if (lost != NULL) {
@@ -385,11 +392,12 @@ static void add_custom(struct arena *arena, struct float_histogram *h, struct fl
         }
     }
 
-    add_sparse(arena, &x, &y, sign, lost != NULL, HISTOGRAM_SCHEMA_CUSTOM, 0);
+    add_sparse(arena, &x, &y, sign, lost != NULL, HISTOGRAM_SCHEMA_CUSTOM, /*zero_threshold=*/0);
     from_sparse(arena, &x, &h->positive, lost != NULL ? &lost->positive : NULL);
 }
 
-/* Computes h += sign * other. Returns false if the bucket types are incompatible. */
+/* Computes h += sign * other. `lost` accumulates the rounding errors, or is NULL for plain
+ * addition. Returns false if the bucket types are incompatible. */
 static bool combine(struct arena *arena, struct float_histogram *h, struct float_histogram *lost,
                     const struct float_histogram *other, double sign, struct histogram_notes *notes)
 {
@@ -424,13 +432,13 @@ static bool combine(struct arena *arena, struct float_histogram *h, struct float
 bool float_histogram_add(struct arena *arena, struct float_histogram *h,
                          const struct float_histogram *other, struct histogram_notes *notes)
 {
-    return combine(arena, h, NULL, other, 1, notes);
+    return combine(arena, h, /*lost=*/NULL, other, /*sign=*/1, notes);
 }
 
 bool float_histogram_sub(struct arena *arena, struct float_histogram *h,
                          const struct float_histogram *other, struct histogram_notes *notes)
 {
-    return combine(arena, h, NULL, other, -1, notes);
+    return combine(arena, h, /*lost=*/NULL, other, /*sign=*/-1, notes);
 }
 
 static struct float_side zero_side(struct arena *arena, const struct float_side *side)
@@ -460,7 +468,7 @@ bool float_histogram_kahan_add(struct arena *arena, struct float_histogram *h,
                                struct float_histogram *compensation,
                                const struct float_histogram *other, struct histogram_notes *notes)
 {
-    return combine(arena, h, compensation, other, 1, notes);
+    return combine(arena, h, compensation, other, /*sign=*/1, notes);
 }
 
 void float_histogram_kahan_finish(struct float_histogram *h,
@@ -488,8 +496,8 @@ void float_histogram_mul(struct float_histogram *h, double factor)
     h->zero_count *= factor;
     h->count *= factor;
     h->sum *= factor;
-    scale_side(&h->positive, factor, false);
-    scale_side(&h->negative, factor, false);
+    scale_side(&h->positive, factor, /*divide=*/false);
+    scale_side(&h->negative, factor, /*divide=*/false);
     if (factor < 0)
         h->hint = RESET_GAUGE;
 }
@@ -505,8 +513,8 @@ void float_histogram_div(struct float_histogram *h, double divisor)
         return;
     }
 
-    scale_side(&h->positive, divisor, true);
-    scale_side(&h->negative, divisor, true);
+    scale_side(&h->positive, divisor, /*divide=*/true);
+    scale_side(&h->negative, divisor, /*divide=*/true);
     if (divisor < 0)
         h->hint = RESET_GAUGE;
 }
@@ -552,7 +560,7 @@ void float_histogram_reduce(struct arena *arena, struct float_histogram *h, int3
 
     struct operand operand;
     operand_from(arena, h, NULL, &operand);
-    reduce_operand(&operand, schema, false);
+    reduce_operand(&operand, schema, /*compensated=*/false);
 
     from_sparse(arena, &operand.positive, &h->positive, NULL);
     from_sparse(arena, &operand.negative, &h->negative, NULL);
@@ -609,14 +617,14 @@ void int_histogram_reduce(struct arena *arena, struct int_histogram *h, int32_t 
     h->schema = schema;
     if (steps == 0)
         return;
-    reduce_int_side(arena, &h->positive, steps, true);
-    reduce_int_side(arena, &h->negative, steps, true);
+    reduce_int_side(arena, &h->positive, steps, /*keep_empty=*/true);
+    reduce_int_side(arena, &h->negative, steps, /*keep_empty=*/true);
 }
 
 void int_histogram_compact(struct arena *arena, struct int_histogram *h)
 {
-    reduce_int_side(arena, &h->positive, 0, false);
-    reduce_int_side(arena, &h->negative, 0, false);
+    reduce_int_side(arena, &h->positive, /*steps=*/0, /*keep_empty=*/false);
+    reduce_int_side(arena, &h->negative, /*steps=*/0, /*keep_empty=*/false);
 }
 
 /* Counter resets */
@@ -648,10 +656,10 @@ static bool custom_buckets_decreased(struct arena *scratch, const struct float_h
     struct sparse before = to_sparse(scratch, &prev->positive, NULL);
     if (!histogram_same_bounds(cur, prev)) {
         struct bounds common = common_bounds(scratch, cur, prev);
-        map_to_bounds(&after, cur, common, false);
-        map_to_bounds(&before, prev, common, false);
+        map_to_bounds(&after, cur, common, /*compensated=*/false);
+        map_to_bounds(&before, prev, common, /*compensated=*/false);
     }
-    return side_decreased(&after, &before, HISTOGRAM_SCHEMA_CUSTOM, 0);
+    return side_decreased(&after, &before, HISTOGRAM_SCHEMA_CUSTOM, /*zero_threshold=*/0);
 }
 
 bool float_histogram_is_reset(struct arena *scratch, const struct float_histogram *cur,
@@ -665,6 +673,8 @@ bool float_histogram_is_reset(struct arena *scratch, const struct float_histogra
     bool custom = cur->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (custom && prev->schema == HISTOGRAM_SCHEMA_CUSTOM)
         return custom_buckets_decreased(scratch, cur, prev);
+    /* Without a reset, a histogram can only lose resolution and widen its zero bucket. A change
+     * from custom buckets also counts as a higher schema, because their schema is the lowest. */
     if (custom || cur->schema > prev->schema || cur->zero_threshold < prev->zero_threshold)
         return true;
 
@@ -673,14 +683,14 @@ bool float_histogram_is_reset(struct arena *scratch, const struct float_histogra
     operand_from(scratch, prev, NULL, &before);
 
     if (cur->zero_threshold > prev->zero_threshold) {
-        raise_threshold(&before, cur->zero_threshold, false);
+        raise_threshold(&before, cur->zero_threshold, /*compensated=*/false);
         if (before.zero_threshold != cur->zero_threshold)
             return true; /* The new threshold is inside a populated bucket of prev. */
     }
     if (cur->zero_count < before.zero_count)
         return true;
 
-    reduce_operand(&before, cur->schema, false);
+    reduce_operand(&before, cur->schema, /*compensated=*/false);
     return side_decreased(&after.positive, &before.positive, cur->schema, cur->zero_threshold) ||
            side_decreased(&after.negative, &before.negative, cur->schema, cur->zero_threshold);
 }

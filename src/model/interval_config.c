@@ -164,6 +164,7 @@ static const struct bind named_fields[] = {
               .always = true),
 };
 
+/* v is NULL if the key is absent, which matches every time. An empty list matches none. */
 static struct interval_ranges make_ranges(const struct interval_range *v, size_t n)
 {
     return (struct interval_ranges){ v, n, v != NULL };

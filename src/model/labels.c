@@ -245,12 +245,12 @@ static void write_set(struct buf *out, struct labels labels, bool quote_names)
 
 void labels_write(struct buf *out, struct labels labels)
 {
-    write_set(out, labels, false);
+    write_set(out, labels, /*quote_names=*/false);
 }
 
 void labels_write_prometheus(struct buf *out, struct labels labels)
 {
-    write_set(out, labels, true);
+    write_set(out, labels, /*quote_names=*/true);
 }
 
 void labels_write_json(struct json_writer *writer, struct labels labels)
@@ -307,7 +307,7 @@ static bool name_is_classic(struct str name, bool allow_colons)
 
 bool label_name_is_classic(struct str name)
 {
-    return name_is_classic(name, false);
+    return name_is_classic(name, /*allow_colons=*/false);
 }
 
 bool label_name_is_utf8(struct str name)
@@ -317,5 +317,5 @@ bool label_name_is_utf8(struct str name)
 
 bool metric_name_is_classic(struct str name)
 {
-    return name_is_classic(name, true);
+    return name_is_classic(name, /*allow_colons=*/true);
 }

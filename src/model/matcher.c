@@ -136,14 +136,14 @@ static bool parse_in_mode(struct arena *arena, enum matcher_mode mode, struct st
 bool matchers_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                     struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
-    return parse_in_mode(arena, mode, text, false, out, notice, err);
+    return parse_in_mode(arena, mode, text, /*single=*/false, out, notice, err);
 }
 
 bool matcher_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                    struct matcher *out, struct matcher_notice *notice, struct err *err)
 {
     struct matchers matchers;
-    bool ok = parse_in_mode(arena, mode, text, true, &matchers, notice, err);
+    bool ok = parse_in_mode(arena, mode, text, /*single=*/true, &matchers, notice, err);
     *out = ok ? matchers.v[0] : (struct matcher){ 0 };
     return ok;
 }
@@ -246,6 +246,7 @@ bool matchers_match_counted(const struct matchers *matchers, struct labels label
         uint64_t match_steps = regex_steps(matcher->re, value.n);
         regex_total += match_steps;
         *steps += lookup_steps;
+        /* This list may use 1/shares of the budget. With shares == 0, the test never holds. */
         if (regex_total * shares > REGEX_STEPS_MAX)
             return false;
 

@@ -10,7 +10,8 @@
 
 #include <stdint.h>
 
-/* The steps that take about a microsecond. Slices count this much matching as one alert. */
+/* A step is the unit of regex_steps(). This many take about a microsecond. Callers that limit their
+ * work by a number of alerts count this much matching as one alert. */
 #define MATCHER_STEPS_PER_ALERT 1024
 
 /* The matching of silences that the alert thread does without a break. */

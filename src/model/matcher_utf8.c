@@ -103,7 +103,7 @@ static struct token quoted_token(struct str input)
 /* Returns the first token of input, after any white space. */
 static struct token first_token(struct str input)
 {
-    input = str_from(input, run_length(input, rune_is_white_space, true));
+    input = str_from(input, run_length(input, rune_is_white_space, /*wanted=*/true));
     struct token token = { .class = TOKEN_END, .text = input };
     if (input.n == 0)
         return token;
@@ -126,7 +126,7 @@ static struct token first_token(struct str input)
     }
 
     const size_t operator_length = match_op_parse_prefix(input, &token.op);
-    const size_t text_length = run_length(input, matcher_rune_is_reserved, false);
+    const size_t text_length = run_length(input, matcher_rune_is_reserved, /*wanted=*/false);
     if (operator_length > 0) {
         token.class = TOKEN_OPERATOR;
         token.text = str_sub(input, 0, operator_length);
@@ -197,7 +197,7 @@ static bool decode_text(struct arena *arena, struct str input, const struct toke
     }
 
     struct buf decoded = { 0 };
-    bool ok = go_unquote(&decoded, token->text, false) && utf8_valid(buf_view(&decoded));
+    bool ok = go_unquote(&decoded, token->text, /*raw=*/false) && utf8_valid(buf_view(&decoded));
     *out = arena_str_take(arena, &decoded);
     if (ok)
         return true;

@@ -75,6 +75,7 @@ static bool is_legacy_template(struct str text)
         first = false;
         text = str_from(text, length);
     }
+    /* An empty name is invalid. */
     return !first;
 }
 
@@ -135,16 +136,16 @@ static bool check_rule(const struct relabel_rule *rule, struct err *err)
     if (!check_names(rule, err))
         return false;
 
-    bool plain = rule->modulus == 0 && str_eq(rule->separator, STR(";")) &&
-                 str_eq(rule->replacement, STR("$1"));
+    bool has_defaults = rule->modulus == 0 && str_eq(rule->separator, STR(";")) &&
+                        str_eq(rule->replacement, STR("$1"));
     if ((rule->action == RELABEL_KEEPEQUAL || rule->action == RELABEL_DROPEQUAL) &&
-        (!plain || rule->has_regex))
+        (!has_defaults || rule->has_regex))
         return err_set(
             err, ERR_INVALID,
             "%.*s action requires only 'source_labels' and `target_label`, and no other fields",
             STR_ARG(action));
 
-    bool regex_only = plain && rule->source_labels == NULL && rule->target_label.n == 0;
+    bool regex_only = has_defaults && rule->source_labels == NULL && rule->target_label.n == 0;
     if ((rule->action == RELABEL_LABELDROP || rule->action == RELABEL_LABELKEEP) && !regex_only)
         return err_set(err, ERR_INVALID, "%.*s action requires only 'regex', and no other fields",
                        STR_ARG(action));
@@ -178,6 +179,7 @@ bool relabel_rule_prepare(struct relabel_rule *rule, enum name_validation names,
     if (re == NULL)
         return false;
     if (!check_rule(rule, err)) {
+        /* Release the regex only if it was compiled above. */
         if (rule->re == NULL)
             regex_release(re);
         return false;
@@ -329,7 +331,7 @@ static void apply_replace(struct builder *builder, const struct relabel_rule *ru
     if (groups_count > STACK_GROUPS_MAX)
         groups = arena_alloc_array(builder->arena, groups_count, sizeof *groups);
 
-    bool match = needs_groups ? regex_find(rule->re, value, 0, groups, groups_count)
+    bool match = needs_groups ? regex_find(rule->re, value, /*at=*/0, groups, groups_count)
                               : regex_match(rule->re, value);
     if (!match)
         return;
@@ -420,19 +422,19 @@ static bool apply_rule(struct builder *builder, const struct relabel_rule *rule)
         builder_set(builder, rule->target_label, hash_mod(builder, value, rule->modulus));
         break;
     case RELABEL_LOWERCASE:
-        builder_set(builder, rule->target_label, change_case(builder, value, false));
+        builder_set(builder, rule->target_label, change_case(builder, value, /*upper=*/false));
         break;
     case RELABEL_UPPERCASE:
-        builder_set(builder, rule->target_label, change_case(builder, value, true));
+        builder_set(builder, rule->target_label, change_case(builder, value, /*upper=*/true));
         break;
     case RELABEL_LABELMAP:
         map_names(builder, rule);
         break;
     case RELABEL_LABELDROP:
-        drop_names(builder, rule, true);
+        drop_names(builder, rule, /*matching=*/true);
         break;
     case RELABEL_LABELKEEP:
-        drop_names(builder, rule, false);
+        drop_names(builder, rule, /*matching=*/false);
         break;
     }
     return true;

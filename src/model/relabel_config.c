@@ -104,6 +104,7 @@ static bool rule_check(struct binding *binding, void *object, struct err *err)
 {
     struct relabel_rule *rule = object;
     rule->has_regex = !regex_is_default(&rule->regex_text);
+    /* The field table has already supplied the defaults of these fields. */
     rule->has_separator = rule->has_replacement = rule->has_action = true;
     rule->re = regex_compile(rule->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
     if (rule->re)

@@ -107,7 +107,8 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
     if (rest.n == 0)
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(text));
 
-    /* Prometheus reports the error of the spelling without the "i", so that one is tried last. */
+    /* Try the spellings GiB, Gi and GB in turn. GB is last, because Prometheus reports its error.
+     * Its range of units starts at the shared "B". */
     if (!sum_terms(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) &&
         !sum_terms(text, rest, KUBERNETES_FIRST, ARRAY_LEN(units), &sum, &(struct err){ 0 }) &&
         !sum_terms(text, rest, IEC_COUNT - 1, KUBERNETES_FIRST, &sum, err))

@@ -118,6 +118,7 @@ bool interval_parse_weekdays(struct str text, struct interval_range *range, stru
 {
     if (!parse_range(text, read_weekday, range, err))
         return false;
+    /* The message has the order backwards, but it is Alertmanager's. */
     if (range->begin > range->end)
         return err_set(err, ERR_INVALID, "start day cannot be before end day");
     return true;
@@ -212,6 +213,7 @@ bool time_interval_contains(const struct time_interval *interval, int64_t unix_s
     struct civil civil;
     zone_civil(interval->zone, (struct wire_time){ unix_s, 0 }, &civil);
     int minute = civil.hour * 60 + civil.minute;
+    /* A range of times excludes its end, so the whole minute must fit into it. */
     return in_ranges(&interval->times, minute, minute + 1) &&
            in_days_of_month(&interval->days_of_month, &civil) &&
            in_ranges(&interval->months, civil.month, civil.month) &&

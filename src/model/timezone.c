@@ -202,7 +202,7 @@ static int64_t change_time(const struct yearly_change *change, int64_t year,
         struct civil week_start;
         date.month = change->month;
         date.day = change->week < 5 ? 7 * change->week - 6 : days_in_month(year, date.month) - 6;
-        civil_from_unix(civil_to_unix(&date), 0, 0, &week_start);
+        civil_from_unix(civil_to_unix(&date), /*ns=*/0, /*offset_s=*/0, &week_start);
         date.day += (change->day - week_start.weekday + 7) % 7;
     }
     return civil_to_unix(&date) + change->time_s - before->offset_s;
@@ -217,12 +217,14 @@ static struct zone_offset rule_offset_at(const struct tz_rule *rule, int64_t uni
     /* An equivalent time near the epoch keeps the arithmetic from overflowing. */
     struct civil now;
     unix_s %= CALENDAR_CYCLE_S;
-    civil_from_unix(unix_s, 0, 0, &now);
+    civil_from_unix(unix_s, /*ns=*/0, /*offset_s=*/0, &now);
 
     /* A change of the next year can fall into this UTC year. Search backwards from there. */
     for (int64_t year = now.year + 1;; year--) {
         int64_t start = change_time(&rule->daylight_start, year, &rule->standard);
         int64_t end = change_time(&rule->daylight_end, year, &rule->daylight);
+        /* In the southern hemisphere, daylight saving time ends earlier in the year than it
+         * starts. */
         if (start <= unix_s && (end > unix_s || end < start))
             return rule->daylight;
         if (end <= unix_s)

@@ -115,8 +115,8 @@ static struct group *group_of(struct aggregation_state *state, const struct colu
         group = state->groups_count ? state->groups[0]
                                     : group_new(state, column, (struct labels){ NULL, 0 });
     } else {
-        struct label_entry *entry = label_filter_lookup(state->ev, &state->grouping,
-                                                        &state->by_labels, column->labels, true);
+        struct label_entry *entry = label_filter_lookup(
+            state->ev, &state->grouping, &state->by_labels, column->labels, /*add=*/true);
         if (!entry->value)
             entry->value = group_new(state, column, entry->labels);
         group = entry->value;
@@ -143,11 +143,11 @@ static bool fold_histogram(struct aggregation_state *state, struct group *group,
         const size_t used_before = ev->arena->used_bytes;
         if (!group->totals[i])
             group->totals[i] = ARENA_NEW(ev->arena, struct histogram_total);
-        bool failed = group->totals[i]->failed;
+        bool failed_before = group->totals[i]->failed;
         histogram_total_add(ev, ev->arena, group->totals[i], column->h[i], state->op == AGG_AVG);
         if (!slice_count_bytes(ev, ev->arena->used_bytes - used_before))
             return false;
-        if (group->totals[i]->failed != failed)
+        if (group->totals[i]->failed != failed_before)
             annotate_mixed_schemas(ev, state->node->u.aggregate.expr->start,
                                    eval_metric_name(column->labels));
     } else {
@@ -210,6 +210,7 @@ static void fold_sum(struct group *group, const struct column *column, size_t st
     }
 }
 
+/* Updates the minimum or maximum of each step. Any value replaces a NaN. */
 static void fold_extreme(struct group *group, const struct column *column, size_t steps, bool max)
 {
     for (size_t i = 0; i < steps; i++) {
@@ -254,6 +255,7 @@ static bool fold_quantile(struct aggregation_state *state, struct group *group,
             group->seen[i] |= SEEN_FLOAT;
         }
     }
+    /* Leave out the labels and histograms, so that they are not copied. */
     const struct column values = { .kind = column->kind, .v = column->v };
     return floats == 0 ||
            eval_vector_add(state->ev, &group->members, column_copy(state->ev, &values, steps));
@@ -338,7 +340,7 @@ static bool count_value(struct aggregation_state *state, const struct column *co
         ls = grouping_labels(state, ls);
     struct column keeps_name = { .drop_name = false };
 
-    struct label_entry *entry = label_index_get(state->ev, &state->by_labels, ls, NULL);
+    struct label_entry *entry = label_index_get(state->ev, &state->by_labels, ls, /*scope=*/NULL);
     if (!entry->value) {
         entry->labels = labels_copy(state->ev->arena, ls);
         entry->value = group_new(state, &keeps_name, entry->labels);
@@ -375,6 +377,7 @@ static bool finish_histogram(struct aggregation_state *state, struct group *grou
         annotate_warning(ev, at, "encountered a mix of histograms and floats for aggregation");
         return true;
     }
+    /* fold_histogram() has already added the warning about incompatible buckets. */
     if (total->failed)
         return true;
 
@@ -426,6 +429,7 @@ static bool finish_groups(struct aggregation_state *state, const double *q, colu
             }
         }
 
+        /* The column is empty if all of the group's samples were ignored or incompatible. */
         size_t cost = column_cost(out, steps);
         if (cost && (!eval_count(state->ev, cost) || !emit(arg, out)))
             return false;
@@ -444,6 +448,7 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t steps, uint3
         hi = q[i] > hi ? q[i] : hi;
     }
 
+    /* A value within [0, 1] adds no warning. */
     annotate_bad_quantile(ev, at, nan ? F64_NAN : 0);
     annotate_bad_quantile(ev, at, hi);
     annotate_bad_quantile(ev, at, lo);

@@ -44,7 +44,7 @@ void annotate_warning(struct eval *ev, uint32_t at, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    add_annotation(ev, true, at, fmt, ap);
+    add_annotation(ev, /*is_warning=*/true, at, fmt, ap);
     va_end(ap);
 }
 
@@ -52,7 +52,7 @@ void annotate_info(struct eval *ev, uint32_t at, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    add_annotation(ev, false, at, fmt, ap);
+    add_annotation(ev, /*is_warning=*/false, at, fmt, ap);
     va_end(ap);
 }
 
@@ -133,10 +133,11 @@ struct str annotation_metric_suffix(struct eval *ev, struct str metric)
     return arena_str_take(eval_scratch(ev), &b);
 }
 
+/* Appends a time in milliseconds as RFC 3339, rounded down to a whole second. */
 static void write_time(struct buf *b, int64_t t)
 {
     struct wire_time at = { .s = t >= 0 ? t / 1000 : -((-t + 999) / 1000) };
-    rfc3339_write_nano(b, at, 0);
+    rfc3339_write_nano(b, at, /*offset_s=*/0);
 }
 
 /* Formats an annotation with its severity and position, as Prometheus does. */

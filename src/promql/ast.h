@@ -156,7 +156,7 @@ struct promql_selector {
 
     /* The innermost enclosing call or aggregation with no binary operator in between, or NULL. */
     const struct promql_node *enclosing;
-    bool is_argument; /* The selector is a direct argument of that the node. */
+    bool is_argument; /* The selector is a direct argument of that node. */
 };
 
 struct promql_node {
@@ -234,7 +234,7 @@ const struct promql_node *promql_unparen(const struct promql_node *node);
 struct promql_node *promql_child(const struct promql_node *node, size_t i);
 
 /* promql_walk() calls visit for the node and its descendants in text order. If visit returns false,
- * the children of that the node are skipped. */
+ * the children of that node are skipped. */
 typedef bool promql_visit(void *arg, const struct promql_node *node);
 void promql_walk(const struct promql_node *node, promql_visit *visit, void *arg);
 

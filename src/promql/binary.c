@@ -82,7 +82,7 @@ void binary_points(struct eval *ev, const struct promql_node *node, const struct
     } else if (lhs_histogram && !rhs_histogram && (op == OP_MUL || op == OP_DIV)) {
         scale_histogram(ev, lhs->h, rhs->v, op == OP_DIV, out);
     } else if (!lhs_histogram && rhs_histogram && op == OP_MUL) {
-        scale_histogram(ev, rhs->h, lhs->v, false, out);
+        scale_histogram(ev, rhs->h, lhs->v, /*divide=*/false, out);
     } else if (lhs_histogram && !rhs_histogram && promql_op_is_trim(op)) {
         *out = (struct point){ CELL_HISTOGRAM, 0,
                                eval_trim_histogram(ev, lhs->h, rhs->v, op == OP_TRIM_UPPER) };
@@ -115,18 +115,20 @@ static size_t apply_to_cells(struct by_scalar *operation, struct column *column)
     for (size_t i = extent.begin; i < extent.end; i++) {
         if (column->kind[i] == CELL_NONE)
             continue;
-        struct point own = { column->kind[i], column->v[i],
-                             column->kind[i] == CELL_HISTOGRAM ? column->h[i] : NULL };
-        struct point other = { CELL_FLOAT, operation->scalar[i], NULL }, out;
+        struct point sample = { column->kind[i], column->v[i],
+                                column->kind[i] == CELL_HISTOGRAM ? column->h[i] : NULL };
+        struct point scalar = { CELL_FLOAT, operation->scalar[i], NULL }, out;
         bool keep;
-        binary_points(operation->ev, node, operation->scalar_left ? &other : &own,
-                      operation->scalar_left ? &own : &other, &out, &keep);
+        binary_points(operation->ev, node, operation->scalar_left ? &scalar : &sample,
+                      operation->scalar_left ? &sample : &scalar, &out, &keep);
 
+        /* Without `bool`, a comparison keeps the vector's sample, even if it is the right
+         * operand. */
         if (compare && out.kind != CELL_NONE) {
             if (node->u.binary.return_bool)
                 out = (struct point){ CELL_FLOAT, keep, NULL };
             else
-                out = keep ? own : (struct point){ CELL_NONE, 0, NULL };
+                out = keep ? sample : (struct point){ CELL_NONE, 0, NULL };
         }
 
         column->kind[i] = (uint8_t)out.kind;
@@ -168,8 +170,8 @@ static bool apply_to_column(void *arg, struct column *column)
 bool binary_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                  column_emit *emit, void *arg)
 {
-    const struct promql_node *lhs = node->u.binary.lhs, *r = node->u.binary.rhs;
-    if (lhs->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR)
+    const struct promql_node *lhs = node->u.binary.lhs, *rhs = node->u.binary.rhs;
+    if (lhs->type == PROMQL_VECTOR && rhs->type == PROMQL_VECTOR)
         return promql_op_is_set(node->u.binary.op) ? matching_eval_set(ev, frame, node, emit, arg)
                                                    : matching_eval(ev, frame, node, emit, arg);
 
@@ -182,12 +184,12 @@ bool binary_eval(struct eval *ev, const struct frame *frame, const struct promql
                                    .arg = arg };
     operation.drops_name =
         node->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
-    operation.unique.armed = operation.drops_name && !ev->delays_name_removal &&
-                             eval_names_may_differ(operation.scalar_left ? r : lhs);
+    operation.unique.may_collide = operation.drops_name && !ev->delays_name_removal &&
+                                   eval_names_may_differ(operation.scalar_left ? rhs : lhs);
 
-    operation.scalar = eval_scalar_new(ev, frame, operation.scalar_left ? lhs : r);
-    bool ok = operation.scalar &&
-              eval_vector(ev, frame, operation.scalar_left ? r : lhs, apply_to_column, &operation);
+    operation.scalar = eval_scalar_new(ev, frame, operation.scalar_left ? lhs : rhs);
+    bool ok = operation.scalar && eval_vector(ev, frame, operation.scalar_left ? rhs : lhs,
+                                              apply_to_column, &operation);
     uniqueness_deinit(&operation.unique);
     return ok;
 }

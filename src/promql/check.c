@@ -85,7 +85,8 @@ static bool check_call(struct parser *p, struct promql_node *node)
         return true;
     const struct promql_node *pattern = promql_unparen(node->u.call.args[4]);
     struct err ignored;
-    return parse_regex(p, pattern->u.string.value, 0, pattern->start, &node->u.call.re, &ignored);
+    return parse_regex(p, pattern->u.string.value, /*flags=*/0, pattern->start, &node->u.call.re,
+                       &ignored);
 }
 
 static bool check_aggregate(struct parser *p, struct promql_node *node)
@@ -102,14 +103,14 @@ static bool check_aggregate(struct parser *p, struct promql_node *node)
 /* Checks that the operand types suit the operator and its modifiers. */
 static bool check_binary(struct parser *p, struct promql_node *node)
 {
-    struct promql_node *lhs = node->u.binary.lhs, *r = node->u.binary.rhs;
+    struct promql_node *lhs = node->u.binary.lhs, *rhs = node->u.binary.rhs;
     struct promql_matching *matching = &node->u.binary.matching;
     enum promql_op op = node->u.binary.op;
-    if (!parse_check(p, lhs) || !parse_check(p, r))
+    if (!parse_check(p, lhs) || !parse_check(p, rhs))
         return false;
 
-    bool scalars = lhs->type == PROMQL_SCALAR && r->type == PROMQL_SCALAR;
-    bool vectors = lhs->type == PROMQL_VECTOR && r->type == PROMQL_VECTOR;
+    bool scalars = lhs->type == PROMQL_SCALAR && rhs->type == PROMQL_SCALAR;
+    bool vectors = lhs->type == PROMQL_VECTOR && rhs->type == PROMQL_VECTOR;
     if (promql_op_is_comparison(op) && !node->u.binary.return_bool && scalars)
         return parse_fail(p, node->u.binary.op_at,
                           "comparisons between scalars must use BOOL modifier");
@@ -120,14 +121,15 @@ static bool check_binary(struct parser *p, struct promql_node *node)
                 return parse_fail(p, node->u.binary.op_at,
                                   "label \"%.*s\" must not occur in ON and GROUP clause at once",
                                   STR_ARG(matching->labels.v[i]));
+    /* A set operator is many-to-many unless group_left or group_right has changed that. */
     if (promql_op_is_set(op) && matching->card != CARD_MANY_TO_MANY)
         return parse_fail(p, node->start, "no grouping allowed for \"%.*s\" operation",
                           STR_ARG(promql_op_text(op)));
 
     if ((lhs->type != PROMQL_SCALAR && lhs->type != PROMQL_VECTOR) ||
-        (r->type != PROMQL_SCALAR && r->type != PROMQL_VECTOR))
+        (rhs->type != PROMQL_SCALAR && rhs->type != PROMQL_VECTOR))
         return parse_fail(
-            p, lhs->type != PROMQL_SCALAR && lhs->type != PROMQL_VECTOR ? lhs->start : r->start,
+            p, lhs->type != PROMQL_SCALAR && lhs->type != PROMQL_VECTOR ? lhs->start : rhs->start,
             "binary expression must contain only scalar and instant vector types");
     if (!vectors && matching->labels.n)
         return parse_fail(p, node->start, "vector matching only allowed between instant vectors");

@@ -167,7 +167,7 @@ struct str eval_labels_key(struct eval *ev, struct labels ls)
     return str_of(p, n);
 }
 
-bool eval_is_identity_label(struct str name)
+bool eval_is_name_type_or_unit(struct str name)
 {
     return name.n > 4 && name.p[0] == '_' && name.p[1] == '_' &&
            (str_eq(name, STR("__name__")) || str_eq(name, STR("__type__")) ||
@@ -176,26 +176,27 @@ bool eval_is_identity_label(struct str name)
 
 struct labels eval_labels_without_name(struct eval *ev, struct labels ls)
 {
-    size_t found = 0, at = 0;
+    size_t removed_count = 0, removed_at = 0;
 
     /* Labels are sorted, so the search can stop after the names that begin with an underscore. */
     for (size_t i = 0; i < ls.n && (ls.v[i].name.n == 0 || (uint8_t)ls.v[i].name.p[0] <= '_');
          i++) {
-        if (eval_is_identity_label(ls.v[i].name)) {
-            found++;
-            at = i;
+        if (eval_is_name_type_or_unit(ls.v[i].name)) {
+            removed_count++;
+            removed_at = i;
         }
     }
 
-    if (found == 0)
+    if (removed_count == 0)
         return ls;
-    if (found == 1 && at == 0)
+    /* Usually only the first label is removed, which needs no copy. */
+    if (removed_count == 1 && removed_at == 0)
         return (struct labels){ ls.v + 1, ls.n - 1 };
 
-    struct label *v = arena_alloc_array(eval_scratch(ev), ls.n - found + 1, sizeof *v);
+    struct label *v = arena_alloc_array(eval_scratch(ev), ls.n - removed_count + 1, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < ls.n; i++)
-        if (!eval_is_identity_label(ls.v[i].name))
+        if (!eval_is_name_type_or_unit(ls.v[i].name))
             v[n++] = ls.v[i];
     return (struct labels){ v, n };
 }
@@ -310,7 +311,7 @@ struct label_entry *label_index_get(struct eval *ev, struct label_index *index, 
     uint64_t hash = (uintptr_t)scope;
     for (size_t i = 0; i < ls.n; i++)
         hash = str_hash(ls.v[i].name, hash);
-    return find_entry(ev, index, hash_values(hash, ls), ls, scope, true);
+    return find_entry(ev, index, hash_values(hash, ls), ls, scope, /*add=*/true);
 }
 
 /* Remembers the label names of ls, and which of them the filter keeps. */
@@ -337,10 +338,10 @@ static void filter_learn_names(struct eval *ev, struct label_filter *filter, str
 
 struct labels label_filter_apply(struct eval *ev, struct label_filter *filter, struct labels ls)
 {
-    bool known = ls.n == filter->names_count;
-    for (size_t i = 0; known && i < ls.n; i++)
-        known = same_address(ls.v[i].name, filter->names[i]);
-    if (!known)
+    bool same_names = ls.n == filter->names_count;
+    for (size_t i = 0; same_names && i < ls.n; i++)
+        same_names = same_address(ls.v[i].name, filter->names[i]);
+    if (!same_names)
         filter_learn_names(ev, filter, ls);
 
     for (size_t i = 0; i < filter->kept_count; i++)
@@ -409,9 +410,10 @@ bool eval_vector_merge(struct eval *ev, size_t steps, struct vector *vec)
 bool uniqueness_check(struct eval *ev, struct uniqueness *unique, const struct column *column,
                       size_t steps)
 {
-    if (!unique->armed)
+    if (!unique->may_collide)
         return true;
 
+    /* For each label set, `seen` records the steps at which earlier columns had a sample. */
     struct str key = eval_labels_key(ev, column->labels);
     uint8_t *cells = map_get(&unique->seen, key);
     if (!cells) {

@@ -50,7 +50,7 @@ static struct promql_node *parse_call(struct parser *p)
     if (!ok || !parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 static bool starts_call(enum token_kind kind)
@@ -70,7 +70,7 @@ static struct promql_node *parse_paren(struct parser *p)
     if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 /* Applies a sign to inner. The sign of a literal is folded into its value. */
@@ -91,7 +91,7 @@ static struct promql_node *apply_sign(struct parser *p, const struct token *sign
     if (!node)
         return NULL;
     node->u.duration.lhs = inner;
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 static struct promql_node *parse_primary(struct parser *p)
@@ -106,7 +106,7 @@ static struct promql_node *parse_primary(struct parser *p)
         parse_next(p);
         node = apply_sign(p, token, parse_duration_expr(p, LEVEL_POWER));
     } else if (token->kind == T_NUMBER || token->kind == T_DURATION) {
-        node = parse_number_literal(p, true);
+        node = parse_number_literal(p, /*in_duration=*/true);
     } else if (starts_call(token->kind)) {
         node = parse_call(p);
     } else if (token->kind == T_LPAREN) {
@@ -166,7 +166,7 @@ static struct promql_node *parse_offset_duration(struct parser *p)
     enum token_kind kind = parse_peek(p)->kind;
     struct promql_node *node = NULL;
     if (kind == T_NUMBER || kind == T_DURATION)
-        node = parse_number_literal(p, true);
+        node = parse_number_literal(p, /*in_duration=*/true);
     else if (starts_call(kind))
         node = parse_call(p);
     else if (kind == T_LPAREN)

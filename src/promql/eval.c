@@ -26,6 +26,7 @@ bool eval_fail(struct eval *ev, const char *fmt, ...)
 
 static bool out_of_memory(struct eval *ev)
 {
+    /* The message names the flag only for the queries to which it applies, and not for rules. */
     const bool has_flag = ev->run->memory && ev->run->memory_class == MEMORY_QUERIES;
     memory_count_rejection(ev->run->memory, ev->run->memory_class);
     return err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory%s",
@@ -47,7 +48,8 @@ static bool reserve_memory(struct eval *ev, size_t more)
     if (used + more > root->peak_bytes)
         root->peak_bytes = used + more;
 
-    /* promql_run() replaces the error or starts again. */
+    /* The user never sees this message. promql_run() waits for memory and starts the query again,
+     * or reports its own error. */
     return LIKELY(used + more <= root->memory.bytes) ||
            memory_reserve(&root->memory, used + more) ||
            err_set(ev->err, ERR_LIMIT, "not enough memory");
@@ -66,7 +68,7 @@ static bool check_stop(struct eval *ev)
 
 bool eval_poll(struct eval *ev)
 {
-    return check_stop(ev) && reserve_memory(ev, 0);
+    return check_stop(ev) && reserve_memory(ev, /*more=*/0);
 }
 
 bool eval_next_series(struct eval *ev)
@@ -126,7 +128,7 @@ static bool collect_column(void *arg, struct column *column)
 bool eval_dropping_names(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                          struct uniqueness *unique, column_emit *emit, void *arg)
 {
-    unique->armed = !ev->delays_name_removal && eval_names_may_differ(node);
+    unique->may_collide = !ev->delays_name_removal && eval_names_may_differ(node);
     bool ok = eval_vector(ev, frame, node, emit, arg);
     uniqueness_deinit(unique);
     return ok;
@@ -205,6 +207,7 @@ static bool repeat_column(void *arg, struct column *column)
             if (!column_set_histogram(repeater->ev, out, repeater->steps, i, column->h[0]))
                 return false;
     }
+    /* The sample of the first step has already been counted. */
     return eval_count(repeater->ev, repeater->steps - 1) && repeater->emit(repeater->arg, out);
 }
 
@@ -245,13 +248,13 @@ static bool negate_column(void *arg, struct column *column)
            negator->emit(negator->arg, column);
 }
 
-static bool unary_eval(struct eval *ev, const struct frame *frame, const struct promql_node *steps,
+static bool unary_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                        column_emit *emit, void *arg)
 {
-    if (!steps->u.unary.minus)
-        return eval_vector(ev, frame, steps->u.unary.expr, emit, arg);
+    if (!node->u.unary.minus)
+        return eval_vector(ev, frame, node->u.unary.expr, emit, arg);
     struct negator negator = { .ev = ev, .steps = frame->n, .emit = emit, .arg = arg };
-    return eval_dropping_names(ev, frame, steps->u.unary.expr, &negator.unique, negate_column,
+    return eval_dropping_names(ev, frame, node->u.unary.expr, &negator.unique, negate_column,
                                &negator);
 }
 
@@ -326,18 +329,18 @@ static bool eval_invariant(struct eval *ev, const struct frame *first_step,
            eval_emit_vector(ev, 1, &value->vector, emit, arg);
 }
 
-/* Evaluates steps without the cache of repeated subexpressions. */
+/* Evaluates the node without the cache of repeated subexpressions. */
 static bool eval_uncached(struct eval *ev, const struct frame *frame,
-                          const struct promql_node *steps, column_emit *emit, void *arg)
+                          const struct promql_node *node, column_emit *emit, void *arg)
 {
-    if (!steps->invariant || (frame->n == 1 && !ev->is_partial))
-        return dispatch_vector(ev, frame, steps, emit, arg);
+    if (!node->invariant || (frame->n == 1 && !ev->is_partial))
+        return dispatch_vector(ev, frame, node, emit, arg);
 
     /* A step-invariant expression is evaluated at the first step only. */
     const struct frame first_step = { frame->start, frame->step, 1 };
     struct repeater repeater = { .ev = ev, .steps = frame->n, .emit = emit, .arg = arg };
     const uint64_t read_before = ev->samples.read;
-    return eval_invariant(ev, &first_step, steps, repeat_column, &repeater) &&
+    return eval_invariant(ev, &first_step, node, repeat_column, &repeater) &&
            repeat_statistics(ev, frame, read_before);
 }
 
@@ -355,8 +358,8 @@ static bool cache_and_emit(void *arg, struct column *column)
     struct cache_filler *filler = arg;
     struct eval *ev = filler->ev;
 
-    /* The limit leaves room for a time slice to be split first, which costs less than evaluating
-     * the expression again for each use. */
+    /* Stop caching at 1.5 times the size at which a time slice is split. The split then comes
+     * first, and it costs less than evaluating the expression again for each use. */
     if (ev->arena->used_bytes > slice_bytes_max(ev) / 2 * 3)
         filler->cached->state = CACHED_TOO_LARGE;
     else if (!eval_vector_add(ev, &filler->cached->vector, column_copy(ev, column, filler->steps)))
@@ -372,6 +375,7 @@ bool eval_vector(struct eval *ev, const struct frame *frame, const struct promql
     if (!eval_poll(ev))
         return false;
 
+    /* Cached columns have the steps of the query, so they do not fit any other frame. */
     struct cached *cached = frame == ev->query_frame ? node->shared : NULL;
     if (!cached || cached->state == CACHED_TOO_LARGE)
         return eval_uncached(ev, frame, node, emit, arg);
@@ -526,8 +530,8 @@ void eval_add_storage_warnings(struct eval *ev, struct strs warnings)
 /* Stores the annotations and the storage's warnings in the result. */
 static void report_warnings(struct eval *ev, struct promql_result *result)
 {
-    annotations_format(ev, true, &result->warnings);
-    annotations_format(ev, false, &result->infos);
+    annotations_format(ev, /*warnings=*/true, &result->warnings);
+    annotations_format(ev, /*warnings=*/false, &result->infos);
     if (ev->querier)
         eval_add_storage_warnings(ev, querier_warnings(ev->querier));
 
@@ -631,7 +635,7 @@ static bool run_once(const struct promql_expr *expr, const struct promql_run *ru
 
     if (!ok) {
         promql_result_free(result);
-        memory_release(memory, 0);
+        memory_release(memory, /*bytes=*/0);
         return false;
     }
 
@@ -651,8 +655,11 @@ bool promql_run(const struct promql_expr *expr, const struct promql_run *run,
     struct memory_reservation memory = { .policy = run->memory, .class = run->memory_class };
 
     while (!run_once(expr, run, &memory, out, err)) {
+        /* Only a query that the memory policy refused is tried again. */
         if (memory.refused_bytes == 0)
             return false;
+        /* If the wait failed because the query was stopped, report that and not the lack of
+         * memory. */
         if (!memory_wait(&memory, &wait_ms, run->stop))
             return check_stop(&(struct eval){ .run = run, .err = err }) &&
                    memory_reject(&memory, "the query", err);
@@ -666,6 +673,6 @@ void promql_result_free(struct promql_result *result)
     if (!result)
         return;
     arena_deinit(&result->arena);
-    memory_release(&result->memory, 0);
+    memory_release(&result->memory, /*bytes=*/0);
     mem_free(result);
 }

@@ -298,7 +298,7 @@ MUST_CHECK bool eval_vector_merge(struct eval *ev, size_t steps, struct vector *
 struct str eval_labels_key(struct eval *ev, struct labels ls);
 
 /* Returns whether the label is __name__, __type__ or __unit__. */
-bool eval_is_identity_label(struct str name);
+bool eval_is_name_type_or_unit(struct str name);
 
 /* Returns ls without the labels __name__, __type__ and __unit__. This function, eval_labels_drop(),
  * eval_labels_set() and eval_labels_project() return a part of ls or an array in scratch memory. */
@@ -370,11 +370,12 @@ struct labels label_filter_apply(struct eval *ev, struct label_filter *filter, s
 struct label_entry *label_filter_lookup(struct eval *ev, struct label_filter *filter,
                                         struct label_index *index, struct labels ls, bool add);
 
-/* Detects violations of E2 among the columns that one node emits. The check is disabled unless
- * `armed` is set. */
+/* Detects two columns of one node that have equal labels and a sample at the same step (E2). This
+ * happens when series lose the labels that told them apart, usually the metric name. The check is
+ * costly, so it runs only if the node sets may_collide. */
 struct uniqueness {
     struct map seen;
-    bool armed;
+    bool may_collide;
 };
 
 /* Records the column. Fails if an earlier column with equal labels has a sample at one of its
@@ -385,7 +386,7 @@ MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *unique,
 void uniqueness_deinit(struct uniqueness *unique);
 
 /* Calls eval_vector() with a callback that drops metric names and passes `unique` to
- * uniqueness_check(). Arms that check only if a collision is possible, and releases it
+ * uniqueness_check(). Enables that check only if a collision is possible, and releases it
  * afterwards. */
 MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *frame,
                                     const struct promql_node *node, struct uniqueness *unique,

@@ -268,6 +268,7 @@ bool extended_check(struct eval *ev, const char *function,
 bool extended_rate(struct range_call *call, const struct window *w, bool is_counter, bool is_rate,
                    struct point *out)
 {
+    /* There is no result if all samples precede the range, or if all follow it. */
     struct range_edges edges;
     if (!range_edges_find(call->modifiers, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
         return true;
@@ -352,11 +353,11 @@ bool extended_matrix(struct eval *ev, const struct promql_node *node, const stru
         return false;
 
     times[0] = w->start;
-    values[0] = float_at(w, edges.first, false);
+    values[0] = float_at(w, edges.first, /*is_counter=*/false);
     memcpy(times + 1, w->t + edges.inner_from, inner * sizeof *times);
     memcpy(values + 1, w->v + edges.inner_from, inner * sizeof *values);
     times[inner + 1] = w->end;
-    values[inner + 1] = float_at(w, edges.last, false);
+    values[inner + 1] = float_at(w, edges.last, /*is_counter=*/false);
 
     *t = times;
     *v = values;
@@ -379,7 +380,7 @@ struct point extended_smoothed_instant(struct eval *ev, const struct promql_node
         return none;
     struct edge edge = edge_find(&node->u.selector.modifiers, t, count, at_ms);
     if (w->n)
-        return (struct point){ CELL_FLOAT, float_at(w, edge, false), NULL };
+        return (struct point){ CELL_FLOAT, float_at(w, edge, /*is_counter=*/false), NULL };
 
     /* No enclosing function identifies the series as a counter, so the reset hints decide. */
     bool is_gauge = w->h[edge.left]->hint == RESET_GAUGE && w->h[edge.right]->hint == RESET_GAUGE;

@@ -16,7 +16,8 @@ struct range_function;
 typedef bool column_emit(void *arg, struct column *column);
 
 #define FUNCTION_ARGS_MAX 6
-#define X_LOOKBACK_MS     INT64_C(3600000)
+/* How far before its range an x-function, such as xrate(), looks for a sample. */
+#define X_LOOKBACK_MS INT64_C(3600000)
 struct promql_function {
     const char *name;
     enum promql_type returns;

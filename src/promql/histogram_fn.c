@@ -72,17 +72,17 @@ static struct histogram_bucket classic_bucket_at(const struct classic_bucket *bu
 static void make_monotonic(struct classic_bucket *buckets, size_t n, struct classic_repair *repair)
 {
     for (size_t i = 1; i < n; i++) {
-        double below = buckets[i - 1].cumulative, own = buckets[i].cumulative;
-        bool rounding = math_almost_equal(below, own, COUNT_TOLERANCE);
-        if (rounding || own < below)
+        double below = buckets[i - 1].cumulative, current = buckets[i].cumulative;
+        bool rounding = math_almost_equal(below, current, COUNT_TOLERANCE);
+        if (rounding || current < below)
             buckets[i].cumulative = below;
 
-        if (own < below && !rounding) {
+        if (current < below && !rounding) {
             if (repair->buckets == 0)
                 repair->lowest_bound = buckets[i].upper;
             repair->buckets++;
             repair->highest_bound = buckets[i].upper;
-            repair->largest_decrease = fmax(repair->largest_decrease, below - own);
+            repair->largest_decrease = fmax(repair->largest_decrease, below - current);
         }
     }
 }
@@ -108,7 +108,7 @@ double promql_classic_quantile(double q, struct classic_bucket *buckets, size_t 
                 return buckets[0].upper;
             struct histogram_bucket target = classic_bucket_at(buckets, i);
             double below = i > 0 ? buckets[i - 1].cumulative : 0;
-            return bucket_value_at(&target, (rank - below) / target.count, true);
+            return bucket_value_at(&target, (rank - below) / target.count, /*linear=*/true);
         }
     }
     return buckets[n - 2].upper;
@@ -119,13 +119,13 @@ static double classic_rank(const struct classic_bucket *buckets, size_t n, doubl
 {
     double below = 0;
     for (size_t i = 0; i < n; i++) {
-        struct histogram_bucket own = classic_bucket_at(buckets, i);
-        if (v <= own.lower)
+        struct histogram_bucket bucket = classic_bucket_at(buckets, i);
+        if (v <= bucket.lower)
             break;
-        if (v < own.upper && own.lower == -F64_INF)
+        if (v < bucket.upper && bucket.lower == -F64_INF)
             return buckets[i].cumulative;
-        if (v < own.upper)
-            return below + own.count * (v - own.lower) / (own.upper - own.lower);
+        if (v < bucket.upper)
+            return below + bucket.count * (v - bucket.lower) / (bucket.upper - bucket.lower);
         below = buckets[i].cumulative;
     }
     return below;
@@ -218,11 +218,13 @@ static double cursor_rank(struct bucket_cursor *cursor, const struct float_histo
         clip_to_populated_side(h, b);
         if (v <= b->lower)
             return cursor->passed;
+        /* A bucket that starts at -Inf cannot be interpolated, so all of it counts as below v. */
         if (v < b->upper && b->lower == -F64_INF)
             return b->count;
         if (v < b->upper)
             return cursor->passed + b->count * promql_bucket_share(b, v, is_linear(h, b));
     }
+    /* v is above all buckets. NaN observations, which make the sum NaN, are not below it. */
     return isnan(h->sum) ? cursor->passed : h->count;
 }
 
@@ -235,7 +237,7 @@ struct native_estimate promql_native_fraction(double lower, double upper,
         return (struct native_estimate){ 0, NULL };
 
     struct bucket_cursor cursor;
-    cursor_start(&cursor, h, false);
+    cursor_start(&cursor, h, /*descending=*/false);
     double from = cursor_rank(&cursor, h, lower);
     double to = cursor_rank(&cursor, h, upper);
     double total = isnan(h->sum) ? cursor_finish(&cursor) : h->count;
@@ -308,7 +310,7 @@ static struct native_estimate quantile_with_nan(double q, const struct float_his
     double rank = q * h->count, bound;
     struct bucket_cursor cursor;
 
-    cursor_start(&cursor, h, false);
+    cursor_start(&cursor, h, /*descending=*/false);
     double through = at_most(cursor_seek(&cursor, rank), h->count);
     if (!close_bucket(h, &cursor.bucket, &bound))
         return (struct native_estimate){ bound, NULL };
@@ -353,7 +355,7 @@ double promql_native_variance(const struct float_histogram *h)
     struct histogram_walk walk;
     struct histogram_bucket b;
 
-    histogram_walk_start(&walk, h, false);
+    histogram_walk_start(&walk, h, /*descending=*/false);
     while (histogram_walk_next(&walk, &b)) {
         if (b.count != 0) {
             double deviation = representative(h, &b) - mean;

@@ -69,6 +69,7 @@ static void store_total(struct arena *arena, struct histogram_total *total,
     const size_t bytes =
         spans * sizeof(struct histogram_span) + 2 * buckets * sizeof(double) + bounds_bytes;
     if (bytes > total->buffer_bytes) {
+        /* The arena cannot free the old buffer, so at least double the size. */
         total->buffer_bytes += bytes;
         total->buffer = arena_alloc(arena, total->buffer_bytes);
     }
@@ -186,10 +187,10 @@ static struct trimmed_bucket trim_inside(const struct histogram_bucket *b, doubl
 static struct trimmed_bucket trim_first_custom(const struct histogram_bucket *b, double v,
                                                bool removes_above)
 {
-    double whole = b->upper > 0 ? b->upper / 2 : b->upper;
+    double untrimmed_midpoint = b->upper > 0 ? b->upper / 2 : b->upper;
     if (removes_above) {
         if (v >= b->upper)
-            return (struct trimmed_bucket){ b->count, whole };
+            return (struct trimmed_bucket){ b->count, untrimmed_midpoint };
         if (b->upper <= 0)
             return (struct trimmed_bucket){ isinf(v) ? 0 : b->count, v };
         if (v > 0)
@@ -198,7 +199,7 @@ static struct trimmed_bucket trim_first_custom(const struct histogram_bucket *b,
     }
 
     if (isinf(v) && v < 0)
-        return (struct trimmed_bucket){ b->count, whole };
+        return (struct trimmed_bucket){ b->count, untrimmed_midpoint };
     if (v >= 0 && b->upper > v)
         return (struct trimmed_bucket){ b->count * (1 - v / b->upper), (v + b->upper) / 2 };
     return (struct trimmed_bucket){ 0, 0 };
@@ -216,6 +217,8 @@ static struct trimmed_bucket trim_last_custom(const struct histogram_bucket *b, 
     return (struct trimmed_bucket){ b->count, v > b->lower ? v : b->lower };
 }
 
+/* Returns the estimated mean of an untrimmed bucket: the geometric mean of exponential bounds, and
+ * the arithmetic mean for a custom bucket or the zero bucket. */
 static double whole_midpoint(const struct float_histogram *h, const struct histogram_bucket *b)
 {
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM || b->side == 0)
@@ -230,6 +233,7 @@ static struct trimmed_bucket trim_bucket(const struct float_histogram *h,
                                          bool removes_above)
 {
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
+    /* A bucket from -Inf to +Inf survives only `</ +Inf` and `>/ -Inf`, which remove nothing. */
     if (custom && isinf(b->lower) && isinf(b->upper))
         return (struct trimmed_bucket){ isinf(v) && (v > 0) == removes_above ? b->count : 0, 0 };
     if (custom && isinf(b->lower) && b->lower < 0)
@@ -264,8 +268,9 @@ const struct float_histogram *eval_trim_histogram(struct eval *ev, const struct 
     struct kahan count = { 0, 0 }, sum = { 0, 0 };
     size_t negative = h->negative.buckets_count, positive = 0;
 
-    histogram_walk_start(&w, h, false);
+    histogram_walk_start(&w, h, /*descending=*/false);
     while (histogram_walk_next(&w, &b)) {
+        /* If only one side has observations, assume that those of the zero bucket are there too. */
         if (b.side == 0) {
             if (!negatives && positives)
                 b.lower = 0;
@@ -282,6 +287,7 @@ const struct float_histogram *eval_trim_histogram(struct eval *ev, const struct 
             kahan_add(&sum, kept.midpoint * kept.count);
         }
 
+        /* The walk ascends by value, so it visits the array of negative buckets backwards. */
         if (b.side < 0)
             out->negative.buckets[--negative] = kept.count;
         else if (b.side == 0)

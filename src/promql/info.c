@@ -7,6 +7,7 @@
  * a sample at the same step. */
 #include "promql/eval_int.h"
 
+/* The identifying labels, on which a series is joined with its info series. */
 #define IDENTITY_COUNT 2
 static const struct str identity[IDENTITY_COUNT] = { STR_INIT("instance"), STR_INIT("job") };
 
@@ -181,6 +182,7 @@ static bool identity_pattern(struct info_call *call, struct str name, struct mat
     for (size_t k = 0; k < call->inputs.n; k++) {
         struct str v = labels_get(call->inputs.v[k]->labels, name);
         any |= v.n > 0;
+        /* The map is a set of the values so far; `call` only serves as a non-NULL entry. */
         if (map_put(&seen, v, call))
             continue;
         buf_c(&b, seen.count > 1 ? "|" : "");
@@ -311,6 +313,7 @@ static bool join_series(struct info_call *call, struct column *column)
                    call->infos[k].key))
             candidates[count++] = k;
 
+    /* A sample without an info series is dropped if a matcher requires a data label. */
     bool keep_unmatched = all_accept(call->data, call->data_count, STR_EMPTY);
     struct column *out = NULL;
     const size_t first = call->results.n; /* Index of this series' first result. */
@@ -350,20 +353,22 @@ bool fn_info(struct eval *ev, const struct frame *frame, const struct promql_nod
              column_emit *emit, void *arg)
 {
     struct info_call call = { .ev = ev, .frame = frame, .node = node };
+    /* One regex per identifying label, and one for the implied name matcher. */
     struct regex *regexes[IDENTITY_COUNT + 1] = { NULL };
     size_t before = ev->samples.held;
     bool ok = split_matchers(&call, &regexes[IDENTITY_COUNT]) &&
               eval_collect(ev, frame, node->u.call.args[0], &call.inputs);
 
-    bool identified = false;
+    bool has_instance_or_job = false;
     for (size_t k = 0; ok && k < call.inputs.n; k++)
         for (size_t i = 0; i < IDENTITY_COUNT; i++)
-            identified |= labels_has(call.inputs.v[k]->labels, identity[i]);
-    if (ok && identified)
+            has_instance_or_job |= labels_has(call.inputs.v[k]->labels, identity[i]);
+    if (ok && has_instance_or_job)
         ok = select_infos(&call, regexes);
 
     for (size_t k = 0; k < call.inputs.n && ok; k++) {
         struct column *column = call.inputs.v[k];
+        /* An input that is itself an info series passes through unchanged. */
         bool is_info = all_accept(call.names, call.names_count, eval_metric_name(column->labels));
         ok = eval_next_series(ev) &&
              (is_info ? eval_vector_add(ev, &call.results, column) : join_series(&call, column));

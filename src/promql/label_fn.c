@@ -36,19 +36,20 @@ static bool set_destination(struct relabeling *relabeling, struct column *column
 
     column->labels =
         eval_labels_set(ev, column->labels, relabeling->dst, arena_str(ev->arena, value));
+    /* A name that the query sets explicitly is exempt from delayed name removal. */
     if (str_eq(relabeling->dst, STR("__name__")))
         column->drop_name = false;
     return eval_vector_add(ev, &relabeling->out, column_copy(ev, column, relabeling->steps));
 }
 
-#define GROUPS_MAX 64
+#define CAPTURE_GROUPS_MAX 64
 static bool replace_label(void *arg, struct column *column)
 {
     struct relabeling *relabeling = arg;
-    struct str groups[GROUPS_MAX];
+    struct str groups[CAPTURE_GROUPS_MAX];
     size_t count = regex_groups_count(relabeling->re);
     struct str value = labels_get(column->labels, relabeling->src);
-    count = min_size(count, GROUPS_MAX);
+    count = min_size(count, CAPTURE_GROUPS_MAX);
 
     if (regex_steps(relabeling->re, value.n) > REGEX_STEPS_MAX)
         return err_set(
@@ -56,7 +57,7 @@ static bool replace_label(void *arg, struct column *column)
             "a label value of %zu bytes is too long for the regular expression of label_replace()",
             value.n);
 
-    if (!regex_find(relabeling->re, value, 0, groups, count))
+    if (!regex_find(relabeling->re, value, /*at=*/0, groups, count))
         return eval_vector_add(relabeling->ev, &relabeling->out,
                                column_copy(relabeling->ev, column, relabeling->steps));
     struct buf text = { .limit_bytes = VALUE_BYTES_MAX };
@@ -66,6 +67,7 @@ static bool replace_label(void *arg, struct column *column)
     return ok;
 }
 
+/* Applies label_join(vector, destination, separator, source, ...) to one series. */
 static bool join_labels(void *arg, struct column *column)
 {
     struct relabeling *relabeling = arg;
@@ -92,39 +94,39 @@ static bool relabel_and_emit(struct relabeling *relabeling, const struct frame *
            eval_emit_vector(relabeling->ev, frame->n, &relabeling->out, emit, arg);
 }
 
-bool fn_label_replace(struct eval *ev, const struct frame *frame, const struct promql_node *steps,
+bool fn_label_replace(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                       column_emit *emit, void *arg)
 {
     struct relabeling relabeling = { .ev = ev,
                                      .steps = frame->n,
-                                     .dst = eval_string_arg(steps, 1),
-                                     .replacement = eval_string_arg(steps, 2),
-                                     .src = eval_string_arg(steps, 3),
-                                     .re = steps->u.call.re };
+                                     .dst = eval_string_arg(node, 1),
+                                     .replacement = eval_string_arg(node, 2),
+                                     .src = eval_string_arg(node, 3),
+                                     .re = node->u.call.re };
 
     if (!relabeling.re)
         return eval_fail(ev, "invalid regular expression in label_replace(): %.*s",
-                         STR_ARG(eval_string_arg(steps, 4)));
+                         STR_ARG(eval_string_arg(node, 4)));
     if (!label_name_is_utf8(relabeling.dst))
         return eval_fail(ev, "invalid destination label name in label_replace(): %.*s",
                          STR_ARG(relabeling.dst));
-    return relabel_and_emit(&relabeling, frame, steps->u.call.args[0], replace_label, emit, arg);
+    return relabel_and_emit(&relabeling, frame, node->u.call.args[0], replace_label, emit, arg);
 }
 
-bool fn_label_join(struct eval *ev, const struct frame *frame, const struct promql_node *steps,
+bool fn_label_join(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                    column_emit *emit, void *arg)
 {
     struct relabeling relabeling = {
-        .ev = ev, .steps = frame->n, .dst = eval_string_arg(steps, 1), .call = steps
+        .ev = ev, .steps = frame->n, .dst = eval_string_arg(node, 1), .call = node
     };
-    for (size_t i = 3; i < steps->u.call.args_count; i++)
-        if (!label_name_is_utf8(eval_string_arg(steps, i)))
+    for (size_t i = 3; i < node->u.call.args_count; i++)
+        if (!label_name_is_utf8(eval_string_arg(node, i)))
             return eval_fail(ev, "invalid source label name in label_join(): %.*s",
-                             STR_ARG(eval_string_arg(steps, i)));
+                             STR_ARG(eval_string_arg(node, i)));
     if (!label_name_is_utf8(relabeling.dst))
         return eval_fail(ev, "invalid destination label name in label_join(): %.*s",
                          STR_ARG(relabeling.dst));
-    return relabel_and_emit(&relabeling, frame, steps->u.call.args[0], join_labels, emit, arg);
+    return relabel_and_emit(&relabeling, frame, node->u.call.args[0], join_labels, emit, arg);
 }
 
 /* ---- Sorting ---- */
@@ -271,11 +273,11 @@ static bool sort_and_emit(struct eval *ev, const struct frame *frame,
 bool fn_sort(struct eval *ev, const struct frame *frame, const struct promql_node *node,
              column_emit *emit, void *arg)
 {
-    return sort_and_emit(ev, frame, node, by_value, true, emit, arg);
+    return sort_and_emit(ev, frame, node, by_value, /*floats_only=*/true, emit, arg);
 }
 
 bool fn_sort_by_label(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                       column_emit *emit, void *arg)
 {
-    return sort_and_emit(ev, frame, node, by_label, false, emit, arg);
+    return sort_and_emit(ev, frame, node, by_label, /*floats_only=*/false, emit, arg);
 }

@@ -134,7 +134,9 @@ static inline const struct column *partner_at(const struct entry *entry, size_t 
     return entry->first->kind[i] != CELL_NONE ? entry->first : NULL;
 }
 
-/* Adds a further column to an entry, and records the steps at which that violates M1. */
+/* Adds a further column with the entry's signature. If two columns have a sample at the same step
+ * (M1), the first such pair is recorded, and match_column() fails if the "many" side has a sample
+ * there. With a fill modifier, it is an error at once. */
 static bool add_to_entry(struct matching *state, struct entry *entry, struct column *column)
 {
     const size_t steps = state->frame->n;
@@ -149,45 +151,48 @@ static bool add_to_entry(struct matching *state, struct entry *entry, struct col
     for (size_t i = 0; i < steps; i++) {
         if (column->kind[i] == CELL_NONE)
             continue;
-        const struct duplicate found = { entry->by_step[i], column };
+        const struct duplicate pair = { entry->by_step[i], column };
         entry->by_step[i] = column;
-        if (!found.first)
+        if (!pair.first)
             continue;
         if (state->clauses->fill_left || state->clauses->fill_right)
-            return fail_duplicate_series(state, &found);
+            return fail_duplicate_series(state, &pair);
         if (!state->duplicates) {
             state->duplicates = eval_alloc(state->ev, steps, sizeof *state->duplicates);
             if (!state->duplicates)
                 return false;
         }
         if (!state->duplicates[i].first)
-            state->duplicates[i] = found;
+            state->duplicates[i] = pair;
     }
     return true;
 }
 
-/* Returns whether a signature has a label that the result may lose. Only then can the results of
- * two entries have equal labels. */
-static bool signature_has_identity(struct labels ls)
+/* Returns whether a signature includes __name__, __type__ or __unit__. A result may lose these
+ * labels, so only then can two different signatures give results with equal labels. */
+static bool signature_has_name_label(struct labels ls)
 {
     for (size_t i = 0; i < ls.n; i++)
-        if (eval_is_identity_label(ls.v[i].name))
+        if (eval_is_name_type_or_unit(ls.v[i].name))
             return true;
     return false;
 }
 
+/* Stores a copy of a column of the "one" side under its signature. */
 static bool index_column(void *arg, struct column *column)
 {
     struct matching *state = arg;
-    struct entry *entry = entry_get(state, column->labels, true);
+    struct entry *entry = entry_get(state, column->labels, /*create=*/true);
     if (!entry)
         return false;
     column = column_copy(state->ev, column, state->frame->n);
     if (!column)
         return false;
 
-    state->unique.armed |=
-        !state->ev->delays_name_removal && signature_has_identity(entry->signature);
+    /* Turn on the check for results with equal labels if they have become possible. With delayed
+     * name removal, the final result is checked instead. */
+    state->unique.may_collide |=
+        !state->ev->delays_name_removal && signature_has_name_label(entry->signature);
     if (entry->first)
         return add_to_entry(state, entry, column);
     entry->first = column;
@@ -198,7 +203,7 @@ static bool index_column(void *arg, struct column *column)
 static bool result_includes(const void *arg, struct str name)
 {
     const struct matching *state = arg;
-    return eval_label_is_projected(name, &state->clauses->include, true);
+    return eval_label_is_projected(name, &state->clauses->include, /*keep=*/true);
 }
 
 /* Returns whether a label of the "many" side appears in the result. */
@@ -208,14 +213,17 @@ static bool result_keeps(const void *arg, struct str name)
     const struct promql_node *node = state->node;
     if (result_includes(state, name))
         return false;
-    if (eval_is_identity_label(name)) {
+    if (eval_is_name_type_or_unit(name)) {
+        /* Comparisons and trims keep the name. `bool` drops it, here or by delayed name removal. */
         bool filters =
             promql_op_is_comparison(node->u.binary.op) || promql_op_is_trim(node->u.binary.op);
         if (!filters || (node->u.binary.return_bool && !state->ev->delays_name_removal))
             return false;
     }
+    /* A one-to-one result has only the labels in on(), or those that are not in ignoring(). */
     return state->clauses->card != CARD_ONE_TO_ONE ||
-           eval_label_is_projected(name, &state->clauses->labels, true) == state->clauses->on;
+           eval_label_is_projected(name, &state->clauses->labels, /*keep=*/true) ==
+               state->clauses->on;
 }
 
 static bool result_loses(const void *arg, struct str name)
@@ -254,6 +262,8 @@ static uint8_t *indexed_steps(struct matching *state, const struct entry *entry,
     return result->value;
 }
 
+/* Moves the entry's results from its list into the index by labels, because later results may now
+ * be equal to them (M3). */
 static bool index_results(struct matching *state, struct entry *entry)
 {
     for (const struct result *result = entry->unindexed; result; result = result->next) {
@@ -271,14 +281,16 @@ static bool index_results(struct matching *state, struct entry *entry)
  * `many`. Returns NULL if allocation fails. */
 static uint8_t *result_steps(struct matching *state, struct entry *entry, struct labels many)
 {
-    /* With delayed name removal, some functions do not enforce E2. */
+    /* With delayed name removal, some functions emit columns with equal labels, so the shortcut of
+     * M3 is not safe. */
     if (entry->is_indexed || state->ev->delays_name_removal)
         return indexed_steps(state, entry, state->out->labels);
 
+    /* Distinct series that all lose the same labels remain distinct and need no lookup (M3). */
     const struct labels lost = label_filter_apply(state->ev, &state->lost, many);
     if (!entry->unindexed)
         entry->lost = eval_labels_copy_array(state->ev, lost);
-    else if (!labels_eq(lost, entry->lost)) /* M3 */
+    else if (!labels_eq(lost, entry->lost))
         return index_results(state, entry) ? indexed_steps(state, entry, state->out->labels) : NULL;
 
     struct result *result = eval_alloc(state->ev, sizeof *result + state->frame->n, 1);
@@ -290,7 +302,8 @@ static uint8_t *result_steps(struct matching *state, struct entry *entry, struct
     return result->steps;
 }
 
-/* Records a match at step i and enforces M2. */
+/* Records a match at step i. Fails if the entry already has a result there: any result for
+ * one-to-one matching, or one with the same labels for group_left and group_right (M2). */
 static bool check_unique_result(struct matching *state, struct entry *entry, struct labels many,
                                 size_t i)
 {
@@ -364,7 +377,8 @@ static bool flush_result(struct matching *state)
         ok = eval_count(ev, cost) && uniqueness_check(ev, &state->unique, out, steps) &&
              state->emit(state->arg, out);
 
-        /* What the consumer holds counts only once the operands have been released. */
+        /* The samples that emit() retained count towards the limit only after the operands have
+         * been released. matching_eval() adds them then. */
         state->samples += ev->samples.held - before;
         eval_uncount(ev, before + cost);
         column_clear(out, steps);
@@ -395,6 +409,8 @@ static bool match_column(struct matching *state, struct column *column)
         if (column->kind[i] != CELL_NONE && state->duplicates[i].first)
             return fail_duplicate_series(state, &state->duplicates[i]);
 
+    /* With a fill value, a missing entry is created, and NULL means that allocation failed. Without
+     * one, NULL means that the series has no partner and is dropped. */
     struct entry *entry = entry_get(state, column->labels, state->clauses->fill_right);
     if (!entry)
         return !state->clauses->fill_right;
@@ -471,17 +487,17 @@ static bool match_or_postpone(void *arg, struct column *column)
 static bool evaluate_operands(struct matching *state, column_emit *index)
 {
     struct eval *ev = state->ev;
-    const struct promql_node *lhs = state->node->u.binary.lhs, *r = state->node->u.binary.rhs;
+    const struct promql_node *lhs = state->node->u.binary.lhs, *rhs = state->node->u.binary.rhs;
     if (state->swapped)
         return eval_vector(ev, state->frame, lhs, index, state) &&
-               eval_vector(ev, state->frame, r, match_or_postpone, state);
+               eval_vector(ev, state->frame, rhs, match_or_postpone, state);
 
     /* The annotations of the right operand are added last, since the last position of a repeated
      * message is the one that is reported. */
     const struct query_annotations earlier = ev->annotations;
     const size_t before = ev->samples.held;
     ev->annotations = (struct query_annotations){ 0 };
-    bool ok = eval_vector(ev, state->frame, r, index, state) || postpone_error(state);
+    bool ok = eval_vector(ev, state->frame, rhs, index, state) || postpone_error(state);
     struct query_annotations of_right = ev->annotations;
     ev->annotations = earlier;
 
@@ -504,8 +520,8 @@ bool matching_eval(struct eval *ev, const struct frame *frame, const struct prom
                               .node = node,
                               .clauses = clauses,
                               .swapped = clauses->card == CARD_ONE_TO_MANY,
-                              .unique.armed = !ev->delays_name_removal &&
-                                              (clauses->fill_left || clauses->fill_right),
+                              .unique.may_collide = !ev->delays_name_removal &&
+                                                    (clauses->fill_left || clauses->fill_right),
                               .out = column_new(ev, frame->n),
                               .match = match_column,
                               .emit = emit,
@@ -540,7 +556,7 @@ bool matching_eval(struct eval *ev, const struct frame *frame, const struct prom
 static uint8_t *find_presence(struct matching *state, const struct column *column)
 {
     const struct label_entry *entry = label_filter_lookup(
-        state->ev, &state->signature, &state->by_signature, column->labels, false);
+        state->ev, &state->signature, &state->by_signature, column->labels, /*add=*/false);
     return entry ? entry->value : NULL;
 }
 
@@ -553,8 +569,8 @@ static void mark_presence(uint8_t *present, const struct column *column, size_t 
 static bool index_right_column(void *arg, struct column *column)
 {
     struct matching *state = arg;
-    struct label_entry *entry = label_filter_lookup(state->ev, &state->signature,
-                                                    &state->by_signature, column->labels, true);
+    struct label_entry *entry = label_filter_lookup(
+        state->ev, &state->signature, &state->by_signature, column->labels, /*add=*/true);
     if (!entry->value) {
         entry->value = eval_alloc(state->ev, state->frame->n, 1);
         if (!entry->value)
@@ -584,13 +600,14 @@ static bool emit_member(struct matching *state, struct column *column)
  * otherwise. */
 static bool emit_filtered(struct matching *state, struct column *column)
 {
-    const bool wanted = state->node->u.binary.op == OP_AND;
+    const bool is_and = state->node->u.binary.op == OP_AND;
     const uint8_t *present = find_presence(state, column);
+    /* Without a partner at any step, `and` drops the column and `unless` keeps all of it. */
     if (!present)
-        return wanted || emit_member(state, column);
+        return is_and || emit_member(state, column);
 
     for (size_t i = 0; i < state->frame->n; i++)
-        if ((present[i] != 0) != wanted)
+        if ((present[i] != 0) != is_and)
             column->kind[i] = CELL_NONE;
     return emit_member(state, column);
 }

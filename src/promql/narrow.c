@@ -11,7 +11,7 @@
 
 static bool is_listed(struct str name, const struct str_list *names)
 {
-    return eval_label_is_projected(name, names, true);
+    return eval_label_is_projected(name, names, /*keep=*/true);
 }
 
 static bool keeps_label(const struct promql_node *aggregation, struct str name)
@@ -54,6 +54,7 @@ static struct promql_selector *narrowable_selector(struct promql_node *node, str
         return narrowable_selector(node->u.paren.expr, name);
     if (node->kind == NODE_SELECTOR)
         return eval_names_may_differ(node) ? NULL : &node->u.selector;
+    /* A parameter could be invalid, so only the literal 1, as in topk(1, ...), is accepted. */
     if (node->kind == NODE_AGGREGATE && keeps_label(node, name) &&
         (!node->u.aggregate.param || is_number(node->u.aggregate.param, 1)))
         return narrowable_selector(node->u.aggregate.expr, name);
@@ -99,6 +100,8 @@ void narrow_operands(struct eval *ev, struct promql_node *node)
     const bool swapped = matching->card == CARD_ONE_TO_MANY;
     const struct promql_node *many = swapped ? node->u.binary.rhs : node->u.binary.lhs;
     struct promql_node *one = swapped ? node->u.binary.lhs : node->u.binary.rhs;
+    /* With `or` and with fill modifiers, series without a partner can appear in the result.
+     * Duplicate signatures on the "one" side are an error that must not be hidden. */
     if (many->type != PROMQL_VECTOR || one->type != PROMQL_VECTOR || !matching->on ||
         matching->fill_left || matching->fill_right || node->u.binary.op == OP_OR ||
         matching->labels.n > MATCHERS_MAX ||
@@ -109,7 +112,7 @@ void narrow_operands(struct eval *ev, struct promql_node *node)
         const struct str name = matching->labels.v[i];
         const struct promql_selector *from = source_of_label(many, name);
         struct promql_selector *to = narrowable_selector(one, name);
-        if (!from || !to || eval_is_identity_label(name))
+        if (!from || !to || eval_is_name_type_or_unit(name))
             continue;
 
         /* Other matchers than a non-empty equality can cost more than they save. */

@@ -58,7 +58,7 @@ static bool sum_eval(struct range_call *call, const struct window *w, struct poi
     if (warn_if_mixed(call, w))
         return true;
     if (w->hn)
-        return sum_histograms(call, w, false, out);
+        return sum_histograms(call, w, /*avg=*/false, out);
 
     struct kahan k = { 0, 0 };
     for (size_t i = 0; i < w->n; i++)
@@ -71,7 +71,7 @@ static bool avg_eval(struct range_call *call, const struct window *w, struct poi
     if (warn_if_mixed(call, w))
         return true;
     if (w->hn)
-        return sum_histograms(call, w, true, out);
+        return sum_histograms(call, w, /*avg=*/true, out);
 
     struct average average = { 0 };
     for (size_t i = 0; i < w->n; i++)
@@ -114,22 +114,22 @@ static bool find_extreme(struct range_call *call, const struct window *w, bool w
 
 static bool min_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(call, w, false, false, out);
+    return find_extreme(call, w, /*want_max=*/false, /*want_time=*/false, out);
 }
 
 static bool max_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(call, w, true, false, out);
+    return find_extreme(call, w, /*want_max=*/true, /*want_time=*/false, out);
 }
 
 static bool ts_min_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(call, w, false, true, out);
+    return find_extreme(call, w, /*want_max=*/false, /*want_time=*/true, out);
 }
 
 static bool ts_max_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return find_extreme(call, w, true, true, out);
+    return find_extreme(call, w, /*want_max=*/true, /*want_time=*/true, out);
 }
 
 /* Computes the minimum or maximum of all windows in one pass with a monotonic queue. The queue
@@ -146,6 +146,7 @@ static size_t extreme_column(struct range_call *call, bool want_max)
         queue = call->queue;
         if (!queue) {
             call->queue_capacity = 0;
+            /* The caller falls back to evaluating each window, which needs no queue. */
             return SIZE_MAX;
         }
     }
@@ -174,12 +175,12 @@ static size_t extreme_column(struct range_call *call, bool want_max)
 
 static size_t min_column(struct range_call *call)
 {
-    return extreme_column(call, false);
+    return extreme_column(call, /*want_max=*/false);
 }
 
 static size_t max_column(struct range_call *call)
 {
-    return extreme_column(call, true);
+    return extreme_column(call, /*want_max=*/true);
 }
 
 /* The last sample and the size of a window follow from its indexes alone. */
@@ -370,12 +371,12 @@ static bool count_transitions(struct range_call *call, const struct window *whol
 
 static bool changes_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return count_transitions(call, w, false, out);
+    return count_transitions(call, w, /*resets=*/false, out);
 }
 
 static bool resets_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return count_transitions(call, w, true, out);
+    return count_transitions(call, w, /*resets=*/true, out);
 }
 
 /* ---- Regression and smoothing ---- */

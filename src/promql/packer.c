@@ -40,8 +40,9 @@ static struct promql_series *add_piece(struct packer *packer, struct labels labe
         return NULL;
 
     struct label_entry *entry =
-        is_only ? NULL : label_index_get(ev, &packer->by_labels, labels, NULL);
-    /* Until packer_finish(), a value of packer only marks an entry that owns its labels. */
+        is_only ? NULL : label_index_get(ev, &packer->by_labels, labels, /*scope=*/NULL);
+    /* Copy each label set only once. Setting entry->value to the packer's address marks the entry
+     * as having its copy. */
     if (!entry || !entry->value)
         labels = labels_copy(ev->arena, labels);
     if (entry && !entry->value) {
@@ -100,7 +101,8 @@ static bool pack_cells(struct packer *packer, const struct column *column, size_
     return true;
 }
 
-/* Replaces the histograms of s, which belong to another arena, with copies. */
+/* Replaces the histograms of s, which belong to another arena, with copies. Consecutive samples
+ * that share a histogram also share its copy. */
 static bool copy_histograms(struct packer *packer, struct promql_series *s)
 {
     const struct float_histogram **h = s->hn ? eval_alloc(packer->ev, s->hn, sizeof *h) : NULL;
@@ -237,7 +239,8 @@ bool packer_finish(struct packer *packer, struct promql_series **series, size_t 
     struct column *scratch = NULL;
     *count = packer->n;
 
-    /* The value of an entry now becomes the latest piece with its labels. */
+    /* Link the pieces of each series. entry->value starts as the marker that add_piece() set, which
+     * is the packer's address, and then points to the latest piece with those labels. */
     for (size_t i = 0; i < packer->n; i++) {
         struct packed_piece *piece = &packer->pieces[i];
         if (piece->entry && piece->entry->value != packer) {

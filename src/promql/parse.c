@@ -103,7 +103,7 @@ bool parse_accept(struct parser *p, enum token_kind kind)
 bool parse_number_text(struct str text, double *v)
 {
     int64_t i;
-    if (num_parse_i64(text, 0, &i)) {
+    if (num_parse_i64(text, /*base=*/0, &i)) {
         *v = (double)i;
         return true;
     }
@@ -140,7 +140,7 @@ struct promql_node *parse_number_literal(struct parser *p, bool in_duration)
                           STR_ARG(token->text),
                           isinf(node->u.number.value) ? "value out of range" : "invalid syntax");
     }
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 /* ---- Labels and selectors ---- */
@@ -301,7 +301,7 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
     }
 
     node->u.selector.matchers = (struct matchers){ list.v, list.n };
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 /* ---- Calls and aggregations ---- */
@@ -369,7 +369,7 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
     node->u.call.args = args.v;
     node->u.call.args_count = args.n;
     node->depth = args.depth + 1;
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 /* Parses an optional by (...) or without (...) clause. */
@@ -389,10 +389,12 @@ static struct promql_node *parse_aggregation(struct parser *p, const struct toke
         return NULL;
     if (parse_peek(p)->kind != T_LPAREN)
         return parse_unexpected(p, "aggregation", NULL);
+    /* Even an empty clause, `by ()`, has an array. */
     bool grouped = node->u.aggregate.grouping.v != NULL;
     if (!parse_args(p, &args) || (!grouped && !parse_by(p, node)))
         return NULL;
 
+    /* The tokens from T_SUM on are in the order of enum promql_aggregation. */
     enum promql_aggregation op = (enum promql_aggregation)((int)name->kind - (int)T_SUM);
     node->u.aggregate.op = op;
     node->depth = args.depth + 1;
@@ -415,7 +417,7 @@ static struct promql_node *parse_aggregation(struct parser *p, const struct toke
 
     node->u.aggregate.expr = args.v[args.n - 1];
     node->u.aggregate.param = want == 2 ? args.v[0] : NULL;
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 /* ---- Postfix modifiers ---- */
@@ -439,7 +441,7 @@ static bool parse_offset(struct parser *p, struct promql_node *node)
 {
     parse_next(p);
     struct promql_duration d = { 0 };
-    if (!parse_duration_value(p, true, &d))
+    if (!parse_duration_value(p, /*offset=*/true, &d))
         return false;
 
     struct promql_time_modifiers *modifiers = modifiers_of(node);
@@ -461,7 +463,7 @@ static bool parse_signed(struct parser *p, const char *context, const char *expe
     bool minus = !parse_accept(p, T_ADD) && parse_accept(p, T_SUB);
     if (parse_peek(p)->kind != T_NUMBER && parse_peek(p)->kind != T_DURATION)
         return parse_unexpected(p, context, expected);
-    const struct promql_node *node = parse_number_literal(p, false);
+    const struct promql_node *node = parse_number_literal(p, /*in_duration=*/false);
     if (node)
         *v = (minus ? -1 : 1) * node->u.number.value;
     return node != NULL;
@@ -541,7 +543,7 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *nod
     struct promql_duration range = { 0 }, step = { 0 };
     uint32_t at = parse_peek(p)->start;
     bool subquery = false, has_step = false;
-    if (!parse_duration_value(p, false, &range) || !check_positive(p, &range, at))
+    if (!parse_duration_value(p, /*offset=*/false, &range) || !check_positive(p, &range, at))
         return NULL;
 
     if (parse_accept(p, T_COLON)) {
@@ -549,7 +551,7 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *nod
         at = parse_peek(p)->start;
         if (parse_peek(p)->kind != T_RBRACKET) {
             has_step = true;
-            if (!parse_duration_value(p, false, &step) || !check_positive(p, &step, at))
+            if (!parse_duration_value(p, /*offset=*/false, &step) || !check_positive(p, &step, at))
                 return NULL;
         }
     }
@@ -628,7 +630,7 @@ static struct promql_node *parse_paren(struct parser *p)
 {
     const struct token *open = parse_next(p);
     struct promql_node *node = parse_new_node(p, NODE_PAREN, PROMQL_NONE, open->start);
-    struct promql_node *inner = node ? parse_expr(p, 0) : NULL;
+    struct promql_node *inner = node ? parse_expr(p, LEVEL_ANY) : NULL;
     if (!inner)
         return NULL;
 
@@ -671,7 +673,7 @@ static struct promql_node *parse_string(struct parser *p)
     if (!node)
         return NULL;
     node->u.string.value = token->value;
-    return parse_finish_node(p, node, NULL);
+    return parse_finish_node(p, node, /*child=*/NULL);
 }
 
 static struct promql_node *parse_primary(struct parser *p)
@@ -682,7 +684,7 @@ static struct promql_node *parse_primary(struct parser *p)
     if (token->kind == T_LPAREN)
         return parse_postfix(p, parse_paren(p));
     if (token->kind == T_NUMBER || token->kind == T_DURATION)
-        return parse_postfix(p, parse_number_literal(p, false));
+        return parse_postfix(p, parse_number_literal(p, /*in_duration=*/false));
     if (token->kind == T_STRING)
         return parse_postfix(p, parse_string(p));
     if (token->kind == T_LBRACE)
@@ -691,6 +693,7 @@ static struct promql_node *parse_primary(struct parser *p)
                                          : parse_unexpected(p, NULL, NULL);
 }
 
+/* The last column is true for an operator that associates to the right. */
 static const struct binary_operator binary_operators[] = {
     { T_OR, OP_OR, LEVEL_OR, false },
     { T_AND, OP_AND, LEVEL_AND, false },
@@ -817,6 +820,7 @@ static struct promql_node *parse_binary(struct parser *p, struct promql_node *lh
         return parse_fail(p, node->start, "binop fill modifiers are experimental and not enabled");
     node->type =
         lhs->type == PROMQL_SCALAR && rhs->type == PROMQL_SCALAR ? PROMQL_SCALAR : PROMQL_VECTOR;
+    /* The node must be deeper than each of its two operands. */
     return parse_finish_node(p, node, lhs) ? parse_finish_node(p, node, rhs) : NULL;
 }
 
@@ -927,7 +931,7 @@ bool promql_parse_selector(struct arena *arena, struct str text, struct matchers
 {
     struct parser p;
     *out = (struct matchers){ 0 };
-    if (!parse_begin(text, 0, &p, err))
+    if (!parse_begin(text, /*features=*/0, &p, err))
         return false;
     p.compact_regexes = true; /* A request can have any number of selectors. */
 
@@ -965,7 +969,7 @@ bool promql_parse_selector(struct arena *arena, struct str text, struct matchers
 bool promql_parse_metric(struct arena *arena, struct str text, struct labels *out, struct err *err)
 {
     struct parser p;
-    if (!parse_begin(text, 0, &p, err))
+    if (!parse_begin(text, /*features=*/0, &p, err))
         return false;
 
     const struct token *token = parse_peek(&p);

@@ -5,8 +5,7 @@
  * subexpressions, which are evaluated once and cached.
  *
  * Repeated subexpressions are recognized by their canonical text, outside subqueries only. A
- * descendant of a cached node is cached separately only if it occurs more often than that the
- * node. */
+ * descendant of a cached node is cached separately only if it occurs more often than that node. */
 #include "promql/eval_int.h"
 
 #include "base/minmax.h"
@@ -93,7 +92,7 @@ static bool resolve_modifiers(struct eval *ev, struct promql_time_modifiers *mod
         modifiers->at = AT_TIME;
         ev->depends_on_range = true;
     }
-    return resolve_duration(ev, &modifiers->offset, false);
+    return resolve_duration(ev, &modifiers->offset, /*positive=*/false);
 }
 
 /* ---- Copying the tree ---- */
@@ -161,6 +160,7 @@ static bool copy_call(struct eval *ev, struct promql_node *node, struct plan_con
             return false;
     }
     node->u.call.args = args;
+    /* The function is start(), end(), range() or step(). */
     ev->depends_on_range |= node->u.call.fn->scalar == fn_query_constant;
 
     /* timestamp() and start_timestamp() of a selector are computed by the selector itself. */
@@ -199,12 +199,12 @@ static struct promql_node *copy_node(struct eval *ev, const struct promql_node *
         break;
     case NODE_MATRIX:
         ok = copy_into(ev, &node->u.matrix.selector, context) &&
-             resolve_duration(ev, &node->u.matrix.range, true);
+             resolve_duration(ev, &node->u.matrix.range, /*positive=*/true);
         break;
     case NODE_SUBQUERY:
         ok = copy_into(ev, &node->u.subquery.expr, context) &&
-             resolve_duration(ev, &node->u.subquery.range, true) &&
-             resolve_duration(ev, &node->u.subquery.step, true) &&
+             resolve_duration(ev, &node->u.subquery.range, /*positive=*/true) &&
+             resolve_duration(ev, &node->u.subquery.step, /*positive=*/true) &&
              resolve_modifiers(ev, &node->u.subquery.modifiers);
         break;
     case NODE_PAREN:
@@ -260,6 +260,8 @@ static bool mark_invariant(struct promql_node *node)
 
     if (node->kind == NODE_SUBQUERY)
         invariant = node->u.subquery.modifiers.at == AT_TIME;
+    /* These functions read the time of the step. The exception is timestamp() of a selector with @,
+     * which returns the time of the sample. */
     if (node->kind == NODE_CALL && node->u.call.fn->at_unsafe)
         invariant =
             call_is(node, "timestamp") && has_at_modifier(promql_unparen(node->u.call.args[0]));
@@ -423,6 +425,7 @@ bool plan_is_per_series(const struct eval *ev, const struct promql_node *node)
     return !(ev->features & PROMQL_TYPE_AND_UNIT) && transforms_one_metric(node);
 }
 
+/* A step-invariant vector counts as 0, because it is read only once for all steps. */
 int64_t plan_longest_range(const struct promql_node *node)
 {
     if (is_invariant_vector(node))
@@ -466,6 +469,7 @@ struct bounds {
 static void extend_bounds(struct eval *ev, const struct promql_node *node,
                           const struct frame *frame, struct bounds *bounds)
 {
+    /* A time slice reads step-invariant vectors through the query's querier, not its own. */
     if (ev->is_partial && is_invariant_vector(node))
         return;
 

@@ -42,14 +42,14 @@ static void print_duration_expr(struct buf *out, const struct promql_node *node)
         print_number(out, node);
         return;
     }
-    const struct promql_node *lhs = node->u.duration.lhs, *r = node->u.duration.rhs;
+    const struct promql_node *lhs = node->u.duration.lhs, *rhs = node->u.duration.rhs;
     switch (node->u.duration.kind) {
     case DUR_OP:
         print_duration_expr(out, lhs);
         buf_byte(out, ' ');
         buf_str(out, promql_op_text(node->u.duration.op));
         buf_byte(out, ' ');
-        print_duration_expr(out, r);
+        print_duration_expr(out, rhs);
         break;
     case DUR_NEG:
     case DUR_POS:
@@ -72,7 +72,7 @@ static void print_duration_expr(struct buf *out, const struct promql_node *node)
         buf_c(out, node->u.duration.kind == DUR_MIN ? "min_of(" : "max_of(");
         print_duration_expr(out, lhs);
         buf_c(out, ", ");
-        print_duration_expr(out, r);
+        print_duration_expr(out, rhs);
         buf_byte(out, ')');
         break;
     }
@@ -118,21 +118,22 @@ static void print_bare_selector(struct buf *out, const struct promql_selector *s
 {
     buf_str(out, s->name);
 
+    /* Print all matchers into one buffer, and then sort the slices of that buffer. */
     struct str texts[64];
     struct buf all = { 0 };
     size_t ends[ARRAY_LEN(texts)];
     size_t n = 0;
-    bool sorted = s->matchers.n <= ARRAY_LEN(texts);
+    bool can_sort = s->matchers.n <= ARRAY_LEN(texts);
     for (size_t i = 0; i < s->matchers.n; i++) {
         const struct matcher *m = &s->matchers.v[i];
         if (s->name.n && str_eq(m->name, STR("__name__")))
             continue;
-        if (!sorted && all.n)
+        if (!can_sort && all.n)
             buf_byte(&all, ',');
         print_label(&all, m->name);
         buf_str(&all, match_op_text(m->op));
         go_quote(&all, m->value);
-        if (sorted)
+        if (can_sort)
             ends[n++] = all.n;
     }
 
@@ -148,7 +149,7 @@ static void print_bare_selector(struct buf *out, const struct promql_selector *s
             buf_c(out, i ? "," : "");
             buf_str(out, texts[i]);
         }
-        if (!sorted)
+        if (!can_sort)
             buf_str(out, buf_view(&all));
         buf_byte(out, '}');
     }
@@ -218,7 +219,7 @@ static void print_subquery_tail(struct buf *out, const struct promql_node *node)
     if (node->u.subquery.has_step)
         print_duration(out, &node->u.subquery.step);
     buf_byte(out, ']');
-    print_modifiers(out, &node->u.subquery.modifiers, true);
+    print_modifiers(out, &node->u.subquery.modifiers, /*extended_first=*/true);
 }
 
 void promql_print(struct buf *out, const struct promql_node *node)
@@ -235,14 +236,15 @@ void promql_print(struct buf *out, const struct promql_node *node)
         break;
     case NODE_SELECTOR:
         print_bare_selector(out, &node->u.selector);
-        print_modifiers(out, &node->u.selector.modifiers, false);
+        print_modifiers(out, &node->u.selector.modifiers, /*extended_first=*/false);
         break;
     case NODE_MATRIX:
         print_bare_selector(out, &node->u.matrix.selector->u.selector);
         buf_byte(out, '[');
         print_duration(out, &node->u.matrix.range);
         buf_byte(out, ']');
-        print_modifiers(out, &node->u.matrix.selector->u.selector.modifiers, true);
+        print_modifiers(out, &node->u.matrix.selector->u.selector.modifiers,
+                        /*extended_first=*/true);
         break;
     case NODE_SUBQUERY:
         promql_print(out, node->u.subquery.expr);
@@ -317,6 +319,7 @@ static bool print_multiline(struct buf *out, const struct promql_node *node, int
         print_subquery_tail(out, node);
         break;
     case NODE_UNARY: {
+        /* Print the operand separately, so that the sign can go after its indentation. */
         struct buf inner = { .limit_bytes = out->limit_bytes };
         fit = print_indented(&inner, node->u.unary.expr, level);
         out->overflow |= inner.overflow;

@@ -125,6 +125,7 @@ static void annotate_if_not_counter(struct range_call *call)
         return;
     }
 
+    /* Consecutive series usually share the string of their name, which needs only one check. */
     if (metric.p == call->checked_metric.p && metric.n == call->checked_metric.n)
         return;
     call->checked_metric = metric;
@@ -142,11 +143,11 @@ static void annotate_if_not_counter(struct range_call *call)
 static void warn_if_starts_overlap(struct range_call *call, const int64_t *t, const int64_t *st,
                                    size_t n)
 {
-    size_t found = 0;
+    size_t overlaps = 0;
     for (size_t i = 1; i < n; i++)
         if (st[i] != 0 && st[i] < t[i - 1] && st[i] != st[i - 1])
-            found++;
-    if (found)
+            overlaps++;
+    if (overlaps)
         annotate_warning(
             call->ev, range_arg_at(call, 0),
             "sample has start time that overlaps with previous sample timestamp for metric %s",
@@ -175,6 +176,7 @@ static bool float_rate(struct range_call *call, const struct window *w, bool is_
     double result = w->v[w->n - 1] - w->v[0];
     if (is_counter)
         result += lost_by_resets(call, w);
+    /* A counter that started from zero within the range has also gained its first value. */
     if (extent.from_start)
         result += w->v[0];
     if (is_counter && result > 0 && w->v[0] >= 0)
@@ -401,6 +403,7 @@ static inline size_t extrapolated_column(struct range_call *call, bool is_counte
     const struct step_range steps = call->steps;
     size_t cells = 0;
 
+    /* SIZE_MAX makes the caller evaluate each window separately, which handles start timestamps. */
     if (uses_starts(call) && is_counter && call->series->st)
         return SIZE_MAX;
     if ((spans->fresh || !call->rate_steps) && !find_rate_steps(call, is_rate))
@@ -433,17 +436,17 @@ static inline size_t extrapolated_column(struct range_call *call, bool is_counte
 
 static size_t rate_column(struct range_call *call)
 {
-    return extrapolated_column(call, true, true);
+    return extrapolated_column(call, /*is_counter=*/true, /*is_rate=*/true);
 }
 
 static size_t increase_column(struct range_call *call)
 {
-    return extrapolated_column(call, true, false);
+    return extrapolated_column(call, /*is_counter=*/true, /*is_rate=*/false);
 }
 
 static size_t delta_column(struct range_call *call)
 {
-    return extrapolated_column(call, false, false);
+    return extrapolated_column(call, /*is_counter=*/false, /*is_rate=*/false);
 }
 
 /* Evaluates rate(), increase() or delta() for one window. */
@@ -470,17 +473,17 @@ static bool eval_extrapolated(struct range_call *call, const struct window *w, b
 
 static bool rate_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return eval_extrapolated(call, w, true, true, out);
+    return eval_extrapolated(call, w, /*is_counter=*/true, /*is_rate=*/true, out);
 }
 
 static bool increase_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return eval_extrapolated(call, w, true, false, out);
+    return eval_extrapolated(call, w, /*is_counter=*/true, /*is_rate=*/false, out);
 }
 
 static bool delta_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return eval_extrapolated(call, w, false, false, out);
+    return eval_extrapolated(call, w, /*is_counter=*/false, /*is_rate=*/false, out);
 }
 
 /* ---- irate() and idelta() ---- */
@@ -498,6 +501,7 @@ static bool instant_histograms(struct range_call *call, const struct window *w, 
         warn_wrong_type(call, "gauge");
 
     struct float_histogram *h = eval_clone_histogram(eval_scratch(ev), newer);
+    /* After a counter reset, the newer sample is itself the increase. */
     if (!is_rate || !histogram_reset(call, w, last)) {
         struct histogram_notes notes = { 0 };
         if (!float_histogram_sub(eval_scratch(ev), h, older, &notes))
@@ -545,7 +549,8 @@ static bool eval_last_two(struct range_call *call, const struct window *w, bool 
     return true;
 }
 
-/* Computes eval_last_two() for all steps. */
+/* Computes eval_last_two() for all steps and returns the number of results. Returns SIZE_MAX if
+ * start timestamps apply, so that the caller evaluates each window separately. */
 static inline size_t instant_column(struct range_call *call, bool is_rate)
 {
     const struct spans *spans = &call->spans;
@@ -568,22 +573,22 @@ static inline size_t instant_column(struct range_call *call, bool is_rate)
 
 static size_t irate_column(struct range_call *call)
 {
-    return instant_column(call, true);
+    return instant_column(call, /*is_rate=*/true);
 }
 
 static size_t idelta_column(struct range_call *call)
 {
-    return instant_column(call, false);
+    return instant_column(call, /*is_rate=*/false);
 }
 
 static bool irate_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return eval_last_two(call, w, true, out);
+    return eval_last_two(call, w, /*is_rate=*/true, out);
 }
 
 static bool idelta_eval(struct range_call *call, const struct window *w, struct point *out)
 {
-    return eval_last_two(call, w, false, out);
+    return eval_last_two(call, w, /*is_rate=*/false, out);
 }
 
 const struct range_function range_rate = { .eval = rate_eval,

@@ -112,6 +112,7 @@ static bool merge_subquery_series(struct result_builder *builder, const struct p
     struct frame sub;
     struct packer packer;
     plan_subquery_frame(builder->ev, builder->frame, node, &sub);
+    /* packer_add_series() counts the samples again. */
     eval_uncount(builder->ev, 0);
 
     bool ok = packer_init(&packer, builder->ev, &sub);

@@ -24,7 +24,7 @@ struct cached_result {
 };
 
 struct result_cache {
-    struct mutex lock; /* Protects the rest, and the links of entries. A leaf. */
+    struct mutex lock; /* Protects the rest and the entries' links. No lock is taken inside it. */
     struct map by_key;
     TAILQ_HEAD(, cached_result) lru; /* The least recently used entry comes first. */
     size_t max_bytes;
@@ -210,7 +210,8 @@ void result_cache_store(struct eval *ev, struct str key, const struct frame *fra
     bool copied = copy_result(entry, result);
     ASSERT(copied); /* The copy has no limit and cannot be cancelled. */
 
-    /* The addition stands for the unused end of the arena's last block. */
+    /* The eighth and the 4096 bytes are an estimate for the unused end of the arena's last
+     * block. */
     entry->bytes = sizeof *entry + entry->arena.used_bytes + entry->arena.used_bytes / 8 + 4096;
 
     mutex_lock(&cache->lock);

@@ -37,7 +37,7 @@ void promql_write_histogram(struct buf *out, const struct float_histogram *h)
     buf_c(out, ",\"sum\":");
     write_quoted(out, h->sum);
 
-    histogram_walk_start(&w, h, false);
+    histogram_walk_start(&w, h, /*descending=*/false);
     while (histogram_walk_next(&w, &b)) {
         if (b.count == 0)
             continue;

@@ -21,7 +21,7 @@ struct candidate {
 struct k_group {
     struct candidate *heap;
     size_t n;
-    bool is_full; /* A candidate was left out, and best_left_out is set. */
+    bool has_left_out; /* A candidate was left out, and best_left_out is set. */
     struct candidate best_left_out;
 };
 
@@ -90,9 +90,9 @@ static void heap_offer(const struct selection_state *state, struct k_group *g, s
         g->heap[0] = c;
         heap_down(state, g->heap, g->n, 0);
     }
-    if (!g->is_full || ranks_before(state, &left_out, &g->best_left_out))
+    if (!g->has_left_out || ranks_before(state, &left_out, &g->best_left_out))
         g->best_left_out = left_out;
-    g->is_full = true;
+    g->has_left_out = true;
 }
 
 /* Assigns a group index to each input series. */
@@ -109,6 +109,7 @@ static bool form_groups(struct selection_state *state)
     for (size_t s = 0; s < state->inputs.n; s++) {
         eval_projected_key(&key, state->inputs.v[s]->labels, &node->u.aggregate.grouping,
                            !node->u.aggregate.without);
+        /* The map stores numbers from 1, because 0 means that the key is absent. */
         uintptr_t group_number = (uintptr_t)map_get(&seen, buf_view(&key));
         if (!group_number) {
             group_number = ++state->groups_count;
@@ -169,13 +170,14 @@ static void choose_step(struct selection_state *state, size_t i, size_t k, bool 
 {
     for (size_t g = 0; g < state->groups_count; g++) {
         state->groups[g].n = 0;
-        state->groups[g].is_full = false;
+        state->groups[g].has_left_out = false;
     }
     for (size_t s = 0; s < state->inputs.n; s++) {
         const struct column *column = state->inputs.v[s];
         struct k_group *g = &state->groups[state->group_of_series[s]];
         if (column->kind[i] == CELL_NONE)
             continue;
+        /* limitk takes the first k series of any sample type, and uses the heap as a plain list. */
         if (is_limitk) {
             if (g->n < k)
                 g->heap[g->n++] = (struct candidate){ 0, s };
@@ -190,8 +192,9 @@ static void choose_step(struct selection_state *state, size_t i, size_t k, bool 
 
     for (size_t g = 0; g < state->groups_count; g++) {
         struct k_group *group = &state->groups[g];
-        /* In a tie for the last place, the order of the input decided. */
-        if (group->is_full &&
+        /* In a tie for the last place, the order of the input decided. Such a result must not be
+         * cached. */
+        if (group->has_left_out &&
             (group->best_left_out.v == group->heap[0].v || isnan(group->heap[0].v)))
             state->ev->depends_on_order = true;
         if (order && !is_limitk)

@@ -66,6 +66,7 @@ static bool fill_steps(struct reader *reader, size_t *cells)
 
         int64_t float_t = floats ? stored->t[floats - 1] : INT64_MIN;
         int64_t histogram_t = histograms ? stored->ht[histograms - 1] : INT64_MIN;
+        /* The newer of the two samples applies, unless it is too old or is a staleness marker. */
         if (floats && float_t >= histogram_t) {
             if (float_t <= at_ms - lookback || is_stale_nan(stored->v[floats - 1]))
                 continue;
@@ -98,6 +99,7 @@ static size_t fill_floats(struct reader *reader)
     const struct columns *stored = &reader->columns;
     const struct promql_time_modifiers *modifiers = &reader->selector->modifiers;
     int64_t lookback = reader->ev->lookback_ms;
+    /* With the @ modifier, every step reads the same instant. */
     int64_t step = modifiers->at == AT_TIME ? 0 : reader->frame->step;
     const struct step_range steps = reader->steps;
     int64_t at_ms = modified_time(reader->frame, modifiers, steps.begin);
@@ -123,34 +125,34 @@ static bool fill_smoothed(struct reader *reader, size_t *cells)
 {
     const struct columns *stored = &reader->columns;
     struct eval *ev = reader->ev;
-    struct columns live = { 0 };
+    struct columns non_stale = { 0 };
     bool ok = true;
 
     for (size_t i = 0; i < stored->n; i++)
         if (!is_stale_nan(stored->v[i]))
-            columns_push(&live, stored->t[i], stored->v[i]);
+            columns_push(&non_stale, stored->t[i], stored->v[i]);
     for (size_t i = 0; i < stored->hn; i++)
         if (!is_stale_nan(stored->h[i]->sum))
-            columns_push_histogram(&live, stored->ht[i], stored->h[i]);
+            columns_push_histogram(&non_stale, stored->ht[i], stored->h[i]);
 
     size_t from = 0, to = 0, h_from = 0, h_to = 0;
     for (size_t i = reader->steps.begin; i < reader->steps.end && ok; i++) {
         int64_t at_ms = modified_time(reader->frame, &reader->selector->modifiers, i);
-        while (from < live.n && live.t[from] <= at_ms - ev->lookback_ms)
+        while (from < non_stale.n && non_stale.t[from] <= at_ms - ev->lookback_ms)
             from++;
-        while (to < live.n && live.t[to] <= at_ms + ev->lookback_ms)
+        while (to < non_stale.n && non_stale.t[to] <= at_ms + ev->lookback_ms)
             to++;
-        while (h_from < live.hn && live.ht[h_from] <= at_ms - ev->lookback_ms)
+        while (h_from < non_stale.hn && non_stale.ht[h_from] <= at_ms - ev->lookback_ms)
             h_from++;
-        while (h_to < live.hn && live.ht[h_to] <= at_ms + ev->lookback_ms)
+        while (h_to < non_stale.hn && non_stale.ht[h_to] <= at_ms + ev->lookback_ms)
             h_to++;
 
         struct window w = { .n = to > from ? to - from : 0,
                             .hn = h_to > h_from ? h_to - h_from : 0 };
-        w.t = w.n ? live.t + from : NULL;
-        w.v = w.n ? live.v + from : NULL;
-        w.ht = w.hn ? live.ht + h_from : NULL;
-        w.h = w.hn ? live.h + h_from : NULL;
+        w.t = w.n ? non_stale.t + from : NULL;
+        w.v = w.n ? non_stale.v + from : NULL;
+        w.ht = w.hn ? non_stale.ht + h_from : NULL;
+        w.h = w.hn ? non_stale.h + h_from : NULL;
 
         struct point out = extended_smoothed_instant(ev, reader->node, &w, at_ms,
                                                      eval_metric_name(reader->labels));
@@ -163,7 +165,7 @@ static bool fill_smoothed(struct reader *reader, size_t *cells)
             ok = column_set_histogram(ev, reader->out, reader->frame->n, i, out.h);
     }
 
-    columns_deinit(&live);
+    columns_deinit(&non_stale);
     return ok;
 }
 
@@ -257,7 +259,8 @@ bool selector_eval(struct eval *ev, const struct frame *frame, const struct prom
     selector_time_bounds(frame, &selector->modifiers, &first, &last);
     int64_t mint = first - ev->lookback_ms;
     int64_t maxt = selector->modifiers.smoothed ? last + ev->lookback_ms : last;
-    struct select_hints hints = selector_hints(frame, selector, mint, maxt, 0);
+    struct select_hints hints = selector_hints(frame, selector, mint, maxt, /*range_ms=*/0);
+    /* If all steps read one instant, only the newest sample before it matters. */
     hints.newest = first == last && !selector->modifiers.smoothed;
 
     struct series_set *set;

@@ -168,6 +168,7 @@ static size_t shortest_slice(const struct eval *ev, const struct promql_node *no
 {
     if (ev->run->unoptimized || !plan_steps_are_independent(node))
         return SIZE_MAX;
+    /* Only tests set slice_bytes. They use short slices to split small queries. */
     const size_t least = ev->run->slice_bytes ? 2 : SLICE_STEPS_MIN;
     const size_t overlap = (size_t)(plan_longest_range(node) / frame->step);
     return max_size(overlap, least);
@@ -177,6 +178,7 @@ bool eval_packed(struct eval *ev, const struct promql_node *node, struct packer 
                  size_t first)
 {
     const struct frame *frame = packer->frame;
+    /* A query of one step cannot be split, so it needs no slice. */
     if (frame->n == 1 && frame == ev->query_frame)
         return eval_vector(ev, frame, node, pack_column, &(struct slice_output){ packer, 0, 1 });
 

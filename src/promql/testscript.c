@@ -200,6 +200,7 @@ static void collect_classic(struct script *script, const struct loaded *lines, s
 
             double upper = 0;
             bool out_of_range = false;
+            /* Skip a bucket whose bound is malformed or NaN. A bound that overflows is accepted. */
             if (suffix == BUCKET && ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")),
                                                      &upper, &out_of_range) &&
                                       !out_of_range) ||
@@ -216,6 +217,7 @@ static void collect_classic(struct script *script, const struct loaded *lines, s
             if (suffix != BUCKET)
                 continue;
 
+            /* Insert the bucket in order. Of two lines with the same bound, the first is used. */
             size_t at = 0;
             while (at < classic->buckets_count && classic->buckets[at].upper < upper)
                 at++;
@@ -245,9 +247,9 @@ static bool value_at(const struct script_line *line, size_t i, double *v)
 static bool convert_step(struct script *script, const struct classic *classic, size_t i, bool *any,
                          struct float_histogram *out)
 {
-    size_t most = classic->buckets_count + 1, n = 0;
-    double *bounds = arena_alloc_array(&script->arena, most, sizeof *bounds);
-    double *counts = arena_alloc_array(&script->arena, most, sizeof *counts);
+    size_t buckets_max = classic->buckets_count + 1, n = 0;
+    double *bounds = arena_alloc_array(&script->arena, buckets_max, sizeof *bounds);
+    double *counts = arena_alloc_array(&script->arena, buckets_max, sizeof *counts);
     double cumulative = 0, count = 0, sum = 0, v, inf_count = 0;
     bool has_inf = false;
     bool stale = false;
@@ -409,7 +411,7 @@ static bool read_expect(struct script *script, struct block *block, struct str r
         return add_expect(script, &block->info, rest);
     else if (str_eq(what, STR("string"))) {
         struct buf text = { 0 };
-        bool ok = go_unquote(&text, rest, true);
+        bool ok = go_unquote(&text, rest, /*raw=*/true);
         block->string_expected = true;
         block->string = arena_str_take(&script->arena, &text);
         return ok || script_fail(script, "bad string %.*s", STR_ARG(rest));
@@ -501,7 +503,7 @@ static bool text_matches(const struct expect *e, struct str text)
     if (e->kind == EXPECT_MESSAGE)
         return str_eq(e->text, text);
     struct err err = { 0 };
-    struct regex *re = regex_compile(e->text, 0, &err);
+    struct regex *re = regex_compile(e->text, /*flags=*/0, &err);
     bool ok = re && regex_match(re, text);
     regex_release(re);
     return ok;
@@ -666,6 +668,7 @@ static bool check_vector(struct script *script, const struct block *block,
         const struct promql_series *series = find_series(result, line->labels);
         if (!series) {
             mismatch_of(why, "missing ", line->labels);
+            /* Name one actual series if there is any. The result is false either way. */
             return result->n && mismatch_of(why, ", got ", result->series[0].labels);
         }
         if (ordered && (size_t)(series - result->series) != i)
@@ -807,7 +810,7 @@ static void add_at_modifiers(struct promql_node *node, int64_t t)
         add_at_modifiers(promql_child(node, i), t);
 }
 
-static bool find_unsafe(void *arg, const struct promql_node *node)
+static bool find_time_dependent_call(void *arg, const struct promql_node *node)
 {
     if (node->kind == NODE_CALL && node->u.call.fn->at_unsafe)
         *(bool *)arg = true;
@@ -820,15 +823,15 @@ static bool pinned_text(struct str query, int64_t t, struct buf *out)
 {
     struct err err = { 0 };
     struct promql_expr *expr = promql_parse(query, SCRIPT_FEATURES, &err);
-    bool unsafe = false;
+    bool depends_on_time = false;
     if (!expr)
         return false;
 
-    promql_walk(expr->root, find_unsafe, &unsafe);
+    promql_walk(expr->root, find_time_dependent_call, &depends_on_time);
     add_at_modifiers(expr->root, t);
     promql_print(out, expr->root);
     promql_expr_free(expr);
-    return !unsafe;
+    return !depends_on_time;
 }
 
 /* Returns true if the query text calls a function that returns a parameter of the query. Such a
@@ -850,7 +853,7 @@ static bool check_step(struct script *script, const struct block *block,
 {
     /* A range query sorts its series by labels, so an ordered vector is not compared. */
     if (type == PROMQL_VECTOR)
-        return block->ordered || check_vector(script, block, result, t, false, why);
+        return block->ordered || check_vector(script, block, result, t, /*ordered=*/false, why);
 
     /* A range query returns a scalar as one series with a sample at each of the three steps. */
     return (result->n == 1 && result->series[0].n == 3 &&
@@ -868,7 +871,8 @@ static bool check_as_range_step(struct script *script, const struct block *block
         return true;
 
     struct outcome outcome;
-    run_query(script, query, t - RANGE_STEP_MS, t + RANGE_STEP_MS, RANGE_STEP_MS, true, &outcome);
+    run_query(script, query, t - RANGE_STEP_MS, t + RANGE_STEP_MS, RANGE_STEP_MS, /*range=*/true,
+              &outcome);
 
     struct buf difference = { 0 };
     bool ok = outcome.result ? check_step(script, block, outcome.result, t, type, &difference)
@@ -885,7 +889,7 @@ static bool run_instant(struct script *script, const struct block *block, struct
                         int64_t t, struct buf *why)
 {
     struct outcome outcome;
-    run_query(script, query, t, t, 0, false, &outcome);
+    run_query(script, query, t, t, /*step=*/0, /*range=*/false, &outcome);
     enum promql_type type = outcome.result ? outcome.result->type : PROMQL_NONE;
     bool ok = check_outcome(script, block, &outcome, why);
     promql_result_free(outcome.result);
@@ -960,7 +964,7 @@ static bool run_eval(struct script *script, struct str rest, struct str command)
     bool ok;
     if (block.is_range) {
         struct outcome outcome;
-        run_query(script, block.query, block.from, block.to, block.step, true, &outcome);
+        run_query(script, block.query, block.from, block.to, block.step, /*range=*/true, &outcome);
         ok = check_outcome(script, &block, &outcome, &why);
         promql_result_free(outcome.result);
     } else {
@@ -988,9 +992,9 @@ static bool run_command(struct script *script, struct str line)
         return true;
     }
     if (str_eq_nocase(word, STR("load")))
-        return run_load(script, rest, false);
+        return run_load(script, rest, /*nhcb=*/false);
     if (str_eq_nocase(word, STR("load_with_nhcb")))
-        return run_load(script, rest, true);
+        return run_load(script, rest, /*nhcb=*/true);
 
     static const struct str evals[] = { STR_INIT("eval"), STR_INIT("eval_fail"),
                                         STR_INIT("eval_warn"), STR_INIT("eval_info"),

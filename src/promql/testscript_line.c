@@ -140,6 +140,7 @@ struct histogram_literal {
 
 static bool parse_number_list(struct cursor *cursor, struct str text, double **v, size_t *n)
 {
+    /* A number and its separator take at least two bytes. */
     *v = arena_alloc_array(cursor->arena, text.n / 2 + 2, sizeof **v);
     *n = 0;
     for (text = str_trim(text); text.n; text = str_trim(text)) {
@@ -347,8 +348,9 @@ static bool parse_start_item(struct cursor *cursor, struct str item)
     if (item.p[0] == '_') {
         if (item.n > 1 && !parse_repeat_count(str_from(item, 1), &repeats))
             return fail_bad_sample(cursor, item);
+        /* `_xN` stands for N positions, whereas a value with `xN` stands for N + 1. */
         for (size_t i = 0; i < (item.n > 1 ? repeats : 1); i++)
-            if (!push_start(cursor, false, 0))
+            if (!push_start(cursor, /*has=*/false, 0))
                 return false;
         return true;
     }
@@ -365,7 +367,7 @@ static bool parse_start_item(struct cursor *cursor, struct str item)
         return fail_bad_sample(cursor, item);
 
     for (size_t i = 0; i <= repeats; i++, ms += delta)
-        if (!push_start(cursor, true, ms))
+        if (!push_start(cursor, /*has=*/true, ms))
             return false;
     return true;
 }
@@ -516,6 +518,7 @@ void script_histogram_write(struct buf *out, const struct float_histogram *h)
 
     write_side(&text, "offset", "buckets", &h->positive);
     write_side(&text, "n_offset", "n_buckets", &h->negative);
+    /* Every field starts with a space. Omit the first one. */
     buf_printf(out, "{{%.*s}}", STR_ARG(str_from(buf_view(&text), text.n ? 1 : 0)));
     buf_deinit(&text);
 }

@@ -149,20 +149,20 @@ static bool clamp_column(void *arg, struct column *column)
     return apply_to_column(call, column);
 }
 
-/* min and max are the argument indexes of the bounds, or 0 for an absent bound. */
+/* min_arg and max_arg are the argument indexes of the bounds, or 0 for an absent bound. */
 static bool clamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
-                  int min, int max, column_emit *emit, void *arg)
+                  int min_arg, int max_arg, column_emit *emit, void *arg)
 {
     struct elements call = {
         .ev = ev, .frame = frame, .fn = element_clamp, .emit = emit, .arg = arg
     };
-    if (min) {
-        call.min = eval_scalar_new(ev, frame, node->u.call.args[min]);
+    if (min_arg) {
+        call.min = eval_scalar_new(ev, frame, node->u.call.args[min_arg]);
         if (!call.min)
             return false;
     }
-    if (max) {
-        call.max = eval_scalar_new(ev, frame, node->u.call.args[max]);
+    if (max_arg) {
+        call.max = eval_scalar_new(ev, frame, node->u.call.args[max_arg]);
         if (!call.max)
             return false;
     }
@@ -172,19 +172,19 @@ static bool clamp(struct eval *ev, const struct frame *frame, const struct promq
 bool fn_clamp(struct eval *ev, const struct frame *frame, const struct promql_node *node,
               column_emit *emit, void *arg)
 {
-    return clamp(ev, frame, node, 1, 2, emit, arg);
+    return clamp(ev, frame, node, /*min_arg=*/1, /*max_arg=*/2, emit, arg);
 }
 
 bool fn_clamp_min(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   column_emit *emit, void *arg)
 {
-    return clamp(ev, frame, node, 1, 0, emit, arg);
+    return clamp(ev, frame, node, /*min_arg=*/1, /*max_arg=*/0, emit, arg);
 }
 
 bool fn_clamp_max(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                   column_emit *emit, void *arg)
 {
-    return clamp(ev, frame, node, 0, 1, emit, arg);
+    return clamp(ev, frame, node, /*min_arg=*/0, /*max_arg=*/1, emit, arg);
 }
 
 /* ---- Time ---- */
@@ -205,10 +205,11 @@ static const char *const date_names[] = {
 /* Returns the UTC date field date_names[which] of the Unix time v, in seconds. */
 static double date_part(int which, double v)
 {
+    /* NaN, infinities and huge values cannot be converted to a date safely. */
     if (!(fabs(v) < 1e17))
         return F64_NAN;
     struct civil c;
-    civil_from_unix((int64_t)v, 0, 0, &c);
+    civil_from_unix((int64_t)v, /*ns=*/0, /*offset_s=*/0, &c);
     switch (which) {
     case DAYS_IN_MONTH:
         return days_in_month(c.year, c.month);
@@ -247,6 +248,7 @@ bool fn_date(struct eval *ev, const struct frame *frame, const struct promql_nod
         return eval_dropping_names(ev, frame, node->u.call.args[0], &call.unique, apply_to_column,
                                    &call);
 
+    /* Without an argument, the function applies to the time of each step. */
     struct column *column = column_new(ev, frame->n);
     if (!column)
         return false;
@@ -339,6 +341,8 @@ bool fn_start_timestamp(struct eval *ev, const struct frame *frame, const struct
                         column_emit *emit, void *arg)
 {
     const struct promql_node *operand = promql_unparen(node->u.call.args[0]);
+    /* Only stored samples have start timestamps; otherwise the result is empty. The planner has
+     * made the selector yield them in place of its values. */
     if (operand->kind != NODE_SELECTOR || !(ev->features & PROMQL_START_TIMES))
         return true;
     return fn_timestamp(ev, frame, node, emit, arg);
@@ -547,6 +551,7 @@ static bool apply_statistic(void *arg, struct column *column)
     if (!cells)
         return true;
     column->h = NULL;
+    /* Unlike column_drop_name(), this keeps the __type__ and __unit__ labels. */
     if (ev->delays_name_removal)
         column->drop_name = true;
     else
@@ -611,6 +616,7 @@ static bool add_bucket(struct bucket_groups *groups, const struct column *column
     struct str le = labels_get(column->labels, STR("le"));
     double upper;
     if (!num_parse_f64(le, &upper, NULL)) {
+        /* As in Prometheus, the warning names the metric only with delayed name removal. */
         struct str metric = ev->delays_name_removal ? eval_metric_name(column->labels) : STR_EMPTY;
         annotate_warning(ev, groups->at,
                          "bucket label \"le\" is missing or has a malformed value of %s%.*s",
@@ -690,6 +696,8 @@ struct bucket_call {
     void *arg;
 };
 
+/* Returns the quantile at step i, or the fraction if call->q is NULL, of the classic buckets in
+ * call->scratch. */
 static double classic_value(struct bucket_call *call, struct str metric, size_t i, size_t buckets)
 {
     if (!call->q)
@@ -721,6 +729,7 @@ static bool bucket_group_emit(struct bucket_call *call, const struct bucket_grou
 {
     struct eval *ev = call->groups.ev;
     struct column *out = column_new(ev, call->groups.frame->n);
+    /* As in Prometheus, annotations name the metric only with delayed name removal. */
     struct str metric = ev->delays_name_removal ? eval_metric_name(group->labels) : STR_EMPTY;
     size_t cells = 0;
     if (!out || !eval_next_series(ev))
@@ -754,17 +763,18 @@ static bool bucket_group_emit(struct bucket_call *call, const struct bucket_grou
            eval_count(ev, cells) && call->emit(call->arg, out);
 }
 
+/* Evaluates and groups the operand, and allocates scratch space for the largest group. */
 static bool bucket_call_begin(struct bucket_call *call, const struct promql_node *operand)
 {
-    size_t most = 0, before = call->groups.ev->samples.held;
+    size_t buckets_max = 0, before = call->groups.ev->samples.held;
     if (!group_buckets(&call->groups, operand))
         return false;
     eval_uncount(call->groups.ev, before);
 
     for (size_t i = 0; i < call->groups.n; i++)
-        most = max_size(call->groups.v[i]->n, most);
-    call->unique.armed = !call->groups.ev->delays_name_removal;
-    call->scratch = eval_alloc(call->groups.ev, most, sizeof *call->scratch);
+        buckets_max = max_size(call->groups.v[i]->n, buckets_max);
+    call->unique.may_collide = !call->groups.ev->delays_name_removal;
+    call->scratch = eval_alloc(call->groups.ev, buckets_max, sizeof *call->scratch);
     return call->scratch != NULL;
 }
 

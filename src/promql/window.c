@@ -22,6 +22,7 @@
 static bool any_stale(const struct columns *c)
 {
     bool any = false;
+    /* A staleness marker is a NaN, and the vectorized search rules those out quickly. */
     bool nan = scan_has_nan(c->v, c->n);
     for (size_t i = 0; nan && i < c->n; i++)
         any |= is_stale_nan(c->v[i]);
@@ -174,6 +175,7 @@ static bool visit_column(void *arg, struct column *column)
         s.h = h;
     }
 
+    /* The statistics count the samples that the outer windows read, not those of the subquery. */
     ev->samples.read = stream->samples_read;
     const bool ok = stream->visit(stream->arg, &s);
     stream->samples_read = ev->samples.read;
@@ -203,7 +205,7 @@ static bool collect_subquery(struct eval *ev, const struct frame *sub,
     struct promql_series *series;
     size_t count;
     uint64_t samples_read = ev->samples.read;
-    bool ok = packer_init(&packer, ev, sub) && eval_packed(ev, expr, &packer, 0) &&
+    bool ok = packer_init(&packer, ev, sub) && eval_packed(ev, expr, &packer, /*first=*/0) &&
               packer_finish(&packer, &series, &count);
     packer_deinit(&packer);
 
@@ -244,6 +246,7 @@ bool range_each(struct eval *ev, const struct frame *frame, const struct promql_
     ASSERT(node->kind == NODE_SUBQUERY);
     struct frame sub;
     plan_subquery_frame(ev, frame, node, &sub);
+    /* Fail with the sample limit's error before allocating columns with that many steps. */
     if (sub.n > ev->samples.held_max)
         return eval_count(ev, sub.n);
 
@@ -292,6 +295,7 @@ static bool find_spans(struct range_call *call, const struct range_series *s)
     uint32_t to = 0;
     uint32_t n = u32_from_size(s->n);
     int64_t end = modified_time(frame, call->modifiers, call->steps.begin);
+    /* With the @ modifier, every step has the same window. */
     int64_t step = call->modifiers->at == AT_TIME ? 0 : frame->step;
     for (size_t i = call->steps.begin; i < call->steps.end; i++, end += step) {
         while (to < n && s->t[to] <= end)
@@ -316,7 +320,7 @@ static bool eval_windows(struct range_call *call, const struct range_series *s, 
     int64_t before_ms =
         call->modifiers->anchored || call->modifiers->smoothed ? ev->lookback_ms : 0;
     int64_t after_ms = call->modifiers->smoothed ? ev->lookback_ms : 0;
-    size_t in_range = 0, to = 0, h_from = 0, h_to = 0, samples_read = 0;
+    size_t in_range = 0, to = 0, h_from = 0, h_to = 0, work_since_poll = 0;
 
     for (size_t i = call->steps.begin; i < call->steps.end; i++) {
         int64_t end = modified_time(frame, call->modifiers, i);
@@ -330,6 +334,7 @@ static bool eval_windows(struct range_call *call, const struct range_series *s, 
         while (h_from < h_to && s->ht[h_from] <= start - before_ms)
             h_from++;
 
+        /* xrate(), xincrease() and xdelta() also receive the newest sample before the range. */
         const bool has_baseline =
             call->fn->is_x_function && in_range > 0 && s->t[in_range - 1] >= start - X_LOOKBACK_MS;
         const size_t from = has_baseline ? in_range - 1 : in_range;
@@ -356,9 +361,9 @@ static bool eval_windows(struct range_call *call, const struct range_series *s, 
 
         struct point out = { CELL_NONE, 0, NULL };
         call->step = i;
-        samples_read += n + hn + 1;
-        if (samples_read > POLL_SAMPLES) {
-            samples_read = 0;
+        work_since_poll += n + hn + 1;
+        if (work_since_poll > POLL_SAMPLES) {
+            work_since_poll = 0;
             if (!eval_poll(ev))
                 return false;
         }
@@ -401,6 +406,7 @@ static bool eval_series(void *arg, const struct range_series *s)
         cells = call->fn->range->column(call);
     }
 
+    /* cells is SIZE_MAX if the fast path does not apply or has declined this series. */
     if (cells != SIZE_MAX) {
         ev->samples.read += call->spans.total;
         if (ev->samples.read_per_step && call->frame == ev->query_frame)
@@ -454,7 +460,7 @@ bool range_call_eval(struct eval *ev, const struct frame *frame, const struct pr
     if (!extended_check(ev, call.fn->name, call.modifiers))
         return false;
 
-    call.unique.armed =
+    call.unique.may_collide =
         !ev->delays_name_removal && !call.fn->keeps_name && eval_names_may_differ(call.matrix);
     call.out = column_new(ev, frame->n);
     bool ok = call.out && range_each(ev, frame, call.matrix, eval_series, &call);

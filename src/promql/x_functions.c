@@ -63,7 +63,9 @@ static bool xincrease_eval(struct range_call *call, const struct window *w, stru
 
     const bool is_new = call->series->t[0] >= w->start;
     *out = (struct point){ CELL_FLOAT,
-                           is_new && is_constant(w) ? w->v[0] : change_since(w, 0, true), NULL };
+                           is_new && is_constant(w) ? w->v[0]
+                                                    : change_since(w, 0, /*is_counter=*/true),
+                           NULL };
     return true;
 }
 
@@ -71,8 +73,10 @@ static bool xrate_eval(struct range_call *call, const struct window *w, struct p
 {
     if (!require_floats(call, w))
         return false;
-    *out = (struct point){ CELL_FLOAT, change_over_range(w, true) / ((double)call->range_ms / 1000),
-                           NULL };
+    *out =
+        (struct point){ CELL_FLOAT,
+                        change_over_range(w, /*is_counter=*/true) / ((double)call->range_ms / 1000),
+                        NULL };
     return true;
 }
 
@@ -80,7 +84,7 @@ static bool xdelta_eval(struct range_call *call, const struct window *w, struct 
 {
     if (!require_floats(call, w))
         return false;
-    *out = (struct point){ CELL_FLOAT, change_over_range(w, false), NULL };
+    *out = (struct point){ CELL_FLOAT, change_over_range(w, /*is_counter=*/false), NULL };
     return true;
 }
 

@@ -54,6 +54,7 @@ static struct range read_range(struct str text)
         (void)str_split(&value, '=', &name);
         name = str_trim(name);
         value = str_trim_set(str_trim(value), STR("\""));
+        /* Protobuf has no version. Its encoding parameter selects the variant in the same way. */
         if (str_eq_nocase(name, STR("version")) || str_eq_nocase(name, STR("encoding")))
             range.version = value;
         else if (str_eq_nocase(name, STR("escaping")))

@@ -265,6 +265,9 @@ static bool process_series(struct expfmt_parser *parser, enum expfmt_entry *entr
     if (!expfmt_labels(parser, &nhcb->line, &labels, &duplicate, err))
         return false;
 
+    /* A series that does not belong to the collected histogram ends it, and is processed again by
+     * the next call. Otherwise the series is hidden if it is collected, unless keep_classic is
+     * set. */
     *visible = nhcb->state == GATHERING && !is_same_histogram(parser, labels) &&
                emit_histogram(parser, entry);
     if (!*visible)

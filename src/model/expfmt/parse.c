@@ -167,7 +167,7 @@ bool expfmt_parse_family(struct expfmt_parser *parser, size_t line_start, bool a
             return expfmt_fail(parser, err, line_start, "expected metric name after comment");
         parser->family = str_of(parser->text.p + from + 1, parser->at - from - 2);
         if (escaped) {
-            unescape(&parser->scratch, parser->family, true);
+            unescape(&parser->scratch, parser->family, /*quote=*/true);
             parser->family = buf_view(&parser->scratch);
         }
         return true;
@@ -212,7 +212,7 @@ bool expfmt_parse_float(struct str text, double *value, struct err *err)
         if (text.p[i] == 'p' || text.p[i] == 'P' || text.p[i] == '_')
             return err_set(err, ERR_INVALID, "unsupported character in float");
         if (text.p[i] == 'x' || text.p[i] == 'X')
-            return float_error(err, text, false);
+            return float_error(err, text, /*out_of_range=*/false);
     }
 
     if (!num_parse_f64(text, value, &out_of_range))
@@ -235,22 +235,23 @@ void expfmt_write_bound(struct buf *out, double bound)
 
 /* ---- labels in braces ---- */
 
-static void skip_blanks(const struct expfmt_parser *parser, size_t *at, bool strict)
+/* Skips spaces and tabs, except in OpenMetrics, which allows none between the braces. */
+static void skip_blanks(const struct expfmt_parser *parser, size_t *at, bool openmetrics)
 {
-    while (!strict && *at < parser->text.n &&
+    while (!openmetrics && *at < parser->text.n &&
            (parser->text.p[*at] == ' ' || parser->text.p[*at] == '\t'))
         ++*at;
 }
 
 /* Parses one item in braces: name="value", "name"="value", or a quoted metric name. */
-static bool parse_item(struct expfmt_parser *parser, size_t *at, size_t base, bool strict,
+static bool parse_item(struct expfmt_parser *parser, size_t *at, size_t base, bool openmetrics,
                        bool exemplar, struct err *err)
 {
     struct str text = parser->text;
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
 
-    const bool has_name = quoted ? skip_quoted(text, at, !strict, &escaped)
+    const bool has_name = quoted ? skip_quoted(text, at, !openmetrics, &escaped)
                                  : (expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START) != 0;
     if (!has_name) {
         parser->at = *at;
@@ -260,7 +261,7 @@ static bool parse_item(struct expfmt_parser *parser, size_t *at, size_t base, bo
         ++*at;
 
     size_t name_length = *at - from;
-    skip_blanks(parser, at, strict);
+    skip_blanks(parser, at, openmetrics);
     bool has_equals = *at < text.n && text.p[*at] == '=';
 
     /* A quoted string without a value is the metric name. */
@@ -281,13 +282,14 @@ static bool parse_item(struct expfmt_parser *parser, size_t *at, size_t base, bo
               base);
 
     ++*at;
-    skip_blanks(parser, at, strict);
+    skip_blanks(parser, at, openmetrics);
     from = *at;
     parser->at = *at;
     if (*at >= text.n || text.p[*at] != '"')
         return expfmt_fail(parser, err, base, "expected label value");
 
-    if (!skip_quoted(text, at, !strict, &escaped)) {
+    if (!skip_quoted(text, at, !openmetrics, &escaped)) {
+        /* skip_quoted() does not advance over an unterminated string. */
         if (*at == from)
             return expfmt_fail(parser, err, base, "expected label value");
         return err_set(err, ERR_INVALID, "invalid UTF-8 label value: %s",
@@ -344,7 +346,7 @@ static bool parse_plain_item(struct expfmt_parser *parser, size_t *at, size_t ba
     return true;
 }
 
-bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, bool strict,
+bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, bool openmetrics,
                          bool exemplar, struct err *err)
 {
     struct str text = parser->text;
@@ -353,7 +355,7 @@ bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, 
     ++*at;
 
     for (;;) {
-        skip_blanks(parser, at, strict);
+        skip_blanks(parser, at, openmetrics);
         if (*at >= text.n)
             break;
         if (text.p[*at] == '}') {
@@ -363,12 +365,12 @@ bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, 
 
         if (!first && text.p[*at] == ',') {
             ++*at;
-            skip_blanks(parser, at, strict);
+            skip_blanks(parser, at, openmetrics);
             if (*at < text.n && text.p[*at] == '}') {
                 ++*at;
                 return true;
             }
-        } else if (!first && strict) {
+        } else if (!first && openmetrics) {
             parser->at = *at;
             return expfmt_fail(parser, err, base, "expected comma or brace close");
         }
@@ -378,7 +380,7 @@ bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, 
         if (parser->spans_count >= 2 * EXPFMT_LABELS_MAX)
             return err_set(err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
         if (!parse_plain_item(parser, at, base) &&
-            !parse_item(parser, at, base, strict, exemplar, err))
+            !parse_item(parser, at, base, openmetrics, exemplar, err))
             return false;
         first = false;
     }
@@ -395,7 +397,7 @@ static struct str span_text(struct arena *arena, struct str base, struct expfmt_
     struct buf plain = { 0 };
     if (!span.escaped)
         return raw;
-    unescape(&plain, raw, true);
+    unescape(&plain, raw, /*quote=*/true);
     return arena_str_take(arena, &plain);
 }
 
@@ -460,9 +462,10 @@ static bool ensure_spans(struct expfmt_parser *parser, struct err *err)
         series_parser.name = (struct expfmt_span){ 0, u32_from_size(name_length), false };
     }
 
-    bool ok = at == parser->series.n ||
-              expfmt_parse_braces(&series_parser, &at, 0,
-                                  parser->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
+    bool ok =
+        at == parser->series.n ||
+        expfmt_parse_braces(&series_parser, &at, /*base=*/0,
+                            parser->syntax == EXPFMT_SYNTAX_OPENMETRICS, /*exemplar=*/false, err);
     parser->spans = series_parser.spans;
     parser->spans_capacity = series_parser.spans_capacity;
     parser->spans_count = series_parser.spans_count;
@@ -549,7 +552,8 @@ bool expfmt_exemplar(struct expfmt_parser *parser, struct arena *arena, struct l
     struct expfmt_parser labels_parser = { .syntax = parser->syntax,
                                            .text = parser->exemplar.labels };
     size_t at = 0, count = 0;
-    bool ok = expfmt_parse_braces(&labels_parser, &at, 0, true, true, err);
+    bool ok = expfmt_parse_braces(&labels_parser, &at, /*base=*/0, /*openmetrics=*/true,
+                                  /*exemplar=*/true, err);
     struct label *items = arena_alloc_array(arena, labels_parser.spans_count / 2, sizeof *items);
     for (size_t i = 0; ok && i + 1 < labels_parser.spans_count; i += 2)
         items[count++] =
@@ -619,6 +623,7 @@ struct expfmt_mark expfmt_mark(const struct expfmt_parser *parser, enum expfmt_e
 {
     if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
         return mark_of(parser, parser->series);
+    /* expfmt_skip_known() can only skip a line of text that ends with a newline. */
     if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF || parser->at == 0 ||
         parser->text.p[parser->at - 1] != '\n')
         return (struct expfmt_mark){ 0 };
@@ -796,6 +801,7 @@ bool expfmt_next_known(struct expfmt_parser *parser, struct expfmt_mark known, b
     parser->series = str_of(parser->text.p + line_start, known.n);
     *entry = EXPFMT_SERIES;
 
+    /* expfmt_plain_value() has stored the value and advanced to the next line. */
     if (plain)
         return true;
     parser->at += known.n;

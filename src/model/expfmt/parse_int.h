@@ -78,9 +78,9 @@ MUST_CHECK bool expfmt_set_meta(struct expfmt_parser *parser, struct str text, b
                                 struct err *err);
 
 /* Parses the labels that start at text[*at] == '{' and advances *at past the closing brace. It
- * appends spans relative to `base` and records a quoted metric name. `strict` selects the
- * OpenMetrics rules, and `exemplar` forbids a metric name. */
+ * appends spans relative to `base` and records a quoted metric name. `openmetrics` requires commas
+ * and forbids blanks and raw newlines. `exemplar` forbids a metric name. */
 MUST_CHECK bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base,
-                                    bool strict, bool exemplar, struct err *err);
+                                    bool openmetrics, bool exemplar, struct err *err);
 
 #endif

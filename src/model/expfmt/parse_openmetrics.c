@@ -57,7 +57,7 @@ static bool parse_exemplar(struct expfmt_parser *parser, size_t line_start, stru
         return expfmt_fail(parser, err, line_start, "expected label after exemplar");
 
     size_t from = parser->at, end = parser->at, series_spans = parser->spans_count;
-    if (!expfmt_parse_braces(parser, &end, from, true, true, err))
+    if (!expfmt_parse_braces(parser, &end, from, /*openmetrics=*/true, /*exemplar=*/true, err))
         return false;
     parser->spans_count = series_spans; /* expfmt_exemplar() parses the labels again on demand. */
     parser->at = end;
@@ -133,7 +133,8 @@ static bool parse_series(struct expfmt_parser *parser, struct err *err)
     }
 
     if (peek(parser) == '{') {
-        if (!expfmt_parse_braces(parser, &end, line_start, true, false, err))
+        if (!expfmt_parse_braces(parser, &end, line_start, /*openmetrics=*/true, /*exemplar=*/false,
+                                 err))
             return false;
         parser->at = end;
     }
@@ -203,7 +204,7 @@ static bool parse_metadata(struct expfmt_parser *parser, enum expfmt_entry *entr
 
     parser->at += kinds[kind].word.n;
     *entry = kinds[kind].entry;
-    if (!expfmt_parse_family(parser, line_start, false, err) ||
+    if (!expfmt_parse_family(parser, line_start, /*allow_newline=*/false, err) ||
         !parse_metadata_text(parser, line_start, &text, err))
         return false;
 
@@ -213,7 +214,7 @@ static bool parse_metadata(struct expfmt_parser *parser, enum expfmt_entry *entr
         return false;
     if (*entry == EXPFMT_UNIT)
         parser->unit = text;
-    return expfmt_set_meta(parser, text, true, err);
+    return expfmt_set_meta(parser, text, /*quote=*/true, err);
 }
 
 static bool fail_trailing_space(const struct expfmt_parser *parser, struct err *err)

@@ -290,6 +290,7 @@ static void raw_histogram_init(struct raw_histogram *raw, struct arena *arena, s
     const size_t buckets = occurrences[FIELD_HISTOGRAM_BUCKET];
     const size_t exemplars = occurrences[FIELD_HISTOGRAM_EXEMPLAR];
     raw->buckets = arena_alloc_array(arena, buckets, sizeof *raw->buckets);
+    /* Without exemplars of its own, a histogram takes up to one from each classic bucket. */
     raw->exemplars =
         arena_alloc_array(arena, exemplars ? exemplars : buckets, sizeof *raw->exemplars);
 
@@ -406,6 +407,7 @@ static bool read_raw_histogram(struct str message, struct arena *arena, struct r
     return (!failed && !reader.failed) || fail_malformed(err);
 }
 
+/* The message has no flag for a native histogram. Spans or a zero bucket identify one. */
 static bool is_native(const struct raw_histogram *raw)
 {
     return raw->positive.spans_count > 0 || raw->negative.spans_count > 0 ||
@@ -646,14 +648,14 @@ static bool read_metric(struct expfmt_proto *proto, struct str message, struct e
     proto->start = 0;
     switch (proto->type) {
     case PB_COUNTER:
-        return read_simple(proto, body, true, err);
+        return read_simple(proto, body, /*counter=*/true, err);
     case PB_SUMMARY:
         return read_summary(proto, body, err);
     case PB_HISTOGRAM:
     case PB_GAUGE_HISTOGRAM:
         return read_histogram(proto, body, err);
     default:
-        return read_simple(proto, body, false, err);
+        return read_simple(proto, body, /*counter=*/false, err);
     }
 }
 
@@ -679,6 +681,8 @@ int64_t expfmt_proto_start_time(struct expfmt_parser *parser)
     struct pb_reader reader;
     struct pb_field field;
 
+    /* The message is searched only for the first series of a metric. The others reuse the
+     * result. */
     pb_reader_init(&reader, proto->unsearched);
     proto->unsearched = STR_EMPTY;
     while (pb_next(&reader, &field))
@@ -746,6 +750,7 @@ static void emit_item(struct expfmt_parser *parser, struct expfmt_proto *proto,
     const struct item *item = &proto->items[proto->next_item++];
     *entry = item->kind == ITEM_NATIVE ? EXPFMT_HISTOGRAM : EXPFMT_SERIES;
     make_series(parser, proto, item);
+    /* A target must not be able to send the NaN that is the staleness marker. */
     parser->value = isnan(item->value) ? normal_nan() : item->value;
     parser->has_t = proto->has_t;
     parser->t = proto->t;

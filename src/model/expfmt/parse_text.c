@@ -86,7 +86,8 @@ static bool parse_series(struct expfmt_parser *parser, size_t line_start, struct
     if (peek(parser) == '{') {
         line_start = parser->at;
         end = parser->at;
-        if (!expfmt_parse_braces(parser, &end, line_start, false, false, err))
+        if (!expfmt_parse_braces(parser, &end, line_start, /*openmetrics=*/false,
+                                 /*exemplar=*/false, err))
             return false;
         parser->at = end;
         if (!parser->has_name) {
@@ -110,7 +111,8 @@ static bool parse_series(struct expfmt_parser *parser, size_t line_start, struct
         while (brace < parser->text.n && is_blank(parser->text.p[brace]))
             brace++;
         if (brace < parser->text.n && parser->text.p[brace] == '{') {
-            if (!expfmt_parse_braces(parser, &brace, line_start, false, false, err))
+            if (!expfmt_parse_braces(parser, &brace, line_start, /*openmetrics=*/false,
+                                     /*exemplar=*/false, err))
                 return false;
             parser->at = end = brace;
         }
@@ -132,7 +134,8 @@ static bool consume_keyword(struct expfmt_parser *parser, struct str word)
     return true;
 }
 
-/* Consumes the rest of the line and returns it without its first character. */
+/* Consumes the rest of the line and returns it without its first character, which separates it from
+ * the metric name. */
 static struct str rest_of_line(struct expfmt_parser *parser)
 {
     size_t from = parser->at;
@@ -174,12 +177,13 @@ static bool parse_comment(struct expfmt_parser *parser, size_t line_start, enum 
 
     if (spaced && consume_keyword(parser, STR("HELP"))) {
         *entry = EXPFMT_HELP;
-        return expfmt_parse_family(parser, line_start, true, err) &&
-               expfmt_set_meta(parser, rest_of_line(parser), false, err);
+        return expfmt_parse_family(parser, line_start, /*allow_newline=*/true, err) &&
+               expfmt_set_meta(parser, rest_of_line(parser), /*quote=*/false, err);
     }
     if (spaced && consume_keyword(parser, STR("TYPE"))) {
         *entry = EXPFMT_TYPE;
-        return expfmt_parse_family(parser, line_start, true, err) && parse_type(parser, err);
+        return expfmt_parse_family(parser, line_start, /*allow_newline=*/true, err) &&
+               parse_type(parser, err);
     }
 
     *entry = EXPFMT_COMMENT;

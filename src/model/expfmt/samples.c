@@ -61,7 +61,7 @@ static void write_text_name(const struct expfmt_samples *writer, struct str name
     }
 
     buf_byte(writer->out, '"');
-    expfmt_write_escaped(writer->out, name, true);
+    expfmt_write_escaped(writer->out, name, /*quotes=*/true);
     buf_c(writer->out, suffix);
     buf_byte(writer->out, '"');
 }
@@ -84,7 +84,7 @@ static void write_line(const struct expfmt_samples *writer, const struct expfmt_
         separator = ',';
         write_text_name(writer, sample->labels.v[i].name, "");
         buf_c(out, "=\"");
-        expfmt_write_escaped(out, sample->labels.v[i].value, true);
+        expfmt_write_escaped(out, sample->labels.v[i].value, /*quotes=*/true);
         buf_byte(out, '"');
     }
 
@@ -96,6 +96,7 @@ static void write_line(const struct expfmt_samples *writer, const struct expfmt_
         buf_byte(out, '"');
     }
 
+    /* The separator is a comma once a brace has been opened. */
     buf_c(out, separator == ',' ? "} " : " ");
     expfmt_write_float(out, value);
     buf_byte(out, ' ');
@@ -117,7 +118,7 @@ static void cumulative_counts_start(struct cumulative_counts *counts,
                                     const struct float_histogram *h)
 {
     *counts = (struct cumulative_counts){ 0 };
-    histogram_walk_start(&counts->walk, h, false);
+    histogram_walk_start(&counts->walk, h, /*descending=*/false);
     counts->has_bucket = histogram_walk_next(&counts->walk, &counts->bucket);
 }
 
@@ -135,7 +136,7 @@ static void write_text(const struct expfmt_samples *writer, const struct expfmt_
     const struct float_histogram *h = sample->h;
     const double infinite = (double)INFINITY;
     if (!h) {
-        write_line(writer, sample, "", NULL, sample->v);
+        write_line(writer, sample, "", /*le=*/NULL, sample->v);
         return;
     }
 
@@ -146,8 +147,8 @@ static void write_text(const struct expfmt_samples *writer, const struct expfmt_
                    cumulative_count_at(&counts, i));
 
     write_line(writer, sample, "_bucket", &infinite, h->count);
-    write_line(writer, sample, "_sum", NULL, h->sum);
-    write_line(writer, sample, "_count", NULL, h->count);
+    write_line(writer, sample, "_sum", /*le=*/NULL, h->sum);
+    write_line(writer, sample, "_count", /*le=*/NULL, h->count);
 }
 
 /* ---- protobuf: io.prometheus.client ---- */

@@ -64,7 +64,7 @@ static void write_header(const struct writer *writer)
     buf_str(writer->out, STR("# HELP "));
     buf_str(writer->out, name);
     buf_byte(writer->out, ' ');
-    expfmt_write_escaped(writer->out, str_c(writer->family->help), false);
+    expfmt_write_escaped(writer->out, str_c(writer->family->help), /*quotes=*/false);
 
     buf_str(writer->out, STR("\n# TYPE "));
     buf_str(writer->out, name);
@@ -124,7 +124,7 @@ static void write_line(struct writer *writer, const char *suffix, const double *
         separator = ',';
         buf_str(out, sample->label_names[writer->order[i]]);
         buf_c(out, "=\"");
-        expfmt_write_escaped(out, sample->label_values[writer->order[i]], true);
+        expfmt_write_escaped(out, sample->label_values[writer->order[i]], /*quotes=*/true);
         buf_byte(out, '"');
     }
 
@@ -136,6 +136,7 @@ static void write_line(struct writer *writer, const char *suffix, const double *
         buf_byte(out, '"');
     }
 
+    /* The separator is a comma once a brace has been opened. */
     buf_c(out, separator == ',' ? "} " : " ");
     expfmt_write_float(out, value);
     buf_byte(out, '\n');
@@ -147,6 +148,7 @@ static void write_histogram(struct writer *writer, const struct histogram *h)
 {
     uint64_t count = 0;
     ASSERT(h->bounds_count <= HISTOGRAM_BUCKETS_MAX);
+    /* Only a summary has a sketch. Its `bounds` are the quantiles to report. */
     for (size_t i = 0; h->sketch && i < h->bounds_count; i++)
         write_line(writer, "", &h->bounds[i], histogram_quantile(h, h->bounds[i]));
 
@@ -157,9 +159,9 @@ static void write_histogram(struct writer *writer, const struct histogram *h)
             write_line(writer, "_bucket", &bound, (double)count);
     }
 
-    write_line(writer, "_sum", NULL,
+    write_line(writer, "_sum", /*le=*/NULL,
                f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
-    write_line(writer, "_count", NULL, (double)count);
+    write_line(writer, "_count", /*le=*/NULL, (double)count);
 }
 
 static struct series *add_series(struct writer *writer)
@@ -194,7 +196,7 @@ static void visit_sample(void *arg, const struct metric_sample *sample)
     if (sample->histogram != NULL)
         write_histogram(writer, sample->histogram);
     else
-        write_line(writer, "", NULL, sample->value);
+        write_line(writer, "", /*le=*/NULL, sample->value);
     series->text_length = writer->texts.n - series->text_from;
 }
 

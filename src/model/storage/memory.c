@@ -71,14 +71,15 @@ static enum counter_reset_hint stored_histogram_hint(struct arena *scratch,
     if (!prev || h->hint == RESET_YES)
         return RESET_UNKNOWN;
 
-    bool same = prev->schema == h->schema && prev->zero_threshold == h->zero_threshold &&
-                prev->custom_values_count == h->custom_values_count;
-    for (size_t i = 0; same && i < h->custom_values_count; i++)
-        same = prev->custom_values[i] == h->custom_values[i];
+    bool same_layout = prev->schema == h->schema && prev->zero_threshold == h->zero_threshold &&
+                       prev->custom_values_count == h->custom_values_count;
+    for (size_t i = 0; same_layout && i < h->custom_values_count; i++)
+        same_layout = prev->custom_values[i] == h->custom_values[i];
 
-    struct float_histogram now = *h;
-    now.hint = RESET_UNKNOWN;
-    return same && !float_histogram_is_reset(scratch, &now, prev) ? RESET_NO : RESET_UNKNOWN;
+    struct float_histogram without_hint = *h;
+    without_hint.hint = RESET_UNKNOWN;
+    return same_layout && !float_histogram_is_reset(scratch, &without_hint, prev) ? RESET_NO
+                                                                                  : RESET_UNKNOWN;
 }
 
 /* Looks up a series and leaves its map key in store->key. */
@@ -201,7 +202,7 @@ static enum append_status memory_float(struct appender *appender, series_ref *re
     struct memory_series *s = resolve_series(appender, ref, ls, &status);
     if (!s)
         return status;
-    status = check_order(appender, s, t, false, v);
+    status = check_order(appender, s, t, /*histogram=*/false, v);
     if (status == APPEND_OK)
         add_pending(appender_of(appender), s, t, v, NULL);
     return status;
@@ -231,7 +232,7 @@ static enum append_status memory_histogram(struct appender *appender, series_ref
     struct memory_series *s = resolve_series(appender, ref, ls, &status);
     if (!s)
         return status;
-    status = check_order(appender, s, t, true, 0);
+    status = check_order(appender, s, t, /*histogram=*/true, 0);
     if (status != APPEND_OK)
         return status;
 

@@ -79,6 +79,7 @@ static void interleave(struct columns *c, struct cursor *a, struct cursor *b,
         struct cursor *run = takes_a ? a : b;
         bool histogram = takes_a ? a_is_histogram : b_is_histogram;
 
+        /* The reset hint refers to the previous sample of the same run, so it no longer applies. */
         if (histogram && last && last != run)
             clear_hint(run->h[run->h_at]);
         move_sample(c, run, histogram);
@@ -107,6 +108,7 @@ void columns_join_runs(struct columns *c, size_t first_run, size_t first_h_run, 
     ASSERT(first_run <= second_run && second_run <= c->n);
     ASSERT(first_h_run <= second_h_run && second_h_run <= c->hn);
 
+    /* There is nothing to merge if either run is empty. */
     if ((first_run == second_run && first_h_run == second_h_run) ||
         (second_run == c->n && second_h_run == c->hn))
         return;
@@ -403,6 +405,8 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
         return true;
 
     consume_smallest(merged);
+    /* The next call overwrites merged->current, so a caller that keeps its series needs a copy.
+     * merge_parts() returns the series of a single source directly. */
     if (set->may_reuse && merged->current.n > 1)
         *out = &merged->current.base;
     else
@@ -430,6 +434,7 @@ static void merged_set_add(struct merged_set *merged, struct series_set *set, in
     merged->heads[merged->n] = (struct source_head){
         .set = set, .order = merged->n, .apart_ms = apart_ms, .warning = warning
     };
+    /* Marking the source as consumed makes merged_next() read its first series. */
     merged->consumed[merged->consumed_count++] = merged->n++;
 }
 
@@ -439,7 +444,7 @@ struct series_set *merge_series_sets(struct arena *arena, struct series_set **v,
         return v[0];
     struct merged_set *merged = merged_set_new(arena, n);
     for (size_t i = 0; i < n; i++)
-        merged_set_add(merged, v[i], 0, NULL);
+        merged_set_add(merged, v[i], /*apart_ms=*/0, /*warning=*/NULL);
     return &merged->base;
 }
 
@@ -462,9 +467,8 @@ static struct merged_querier *merged_of(struct querier *q)
     return container_of(q, struct merged_querier, base);
 }
 
-/* Handles an error of source source. Returns true if the query can continue without the source,
- * which requires that it is optional and was not cancelled. An optional source's error is recorded
- * as a warning. */
+/* Returns true if the query can continue without a source that has failed, which requires that it
+ * is optional and was not cancelled. An optional source's error is recorded as a warning. */
 static bool handle_source_error(struct merged_querier *merged, struct merged_source *source,
                                 const struct err *source_err, struct err *err)
 {
@@ -478,15 +482,15 @@ static bool merged_select(struct querier *q, const struct matchers *matchers,
                           struct err *err)
 {
     struct merged_querier *merged = merged_of(q);
-    struct select_hints own_hints = hints ? *hints : (struct select_hints){ 0 };
-    own_hints.unsorted = false; /* Merging requires label order. */
+    struct select_hints source_hints = hints ? *hints : (struct select_hints){ 0 };
+    source_hints.unsorted = false; /* Merging requires label order. */
 
     struct merged_set *all = merged_set_new(q->arena, merged->n);
     for (size_t i = 0; i < merged->n; i++) {
         struct merged_source *source = &merged->sources[i];
         struct series_set *one;
         struct err source_err = { 0 };
-        if (querier_select(source->querier, matchers, &own_hints, &one, &source_err))
+        if (querier_select(source->querier, matchers, &source_hints, &one, &source_err))
             merged_set_add(all, one, source->apart_ms, source->optional ? &source->warning : NULL);
         else if (!handle_source_error(merged, source, &source_err, err))
             return false;
@@ -643,6 +647,7 @@ static void add_warning(struct strs *to, struct str text)
 /* Returns the errors and warnings of all sources, without duplicates. */
 static struct strs merged_warnings(const struct querier *q)
 {
+    /* This is merged_of() for a const pointer. */
     const struct merged_querier *merged =
         (const struct merged_querier *)(const void *)((const char *)q -
                                                       offsetof(struct merged_querier, base));

@@ -92,6 +92,7 @@ bool arguments_bind(struct str name, const char *params, const struct call_site 
     for (size_t i = 0; i < count; i++) {
         char letter = params[min_size(i, required)];
         const struct parameter_type *type = &parameter_types[(uint8_t)letter];
+        /* The letter 'a' accepts any type. */
         if (letter == 'a' || (args[i].kind == type->kind && args[i].class == type->class))
             continue;
 

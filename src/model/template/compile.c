@@ -211,13 +211,13 @@ static struct span span_from(const struct compiler *compiler, size_t start)
 
 /* ---- Emitting code ---- */
 
-/* Appends an instruction that changes the height of the operand stack by `effect`. The result is
- * valid until the next instruction is appended. */
-static struct instruction *emit(struct compiler *compiler, enum opcode op, int effect,
+/* Appends an instruction that changes the height of the operand stack by stack_effect. The result
+ * is valid until the next instruction is appended. */
+static struct instruction *emit(struct compiler *compiler, enum opcode op, int stack_effect,
                                 struct span span)
 {
     struct definition *definition = compiler->scope.definition;
-    compiler->operands += (uint32_t)effect;
+    compiler->operands += (uint32_t)stack_effect;
     if (compiler->operands > definition->operands_max)
         definition->operands_max = compiler->operands;
 
@@ -226,7 +226,8 @@ static struct instruction *emit(struct compiler *compiler, enum opcode op, int e
     return &compiler->code[compiler->code_count++];
 }
 
-/* Appends a forward jump and adds it to a list. */
+/* Appends a forward jump and adds it to a list. Every jump except OP_JUMP pops a value. The jump
+ * field links to the previous list entry until resolve_jumps() sets the distance. */
 static struct instruction *emit_jump(struct compiler *compiler, enum opcode op, struct span span,
                                      jump_list *list)
 {
@@ -250,7 +251,7 @@ static void emit_constant(struct compiler *compiler, struct tval value, struct s
 {
     struct tval *copy = ARENA_NEW(compiler->arena, struct tval);
     *copy = value;
-    emit(compiler, OP_CONSTANT, 1, span)->constant = copy;
+    emit(compiler, OP_CONSTANT, /*stack_effect=*/1, span)->constant = copy;
 }
 
 /* ---- Variables ---- */
@@ -298,12 +299,12 @@ static bool add_variable(struct compiler *compiler, struct str name)
 static void emit_access(struct compiler *compiler, enum opcode op, struct str name, uint32_t slot,
                         struct span span)
 {
-    int effect = op == OP_LOAD ? 1 : -1;
+    int stack_effect = op == OP_LOAD ? 1 : -1;
     if (slot == SLOT_NONE)
-        emit(compiler, OP_FAIL, effect, span)->text =
+        emit(compiler, OP_FAIL, stack_effect, span)->text =
             arena_printf(compiler->arena, "undefined variable: %.*s", STR_ARG(name));
     else
-        emit(compiler, op, effect, span)->slot = slot;
+        emit(compiler, op, stack_effect, span)->slot = slot;
 }
 
 /* ---- Expressions ---- */
@@ -437,7 +438,8 @@ static bool compile_term_base(struct compiler *compiler, struct term *term)
             term->kind = TERM_DOT;
             compiler->at++;
         }
-        emit(compiler, OP_LOAD, 1, span_from(compiler, start))->slot = compiler->scope.dot_slot;
+        emit(compiler, OP_LOAD, /*stack_effect=*/1, span_from(compiler, start))->slot =
+            compiler->scope.dot_slot;
         return true;
     }
 
@@ -475,7 +477,7 @@ static void compile_fields(struct compiler *compiler, struct term *term)
         if (merge)
             compiler->code[first].op = OP_LOAD_FIELD;
         else
-            emit(compiler, OP_FIELD, 0, term->span);
+            emit(compiler, OP_FIELD, /*stack_effect=*/0, term->span);
         compiler->code[compiler->code_count - 1].text = read_word(compiler);
         merge = false;
     }
@@ -532,6 +534,7 @@ static bool compile_short_circuit(struct compiler *compiler, const struct term *
     while (!at_stage_end(compiler)) {
         if (!compile_argument(compiler, &span))
             return false;
+        /* No call is emitted, so drop the argument's description again. */
         compiler->arguments_count--;
         if (piped || !at_stage_end(compiler))
             emit_jump(compiler, op, span, &decided)->discard = piped ? 1 : 0;
@@ -562,7 +565,8 @@ static bool compile_stage(struct compiler *compiler, struct pipeline *pipeline, 
         site.name = head.func->name;
     } else if (!has_arguments) {
         if (str_eq(head_text, STR("nil")))
-            emit(compiler, OP_FAIL, 0, head.span)->text = STR("nil is not a command");
+            emit(compiler, OP_FAIL, /*stack_effect=*/0, head.span)->text =
+                STR("nil is not a command");
         return true;
     } else if (head.kind == TERM_FIELD) {
         /* The last name is a method. Take its lookup back, which leaves the receiver. */
@@ -574,7 +578,7 @@ static bool compile_stage(struct compiler *compiler, struct pipeline *pipeline, 
             compiler->code_count--;
     } else {
         /* The call below is never reached. It is compiled to check the arguments. */
-        emit(compiler, OP_FAIL, 0, head.span)->text =
+        emit(compiler, OP_FAIL, /*stack_effect=*/0, head.span)->text =
             arena_printf(compiler->arena, "can't give argument to non-function %.*s",
                          STR_ARG(utf8_prefix(head_text, QUOTED_TERM_RUNES_MAX)));
     }
@@ -597,6 +601,7 @@ static bool read_targets(struct compiler *compiler, struct pipeline *pipeline, b
         struct str name = read_variable(compiler);
         skip_blanks(compiler);
         *declares = consume(compiler, STR(":="));
+        /* "=" assigns only after white space: "$x=1" is a syntax error. */
         bool last = *declares ||
                     (is_blank(compiler->text.p[compiler->at - 1]) && consume(compiler, STR("=")));
         if (!last && !consume(compiler, STR(",")))
@@ -651,11 +656,13 @@ static bool compile_pipeline(struct compiler *compiler, struct pipeline *pipelin
             (void)find_variable(compiler, pipeline->names[i], &pipeline->slots[i]);
         }
         emit_access(compiler, OP_STORE, pipeline->names[i], pipeline->slots[i], pipeline->span);
+        /* OP_STORE pops the value, which the enclosing action or expression still needs. */
         if (!pipeline->is_statement)
             emit_access(compiler, OP_LOAD, pipeline->names[i], pipeline->slots[i], pipeline->span);
     }
 
-    /* An assignment to a variable that exists needs no entry of its own. */
+    /* read_targets() added the name to the scope. Remove it again if this assigns to an existing
+     * variable, so that assignments do not count towards VARIABLES_MAX. */
     if (!declares && pipeline->variables_count == 1 && pipeline->slots[0] != SLOT_NONE &&
         compiler->scope.variables_end == first_variable + 1)
         compiler->scope.variables_end--;
@@ -708,8 +715,9 @@ static bool open_branch(struct compiler *compiler, struct block *block)
 
     if (block->kind == BLOCK_WITH) {
         compiler->scope.dot_slot = allocate_slots(compiler, 1);
-        emit(compiler, OP_STORE, -1, pipeline.span)->slot = compiler->scope.dot_slot;
-        emit(compiler, OP_LOAD, 1, pipeline.span)->slot = compiler->scope.dot_slot;
+        emit(compiler, OP_STORE, /*stack_effect=*/-1, pipeline.span)->slot =
+            compiler->scope.dot_slot;
+        emit(compiler, OP_LOAD, /*stack_effect=*/1, pipeline.span)->slot = compiler->scope.dot_slot;
     }
     emit_jump(compiler, OP_JUMP_UNLESS, pipeline.span, &block->to_else);
     return true;
@@ -722,10 +730,11 @@ static void close_branch(struct compiler *compiler, struct block *block)
         return;
     resolve_jumps(compiler, &block->to_next_element);
 
+    /* OP_LOOP_NEXT has the slots of OP_LOOP_START and jumps to the instruction after it. */
     struct instruction next = compiler->code[block->loop_start];
     next.op = OP_LOOP_NEXT;
     next.jump = (int32_t)block->loop_start + 1 - (int32_t)compiler->code_count;
-    *emit(compiler, next.op, 0, next.span) = next;
+    *emit(compiler, next.op, /*stack_effect=*/0, next.span) = next;
 }
 
 /* Makes the code that follows the body of a new template. */
@@ -753,7 +762,7 @@ static void begin_definition(struct compiler *compiler, struct str name)
 static bool end_definition(struct compiler *compiler)
 {
     struct definition *definition = compiler->scope.definition;
-    emit(compiler, OP_RETURN, 0, span_from(compiler, compiler->at));
+    emit(compiler, OP_RETURN, /*stack_effect=*/0, span_from(compiler, compiler->at));
 
     const struct definition *earlier = map_get(compiler->definitions, definition->name);
     if (!earlier || earlier->blank) {
@@ -884,7 +893,7 @@ static bool compile_invocation(struct compiler *compiler, struct str keyword)
     struct span span = span_from(compiler, compiler->action_start);
     span.end += peek(compiler, 0) == '-' ? 3 : 2; /* Include the closing -}} or }}. */
     span.anchor = (uint32_t)name_start;
-    emit(compiler, OP_TEMPLATE, -1, span)->text = name;
+    emit(compiler, OP_TEMPLATE, /*stack_effect=*/-1, span)->text = name;
     return !defines || open_definition(compiler, name);
 }
 
@@ -897,10 +906,11 @@ static bool compile_output(struct compiler *compiler)
     if (pipeline.variables_count > 0)
         return true;
 
+    /* Mark a final escaping function, so that HTML output is not escaped twice. */
     const struct func *last = pipeline.last_function;
     if (last && (str_eq(last->name, STR("html")) || str_eq(last->name, STR("urlquery"))))
         compiler->code[compiler->code_count - 1].op = OP_ESCAPE;
-    emit(compiler, OP_PRINT, -1, pipeline.span);
+    emit(compiler, OP_PRINT, /*stack_effect=*/-1, pipeline.span);
     return true;
 }
 
@@ -910,6 +920,7 @@ static bool compile_action(struct compiler *compiler)
     skip_blanks(compiler);
     size_t start = compiler->at;
     struct str word = read_word(compiler);
+    /* A literal or variable must not touch the word before it, as in {{if$x}}. */
     if (word.n > 0 && peek(compiler, 0) != '\0' && strchr("\"`'$+-", peek(compiler, 0)))
         return fail_bad_character(compiler);
     skip_blanks(compiler);
@@ -969,7 +980,7 @@ static bool compile_text(struct compiler *compiler)
 
     if (text.n > 0) {
         struct span span = { (uint32_t)start, (uint32_t)(start + text.n), (uint32_t)start };
-        emit(compiler, OP_TEXT, 0, span)->text = text;
+        emit(compiler, OP_TEXT, /*stack_effect=*/0, span)->text = text;
         if (utf8_trim(text).n > 0)
             compiler->scope.definition->blank = false;
     }

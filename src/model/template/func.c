@@ -87,6 +87,7 @@ static struct str store_result(struct tval_call *call, struct str text)
 
     /* Earlier values still point to the stored bytes, so those may only be extended. */
     if (text.n > shared.capacity) {
+        /* A result that extends an earlier one will probably grow again, so leave room for that. */
         size_t capacity = text.n + shared.length;
         shared = (struct recent_result){ .bytes = arena_alloc(call->arena, capacity),
                                          .capacity = capacity };
@@ -106,6 +107,7 @@ static struct str store_result(struct tval_call *call, struct str text)
 void tval_call_buf(struct tval_call *call, struct buf *result)
 {
     struct render_state *state = tval_call_state(call);
+    /* Take one of the two spare buffers. If both are in use, the result starts without memory. */
     struct buf *spare = state->spare->p ? &state->spare[0] : &state->spare[1];
     *result = *spare;
     *spare = (struct buf){ 0 };

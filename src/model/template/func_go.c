@@ -223,7 +223,8 @@ FUNC(length)
     return true;
 }
 
-/* Checks that `position` is an integer from 0 to the size of the sequence, inclusive. */
+/* Checks that `position` is an integer from 0 to the size of the sequence, inclusive. It is
+ * compared as unsigned, which also rejects negative values. */
 static bool check_position(const struct tval *sequence, const struct tval *position,
                            struct err *err)
 {

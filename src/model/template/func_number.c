@@ -165,7 +165,7 @@ static bool time_from_seconds(double seconds, struct tval *out, struct err *err)
         return false;
 
     /* Prometheus timestamps have millisecond precision, truncated towards zero. */
-    *out = tval_at_time(wire_time_from_ms(ns / 1000000), 0);
+    *out = tval_at_time(wire_time_from_ms(ns / 1000000), /*offset_s=*/0);
     return true;
 }
 

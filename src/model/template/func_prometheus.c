@@ -119,9 +119,9 @@ FUNC(sort_by_label)
     return true;
 }
 
-static int entry_order(const void *a, const void *result)
+static int entry_order(const void *a, const void *b)
 {
-    return str_cmp(((const struct tval_entry *)a)->key, ((const struct tval_entry *)result)->key);
+    return str_cmp(((const struct tval_entry *)a)->key, ((const struct tval_entry *)b)->key);
 }
 
 FUNC(named_args)
@@ -131,6 +131,7 @@ FUNC(named_args)
         items[i].key = arena_printf(call->arena, "arg%zu", i);
         items[i].value = args[i].kind == TVAL_NONE ? tval_nil() : args[i];
     }
+    /* A dictionary must be sorted by key, and "arg10" precedes "arg2". */
     qsort(items, args_count, sizeof *items, entry_order);
     *out = tval_ref(&tval_dict_class, items, args_count);
     return true;

@@ -113,6 +113,7 @@ static bool title_case(struct tval_call *call, struct str text, bool lower, stru
         rune r = utf8_decode(rest, &size);
         enum word_part part = word_part(r);
 
+        /* One apostrophe or period continues a word, but two in a row end it. */
         if (was_middle && part == WORD_MIDDLE)
             in_word = false;
         if (uc_is_property_cased(r)) {
@@ -136,14 +137,14 @@ static bool title_case(struct tval_call *call, struct str text, bool lower, stru
     return tval_call_result(call, &result, out, err);
 }
 
-FUNC(title_words)
+FUNC(title_lowering_rest)
 {
-    return title_case(call, args[0].v.s, true, out, err);
+    return title_case(call, args[0].v.s, /*lower=*/true, out, err);
 }
 
-FUNC(title_letters)
+FUNC(title_keeping_rest)
 {
-    return title_case(call, args[0].v.s, false, out, err);
+    return title_case(call, args[0].v.s, /*lower=*/false, out, err);
 }
 
 FUNC(trim_space)
@@ -276,8 +277,8 @@ const struct func func_table_text[] = {
     { STR_INIT("safeHtml"), BOTH, "s", safe_html, FUNC_PLAIN },
     { STR_INIT("safeUrl"), FUNC_ALERTMANAGER, "s", safe_url, FUNC_PLAIN },
     { STR_INIT("stringSlice"), FUNC_ALERTMANAGER, "s*", string_slice, FUNC_PLAIN },
-    { STR_INIT("title"), FUNC_ALERTMANAGER, "s", title_words, FUNC_PLAIN },
-    { STR_INIT("title"), FUNC_PROMETHEUS, "s", title_letters, FUNC_PLAIN },
+    { STR_INIT("title"), FUNC_ALERTMANAGER, "s", title_lowering_rest, FUNC_PLAIN },
+    { STR_INIT("title"), FUNC_PROMETHEUS, "s", title_keeping_rest, FUNC_PLAIN },
     { STR_INIT("toLower"), BOTH, "s", to_lower, FUNC_PLAIN },
     { STR_INIT("toUpper"), BOTH, "s", to_upper, FUNC_PLAIN },
     { STR_INIT("trimSpace"), FUNC_ALERTMANAGER, "s", trim_space, FUNC_PLAIN },

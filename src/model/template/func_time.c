@@ -23,6 +23,7 @@ FUNC(tz)
     const struct zone *zone = NULL;
     if (name.n > 0 && !str_eq(name, STR("UTC"))) {
         zone = tval_call_zone(call, name);
+        /* If no local zone is known, "Local" means UTC. */
         if (!zone && !str_eq(name, STR("Local")))
             return tval_call_fail(err, "unknown time zone %.*s", STR_ARG(name));
     }
@@ -61,7 +62,7 @@ FUNC(to_date)
 {
     struct err ignored = { 0 };
     if (!must_to_date(call, args, args_count, out, &ignored))
-        *out = tval_at_time(WIRE_TIME_ZERO, 0);
+        *out = tval_at_time(WIRE_TIME_ZERO, /*offset_s=*/0);
     return true;
 }
 

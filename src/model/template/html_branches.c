@@ -42,6 +42,7 @@ static const char *describe_markup(const struct html_context *context)
     case MARKUP_RCDATA:
         return "a title or textarea element";
     case MARKUP_EMBEDDED:
+        /* follow_text() abandons a path at <script, so this cannot be a script. */
         return "a style element";
     case MARKUP_COMMENT:
         return "a comment";

@@ -242,7 +242,8 @@ bool html_encode_js_value(struct buf *out, const struct tval *value, struct err 
     if (cause.code == ERR_LIMIT)
         return err_copy(err, &cause);
 
-    /* JSON has no NaN, infinity or complex number. The message contains no part of a string. */
+    /* JSON has no NaN, infinity or complex number, so write null with the reason in a comment. The
+     * reason quotes no string from the data, so it cannot end that comment. */
     buf_truncate(out, start);
     buf_printf(out, " /* %s */null ", cause.text);
     return true;

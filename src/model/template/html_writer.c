@@ -299,6 +299,7 @@ bool html_write_value(struct html_writer *writer, const struct tval *value,
         return true;
     }
 
+    /* Comments are removed from the output, together with the values in them. */
     if (context->markup == MARKUP_COMMENT || context->content >= CONTENT_COMMENTS)
         return true;
     if (context->markup == MARKUP_BEFORE_VALUE)
@@ -307,7 +308,9 @@ bool html_write_value(struct html_writer *writer, const struct tval *value,
     if (context->content == CONTENT_SCRIPT_TYPE)
         context->content = CONTENT_PLAIN;
 
-    /* Where the html function is a sufficient second step, it replaces that step. */
+    /* In text and attribute values, the template's own html function takes the place of the
+     * encoding for the markup, so that nothing is escaped twice. Any other request is applied
+     * first. */
     unsigned groups = ENCODE_TEXT;
     struct tval escaped;
     if (request == HTML_REQUEST_HTML && context->markup != MARKUP_EMBEDDED &&
@@ -323,6 +326,7 @@ bool html_write_value(struct html_writer *writer, const struct tval *value,
     tval_call_buf(writer->call, &printed);
     tval_call_buf(writer->call, &scratch);
     bool is_text = value->kind == TVAL_STR && !(value->class && value->class->string);
+    /* Nil prints as nothing, and a JavaScript expression is encoded from the value itself. */
     if (!is_text && !tval_is_nil(value) && context->content != CONTENT_JS)
         tval_print_plain(value, &printed);
     struct str text = is_text ? value->v.s : buf_view(&printed);

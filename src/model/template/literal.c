@@ -66,7 +66,7 @@ static bool read_number(struct str text, size_t *length, struct tval *value, str
 
     int64_t integer;
     double real;
-    if (num_parse_i64(text, 0, &integer)) {
+    if (num_parse_i64(text, /*base=*/0, &integer)) {
         *value = tval_int(integer);
         return true;
     }
@@ -124,8 +124,8 @@ bool literal_read(struct arena *arena, struct str text, size_t *length, struct t
         return err_set(err, ERR_INVALID, "unterminated %s", what);
 
     struct buf decoded = { 0 };
-    bool ok =
-        quote == '\'' ? parse_character(text, &decoded, value) : go_unquote(&decoded, text, true);
+    bool ok = quote == '\'' ? parse_character(text, &decoded, value)
+                            : go_unquote(&decoded, text, /*raw=*/true);
     if (ok && quote != '\'')
         *value = tval_str(arena_str(arena, buf_view(&decoded)));
     buf_deinit(&decoded);

@@ -40,7 +40,7 @@ enum style_flag {
     STYLE_ALTERNATE = 1 << 4,
 
     STYLE_FIELD_NAMES = 1 << 5, /* %+v */
-    STYLE_SOURCE = 1 << 6,      /* %#v */
+    STYLE_GO_SYNTAX = 1 << 6,   /* %#v */
     STYLE_RAW = 1 << 7,         /* String methods are not called */
 };
 #define FLAG_CHARACTERS "-0+ #"
@@ -87,14 +87,14 @@ static void pad_field(struct buf *out, size_t start, size_t sign_bytes, const st
 static void pad_with_spaces(struct buf *out, size_t start, const struct style *style)
 {
     const struct style spaces = { .flags = style->flags & STYLE_LEFT, .width = style->width };
-    pad_field(out, start, 0, &spaces);
+    pad_field(out, start, /*sign_bytes=*/0, &spaces);
 }
 
 static void write_padded(struct buf *out, struct str text, const struct style *style)
 {
     size_t start = out->n;
     buf_str(out, text);
-    pad_field(out, start, 0, style);
+    pad_field(out, start, /*sign_bytes=*/0, style);
 }
 
 static void uppercase_from(struct buf *out, size_t start)
@@ -174,7 +174,7 @@ static void write_string(struct buf *out, struct str text, const struct style *s
 
     if (hex) {
         write_hex_bytes(out, text, style);
-    } else if (style->verb != 'q' && !(style->flags & STYLE_SOURCE)) {
+    } else if (style->verb != 'q' && !(style->flags & STYLE_GO_SYNTAX)) {
         buf_str(out, text);
     } else if ((style->flags & STYLE_ALTERNATE) && fits_raw_literal(text)) {
         buf_byte(out, '`');
@@ -183,7 +183,7 @@ static void write_string(struct buf *out, struct str text, const struct style *s
     } else {
         write_literal(out, go_quote, text, style);
     }
-    pad_field(out, start, 0, style);
+    pad_field(out, start, /*sign_bytes=*/0, style);
 }
 
 /* Formats an integer for %c, %q and %U. */
@@ -204,6 +204,7 @@ static void write_code_point(struct buf *out, uint64_t code, const struct style 
     }
 
     utf8_append(out, r);
+    /* Take the encoded character back out of the buffer and write it in quotes. */
     if (style->verb == 'q' && !out->overflow) {
         char encoded[4];
         size_t size = out->n - start;
@@ -211,7 +212,7 @@ static void write_code_point(struct buf *out, uint64_t code, const struct style 
         buf_truncate(out, start);
         write_literal(out, go_quote_rune, str_of(encoded, size), style);
     }
-    pad_field(out, start, 0, style);
+    pad_field(out, start, /*sign_bytes=*/0, style);
 }
 
 /* ---- numbers ---- */
@@ -265,6 +266,7 @@ static void write_integer(struct buf *out, bool negative, uint64_t magnitude,
         zeros = 1; /* The alternate octal form starts with 0. */
 
     size_t start = out->n;
+    /* Zero with a precision of 0 prints only the padding. */
     if (magnitude != 0 || style->precision != 0) {
         const char *prefix = alternate ? radix->alternate_prefix : radix->prefix;
         if (sign.n)
@@ -304,6 +306,7 @@ static void write_hex_float(struct buf *out, double x, const struct style *style
     if (alternate && style->verb == 'x' && places == UNSET && fmod(significand, 0x1p-16) == 0)
         places = 4; /* Go shows at least four places for %#x, but not for %#X */
 
+    /* The significand is printed with the exponent "+0", which is then replaced by the real one. */
     buf_printf(out, alternate ? "%#.*a" : "%.*a", places, significand);
     if (!out->overflow)
         buf_truncate(out, out->n - strlen("+0"));
@@ -370,7 +373,7 @@ static bool write_scalar(struct buf *out, const struct tval *value, const struct
     if (!verb_in(style, verbs[value->kind]))
         return false;
 
-    struct style changed = *style;
+    struct style adjusted_style = *style;
     if (value->kind == TVAL_STR) {
         write_string(out, value->v.s, style);
     } else if (value->kind == TVAL_BOOL) {
@@ -378,20 +381,20 @@ static bool write_scalar(struct buf *out, const struct tval *value, const struct
     } else if (value->kind == TVAL_FLOAT) {
         write_float(out, value->v.f, style);
     } else if (value->kind == TVAL_COMPLEX) {
-        changed.flags |= STYLE_PLUS;
+        adjusted_style.flags |= STYLE_PLUS;
         buf_byte(out, '(');
         write_float(out, value->v.c.re, style);
-        write_float(out, value->v.c.im, &changed);
+        write_float(out, value->v.c.im, &adjusted_style);
         buf_c(out, "i)");
     } else if (verb_in(style, "cqU")) {
         write_code_point(out, value->v.u, style);
     } else {
         bool negative = value->kind == TVAL_INT && value->v.i < 0;
-        if (value->kind == TVAL_UINT && (style->flags & STYLE_SOURCE)) {
-            changed.verb = 'x';
-            changed.flags |= STYLE_ALTERNATE;
+        if (value->kind == TVAL_UINT && (style->flags & STYLE_GO_SYNTAX)) {
+            adjusted_style.verb = 'x';
+            adjusted_style.flags |= STYLE_ALTERNATE;
         }
-        write_integer(out, negative, negative ? 0 - value->v.u : value->v.u, &changed);
+        write_integer(out, negative, negative ? 0 - value->v.u : value->v.u, &adjusted_style);
     }
     return true;
 }
@@ -405,15 +408,16 @@ static bool write_address(struct buf *out, const struct tval *value, const struc
     struct style number = *style;
     if (verb_in(style, "pv")) {
         number.verb = 'x';
+        /* An address has the prefix 0x by default, and the # flag removes it. */
         number.flags ^= STYLE_ALTERNATE;
     }
-    if (style->flags & STYLE_SOURCE)
+    if (style->flags & STYLE_GO_SYNTAX)
         buf_printf(out, "(%.*s)(", STR_ARG(value->class->name));
     if (style->verb == 'v' && !value->v.ref.p)
-        write_padded(out, style->flags & STYLE_SOURCE ? STR("nil") : STR("<nil>"), style);
+        write_padded(out, style->flags & STYLE_GO_SYNTAX ? STR("nil") : STR("<nil>"), style);
     else
-        write_integer(out, false, (uintptr_t)value->v.ref.p, &number);
-    if (style->flags & STYLE_SOURCE)
+        write_integer(out, /*negative=*/false, (uintptr_t)value->v.ref.p, &number);
+    if (style->flags & STYLE_GO_SYNTAX)
         buf_byte(out, ')');
     return true;
 }
@@ -423,7 +427,7 @@ static bool write_address(struct buf *out, const struct tval *value, const struc
 static bool write_method_text(struct buf *out, const struct tval *value, const struct style *style)
 {
     void (*method)(const struct tval *, struct buf *) = value->class ? value->class->string : NULL;
-    if (style->flags & STYLE_SOURCE)
+    if (style->flags & STYLE_GO_SYNTAX)
         method = value->kind == TVAL_TIME ? tval_time_go_syntax : NULL;
     if (!method || (style->flags & STYLE_RAW) || !verb_in(style, "vsqxX"))
         return false;
@@ -431,13 +435,13 @@ static bool write_method_text(struct buf *out, const struct tval *value, const s
     if (verb_in(style, "vs") && style->precision == UNSET) {
         size_t start = out->n;
         method(value, out);
-        pad_field(out, start, 0, style);
+        pad_field(out, start, /*sign_bytes=*/0, style);
         return true;
     }
 
     struct buf text = { .limit_bytes = out->limit_bytes };
     struct style unquoted = *style;
-    unquoted.flags &= ~(unsigned)STYLE_SOURCE;
+    unquoted.flags &= ~(unsigned)STYLE_GO_SYNTAX;
     method(value, &text);
     write_string(out, buf_view(&text), &unquoted);
     if (text.overflow)
@@ -486,20 +490,21 @@ static void write_value(struct buf *out, const struct tval *value, const struct 
 static void write_members(struct buf *out, const struct tval *value, const struct style *style,
                           int depth)
 {
-    bool source = style->flags & STYLE_SOURCE, is_struct = value->kind == TVAL_STRUCT;
+    bool go_syntax = style->flags & STYLE_GO_SYNTAX, is_struct = value->kind == TVAL_STRUCT;
     const struct tval_class *class = value->class;
     if (depth >= NESTING_MAX) {
         out->overflow = true;
         return;
     }
 
-    if (source)
+    /* Skip the * in the name of a pointer type. The caller has written & in its place. */
+    if (go_syntax)
         buf_str(out, str_from(class->name, class->pointer ? 1 : 0));
-    if (source && !is_struct && !value->v.ref.p) {
+    if (go_syntax && !is_struct && !value->v.ref.p) {
         buf_c(out, "(nil)");
         return;
     }
-    if (source || is_struct)
+    if (go_syntax || is_struct)
         buf_c(out, "{");
     else
         buf_c(out, value->kind == TVAL_MAP ? "map[" : "[");
@@ -513,16 +518,16 @@ static void write_members(struct buf *out, const struct tval *value, const struc
             class->at(value, i, &key.v.s, &member);
 
         if (i > 0)
-            buf_c(out, source ? ", " : " ");
+            buf_c(out, go_syntax ? ", " : " ");
         if (value->kind == TVAL_MAP) {
             write_value(out, &key, style, depth + 1);
             buf_byte(out, ':');
-        } else if (is_struct && (style->flags & (STYLE_SOURCE | STYLE_FIELD_NAMES))) {
+        } else if (is_struct && (style->flags & (STYLE_GO_SYNTAX | STYLE_FIELD_NAMES))) {
             buf_printf(out, "%.*s:", STR_ARG(class->fields[i].name));
         }
         write_value(out, &member, style, depth + 1);
     }
-    buf_byte(out, source || is_struct ? '}' : ']');
+    buf_byte(out, go_syntax || is_struct ? '}' : ']');
 }
 
 static void write_operand(struct buf *out, const struct tval *value, const struct style *style);
@@ -568,7 +573,7 @@ static void write_value(struct buf *out, const struct tval *value, const struct 
 
     bool applies = true;
     if (tval_is_nil(value)) {
-        buf_c(out, style->flags & STYLE_SOURCE ? "interface {}(nil)" : "<nil>");
+        buf_c(out, style->flags & STYLE_GO_SYNTAX ? "interface {}(nil)" : "<nil>");
     } else if (value->kind <= TVAL_STR) {
         applies = write_scalar(out, value, style);
     } else if (value->kind == TVAL_TIME) {
@@ -595,7 +600,7 @@ static void write_operand(struct buf *out, const struct tval *value, const struc
     } else if (style->verb == 'T') {
         write_string(out, tval_type_name(value), style);
     } else if (!nil && style->verb != 'p' && style->verb != 'w') {
-        write_value(out, value, style, 0);
+        write_value(out, value, style, /*depth=*/0);
     } else {
         bool has_address = value->kind == TVAL_LIST || value->kind == TVAL_MAP ||
                            (value->kind == TVAL_STRUCT && value->class->pointer);
@@ -742,12 +747,13 @@ static bool bind_directive(struct buf *out, const struct directive *directive,
 {
     *style =
         (struct style){ .verb = directive->verb, .flags = directive->flags, .precision = UNSET };
+    /* With these verbs, + and # select another notation instead of changing how numbers look. */
     if (verb_in(style, "vw")) {
         style->flags &= ~(unsigned)(STYLE_PLUS | STYLE_ALTERNATE);
         if (directive->flags & STYLE_PLUS)
             style->flags |= STYLE_FIELD_NAMES;
         if (directive->flags & STYLE_ALTERNATE)
-            style->flags |= STYLE_SOURCE;
+            style->flags |= STYLE_GO_SYNTAX;
     }
 
     bool valid = arguments_seek(args, directive->width.index);
@@ -827,13 +833,13 @@ void tval_print(const struct tval *value, struct buf *out)
     else if (value->kind == TVAL_INT && !value->class)
         buf_i64(out, value->v.i);
     else
-        write_value(out, value, &default_style, 0);
+        write_value(out, value, &default_style, /*depth=*/0);
 }
 
 void tval_print_plain(const struct tval *value, struct buf *out)
 {
     if (value->kind == TVAL_STRUCT && value->v.ref.p && !value->class->string)
-        write_members(out, value, &default_style, 0);
+        write_members(out, value, &default_style, /*depth=*/0);
     else
         tval_print(value, out);
 }

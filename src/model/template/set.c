@@ -262,7 +262,7 @@ struct regex *tval_call_regex(struct tval_call *call, struct str text, struct er
     if (!tval_call_spend(call, COMPILE_STEPS, err))
         return NULL;
 
-    re = regex_compile(text, 0, err);
+    re = regex_compile(text, /*flags=*/0, err);
     if (re)
         map_put(&renderer->regexes, regex_text(re), re);
 
@@ -313,6 +313,7 @@ static bool render(struct template_renderer *renderer, const struct template_run
     bool ok = template_render_source(&state, text, out, err);
     if (tighter) {
         out->limit_bytes = caller_limit;
+        /* An overflow concerned only the rendering's limit, and err already reports it. */
         out->overflow = false;
     }
 
@@ -324,11 +325,11 @@ static bool render(struct template_renderer *renderer, const struct template_run
 bool template_render_text(struct template_renderer *renderer, const struct template_run *run,
                           struct str text, struct buf *out, struct err *err)
 {
-    return render(renderer, run, text, false, out, err);
+    return render(renderer, run, text, /*html=*/false, out, err);
 }
 
 bool template_render_html(struct template_renderer *renderer, const struct template_run *run,
                           struct str text, struct buf *out, struct err *err)
 {
-    return render(renderer, run, text, true, out, err);
+    return render(renderer, run, text, /*html=*/true, out, err);
 }

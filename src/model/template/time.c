@@ -38,7 +38,7 @@ void tval_to_go_time(const struct tval *value, struct go_time *out)
 
 struct tval tval_from_go_time(struct arena *arena, const struct go_time *t)
 {
-    struct tval value = tval_at_time(t->t, 0);
+    struct tval value = tval_at_time(t->t, /*offset_s=*/0);
     value.v.time.offset_s = go_time_offset(t).offset_s;
     if (t->fixed && t->abbreviation.n > 0) {
         value.v.time.location = TVAL_LOCATION_NAMED;
@@ -168,13 +168,13 @@ METHOD(time_unix_nano)
 
 METHOD(time_utc)
 {
-    *out = tval_at_time(self->v.time.t, 0);
+    *out = tval_at_time(self->v.time.t, /*offset_s=*/0);
     return true;
 }
 
 struct tval tval_in_zone(struct wire_time t, const struct zone *zone)
 {
-    struct tval value = tval_at_time(t, 0);
+    struct tval value = tval_at_time(t, /*offset_s=*/0);
     value.v.time.location = zone ? TVAL_LOCATION_ZONE : TVAL_LOCATION_OFFSET;
     value.v.time.zone = zone;
     return with_instant(&value, t);
@@ -211,6 +211,7 @@ METHOD(time_location)
     const struct tval_time *t = &self->v.time;
     if (t->location == TVAL_LOCATION_NAMED ||
         (t->location == TVAL_LOCATION_OFFSET && t->offset_s != 0)) {
+        /* A fixed offset has no struct zone. A count of 1 marks it for fixed_location(). */
         struct tval_time *fixed = ARENA_NEW(call->arena, struct tval_time);
         *fixed = *t;
         *out = tval_ref(&tval_zone_class, fixed, 1);

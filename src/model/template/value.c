@@ -251,12 +251,12 @@ static bool write_json(struct json_writer *writer, const struct tval *value, int
 
 bool tval_write_json(const struct tval *value, struct json_writer *writer, struct err *err)
 {
-    return write_json(writer, value, 0, err);
+    return write_json(writer, value, /*depth=*/0, err);
 }
 
 bool tval_json(const struct tval *value, struct buf *out, struct err *err)
 {
     struct json_writer writer;
     json_writer_init(&writer, out);
-    return write_json(&writer, value, 0, err);
+    return write_json(&writer, value, /*depth=*/0, err);
 }

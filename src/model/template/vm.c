@@ -53,7 +53,7 @@ bool vm_check_steps(struct render_state *state, struct err *err)
     if (state->steps > state->steps_max)
         return err_set(err, ERR_LIMIT, "the template takes too many steps");
     if (state->steps - state->steps_reported >= STEPS_PER_REPORT &&
-        !tval_call_spend(&state->call, 0, err))
+        !tval_call_spend(&state->call, /*more=*/0, err))
         return false;
 
     uint64_t report = state->steps_reported + STEPS_PER_REPORT;
@@ -108,9 +108,9 @@ static bool write_value(struct machine *machine, const struct tval *value)
 /* ---- Fields and calls ---- */
 
 /* Compares identifiers, which are never empty. Most pairs differ in length or first letter. */
-static inline bool same_name(struct str a, struct str text)
+static inline bool same_name(struct str a, struct str b)
 {
-    return a.n == text.n && a.p[0] == text.p[0] && memcmp(a.p, text.p, a.n) == 0;
+    return a.n == b.n && a.p[0] == b.p[0] && memcmp(a.p, b.p, a.n) == 0;
 }
 
 static inline const struct tval_method *find_method(const struct tval_class *class, struct str name)
@@ -156,7 +156,7 @@ static bool call_method(struct machine *machine, const struct tval_method *metho
     if (!method->call(&machine->state->call, receiver, args, count, &result, machine->err))
         return err_wrap(machine->err, "error calling %.*s", STR_ARG(method->name));
     *out = result;
-    return check_memory(machine, 0);
+    return check_memory(machine, /*extra_bytes=*/0);
 }
 
 /* Sets *out to the member `name` of the value. A method hides a map key of the same name. out may
@@ -173,6 +173,7 @@ static inline bool select_member(struct machine *machine, const struct tval *val
     }
 
     const struct tval_field *field = find_field(class, name);
+    /* A string field is read without its getter. field->text is its offset plus 1. */
     if (field && field->text) {
         struct str text;
         memcpy(&text, (const char *)value->v.ref.p + field->text - 1, sizeof text);
@@ -186,7 +187,7 @@ static inline bool select_member(struct machine *machine, const struct tval *val
 
     const struct tval_method *method = find_method(class, name);
     if (method)
-        return call_method(machine, method, value, NULL, NULL, 0, out);
+        return call_method(machine, method, value, /*site=*/NULL, /*args=*/NULL, /*count=*/0, out);
     if (value->kind != TVAL_MAP)
         return no_such_member(machine, value, name);
 
@@ -251,7 +252,7 @@ static bool execute_call(struct machine *machine, const struct call_site *site,
                           machine->err))
         return err_wrap(machine->err, "error calling %.*s", STR_ARG(site->name));
     *operands.bottom = result;
-    return check_memory(machine, 0);
+    return check_memory(machine, /*extra_bytes=*/0);
 }
 
 /* Writes the arguments of a final html or urlquery to HTML output. The writer receives them
@@ -262,7 +263,8 @@ static bool write_with_escaper(struct machine *machine, const struct call_site *
     enum html_request request =
         str_eq(site->name, STR("html")) ? HTML_REQUEST_HTML : HTML_REQUEST_URLQUERY;
     if (operands.count == 1 && operands.args[0].kind == TVAL_STR && !operands.args[0].class)
-        return write_html_value(machine, operands.args, request) && check_memory(machine, 0);
+        return write_html_value(machine, operands.args, request) &&
+               check_memory(machine, /*extra_bytes=*/0);
 
     const struct tval missing = tval_str(STR("<no value>"));
     struct tval joined;
@@ -270,7 +272,7 @@ static bool write_with_escaper(struct machine *machine, const struct call_site *
     tval_call_buf(&machine->state->call, &text);
     tval_format_plain(&text, operands.args, operands.count, &missing);
     return tval_call_result(&machine->state->call, &text, &joined, machine->err) &&
-           write_html_value(machine, &joined, request) && check_memory(machine, 0);
+           write_html_value(machine, &joined, request) && check_memory(machine, /*extra_bytes=*/0);
 }
 
 /* ---- Loops ---- */
@@ -341,6 +343,7 @@ static bool loop_start(struct machine *machine, const struct instruction *instru
 static inline bool enter_template(struct machine *machine, const struct definition *definition,
                                   size_t frame, const struct tval *argument)
 {
+    /* The extra value is for the copy of a piped argument; see arrange_operands(). */
     size_t needed = frame + definition->slots_count + definition->operands_max + 1;
     if (UNLIKELY(needed > machine->values_capacity)) {
         if (!check_memory(machine, 2 * needed * sizeof *machine->values))
@@ -471,6 +474,7 @@ static bool execute(struct machine *machine)
         case OP_AND:
         case OP_OR:
             top--;
+            /* A true value decides `or` and a false one decides `and`. That value is the result. */
             if (tval_truth(top) == (instruction->op == OP_OR)) {
                 const struct tval *result = top;
                 top -= instruction->discard;
@@ -558,7 +562,8 @@ bool vm_run(struct render_state *state, const struct linked_text *text, struct b
         machine.html = &html;
     }
 
-    if (!enter_template(&machine, text->main, 0, &state->run->data) || !execute(&machine)) {
+    if (!enter_template(&machine, text->main, /*frame=*/0, &state->run->data) ||
+        !execute(&machine)) {
         if (!machine.culprit)
             return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
         add_position(&machine);
