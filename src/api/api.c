@@ -33,7 +33,7 @@ static bool op_cancelled(const struct api_op *op)
 
 bool api_matches(const struct api_call *call, const struct matchers *matchers, struct labels labels)
 {
-    return !api_cancelled(call) && matchers_match_bounded(matchers, labels, 1);
+    return !api_cancelled(call) && matchers_match_bounded(matchers, labels, /*shares=*/1);
 }
 
 bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count, struct err *err)
@@ -58,6 +58,7 @@ void api_call_dispatch(struct api_call *call)
 {
     const struct api_route *route = api_call_route(call);
     if (access_permits(&call->access, route->role)) {
+        /* Only reads can be cancelled. The backend also recognizes a read by this callback. */
         call->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
         route->handle(call);
         return;
@@ -194,6 +195,8 @@ void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
     buf_byte(w->out, '"');
     rfc3339_write_ms(w->out, t);
     buf_byte(w->out, '"');
+
+    /* The value bypassed the writer, which must still put a comma before the next member. */
     w->need_comma = true;
 }
 
@@ -256,11 +259,14 @@ bool api_param_matchers(struct api_call *call, struct str name, struct matchers 
 {
     struct arena *arena = call->req->arena;
     const struct str_list texts = http_param_all(arena, &call->params, name);
+
+    /* The total cost of the regular expressions, which regex_spend() limits. */
     size_t effort = 0;
     *out = (struct matchers){ .v = arena_alloc_array(arena, texts.n, sizeof *out->v) };
 
     for (size_t i = 0; i < texts.n; i++) {
-        bool ok = matcher_parse(arena, call->api->mode, texts.v[i], &out->v[i], NULL, err);
+        bool ok =
+            matcher_parse(arena, call->api->mode, texts.v[i], &out->v[i], /*notice=*/NULL, err);
         if (ok) {
             out->n++;
             ok = regex_spend(&effort, out->v[i].re, err);

@@ -7,8 +7,8 @@
  * query thread. Responding ends the call, so the handler must not access the call afterwards. The
  * HTTP server pulls large bodies in chunks.
  *
- * Handlers run on the threads of their route's class and keep their state in the request's arena. In
- * a read, every loop whose cost the client controls must check api_cancelled(). */
+ * Handlers run on the threads of their route's class and keep their state in the request's arena.
+ * In a read, every loop whose cost the client controls must check api_cancelled(). */
 #ifndef TOCSIN_API_API_H
 #define TOCSIN_API_API_H
 
@@ -80,12 +80,13 @@ struct api_route {
     struct http_route at;
     void (*handle)(struct api_call *call);
 
-    /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write, which
-     * other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are audited. */
+    /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write,
+     * which other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are
+     * audited. */
     enum access_role role;
 
-    /* The priority and the threads of the request. A critical handler can run on a thread that serves
-     * sockets, so its cost must be proportional to the size of the request. */
+    /* The priority and the threads of the request. A critical handler can run on a thread that
+     * serves sockets, so its cost must be proportional to the size of the request. */
     enum request_class class;
     unsigned flags; /* Each table defines its own flags. */
 };
@@ -97,8 +98,8 @@ static inline const struct api_route *api_call_route(const struct api_call *call
 }
 
 /* Calls the handler of the matched route if the client has its role, and otherwise responds with an
- * error. The HTTP router has already authorized the request. Checking the entry that is about to run
- * ensures that no difference between two lookups of a path can bypass a role. */
+ * error. The HTTP router has already authorized the request. Checking the entry that is about to
+ * run ensures that no difference between two lookups of a path can bypass a role. */
 void api_call_dispatch(struct api_call *call);
 
 /* Counters behind alertmanager_alerts_received_total and alertmanager_alerts_invalid_total. */
@@ -124,8 +125,8 @@ struct api {
     size_t
         alerts_bytes_max; /* A third of it limits the decoded alerts of a request. 0: no limit. */
 
-    /* Renders the route labels of a group from its current alerts, allocating in the arena. If the callback
-     * is NULL, responses have no route labels. */
+    /* Renders the route labels of a group from its current alerts, allocating in the arena. If the
+     * callback is NULL, responses have no route labels. */
     struct labels (*route_labels)(void *arg, struct arena *arena, const struct dispatch_view *view,
                                   const struct dispatch_group_row *group);
     void *route_labels_arg;
@@ -133,9 +134,9 @@ struct api {
     size_t flags_count;
     struct load_status *load_status; /* May be NULL. */
 
-    /* Sends a GET request to the metrics process and calls `done` with the call and the response body, on
-     * any thread. The body is in the request's arena, and empty after a failure. The callback is
-     * NULL unless this is the main process in combined mode. */
+    /* Sends a GET request to the metrics process and calls `done` with the call and the response
+     * body, on any thread. The body is in the request's arena, and empty after a failure. The
+     * callback is NULL unless this is the main process in combined mode. */
     void (*fetch)(void *arg, struct api_call *call, struct str target,
                   void (*done)(void *call, struct str body));
     void *fetch_arg;
@@ -162,7 +163,8 @@ enum http_route_result api_v2_find_route(const struct http_request *req, struct 
                                          struct http_route_match *match);
 
 /* Handles a request for API_RULE_STATE_PATH in the metrics process. It has the parameters of GET
- * /api/v2/tocsin/why, and the response tells the main process what the rules know about the alert. */
+ * /api/v2/tocsin/why, and the response tells the main process what the rules know about the
+ * alert. */
 #define API_RULE_STATE_PATH "/tocsin-internal/rule-state"
 void api_get_rule_state(struct api_call *call);
 
@@ -183,16 +185,16 @@ void api_hold(const struct api_call *call, size_t bytes);
 bool api_matches(const struct api_call *call, const struct matchers *matchers,
                  struct labels labels);
 
-/* Checks that patterns are cheap enough to run while a lock is held that rule evaluation or scraping
- * needs. Fails with ERR_LIMIT. */
+/* Checks that patterns are cheap enough to run while a lock is held that rule evaluation or
+ * scraping needs. Fails with ERR_LIMIT. */
 MUST_CHECK bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count,
                                          struct err *err);
 
 /* Continues the call with run(arg) on a thread of its class. May be called on any thread. */
 void api_defer(struct api_call *call, void (*run)(void *arg), void *arg);
 
-/* Adds a field to the call's audit record, if it gets one. key must be static, and value must live as
- * long as the request. A call has room for API_AUDIT_DETAILS_MAX fields. */
+/* Adds a field to the call's audit record, if it gets one. key must be static, and value must live
+ * as long as the request. A call has room for API_AUDIT_DETAILS_MAX fields. */
 void api_audit_detail(struct api_call *call, const char *key, struct str value);
 
 /* Responds with a copy of body, which must be JSON. */
@@ -270,8 +272,8 @@ void api_delete_silence(struct api_call *call);
 void api_respond_no_silence(struct api_call *call);
 void api_post_acks(struct api_call *call);
 
-/* Handlers below /api/v2/tocsin, in alertmanager/. api_get_session() also works without the Alertmanager
- * component. */
+/* Handlers below /api/v2/tocsin, in alertmanager/. api_get_session() also works without the
+ * Alertmanager component. */
 void api_get_session(struct api_call *call);
 void api_get_flags(struct api_call *call);
 void api_get_summary(struct api_call *call);

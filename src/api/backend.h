@@ -105,8 +105,8 @@ struct api_op {
     enum api_op_type type;
     void (*done)(struct api_op *op);
 
-    /* Set only if the operation belongs to a read request. Returns true once the result is not needed.
-     * The views of other requests may lack the latest matches of silences. */
+    /* Set only if the operation belongs to a read request. Returns true once the result is not
+     * needed. The views of other requests may lack the latest matches of silences. */
     bool (*read_cancelled)(const struct api_op *op);
     void *user;          /* For the submitter. api_submit() stores the struct api_call here. */
     struct arena *arena; /* Holds the strings of the result. */

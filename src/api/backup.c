@@ -1,10 +1,11 @@
 /* The backup endpoints, POST /api/v2/tocsin/backup and POST /api/v1/admin/backup. Each component
- * responds with an archive of the data that it owns (backup/archive.h). In combined mode, the metrics
- * process therefore reads its own files, and the main process forwards that response like any other.
+ * responds with an archive of the data that it owns (backup/archive.h). In combined mode, the
+ * metrics process therefore reads its own files, and the main process forwards that response like
+ * any other.
  *
  * The alerting data is copied from memory, so a backup has every confirmed silence and does not
- * depend on the state of the disk. The silences come from one immutable view. Encoding them in slices
- * could miss both halves of an update that expires one silence and creates another.
+ * depend on the state of the disk. The silences come from one immutable view. Encoding them in
+ * slices could miss both halves of an update that expires one silence and creates another.
  *
  * A backup holds a copy of the alerting data, or links to the TSDB blocks, until its response ends.
  * Each component therefore limits the number of backups in progress. */

@@ -27,8 +27,8 @@ static inline const char *api_quoted(struct arena *a, struct str s)
     return go_quote_in(a, s).p;
 }
 
-/* Fills in *rejection and returns false, so that callers can return the result directly. The message must
- * live as long as the request. */
+/* Fills in *rejection and returns false, so that callers can return the result directly. The
+ * message must live as long as the request. */
 static inline bool api_reject(struct api_rejection *rejection, int status, int code,
                               struct str message)
 {

@@ -2,7 +2,8 @@
  * that involve several sections.
  *
  * Errors are collected in the binding, and the checks run even if decoding found some. A check is
- * skipped only if it depends on an object that failed to decode, so that one mistake yields one error.
+ * skipped only if it depends on an object that failed to decode, so that one mistake yields one
+ * error.
  *
  * The loader maintains these invariants:
  *
@@ -187,6 +188,7 @@ struct names {
     bool incomplete; /* An error may have hidden a definition. */
 };
 
+/* If a definition may be hidden, every name counts as known, which avoids follow-up errors. */
 static bool name_is_known(const void *arg, struct str name)
 {
     const struct names *names = arg;
@@ -204,7 +206,8 @@ static bool define_name(struct names *names, const struct binding *binding, stru
     return !map_put(names->defined, name, object);
 }
 
-/* Checks that a receiver's chain of fallbacks begins with a defined receiver and comes to an end. */
+/* Checks that a receiver's chain of fallbacks begins with a defined receiver and comes to an
+ * end. */
 static void check_fallback(const struct config *config, const struct config_receiver *receiver,
                            const struct names *receivers, struct config_cursor *cursor)
 {
@@ -336,7 +339,7 @@ static void check_alertmanager_config(struct config *config, struct config_curso
         check_routes(config->route, &receivers, &intervals, cursor);
     } else if (!had_errors) {
         const bool is_empty = !config->root || bind_is_null(config->root);
-        config_cursor_fail(cursor, 0, "%s",
+        config_cursor_fail(cursor, /*line=*/0, "%s",
                            is_empty ? "no route provided in config" : "no routes provided");
     }
     map_deinit(&intervals_by_name);
@@ -370,6 +373,7 @@ static void mark_used(const struct route_config *route, const struct map *receiv
         mark_used(&route->routes[i], receivers);
 }
 
+/* Runs the `use` callback of each integration. Only receivers that a route reaches get it. */
 static void use_integrations(struct config *config, struct config_receiver *receiver)
 {
     for (size_t k = 0; k < RECEIVER_KINDS; k++) {
@@ -398,6 +402,8 @@ static void resolve_paths(struct config *config, struct config_cursor *cursor)
         &config->arena, config_cursor_section(cursor, "templates"), config->templates);
 
     struct str base = config_cursor_section(cursor, "event_recorder");
+
+    /* An empty section counts as absent. */
     if (config->event_recorder && bind_is_zero(&event_recorder_config_bind, config->event_recorder))
         config->event_recorder = NULL;
     struct event_recorder_config *events = config->event_recorder;
@@ -520,6 +526,7 @@ static void check_source(const struct config_cursor *cursor)
 /* Attributes the files that have sections of both components or of neither (config/scope.h). */
 static void assign_ambiguous_sources(struct config_source *sources, size_t count)
 {
+    /* Find the components for which no file looks like alertmanager.yml or prometheus.yml. */
     enum config_scope without_main_file = CONFIG_BOTH;
     bool has_route = false;
     size_t unusable = 0;
@@ -586,6 +593,8 @@ static enum config_scope components_of(const struct config *config,
         if (has_alert_section(source->doc.root))
             components |= CONFIG_ALERTMANAGER;
     }
+
+    /* Files without any section count as an alertmanager.yml, and fail for the missing route. */
     return components ? components : CONFIG_ALERTMANAGER;
 }
 
@@ -601,6 +610,7 @@ enum config_scope config_find_components(const struct config_input *inputs, size
 /* Rejects a key of a component that does not read the cursor's file. */
 static void reject_foreign_key(struct config_cursor *cursor)
 {
+    /* For a file of both components, `other` is CONFIG_NEITHER and every key is allowed. */
     const enum config_scope other = CONFIG_BOTH ^ cursor->current->scope;
     const struct yaml_node *key =
         other ? config_scope_find_key(cursor->current->doc.root, other) : NULL;

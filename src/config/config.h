@@ -119,8 +119,9 @@ struct config {
     struct config_file *files; /* The files loaded from scrape_config_files. */
     struct map receivers_by_name;
     struct bind_cleanup *cleanups; /* Releases the resources that live outside the arena. */
-    /* alertmanager_config_hash: the first six bytes, little endian, of the MD5 of the files' text. Beside other files, a file that
-     * configures only the Prometheus component is left out: replicas often differ in its external labels. */
+    /* alertmanager_config_hash: the first six bytes, little endian, of the MD5 of the files' text.
+     * Beside other files, a file that configures only the Prometheus component is left out:
+     * replicas often differ in its external labels. */
     double hash;
 };
 
@@ -129,8 +130,8 @@ struct config {
  * each mistake (see struct bind_errors). */
 MUST_CHECK bool config_load(struct str text, const struct config_options *options,
                             struct config **out, struct notices *notices, struct err *err);
-/* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and the errors are those of
- * config_load(). */
+/* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and
+ * the errors are those of config_load(). */
 MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count,
                                   const struct config_options *options, struct config **out,
                                   struct err *err);

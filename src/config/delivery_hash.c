@@ -1,5 +1,6 @@
-/* Computes the delivery hash from the parsed YAML tree, in which aliases are already resolved. Every
- * text and collection is preceded by its size, so that different trees give different input. */
+/* Computes the delivery hash from the parsed YAML tree, in which aliases are already resolved.
+ * Every text and collection is preceded by its size, so that different trees give different
+ * input. */
 #include "config/delivery_hash.h"
 
 #include "base/bytes.h"

@@ -30,7 +30,7 @@ static void append_value(struct str name, struct str (*environment)(const char *
     }
     struct notice_field field = { "name", name };
     if (value.n == 0)
-        notice_add(notices, NOTICE_WARNING, 0, &field, 1, "Empty environment variable");
+        notice_add(notices, NOTICE_WARNING, /*line=*/0, &field, 1, "Empty environment variable");
     buf_str(out, value);
 }
 

@@ -111,6 +111,8 @@ void global_config_fill(struct global_config *global)
     struct scrape_settings *scrape = &global->prometheus.scrape;
     if (scrape->interval_ms == 0)
         scrape->interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
+
+    /* Both intervals have the same default. */
     if (global->prometheus.evaluation_interval_ms == 0)
         global->prometheus.evaluation_interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
     if (scrape->timeout_ms == 0)
@@ -147,6 +149,8 @@ static bool global_check(struct binding *binding, void *object, struct err *err)
     if (scrape->timeout_ms > scrape->interval_ms)
         return err_set(err, ERR_INVALID, "global scrape timeout greater than scrape interval");
     struct err why;
+
+    /* The pointer is NULL only if the key is absent, so an explicitly empty list is checked too. */
     if (scrape->protocols.v && !scrape_protocols_check(scrape->protocols, &why))
         return err_set(err, ERR_INVALID, "%s for global config", why.text);
     return true;

@@ -42,7 +42,8 @@ void global_config_fill(struct global_config *global);
 
 /* Returns true if the mapping has a key of the Prometheus component. `global` may be NULL. */
 bool global_config_has_prometheus_key(const struct yaml_node *global);
-/* Returns true if the mapping has a key that does not belong to the Prometheus component. `global` may be NULL. */
+/* Returns true if the mapping has a key that does not belong to the Prometheus component. `global`
+ * may be NULL. */
 bool global_config_has_alertmanager_key(const struct yaml_node *global);
 /* Returns true if this key of the mapping belongs to the Prometheus component. */
 bool global_config_is_prometheus_key(struct str key);

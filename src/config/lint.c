@@ -142,6 +142,8 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
 
     size_t length = linter->field.n;
     for (const struct yaml_pair *pair = node->pairs; pair < node->pairs + node->n; pair++) {
+        /* A field without a table, such as a map of strings, has free keys. Its own entry then
+         * describes all values. */
         const struct bind *child = entry->type ? find_entry(entry->type, pair->key->text) : entry;
         if (!child || map_get(&last, pair->key->text) != pair)
             continue;

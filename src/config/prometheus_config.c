@@ -228,6 +228,7 @@ static void add_file_jobs(struct jobs *jobs, struct str path, struct str text)
     if (decoded.scrape_configs_count == 0)
         return;
 
+    /* This file is not one of the cursor's sources, so the section for errors is set by hand. */
     for (size_t i = 0; i < root->n; i++)
         if (str_eq(root->pairs[i].key->text, STR("scrape_configs")))
             jobs->context->cursor->section = &root->pairs[i];
@@ -241,7 +242,7 @@ static void read_scrape_files(struct jobs *jobs, struct str glob)
     struct buf names = { 0 }, text = { 0 };
     struct err err = { 0 };
     if (!glob_list(jobs->context->fs, glob, &names, &err))
-        config_cursor_fail(cursor, 0, "error retrieving scrape config files for %s: %s",
+        config_cursor_fail(cursor, /*line=*/0, "error retrieving scrape config files for %s: %s",
                            bind_quote(glob).text, err.text);
 
     struct str rest = buf_view(&names), name;
@@ -251,6 +252,8 @@ static void read_scrape_files(struct jobs *jobs, struct str glob)
             add_file_jobs(jobs, name, buf_view(&text));
         else
             config_cursor_report(cursor, &err);
+
+        /* Move the cursor back from the included file. */
         config_cursor_section(cursor, "scrape_config_files");
     }
     buf_deinit(&names);
@@ -264,6 +267,8 @@ struct str_list config_resolve_globs(struct arena *arena, struct str base, struc
     struct str *resolved = arena_alloc_array(arena, globs.n, sizeof *resolved);
     for (size_t i = 0; i < globs.n; i++)
         resolved[i] = http_join_dir(arena, base, globs.v[i]);
+
+    /* An absent list stays NULL, which distinguishes it from an empty one. */
     return (struct str_list){ globs.v ? resolved : NULL, globs.n };
 }
 
@@ -275,7 +280,7 @@ static void finish_globs(struct config_cursor *cursor, const char *section, cons
     for (size_t i = 0; i < globs->n; i++) {
         const size_t star = str_find_byte(globs->v[i], '*');
         if (star != STR_NPOS && str_find_byte(str_from(globs->v[i], star), '/') != STR_NPOS)
-            config_cursor_fail(cursor, 0, "invalid %s file path %s", noun,
+            config_cursor_fail(cursor, /*line=*/0, "invalid %s file path %s", noun,
                                bind_quote(globs->v[i]).text);
     }
     *globs = config_resolve_globs(cursor->binding->arena, base, *globs);

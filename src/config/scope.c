@@ -30,7 +30,8 @@ static void offer_keys(struct spelling *spelling, const struct bind_type *type)
     }
 }
 
-/* Returns the number of edits from key to the nearest key of a table, or SIZE_MAX if none is near. */
+/* Returns the number of edits from key to the nearest key of a table, or SIZE_MAX if none is
+ * near. */
 static size_t distance_to(const struct bind_type *type, struct str key)
 {
     struct spelling spelling = { .word = key, .edits_max = MISSPELLING_EDITS_MAX };

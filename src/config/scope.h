@@ -1,5 +1,5 @@
-/* Decides which component a part of the configuration belongs to, so that each process of a combined
- * server loads only its own part and is not affected by a mistake in the other.
+/* Decides which component a part of the configuration belongs to, so that each process of a
+ * combined server loads only its own part and is not affected by a mistake in the other.
  *
  * - A top-level section or a key of `global` belongs to the component that defines that name, or a
  *   name of which it is a misspelling.

@@ -39,6 +39,8 @@ static const struct config_source *find_source(const struct config_source *sourc
 void config_cursor_set(struct config_cursor *cursor, const struct config_source *source)
 {
     cursor->current = cursor->count == 1 ? cursor->sources : source;
+
+    /* Notices that concern no single file go to the first one. */
     size_t index = source ? (size_t)(source - cursor->sources) : 0;
     cursor->binding->notices = cursor->inputs[index].notices;
     cursor->binding->file = cursor->current ? cursor->current->path : STR_EMPTY;
@@ -98,6 +100,8 @@ void config_cursor_report(struct config_cursor *cursor, const struct err *err)
     const struct yaml_pair *section = cursor->section;
     uint32_t line = err->line;
     struct buf path = { 0 };
+
+    /* Errors beyond the limit are only counted, so the search for their path is skipped. */
     if (section && cursor->binding->errors.count < BIND_ERRORS_MAX) {
         buf_str(&path, section->key->text);
         if (line)
@@ -153,13 +157,15 @@ static void merge_level(struct config_cursor *cursor, enum level level, struct m
                 continue;
 
             const struct config_source *last = find_source(sources, count, level, key);
+
+            /* The last definition is kept. An earlier one is a conflict, except for `tracing`. */
             if (last == source)
                 merged_add(out, cursor->binding->arena, mapping->pairs[i]);
             else if (!str_eq(key, STR("tracing")))
-                config_cursor_fail(cursor, 0, "%s%.*s is defined in both %.*s:%u and %.*s:%u",
-                                   level == LEVEL_GLOBAL ? "global." : "", STR_ARG(key),
-                                   STR_ARG(source->path), entry->key->line, STR_ARG(last->path),
-                                   find_entry(last, level, key)->key->line);
+                config_cursor_fail(
+                    cursor, /*line=*/0, "%s%.*s is defined in both %.*s:%u and %.*s:%u",
+                    level == LEVEL_GLOBAL ? "global." : "", STR_ARG(key), STR_ARG(source->path),
+                    entry->key->line, STR_ARG(last->path), find_entry(last, level, key)->key->line);
         }
     }
 }

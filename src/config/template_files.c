@@ -8,7 +8,7 @@
 
 bool template_files_parse(struct template_set *set, struct fs *fs, struct str glob, struct err *err)
 {
-    return template_files_parse_hashed(set, fs, glob, NULL, err);
+    return template_files_parse_hashed(set, fs, glob, /*delivery_hash=*/NULL, err);
 }
 
 bool template_files_parse_hashed(struct template_set *set, struct fs *fs, struct str glob,

@@ -68,6 +68,8 @@ static bool check(struct binding *binding, void *object, struct err *err)
     (void)binding;
     for (size_t i = 0; i < tracing->headers_count; i++) {
         struct str name = tracing->headers[i].name;
+
+        /* Only headers in Prometheus's form, a plain string, have restricted names. */
         if (tracing->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
             return err_set(err, ERR_INVALID,
                            "custom authorization header configuration is not yet supported");

@@ -101,6 +101,9 @@ static void forward_gossip_message(void *arg, struct str key, struct str bytes)
 static bool start_alertmanager(void *arg, struct err *err)
 {
     struct app *app = arg;
+
+    /* Gossip under the keys of the metrics process and of the supervisor bypasses the alert thread
+     * and goes to the supervisor. */
     const size_t n = prometheus_gossip_keys.n;
     struct str *keys = arena_alloc_array(&app->arena, n + 1, sizeof *keys);
     for (size_t i = 0; i < n; i++)
@@ -181,6 +184,8 @@ static bool start_supervisor(void *arg, struct err *err)
         return false;
 
     app->web.metrics_process = supervisor_web(app->supervisor);
+
+    /* Requests for /api/v1 are forwarded. early_v1 responds only to those that cannot be. */
     app->web.v1 = &app->early_v1;
     app->api.fetch = app->web.metrics_process->fetch;
     app->api.fetch_arg = app->web.metrics_process->arg;
@@ -303,6 +308,7 @@ static bool bind_listeners(struct app *app, struct err *err)
         log_warn("--web.user-header has no effect while roles are enabled",
                  LOG_STR("see", STR("access_control.proxy in the web configuration")));
 
+    /* The timeout is rounded up to milliseconds, because 0 would disable it. */
     int64_t timeout_ns = max_i64(app->options.web.timeout_ns, 0);
     struct buf timeout_text = { 0 };
     go_duration_write(&timeout_text, timeout_ns);
@@ -355,7 +361,7 @@ static bool set_external_url(struct app *app, struct err *err)
     struct str text = app->options.web.external_url;
     if (text.n == 0)
         text = arena_printf(&app->arena, "http://%.*s:%u/", STR_ARG(app->process.hostname),
-                            (unsigned)http_server_port(app->http.server, 0));
+                            (unsigned)http_server_port(app->http.server, /*listener=*/0));
 
     /* Stray quotes from a shell or a YAML file would otherwise be accepted as part of a path. */
     if (is_quote(text.p[0]) || is_quote(text.p[text.n - 1]))
@@ -376,6 +382,7 @@ static bool set_external_url(struct app *app, struct err *err)
         return err_wrap(err, "failed to determine external URL");
     }
 
+    /* Normalize the path to "" or "/a/b", so that links can be appended to the URL. */
     struct str path = url.path;
     while (path.n && path.p[path.n - 1] == '/')
         path.n--;
@@ -409,6 +416,8 @@ static void register_metrics(struct app *app)
 {
     struct metric_registry *registry = app->process.registry;
     metric_stats_init(web_metrics, web_metrics_count, &app->web.stats);
+
+    /* Only the main process exports the build. /metrics would add the two values otherwise. */
     if (!app->child.link)
         metric_registry_add(registry, &app->build_info, 1, &app->stats, NULL, NULL);
     gauge_set(&app->stats.build_info, 1);
@@ -507,6 +516,8 @@ static bool check_options(const struct options *flags, const struct features *fe
             check_positive("cluster reconnect interval", flags->cluster.reconnect_interval_ns,
                            err) &&
             check_positive("cluster reconnect timeout", flags->cluster.reconnect_timeout_ns, err);
+
+    /* The ratio has no effect in tocsin, but an invalid one is still an error. */
     if (ok && (has_prometheus || feature_on(features, FEATURE_AUTO_GOMEMLIMIT)) &&
         !(flags->inactive.auto_gomemlimit_ratio > 0 && flags->inactive.auto_gomemlimit_ratio <= 1))
         ok = err_set(err, ERR_INVALID,
@@ -533,6 +544,8 @@ static bool start_listening(struct app *app, struct err *err)
     return true;
 }
 
+/* Binds the ports. With the Alertmanager component, serving begins only in open_routes(). Without
+ * it, serving begins now, so that clients can follow the WAL replay. */
 static bool start_listeners(void *arg, struct err *err)
 {
     struct app *app = arg;
@@ -560,6 +573,8 @@ static bool open_routes(void *arg, struct err *err)
 
     web_open(&app->web);
     app->http.routes_open = true;
+
+    /* In combined mode, the supervisor decides when the server is ready. */
     if (!app->supervisor)
         report_ready(app);
     return true;
@@ -570,6 +585,8 @@ void app_close_routes(void *arg)
 {
     struct app *app = arg;
     atomic_store(&app->ready, false);
+
+    /* Startup did not complete, so reject the requests that are still waiting for it. */
     if (!app->http.routes_open)
         web_close(&app->web);
     if (app->http.server)
@@ -590,6 +607,8 @@ void app_create_runtime(struct app *app, const struct runtime_options *options)
 
     memory_budget_open(&app->memory, usable_limit_bytes(app));
     app->process.memory = app->memory.policy;
+
+    /* These metrics cover the whole server, so only the main process exports them. */
     if (!app->child.parent_fds)
         memory_budget_register(&app->memory, app->process.registry);
 }
@@ -699,18 +718,18 @@ static bool check_setup(struct app *app, const struct config *loaded, struct err
 static bool check_components(struct app *app, struct err *err)
 {
     struct config *config = NULL;
-    struct err own_error = { 0 }, metrics_error = { 0 };
-    bool own_ok = load_first(app, app_own_component(app), &config, &own_error);
-    if (own_ok && (!check_setup(app, config, err) ||
-                   (app->options.web.external_url.n && !set_external_url(app, err)))) {
+    struct err main_error = { 0 }, metrics_error = { 0 };
+    bool main_ok = load_first(app, app_main_component(app), &config, &main_error);
+    if (main_ok && (!check_setup(app, config, err) ||
+                    (app->options.web.external_url.n && !set_external_url(app, err)))) {
         config_release(config);
         return false;
     }
-    own_ok =
-        own_ok && check_and_print_config(config, &app->options, &app->process.features, &own_error);
+    main_ok = main_ok &&
+              check_and_print_config(config, &app->options, &app->process.features, &main_error);
     config_release(config);
     if (!app_is_combined(app))
-        return own_ok || err_copy(err, &own_error);
+        return main_ok || err_copy(err, &main_error);
 
     config = NULL;
     const bool metrics_ok =
@@ -718,11 +737,11 @@ static bool check_components(struct app *app, struct err *err)
         check_and_print_config(config, &app->options, &app->process.features, &metrics_error);
     config_release(config);
 
-    if (!own_ok)
-        load_error_add(err, CONFIG_ALERTMANAGER, err_text(&own_error));
+    if (!main_ok)
+        load_error_add(err, CONFIG_ALERTMANAGER, err_text(&main_error));
     if (!metrics_ok)
         load_error_add(err, CONFIG_PROMETHEUS, err_text(&metrics_error));
-    return own_ok && metrics_ok;
+    return main_ok && metrics_ok;
 }
 
 /* Performs the startup work that must precede the runtime. */
@@ -743,6 +762,8 @@ static bool prepare(struct app *app, const struct config *config, struct err *er
     if (app->has_alerts)
         set_alerts_budget(app);
 
+    /* The broker process has two jobs: it opens log files for a sandboxed server, and it starts the
+     * metrics process. A server that needs neither has no broker. */
     const struct server_broker_options broker = {
         .load = app->options.sandbox ? load_for_broker : NULL,
         .child_main = app_is_combined(app) ? metrics_process_main : NULL,
@@ -788,7 +809,7 @@ int app_run(const struct options *options, const char *commit)
     if (ok && options->config_check)
         ok = check_components(app, &err);
     else if (ok)
-        ok = load_first(app, app_own_component(app), &config, &err) &&
+        ok = load_first(app, app_main_component(app), &config, &err) &&
              check_setup(app, config, &err) && prepare(app, config, &err);
 
     int code = ok ? 0 : 1;

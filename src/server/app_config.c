@@ -64,7 +64,7 @@ void app_find_components(struct app *app)
     arena_deinit(&arena);
 }
 
-enum config_scope app_own_component(const struct app *app)
+enum config_scope app_main_component(const struct app *app)
 {
     return app->has_alerts ? CONFIG_ALERTMANAGER : CONFIG_PROMETHEUS;
 }
@@ -79,6 +79,7 @@ static bool check_same_components(const struct app *app, const struct config *co
     if (!changed)
         return true;
 
+    /* The message names only one component, even if both have changed. */
     const enum config_scope component = changed == CONFIG_BOTH ? CONFIG_ALERTMANAGER : changed;
     return err_set(
         err, ERR_INVALID,
@@ -166,7 +167,7 @@ bool app_load_for_reload(void *arg, struct config **config, struct err *err)
 {
     struct app *app = arg;
     auto_reload_reading(app->auto_reload);
-    if (app_load(app, file_snapshot_fs(app->files), app_own_component(app), config, err)) {
+    if (app_load(app, file_snapshot_fs(app->files), app_main_component(app), config, err)) {
         auto_reload_watch(app->auto_reload, *config);
         return true;
     }
@@ -195,13 +196,15 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 {
     struct app *app = arg;
     (void)at;
-    load_status_set(app->process.load_status, app_own_component(app), clock_wall_ms(),
+    load_status_set(app->process.load_status, app_main_component(app), clock_wall_ms(),
                     ok ? NULL : reload_error(app->process.reload));
 
     if (app->supervisor && ok)
         supervisor_set_alerting_files(app->supervisor, app->files);
     if (app->supervisor)
         configure_metrics(app, app->files);
+
+    /* Clear the snapshot, so that the next reload reads the disk again. */
     file_snapshot_decode(app->files, STR_EMPTY);
 }
 
@@ -209,8 +212,8 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 static void retry_load(void *arg)
 {
     struct app *app = arg;
-    if (load_status_failing(app->process.load_status) & app_own_component(app)) {
-        reload_request(app->process.reload, NULL);
+    if (load_status_failing(app->process.load_status) & app_main_component(app)) {
+        reload_request(app->process.reload, /*request=*/NULL);
         return;
     }
 

@@ -43,7 +43,7 @@ struct app {
         size_t listeners_count;
         size_t bodies_bytes_max;  /* The limit for request and response bodies; 0: the default. */
         size_t buffers_bytes_max; /* The limit for the buffers of connections; 0: none. */
-        bool routes_open;
+        bool routes_open;         /* web_open() has been called. */
     } http;
     struct api api;
     struct web web;
@@ -88,7 +88,7 @@ MUST_CHECK bool app_load(const struct app *app, struct fs *fs, enum config_scope
                          struct config **config, struct err *err);
 
 /* Returns the component that the main process runs. */
-enum config_scope app_own_component(const struct app *app);
+enum config_scope app_main_component(const struct app *app);
 
 /* Callbacks of the main process for reload_options.load, and for the component that records the
  * results of reloads, passes them to the metrics process and watches the files.

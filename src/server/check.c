@@ -64,6 +64,8 @@ static bool check_advertised(struct str address, struct err *err)
     struct str host, port;
     const char *why;
     struct gossip_addr parsed;
+
+    /* Without a host, the address is chosen at startup and cannot be checked here. */
     bool deduced = address.n == 0 || (host_port_split(address, &host, &port, &why) && host.n == 0);
     return deduced || gossip_addr_parse(address, &parsed) ||
            err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(address));
@@ -183,6 +185,7 @@ static bool check_file(struct str path, struct err *err)
     buf_str(&c_path, path);
     bool ok = path.n == 0 || access(c_path.p, W_OK) == 0;
     if (!ok && errno == ENOENT) {
+        /* Check the parent directory instead: "a/b" becomes "a/.", and "b" becomes ".". */
         size_t slash = str_rfind_byte(path, '/');
         buf_truncate(&c_path, slash == STR_NPOS ? 0 : slash + 1);
         buf_byte(&c_path, '.');
@@ -285,6 +288,8 @@ static bool report_prometheus(const struct config *config, const struct options 
         printf("%s%s", separator, sections[i].name);
         separator = ", ";
     }
+
+    /* The separator is a comma only if a section has opened the parenthesis. */
     printf("%s\n  data: %.*s\n", separator[0] == ',' ? ")" : "", STR_ARG(flags->tsdb.path));
 
     static const char *const data_files[] = { "lock", "wal", "chunks_head", "wbl", NULL };
@@ -367,7 +372,7 @@ bool check_and_print_config(const struct config *config, const struct options *f
         (config->excluded != CONFIG_PROMETHEUS && !report_prometheus(config, flags, err)))
         return false;
 
-    struct err secret = { 0 };
-    secret_files_check(config, report_secret_error, &secret);
-    return secret.code == ERR_NONE || err_copy(err, &secret);
+    struct err secret_error = { 0 };
+    secret_files_check(config, report_secret_error, &secret_error);
+    return secret_error.code == ERR_NONE || err_copy(err, &secret_error);
 }

@@ -136,6 +136,8 @@ static bool start_listener(void *arg, struct err *err)
     struct http_url url;
     app_prepare_web(app);
     app->web.is_metrics_process = true;
+
+    /* Only the gRPC port needs the web configuration. The main process authorizes HTTP requests. */
     app->http.access = web_access_watch(
         fs_posix(), app->options.grpc.address.n ? app->options.web.config_file : STR_EMPTY);
     app->process.web = app->http.access;
@@ -248,6 +250,8 @@ int metrics_process_main(void *arg, const int *fds)
         return 1;
 
     app->child.parent_fds = fds;
+
+    /* The state is a copy of the main process's, which runs the Alertmanager component. */
     app->has_alerts = false;
     app->process.load_alerting_config = load_alerting_config;
     crypto_random(&app->process.seed, sizeof app->process.seed);
@@ -265,5 +269,5 @@ int metrics_process_main(void *arg, const int *fds)
         { app, .serve = begin_reports, .drain = end_reports },
         { app, .serve = open_routes, .drain = app_close_routes },
     };
-    return app_run_components(app, components, ARRAY_LEN(components), NULL);
+    return app_run_components(app, components, ARRAY_LEN(components), /*config=*/NULL);
 }

@@ -76,7 +76,8 @@ struct str_list server_sandbox_dirs(struct arena *a, const struct options *flags
     /* The shipper reports an invalid bucket later. */
     struct objstore *bucket = NULL;
     struct err ignored = { 0 };
-    if (shipper_service_open_bucket(flags, NULL, fs_posix(), &bucket, &ignored) && bucket)
+    if (shipper_service_open_bucket(flags, /*config=*/NULL, fs_posix(), &bucket, &ignored) &&
+        bucket)
         dirs[n++] = arena_str(a, objstore_dir(bucket));
     objstore_free(bucket);
     return (struct str_list){ dirs, n };
@@ -88,6 +89,8 @@ static struct str resolved_path(struct arena *a, struct str path)
     char resolved[PATH_MAX];
     if (!realpath(arena_cstr(a, path), resolved))
         return STR_EMPTY;
+
+    /* Only the root directory, whose path has one byte, already ends with a slash. */
     return arena_printf(a, "%s%s", resolved, resolved[1] ? "/" : "");
 }
 
@@ -100,6 +103,9 @@ void server_sandbox_warn_of_writable_config(const struct options *flags,
         const struct str dir = resolved_path(&a, writable_dirs.v[i]);
         for (size_t k = 0; dir.n && k < flags->config_files.n; k++) {
             const struct str file = flags->config_files.v[k];
+
+            /* If the file is a symbolic link, either its target or the link itself could be
+             * replaced. */
             if (str_starts(resolved_path(&a, file), dir) ||
                 str_starts(resolved_path(&a, fs_dir_of(file)), dir))
                 log_warn("Configuration file is in a writable directory, which defeats the sandbox",

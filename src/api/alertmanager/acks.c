@@ -101,6 +101,8 @@ static void on_stored(struct api_op *op)
     api_body_end(call);
 }
 
+/* An uncertain alert counts as firing: it may have ended only because its source could not
+ * report. */
 static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
 {
     return row->uncertain || wire_time_cmp(row->ends_at, now) > 0;
@@ -112,7 +114,7 @@ static void on_alerts(struct api_op *op)
     struct api_call *call = op->user;
     struct ack_call *state = op->state;
     const struct ack_request *request = &state->request;
-    if (!api_op_ok(op, 500, NULL))
+    if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
     fingerprint *firing =

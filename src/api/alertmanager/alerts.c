@@ -43,6 +43,8 @@ static bool is_suppressed(const struct dispatch_alert_row *row)
 
 bool listing_matches(struct listing *listing, const struct dispatch_alert_row *row)
 {
+    /* An alert that has ended is left out, unless its end is uncertain and the listing shows
+     * those. */
     if (!(row->uncertain && listing->shows.uncertain) &&
         wire_time_cmp(row->ends_at, listing->now) < 0)
         return false;
@@ -208,8 +210,9 @@ static void select_groups(struct listing *listing)
 
     qsort(listing->selected.groups, listing->selected.groups_count,
           sizeof *listing->selected.groups, by_group);
-    collect_receivers(
-        listing); /* Muted groups contribute their receivers even if they are not shown. */
+
+    /* Muted groups contribute their receivers even if they are not shown. */
+    collect_receivers(listing);
 
     size_t shown = 0;
     for (size_t g = 0; g < listing->selected.groups_count; g++)
@@ -303,6 +306,8 @@ static void write_receiver_name(struct json_writer *w, struct str name)
     jw_object_end(w);
 }
 
+/* Within a group, an alert lists the receivers of the selected groups that contain it. Otherwise it
+ * lists those of all its routes. */
 static void write_receivers(struct listing *listing, uint32_t index, bool grouped)
 {
     const struct dispatch_alert_row *row = &listing->view->alerts[index];
@@ -336,7 +341,7 @@ void listing_write_alert(struct listing *listing, uint32_t index,
     write_literal(w, STR("\","));
     write_status(w, row, group ? group->muted_by : NULL, group ? group->muted_by_count : 0);
     write_literal(w, STR(",\"updatedAt\":\""));
-    write_time(w, &listing->updated_at, row->updated_at, 0);
+    write_time(w, &listing->updated_at, row->updated_at, /*offset_s=*/0);
     write_literal(w, STR("\","));
 
     if (alert->schema->generator_url.n) {
@@ -395,7 +400,7 @@ static void write_row(struct listing *listing, size_t total)
         for (size_t i = 0; i < PREFETCH_BYTES; i += PREFETCH_STRIDE)
             __builtin_prefetch(alert + i);
     }
-    listing_write_alert(listing, listing->selected.rows[listing->cursor.item], NULL);
+    listing_write_alert(listing, listing->selected.rows[listing->cursor.item], /*group=*/NULL);
 }
 
 /* Writes the next chunk of the response. The first call also selects and sorts the items. */
@@ -475,10 +480,10 @@ bool listing_begin(struct api_call *call, struct listing *listing)
     listing->api = call->api;
     listing->arena = call->req->arena;
     arena_init(&listing->scratch, ARENA_NO_LIMIT);
-    listing->shows.active = api_param_bool(call, STR("active"), true);
-    listing->shows.silenced = api_param_bool(call, STR("silenced"), true);
-    listing->shows.inhibited = api_param_bool(call, STR("inhibited"), true);
-    listing->shows.muted = api_param_bool(call, STR("muted"), true);
+    listing->shows.active = api_param_bool(call, STR("active"), /*fallback=*/true);
+    listing->shows.silenced = api_param_bool(call, STR("silenced"), /*fallback=*/true);
+    listing->shows.inhibited = api_param_bool(call, STR("inhibited"), /*fallback=*/true);
+    listing->shows.muted = api_param_bool(call, STR("muted"), /*fallback=*/true);
     listing->config = call->config ? config_retain(call->config) : NULL;
 
     if (api_param_matchers(call, STR("filter"), &listing->filters, &err) &&
@@ -499,10 +504,10 @@ static void start_listing(struct api_call *call, bool groups)
 
 void api_get_alerts(struct api_call *call)
 {
-    start_listing(call, false);
+    start_listing(call, /*groups=*/false);
 }
 
 void api_get_groups(struct api_call *call)
 {
-    start_listing(call, true);
+    start_listing(call, /*groups=*/true);
 }

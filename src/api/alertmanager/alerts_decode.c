@@ -41,8 +41,8 @@ struct decoder {
     size_t capacity;
 };
 
-/* Returns true if Go's url.ParseRequestURI would accept uri without its fragment. The query can be as
- * long as a rule expression, so it is only checked for control characters. */
+/* Returns true if Go's url.ParseRequestURI would accept uri without its fragment. The query can be
+ * as long as a rule expression, so it is only checked for control characters. */
 static bool uri_valid(struct arena *arena, struct str uri)
 {
     struct http_url url;
@@ -54,8 +54,8 @@ static bool uri_valid(struct arena *arena, struct str uri)
     return http_url_parse_request(arena, str_sub(uri, 0, str_find_byte(uri, '?')), &url, &err);
 }
 
-/* Appends the members of a JSON object to pairs. Returns false if the value is null, which clears the
- * set. */
+/* Appends the members of a JSON object to pairs. Returns false if the value is null, which clears
+ * the set. */
 static bool read_pairs(struct decoder *decoder, struct pairs *pairs)
 {
     struct json_reader *reader = &decoder->json;
@@ -113,8 +113,8 @@ static int by_name_and_position(const void *a, const void *b)
     return order ? order : (x > y) - (x < y);
 }
 
-/* Returns a copy of the annotations in the arena, sorted by name and with the last of any duplicates.
- * labels_normalize() is unsuitable because it drops empty values. */
+/* Returns a copy of the annotations in the arena, sorted by name and with the last of any
+ * duplicates. labels_normalize() is unsuitable because it drops empty values. */
 static struct labels sorted_annotations(struct decoder *decoder)
 {
     const size_t count = decoder->annotations.n;
@@ -209,14 +209,15 @@ static void add_alert(struct decoder *decoder, const struct posted_alert *posted
         return;
     }
 
+    /* The labels are still in the decoder's array, which the next alert overwrites. */
     spec.labels = copy_pairs(decoder->arena, spec.labels);
     ARENA_RESERVE(decoder->arena, decoder->specs, decoder->capacity, decoder->out->specs_count + 1);
     decoder->out->specs = decoder->specs;
     decoder->specs[decoder->out->specs_count++] = spec;
 }
 
-/* Checks one alert against the schema and records the error in *schema_error. Such an error rejects the
- * whole body. */
+/* Checks one alert against the schema and records the error in *schema_error. Such an error rejects
+ * the whole body. */
 static void check_schema(struct decoder *decoder, const struct posted_alert *posted, size_t index,
                          struct api_rejection *schema_error)
 {

@@ -162,7 +162,7 @@ static void write_component(struct json_writer *w, const struct api_op *op,
         return;
 
     struct buf at = { 0 };
-    api_datetime_write(&at, wire_time_from_ms(result.at), 0);
+    api_datetime_write(&at, wire_time_from_ms(result.at), /*offset_s=*/0);
     jw_object(w);
     jw_kv(w, STR("name"), str_c(config_scope_name(component)));
     jw_kv_bool(w, STR("ok"), result.error.n == 0);
@@ -268,17 +268,19 @@ static void on_nodes(struct api_op *op)
     struct api_call *call = op->user;
     struct json_writer w;
     bool consistent = true;
-    if (!api_op_ok(op, 503, NULL))
+    if (!api_op_ok(op, 503, /*end=*/NULL))
         return;
 
-    struct majority majority = { .silences =
-                                     majority_value(op, 0, votes_on_silences, silences_of) };
+    struct majority majority = { .silences = majority_value(op, /*shard=*/0, votes_on_silences,
+                                                            silences_of) };
     api_body_begin(call, &w);
     jw_object(&w);
     jw_kv(&w, STR("status"), op->cluster.status);
     jw_key_array(&w, STR("replicas"));
     for (size_t i = 0; i < op->nodes_count; i++) {
         const struct api_node *node = &op->nodes[i];
+
+        /* Consecutive replicas of one shard have the same majority, so it is not computed again. */
         if (i == 0 || node->shard != op->nodes[i - 1].shard) {
             majority.config = majority_value(op, node->shard, votes_on_config, config_of);
             majority.rules = majority_value(op, node->shard, votes_on_rules, rules_of);

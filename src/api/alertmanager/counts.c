@@ -197,11 +197,13 @@ static void count_history(struct activity *activity, struct history_view *histor
     struct map64 ended = { 0 }; /* Maps a fingerprint to the mask of hours up to its resolution. */
     struct history_event event;
     while (history_view_next(history, &activity->scratch, &event)) {
+        /* Events before the first hour matter only as the start of an alert that ended later. */
         if (event.at < activity->from && ended.count == 0)
             break;
 
         const fingerprint fp = labels_fingerprint(event.labels);
         if (event.kind == HISTORY_RESOLVED) {
+            /* Adding an hour includes the hour in which the alert ended. */
             const uintptr_t until_end =
                 hours_before(activity, history_happened_at(&event) + HOUR_MS);
             if (until_end)
@@ -220,6 +222,8 @@ static void count_history(struct activity *activity, struct history_view *histor
 static void write_activity(struct counts_request *request)
 {
     const struct dispatch_view *view = request->listing.view;
+
+    /* The extra millisecond puts the current time inside the last hour. */
     struct activity activity = { .from =
                                      wire_time_to_ms(request->listing.now) + 1 - HOURS * HOUR_MS,
                                  .tree = view->routes };
@@ -242,6 +246,8 @@ static void write_activity(struct counts_request *request)
         const struct alert *alert = view->alerts[i].alert;
         wall_ms end = wire_time_to_ms(
             is_firing(request, &view->alerts[i]) ? request->listing.now : view->alerts[i].ends_at);
+
+        /* The mask covers the hours from that of the start to that of the end, both inclusive. */
         count_hours(&activity, alert->fp, alert_labels(alert, &activity.scratch),
                     hours_before(&activity, end + HOUR_MS) &
                         ~hours_before(&activity, wire_time_to_ms(alert->starts_at)));

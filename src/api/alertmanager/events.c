@@ -66,8 +66,11 @@ struct labels listing_event_labels(struct arena *arena, const struct history_eve
 {
     struct matchers matchers;
     struct err err = { 0 };
-    if (!event->receiver.n ||
-        !matchers_parse(arena, MATCHER_UTF8, labels_of_key(event->group), &matchers, NULL, &err))
+
+    /* An event with a receiver concerns a group. Its labels are stored only in the group key, which
+     * has the syntax of matchers. */
+    if (!event->receiver.n || !matchers_parse(arena, MATCHER_UTF8, labels_of_key(event->group),
+                                              &matchers, /*notice=*/NULL, &err))
         return event->labels;
 
     struct label *pairs = arena_alloc_array(arena, matchers.n, sizeof *pairs);
@@ -192,6 +195,7 @@ static bool labels_pass(const struct matchers *matchers, const struct history_ev
 static bool matches_filter(const struct event_query *query, const struct history_event *event,
                            struct labels labels)
 {
+    /* Stays true only if every alert of the notification is known not to match. */
     bool all_known = query->filters.n && event->receiver.n && history_list_is_complete(event);
     for (size_t i = 0;
          query->filters.n && i < history_list_count(event) && i < event->count - event->truncated;
@@ -334,6 +338,8 @@ static void index_alerts(struct api_op *op)
 
     arena_deinit(&scratch);
     history_view_free(op->history);
+
+    /* This pass has consumed the view, so the second one needs a new view. */
     api_submit(op->user, API_HISTORY, write_events);
 }
 
@@ -343,7 +349,7 @@ static bool read_time(struct api_call *call, struct str name, int64_t *ms)
     struct wire_time t;
     if (text.n == 0)
         return true;
-    if (!rfc3339_parse(text, &t, NULL))
+    if (!rfc3339_parse(text, &t, /*offset_s=*/NULL))
         return api_respond_bad(call, arena_printf(call->req->arena,
                                                   "%.*s: a time such as 2026-01-31T12:00:00Z",
                                                   STR_ARG(name)));
@@ -356,9 +362,9 @@ void api_get_events(struct api_call *call)
     struct event_query *query = ARENA_NEW(call->req->arena, struct event_query);
     query->kind = http_param_get(&call->params, STR("kind"));
     query->receiver = http_param_get(&call->params, STR("receiver"));
-    query->latest = api_param_bool(call, STR("latest"), false);
-    query->failed = api_param_bool(call, STR("failed"), false);
-    query->with_names = api_param_bool(call, STR("alertNames"), false);
+    query->latest = api_param_bool(call, STR("latest"), /*fallback=*/false);
+    query->failed = api_param_bool(call, STR("failed"), /*fallback=*/false);
+    query->with_names = api_param_bool(call, STR("alertNames"), /*fallback=*/false);
     query->limit = LIMIT_DEFAULT;
     query->to = INT64_MAX;
 

@@ -1,7 +1,7 @@
 /* GET /api/v2/tocsin/heartbeats lists the configured heartbeats with their state.
  *
- * POST /api/v2/tocsin/heartbeats/<name> pings one. The body is ignored, so the URL can be the target
- * of another server's webhook. A ping is persisted like a posted alert. */
+ * POST /api/v2/tocsin/heartbeats/<name> pings one. The body is ignored, so the URL can be the
+ * target of another server's webhook. A ping is persisted like a posted alert. */
 #include "api/api.h"
 
 static struct str state_name(const struct heartbeat_status *heartbeat)
@@ -14,7 +14,7 @@ static struct str state_name(const struct heartbeat_status *heartbeat)
 static void on_heartbeats(struct api_op *op)
 {
     struct api_call *call = op->user;
-    if (!api_op_ok(op, 500, NULL))
+    if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
     struct json_writer writer;
@@ -44,7 +44,7 @@ void api_get_heartbeats(struct api_call *call)
 
 static void on_ping_stored(struct api_op *op)
 {
-    if (api_op_ok(op, 500, NULL))
+    if (api_op_ok(op, 500, /*end=*/NULL))
         api_respond_empty(op->user, 200);
 }
 

@@ -6,6 +6,8 @@
 void api_get_session(struct api_call *call)
 {
     struct json_writer w;
+
+    /* Without roles or an authenticating proxy, the user is the name from basic authentication. */
     struct str user = call->user, password;
     if (!user.n &&
         !http_basic_parse(call->req->arena, http_request_header(call->req, STR("Authorization")),

@@ -189,6 +189,8 @@ bool silence_decode(struct arena *arena, struct str body, struct silence_spec *s
             arena_printf(arena, "parsing silence body from \"\" failed, because %s", err.text));
 
     struct str missing = first_missing(arena, &posted);
+
+    /* Errors are reported in the order of the members, and these three precede `matchers`. */
     bool lacks_earlier_member = !posted.has_comment || !posted.has_created_by || !posted.has_ends;
     if (posted.has_matchers && posted.matchers_count == 0 && !lacks_earlier_member)
         return api_reject(rejection, 422, API_CODE_TOO_FEW_ITEMS,

@@ -3,8 +3,8 @@
 
 #include "model/duration.h"
 
-/* Only an equality with a value counts. A regular expression, a negation or an empty value can match
- * almost every alert. */
+/* Only an equality with a value counts. A regular expression, a negation or an empty value can
+ * match almost every alert. */
 static bool selects_one_value(const struct matchers *set, struct str label)
 {
     for (size_t i = 0; i < set->n; i++)

@@ -1,6 +1,6 @@
-/* Applies the `silence_policy` of the web configuration to a silence that a client posts. The policy
- * does not apply to acknowledgements, to expiring a silence, or to silences that arrive from peers.
- */
+/* Applies the `silence_policy` of the web configuration to a silence that a client posts. The
+ * policy does not apply to acknowledgements, to expiring a silence, or to silences that arrive from
+ * peers. */
 #ifndef TOCSIN_API_ALERTMANAGER_SILENCE_POLICY_H
 #define TOCSIN_API_ALERTMANAGER_SILENCE_POLICY_H
 

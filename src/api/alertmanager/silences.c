@@ -138,9 +138,9 @@ void api_get_silences(struct api_call *call)
     struct silence_listing *listing = ARENA_NEW(call->req->arena, struct silence_listing);
     listing->call = call;
     listing->arena = call->req->arena;
-    listing->wanted[SILENCE_ACTIVE] = api_param_bool(call, STR("active"), true);
-    listing->wanted[SILENCE_PENDING] = api_param_bool(call, STR("pending"), true);
-    listing->wanted[SILENCE_EXPIRED] = api_param_bool(call, STR("expired"), true);
+    listing->wanted[SILENCE_ACTIVE] = api_param_bool(call, STR("active"), /*fallback=*/true);
+    listing->wanted[SILENCE_PENDING] = api_param_bool(call, STR("pending"), /*fallback=*/true);
+    listing->wanted[SILENCE_EXPIRED] = api_param_bool(call, STR("expired"), /*fallback=*/true);
     call->op.state = listing;
     if (api_param_filter(call, &listing->filters))
         api_submit(call, API_SILENCES, on_silences);
@@ -155,7 +155,7 @@ static void on_silence(struct api_op *op)
         api_respond_no_silence(call);
         return;
     }
-    if (!api_op_ok(op, 500, NULL))
+    if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
     /* Responding frees op, so keep the pointer for the release below. */

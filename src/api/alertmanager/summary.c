@@ -20,12 +20,12 @@
 
 #include <stdlib.h>
 
-#define EXAMPLES       3
-#define ALERTS_DEFAULT 200
-#define BY_MAX         16
-#define WORDS_MAX      16
-#define SEVERITIES_MAX 16
-#define NAMES_MAX      100
+#define EXAMPLES         3
+#define ALERTS_DEFAULT   200
+#define BY_LABELS_MAX    16
+#define SEARCH_WORDS_MAX 16
+#define SEVERITIES_MAX   16
+#define NAMES_MAX        100
 
 /* ---- Groups ---- */
 
@@ -51,9 +51,9 @@ struct summary {
     bool shows_acknowledged;
 
     /* Search terms. Each must occur in a label or annotation value. */
-    struct str words[WORDS_MAX];
+    struct str words[SEARCH_WORDS_MAX];
     size_t words_count;
-    struct str by[BY_MAX];
+    struct str by[BY_LABELS_MAX];
     size_t by_count;
     bool regroups;                       /* The groups are defined by `by` instead of the routes. */
     uint64_t wanted_group, wanted_alert; /* A value of 0 selects all. */
@@ -194,6 +194,8 @@ static void add_alerts(struct summary *summary, const struct dispatch_group_row 
     for (size_t i = 0; i < row->alerts_count; i++) {
         const uint32_t index = row->alerts[i];
         const struct dispatch_alert_row *alert_row = &summary->listing.view->alerts[index];
+
+        /* With `by`, an alert that is on several routes must enter its group only once. */
         if (summary->regroups && (seen[index] || api_cancelled(summary->listing.call)))
             continue;
         if (!alert_matches(summary, alert_row))
@@ -293,6 +295,7 @@ static void write_shared(struct summary *summary, const struct summary_group *gr
             tally_pair(&names, &pairs, &scratch, &label);
     }
 
+    /* The extra element receives the NULL that ends the iteration. */
     struct tally **tallies = arena_alloc_array(&scratch, names.count + 1, sizeof *tallies);
     while ((tallies[count] = map_next(&names, &cursor)) != NULL)
         count++;
@@ -337,7 +340,7 @@ static void write_alerts(struct summary *summary, const struct summary_group *gr
     jw_key_array(&summary->listing.json, str_c(key));
     for (size_t i = 0;
          i < group->alerts_count && i < limit && !api_cancelled(summary->listing.call); i++)
-        listing_write_alert(&summary->listing, group->alerts[i], NULL);
+        listing_write_alert(&summary->listing, group->alerts[i], /*group=*/NULL);
     jw_array_end(&summary->listing.json);
 }
 
@@ -359,8 +362,8 @@ static void write_severities(struct summary *summary, const struct summary_group
     map_deinit(&seen);
 }
 
-/* Splits a group by alert name and writes a summary and a few alerts for each name. Writes nothing if
- * the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has
+/* Splits a group by alert name and writes a summary and a few alerts for each name. Writes nothing
+ * if the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has
  * their total number. */
 static void write_alert_names(struct summary *summary, const struct summary_group *group)
 {
@@ -544,6 +547,7 @@ static void write_groups_response(struct summary *summary, struct json_writer *w
 
 static void write_alerts_response(struct summary *summary, struct json_writer *w)
 {
+    /* An unknown ID yields an empty list, because the group may have just resolved. */
     struct summary_group none = { 0 }, *group = &none;
     for (size_t i = 0; i < summary->groups_count; i++)
         if (summary->groups[i].id == summary->wanted_group)
@@ -603,9 +607,9 @@ static void start_request(struct api_call *call, struct summary *summary,
                           void (*write)(struct summary *summary, struct json_writer *w))
 {
     summary->write = write;
-    summary->shows_acknowledged = api_param_bool(call, STR("acknowledged"), true);
+    summary->shows_acknowledged = api_param_bool(call, STR("acknowledged"), /*fallback=*/true);
     struct str rest = http_param_get(&call->params, STR("search")), word;
-    while (str_split(&rest, ' ', &word) && summary->words_count < WORDS_MAX)
+    while (str_split(&rest, ' ', &word) && summary->words_count < SEARCH_WORDS_MAX)
         if (word.n)
             summary->words[summary->words_count++] = word;
 
@@ -619,7 +623,7 @@ static void read_by(struct api_call *call, struct summary *summary)
 {
     struct str rest = http_param_get(&call->params, STR("by")), name;
     summary->regroups = http_param_has(&call->params, STR("by"));
-    while (str_split(&rest, ',', &name) && summary->by_count < BY_MAX)
+    while (str_split(&rest, ',', &name) && summary->by_count < BY_LABELS_MAX)
         if (str_trim(name).n)
             summary->by[summary->by_count++] = str_trim(name);
 }

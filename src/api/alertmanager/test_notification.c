@@ -1,5 +1,5 @@
-/* POST /api/v2/tocsin/receivers/test renders a notification with one made-up alert for a receiver of
- * the loaded configuration, and optionally sends it.
+/* POST /api/v2/tocsin/receivers/test renders a notification with one made-up alert for a receiver
+ * of the loaded configuration, and optionally sends it.
  *
  * Each integration gets one attempt on the send thread, without retries. The attempts bypass the
  * dispatcher, so they leave no trace in the alerts, the notification log or the history. */
@@ -79,8 +79,8 @@ bool test_request_parse(struct arena *arena, struct str body, struct test_reques
     return request->receiver.n || err_set(err, ERR_INVALID, "receiver: a name is required");
 }
 
-/* Returns the route that provides the grouping and the route labels. That is a route to the receiver,
- * preferably one that matches the labels, or else the root. */
+/* Returns the route that provides the grouping and the route labels. That is a route to the
+ * receiver, preferably one that matches the labels, or else the root. */
 static const struct route *route_for(struct arena *arena, const struct route_tree *tree,
                                      const struct test_request *request)
 {
@@ -100,8 +100,8 @@ static const struct route *route_for(struct arena *arena, const struct route_tre
     return route_tree_at(tree, 0);
 }
 
-/* The group key differs from that of any real group. Services such as PagerDuty identify an incident
- * by it, so a test could otherwise resolve a real incident. */
+/* The group key differs from that of any real group. Services such as PagerDuty identify an
+ * incident by it, so a test could otherwise resolve a real incident. */
 static struct notification *notification_of(const struct test_request *request,
                                             const struct dispatch_view *view, struct wire_time now)
 {
@@ -112,7 +112,8 @@ static struct notification *notification_of(const struct test_request *request,
                                      .generator_url = view->receivers->external_url,
                                      .starts_at = wire_time_add_ms(now, -60 * 1000) };
     struct notification_alert *alert = ARENA_NEW(&notification->arena, struct notification_alert);
-    *alert = (struct notification_alert){ alert_new(NULL, &spec), now, request->resolved };
+    *alert =
+        (struct notification_alert){ alert_new(/*schemas=*/NULL, &spec), now, request->resolved };
 
     notification->alerts = alert;
     notification->alerts_count = 1;
@@ -198,7 +199,7 @@ static void on_view(struct api_op *op)
     struct test_call *state = op->state;
     struct dispatch_view *view = op->view;
     const struct str name = state->request.receiver;
-    if (!api_op_ok(op, 500, NULL))
+    if (!api_op_ok(op, 500, /*end=*/NULL))
         return;
 
     for (size_t i = 0; view && i < view->receivers->n; i++)

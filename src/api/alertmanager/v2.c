@@ -148,6 +148,8 @@ static void post_alerts(struct api_call *call)
     call->op.specs = decoded->specs;
     call->op.specs_count = decoded->specs_count;
     call->op.state = decoded;
+
+    /* With nothing to store, respond as if the backend had succeeded. */
     if (decoded->specs_count == 0) {
         call->op.ok = true;
         call->op.user = call;

@@ -30,7 +30,7 @@
 struct attempt { /* A notification attempt from the history. at is 0 if there was none. */
     wall_ms at;
     struct history_event event;
-    enum history_part part;
+    enum history_part part; /* Whether and how the attempt included the alert. */
 };
 struct integration_state { /* The newest attempt of each kind for one integration of one group. */
     struct integration_state *next;
@@ -63,7 +63,7 @@ struct route_path {
 
 /* One alert, or label set, that the response explains. */
 struct subject {
-    const struct dispatch_alert_row *row; /* NULL if no firing alert has the labels. */
+    const struct dispatch_alert_row *firing; /* NULL if no firing alert has the labels. */
 
     wall_ms starts_at; /* The start time that the client reported. */
 
@@ -73,10 +73,10 @@ struct subject {
     /* When the last alert with the labels resolved, or 0 if it is firing or unknown. */
     wall_ms resolved_at;
     wall_ms period_start; /* Notifications before this time belong to an earlier firing period. */
-    bool expired;
+    bool expired;         /* It ended because no client resent it. */
 
     /* The alert may have been in a notification of a group that it no longer belongs to. */
-    bool unlisted;
+    bool maybe_notified;
     fingerprint fp;
 
     /* The integrations of the current routes, followed by those of former routes. */
@@ -95,14 +95,14 @@ struct why {
     struct listing listing;
     struct subject subjects[ALERTS_MAX];
     size_t subjects_count, matching_count;
-    fingerprint wanted; /* A value of 0 selects any matching alert. */
+    fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
     struct silence_view *silences;
 };
 
 static void append_time(struct buf *text, const char *prefix, wall_ms t)
 {
     buf_c(text, prefix);
-    api_datetime_write(text, wire_time_from_ms(t), 0);
+    api_datetime_write(text, wire_time_from_ms(t), /*offset_s=*/0);
 }
 
 static const struct dispatch_alert_row *row_of(const struct dispatch_view *view, fingerprint fp)
@@ -127,9 +127,10 @@ static void write_silence(struct buf *text, const struct silence *silence)
 static struct str describe_ack(struct why *why, const struct ack_index *acks,
                                const struct subject *subject)
 {
-    const struct ack *ack = subject->row ? ack_index_find(acks, subject->row->alert->fp,
-                                                          subject->row->began_at, why->listing.now)
-                                         : NULL;
+    const struct ack *ack = subject->firing
+                                ? ack_index_find(acks, subject->firing->alert->fp,
+                                                 subject->firing->began_at, why->listing.now)
+                                : NULL;
     if (!ack)
         return STR_EMPTY;
 
@@ -184,11 +185,11 @@ static struct str describe_muting(struct why *why, const struct subject *subject
             silence_matches(why->silences->v[i], subject->labels))
             write_silence(&text, why->silences->v[i]);
 
-    bool inhibited = subject->row && subject->row->inhibited;
+    bool inhibited = subject->firing && subject->firing->inhibited;
     const struct dispatch_alert_row *source = NULL;
     if (inhibited)
-        source = row_of(why->listing.view, subject->row->inhibited_by);
-    else if (!subject->row)
+        source = row_of(why->listing.view, subject->firing->inhibited_by);
+    else if (!subject->firing)
         source = find_inhibiting_alert(why, subject->labels);
     if (inhibited || source)
         buf_printf(&text, "%san inhibition rule", text.n ? ", " : "");
@@ -234,13 +235,14 @@ static void find_subjects(const struct api_call *call, struct why *why)
     const struct dispatch_view *view = why->listing.view;
     for (size_t i = 0; i < view->alerts_count; i++) {
         const struct dispatch_alert_row *row = &view->alerts[i];
-        if ((why->wanted && why->wanted != row->alert->fp) || !listing_matches(&why->listing, row))
+        if ((why->wanted_fp && why->wanted_fp != row->alert->fp) ||
+            !listing_matches(&why->listing, row))
             continue;
 
         why->matching_count++;
         if (why->subjects_count < ALERTS_MAX)
             why->subjects[why->subjects_count++] =
-                (struct subject){ .row = row,
+                (struct subject){ .firing = row,
                                   .labels = alert_labels(row->alert, why->listing.arena) };
     }
     if (why->subjects_count)
@@ -249,9 +251,11 @@ static void find_subjects(const struct api_call *call, struct why *why)
     struct why_rule rule = why_rule_find(call, &why->listing);
 
     /* Restrict the history to this alert, and exclude other alerts of the same rule. */
-    if (rule.is_active && !why->wanted)
-        why->wanted = labels_fingerprint(rule.labels);
-    if (rule.is_active && why->wanted != labels_fingerprint(rule.labels))
+    if (rule.is_active && !why->wanted_fp)
+        why->wanted_fp = labels_fingerprint(rule.labels);
+
+    /* The request names another fingerprint, so the rule's active alert does not explain it. */
+    if (rule.is_active && why->wanted_fp != labels_fingerprint(rule.labels))
         rule = (struct why_rule){ .labels = listing_filter_labels(&why->listing) };
     why->subjects[why->subjects_count++] =
         (struct subject){ .labels = rule.labels, .rule_state = rule.description };
@@ -355,11 +359,13 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
                                  const struct history_event *event)
 {
     if (!api_matches(why->listing.call, &why->listing.filters, event->labels) ||
-        (why->wanted && why->wanted != labels_fingerprint(event->labels)))
+        (why->wanted_fp && why->wanted_fp != labels_fingerprint(event->labels)))
         return;
 
     const struct dispatch_alert_row *row =
         row_of(why->listing.view, labels_fingerprint(event->labels));
+
+    /* A resolved event has a text only if the alert expired. */
     subject->expired = event->kind != HISTORY_RESOLVED || event->text.n;
     if (event->kind == HISTORY_RESOLVED)
         subject->resolved_at = history_happened_at(event);
@@ -373,7 +379,7 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
 static void update_firing_period(struct why *why, struct subject *subject,
                                  const struct history_event *event)
 {
-    if (!subject->row && !subject->resolved_at)
+    if (!subject->firing && !subject->resolved_at)
         adopt_resolved_alert(why, subject, event);
     if (!labels_eq(event->labels, subject->labels))
         return;
@@ -423,7 +429,7 @@ static bool still_applies(const struct subject *subject,
                           const struct integration_state *integration,
                           const struct history_event *event)
 {
-    return subject->row && integration->route && integration->logged->has_alert &&
+    return subject->firing && integration->route && integration->logged->has_alert &&
            event->at > integration->logged->at - integration->route->group_interval_ms;
 }
 
@@ -436,7 +442,7 @@ static struct attempt *attempt_slot(const struct subject *subject,
     if (event->at < subject->period_start && !(sent && still_applies(subject, integration, event)))
         return sent && part != HISTORY_PART_NONE ? &integration->earlier : NULL;
     if (!sent &&
-        subject->row) /* A failed attempt also delays a firing alert that it did not include. */
+        subject->firing) /* A failed attempt also delays a firing alert that it did not include. */
         return &integration->failed;
     switch (part) {
     case HISTORY_PART_FIRING:
@@ -463,6 +469,8 @@ static void record_attempt(struct why *why, const struct subject *subject,
                            enum history_part part)
 {
     struct attempt *attempt = attempt_slot(subject, integration, event, part);
+
+    /* A newer delivery displaces the recorded one, which is kept to detect duplicates. */
     if (attempt == &integration->notified)
         integration->previous = integration->notified;
     if (attempt)
@@ -501,10 +509,14 @@ static void record_notification(struct why *why, struct subject *subject,
 
     if (recorded || part == HISTORY_PART_NONE || event->at < subject->period_start)
         return;
+
+    /* The event is for a group outside the current routes. If its list of alerts is incomplete, or
+     * no further integration fits, note only that the alert may have been sent. */
     if (part == HISTORY_PART_UNKNOWN || subject->former_count == FORMER_MAX) {
-        subject->unlisted = subject->unlisted || (event->kind == HISTORY_SENT &&
-                                                  !began_after_resolution(subject, event) &&
-                                                  fits_group(why, subject, event));
+        subject->maybe_notified =
+            subject->maybe_notified ||
+            (event->kind == HISTORY_SENT && !began_after_resolution(subject, event) &&
+             fits_group(why, subject, event));
         return;
     }
 
@@ -558,7 +570,7 @@ static const struct {
 static bool is_logged(const struct subject *subject, const struct integration_state *integration)
 {
     return integration->logged->has_alert &&
-           (subject->row || integration->logged->at >= subject->period_start);
+           (subject->firing || integration->logged->at >= subject->period_start);
 }
 
 /* The notification log also lists alerts that max_alerts removed, so it counts as evidence only if
@@ -575,7 +587,7 @@ static bool was_notified(const struct subject *subject, const struct integration
 static enum delivery_result result_of(const struct subject *subject,
                                       const struct integration_state *integration)
 {
-    if (subject->row && integration->route && integration->failed.at > integration->logged->at &&
+    if (subject->firing && integration->route && integration->failed.at > integration->logged->at &&
         integration->failed.at > integration->last.at)
         return FAILED;
     if (was_notified(subject, integration))
@@ -585,7 +597,9 @@ static enum delivery_result result_of(const struct subject *subject,
         return UNKNOWN;
     if (integration->truncated.at || is_logged(subject, integration))
         return TRUNCATED;
-    if (subject->row && integration->route)
+
+    /* The alert still fires on a current route, so past failures and periods are not reported. */
+    if (subject->firing && integration->route)
         return NOT_NOTIFIED;
     if (integration->failed.at)
         return FAILED;
@@ -608,6 +622,8 @@ static enum outcome describe_resolution(const struct integration_state *integrat
         integration->resolved_notified.at >= integration->notified.at) {
         append_time(text, "the resolution was sent at ", integration->resolved_notified.at);
         append_template_error(text, &integration->resolved_notified);
+
+        /* The text is a template error, with which the step does not count as passed. */
         return integration->resolved_notified.event.text.n ? INFORMATIONAL : PASSES;
     }
     if (integration->resolved_unknown.at) {
@@ -627,8 +643,9 @@ static enum outcome describe_resolution(const struct integration_state *integrat
 static bool reports_resolution(const struct subject *subject,
                                const struct integration_state *integration)
 {
-    return !subject->row && (was_notified(subject, integration) ||
-                             integration->resolved_notified.at || integration->resolved_failed.at);
+    return !subject->firing &&
+           (was_notified(subject, integration) || integration->resolved_notified.at ||
+            integration->resolved_failed.at);
 }
 
 static void describe_result(const struct subject *subject,
@@ -636,7 +653,7 @@ static void describe_result(const struct subject *subject,
                             enum delivery_result result, struct buf *text)
 {
     buf_printf(text, "%.*s %s", STR_ARG(integration->name), results[result].words);
-    if (!subject->row && (result == NOTIFIED || result == NOT_NOTIFIED))
+    if (!subject->firing && (result == NOTIFIED || result == NOT_NOTIFIED))
         buf_c(text, " that the alert fired");
     if (!integration->route)
         buf_c(text, " (through a route that no longer matches)");
@@ -673,7 +690,7 @@ static void describe_past_delay(const struct subject *subject, struct buf *text)
                                        duration_ms < path->lookup.route->group_interval_ms);
         }
 
-    if (has_usable_route && subject->row && subject->muted_event.at)
+    if (has_usable_route && subject->firing && subject->muted_event.at)
         buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
     else if (has_usable_route && subject->resolved_at && subject->arrived_at &&
              ended_before_flush && !subject->muted_event.at)
@@ -695,21 +712,21 @@ static void describe_attempts(const struct subject *subject, struct buf *text)
     if (text->n > before)
         return;
     buf_printf(text, "No notification %s sent%s. ",
-               subject->unlisted ? "is known to have been" : "was",
-               subject->row ? "" : " while the alert fired");
-    if (!subject->unlisted)
+               subject->maybe_notified ? "is known to have been" : "was",
+               subject->firing ? "" : " while the alert fired");
+    if (!subject->maybe_notified)
         describe_past_delay(subject, text);
 }
 
 /* Returns true if there is evidence that the alert fired. A peer's notification counts even if this
  * replica never had the alert. */
-static bool is_known(const struct subject *subject)
+static bool is_known_to_have_fired(const struct subject *subject)
 {
     for (const struct integration_state *integration = subject->integrations; integration;
          integration = integration->next)
         if (integration->notified.at || integration->resolved_notified.at)
             return true;
-    return subject->row || subject->resolved_at;
+    return subject->firing || subject->resolved_at;
 }
 
 /* Returns true if a derived route has sent the alert, or has tried to. */
@@ -750,9 +767,11 @@ static void describe_route_delay(struct why *why, const struct subject *subject,
                                  const struct route_path *path, struct buf *text)
 {
     struct str receiver = path->lookup.route->receiver;
+
+    /* The alert waits if an integration has neither sent it nor failed to. */
     bool waits = false;
     for (size_t i = 0; i < path->lookup.logged_count; i++)
-        if (subject->row && !path->lookup.logged[i].has_alert &&
+        if (subject->firing && !path->lookup.logged[i].has_alert &&
             result_of(subject, &path->integrations[i]) != FAILED)
             waits = true;
 
@@ -783,7 +802,7 @@ static void describe_resolved_alert(const struct subject *subject, struct buf *t
 /* Writes the summary, most important fact first. Every sentence ends with a space. */
 static void write_summary(struct why *why, const struct subject *subject, struct buf *text)
 {
-    if (subject->row && subject->muted_by.n) {
+    if (subject->firing && subject->muted_by.n) {
         buf_printf(text, "No notification is sent: the alert is muted by %.*s. ",
                    STR_ARG(subject->muted_by));
         for (const struct integration_state *integration = subject->integrations; integration;
@@ -795,13 +814,13 @@ static void write_summary(struct why *why, const struct subject *subject, struct
 
     if (subject->resolved_at)
         describe_resolved_alert(subject, text);
-    else if (!is_known(subject))
+    else if (!is_known_to_have_fired(subject))
         buf_c(text, "No such alert is firing. The steps show how one would be routed. ");
-    else if (!subject->row)
+    else if (!subject->firing)
         buf_c(text,
               "The alert is not firing. Only other replicas may have a record of when it fired. ");
 
-    if (is_known(subject))
+    if (is_known_to_have_fired(subject))
         describe_attempts(subject, text);
     if (subject->acknowledged.n)
         buf_printf(text,
@@ -887,13 +906,14 @@ static void write_integration(const struct subject *subject,
         append_event(text, "notified of an earlier firing at ", &integration->earlier.event);
     } else if (result != NOT_NOTIFIED) {
         buf_c(text, results[result].words);
-    } else if (subject->row && integration->last.at) {
+    } else if (subject->firing && integration->last.at) {
         append_event(text, "the alert was not in the last notification of its group at ",
                      &integration->last.event);
     } else {
-        buf_c(text, subject->row ? "not notified yet" : "not notified");
+        buf_c(text, subject->firing ? "not notified yet" : "not notified");
     }
 
+    /* A delivery whose event has a text had a template error, and does not count as passed. */
     write_step(out, "sent",
                result == NOTIFIED && integration->notified.event.text.n ? INFORMATIONAL
                                                                         : results[result].outcome,
@@ -935,7 +955,7 @@ static void write_route(struct why *why, const struct subject *subject,
     duration_write(text, route->group_interval_ms);
     buf_c(text, ", repeat_interval ");
     duration_write(text, route->repeat_interval_ms);
-    if (subject->row && path->lookup.next_flush)
+    if (subject->firing && path->lookup.next_flush)
         append_time(text,
                     path->lookup.next_flush > wire_time_to_ms(why->listing.now)
                         ? "; next flush at "
@@ -943,7 +963,7 @@ static void write_route(struct why *why, const struct subject *subject,
                     path->lookup.next_flush);
     write_step(out, "group", PASSES, text);
 
-    for (size_t i = 0; is_known(subject) && i < path->lookup.logged_count; i++)
+    for (size_t i = 0; is_known_to_have_fired(subject) && i < path->lookup.logged_count; i++)
         write_integration(subject, &path->integrations[i], out, text);
 }
 
@@ -963,12 +983,14 @@ static void write_derived_route(struct why *why, const struct subject *subject,
     duration_write(text, is_fallback ? route->fallback_after_ms : route->step_after_ms);
 
     const wall_ms due = path->lookup.due;
+
+    /* An acknowledgement stops only escalation steps, and only those that were not sent yet. */
     if (due && route->step && subject->acknowledged.n && !used)
         buf_c(text, "; stopped by the acknowledgement");
     else if (due)
         append_time(text, due > wire_time_to_ms(why->listing.now) ? "; due at " : "; due since ",
                     due);
-    else if (is_fallback && subject->row)
+    else if (is_fallback && subject->firing)
         buf_c(text, "; not needed now");
     write_step(out, is_fallback ? "fallback" : "escalation", used ? PASSES : INFORMATIONAL, text);
 
@@ -980,16 +1002,16 @@ static void write_derived_route(struct why *why, const struct subject *subject,
 static void write_firing(struct why *why, const struct subject *subject, struct json_writer *out,
                          struct buf *text)
 {
-    bool starts_in_future = wire_time_cmp(subject->row->alert->starts_at, why->listing.now) > 0;
+    bool starts_in_future = wire_time_cmp(subject->firing->alert->starts_at, why->listing.now) > 0;
     append_time(text, starts_in_future ? "although its start time is in the future, at " : "since ",
-                wire_time_to_ms(subject->row->alert->starts_at));
-    append_time(text, ", last received at ", wire_time_to_ms(subject->row->updated_at));
+                wire_time_to_ms(subject->firing->alert->starts_at));
+    append_time(text, ", last received at ", wire_time_to_ms(subject->firing->updated_at));
     write_step(out, "firing", PASSES, text);
-    if (subject->row->uncertain) {
-        if (wire_time_cmp(subject->row->ends_at, why->listing.now) > 0) {
+    if (subject->firing->uncertain) {
+        if (wire_time_cmp(subject->firing->ends_at, why->listing.now) > 0) {
             buf_c(text, "one source has resolved it, and another has not reported since");
         } else {
-            append_time(text, "it stopped firing at ", wire_time_to_ms(subject->row->ends_at));
+            append_time(text, "it stopped firing at ", wire_time_to_ms(subject->firing->ends_at));
             buf_c(text, ", but its source may have been unable to report");
         }
         buf_c(text, "; it is neither repeated nor notified as resolved until that is clear");
@@ -1008,7 +1030,7 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     api_write_labels(out, STR("labels"), subject->labels);
 
     jw_key_array(out, STR("steps"));
-    if (subject->row) {
+    if (subject->firing) {
         write_firing(why, subject, out, &text);
     } else if (subject->resolved_at && subject->arrived_at) {
         append_time(&text, "from ", subject->starts_at);
@@ -1157,7 +1179,7 @@ void api_get_why(struct api_call *call)
     call->op.state = why;
     if (!http_param_has(&call->params, STR("filter")))
         api_respond_bad(call, STR("filter: matchers for the labels of an alert are required"));
-    else if (listing_param_id(call, STR("fingerprint"), &why->wanted) &&
+    else if (listing_param_id(call, STR("fingerprint"), &why->wanted_fp) &&
              listing_begin(call, &why->listing))
         fetch_state(call);
 }

@@ -39,7 +39,8 @@ static bool consider_candidate(struct search *search, enum nearness nearness, st
 
     /* A dropped alert is still explained, with only the external labels added. */
     if (dropped)
-        notifier_relabel(NULL, 0, external, &search->listing->scratch, &original, 1, &relabeled);
+        notifier_relabel(/*rules=*/NULL, 0, external, &search->listing->scratch, &original, 1,
+                         &relabeled);
     if (!api_matches(search->listing->call, &search->listing->filters, relabeled.labels))
         return false;
 
@@ -69,7 +70,8 @@ static void describe_active_alert(struct buf *text, const struct rule_view *rule
                                   const struct rule_alert *alert)
 {
     buf_c(text, "has matched since ");
-    api_datetime_write(text, wire_time_from_ms(alert->active_at / (RULE_NS_PER_SECOND / 1000)), 0);
+    api_datetime_write(text, wire_time_from_ms(alert->active_at / (RULE_NS_PER_SECOND / 1000)),
+                       /*offset_s=*/0);
     if (alert->state == RULE_PENDING) {
         buf_c(text, " and fires after it has matched for ");
         duration_write(text, rule->for_ms);
@@ -147,6 +149,8 @@ struct why_rule why_rule_find(const struct api_call *call, struct listing *listi
         return decode_rule_state(listing->arena, call->fetched);
 
     struct search search = { .listing = listing, .requested = listing_filter_labels(listing) };
+
+    /* The filter runs while a group is locked, so the rules are skipped if it is expensive. */
     const bool searchable = call->v1 && call->v1->rules.list && listing->config &&
                             api_check_cheap_matchers(&listing->filters, 1, &(struct err){ 0 });
     struct rule_list *groups = searchable ? call->v1->rules.list(call->v1->rules.list_arg) : NULL;

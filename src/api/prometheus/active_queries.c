@@ -9,7 +9,7 @@ void v1_status_queries(struct api_call *call)
     struct json_writer w;
     json_writer_init(&w, &data);
     query_monitor_write(call->v1->query.monitor, wire_time_to_ms(call->now), &w);
-    v1_respond(call, buf_view(&data), NULL);
+    v1_respond(call, buf_view(&data), /*warnings=*/NULL);
     buf_deinit(&data);
 }
 

@@ -61,7 +61,7 @@ static void work_snapshot(struct api_call *call)
 
     if (!storage_snapshot(call->v1->tsdb.storage, wire_time_to_ms(call->now), skip_head, &name,
                           &err)) {
-        respond_with_outcome(call, false, &err);
+        respond_with_outcome(call, /*ok=*/false, &err);
     } else {
         v1_begin(call, &w);
         jw_object(&w);

@@ -12,7 +12,7 @@ static void call_backtest_service(struct api_call *call,
     struct buf status = { 0 };
     struct err err = { 0 };
     if (call->v1->rules.backtest(call->v1->rules.backtest_arg, call, request, &status, &err))
-        v1_respond(call, buf_view(&status), NULL);
+        v1_respond(call, buf_view(&status), /*warnings=*/NULL);
     else if (err.code == ERR_NOT_FOUND)
         v1_error(call, 404, "not_found", "%s", err.text);
     else
@@ -50,8 +50,8 @@ static bool range_params(struct api_call *call, struct api_v1_backtest_request *
 void v1_backtest_start(struct api_call *call)
 {
     struct api_v1_backtest_request request = { .action = BACKTEST_START,
-                                               .all_rules =
-                                                   api_param_bool(call, STR("all_rules"), false) };
+                                               .all_rules = api_param_bool(call, STR("all_rules"),
+                                                                           /*fallback=*/false) };
     if (!v1_form_valid(call) || !range_params(call, &request) ||
         !text_param(call, "rules", &request.rules) || !text_param(call, "config", &request.config))
         return;

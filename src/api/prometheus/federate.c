@@ -25,6 +25,7 @@ struct newest_list {
 static void add_newest(struct newest_list *samples, struct arena *arena, struct labels labels,
                        const struct columns *columns)
 {
+    /* The columns hold n floats and, separately, hn histograms. The later of the last two wins. */
     bool is_float = columns->n &&
                     (columns->hn == 0 || columns->t[columns->n - 1] > columns->ht[columns->hn - 1]);
     struct newest sample = { .labels = labels };
@@ -56,7 +57,7 @@ static bool collect_samples(struct api_call *call, struct querier *querier,
         struct series_set *set;
         struct series *series = NULL;
         ok = v1_account_memory(call, querier->arena->used_bytes, err) &&
-             querier_select(querier, &call->job->sets[i], NULL, &set, err);
+             querier_select(querier, &call->job->sets[i], /*hints=*/NULL, &set, err);
         while (ok) {
             ok = series_set_next(set, &series, err);
             if (!ok || !series)
@@ -89,14 +90,15 @@ static int compare_samples(const void *a, const void *b)
 
 /* Writes the series' labels without __name__ to out, followed by the external labels that the
  * series lacks. */
-static struct labels exported_labels(struct label *out, struct labels own, struct labels external)
+static struct labels exported_labels(struct label *out, struct labels series,
+                                     struct labels external)
 {
     size_t n = 0;
-    for (size_t i = 0; i < own.n; i++)
-        if (!str_eq(own.v[i].name, STR("__name__")))
-            out[n++] = own.v[i];
+    for (size_t i = 0; i < series.n; i++)
+        if (!str_eq(series.v[i].name, STR("__name__")))
+            out[n++] = series.v[i];
     for (size_t i = 0; i < external.n; i++)
-        if (!labels_has(own, external.v[i].name))
+        if (!labels_has(series, external.v[i].name))
             out[n++] = external.v[i];
     return (struct labels){ out, n };
 }

@@ -29,10 +29,12 @@ static bool collect_label_strings(struct api_call *call, struct querier *querier
     /* Without a selector, one unrestricted lookup is made. */
     for (size_t i = 0; i < max_size(job->sets_count, 1); i++) {
         const struct matchers *matchers = job->sets_count ? &job->sets[i] : NULL;
-        const bool found =
-            job->label.p ? querier_label_values(querier, job->label, matchers, limit, &part, err)
-                         : querier_label_names(querier, matchers, limit, &part, err);
-        if (!found || !v1_account_memory(call, querier->arena->used_bytes, err))
+
+        /* Only /label/NAME/values sets a label. Without one, the request is for the names. */
+        const bool ok = job->label.p
+                            ? querier_label_values(querier, job->label, matchers, limit, &part, err)
+                            : querier_label_names(querier, matchers, limit, &part, err);
+        if (!ok || !v1_account_memory(call, querier->arena->used_bytes, err))
             return false;
         ARENA_RESERVE(querier->arena, all.v, capacity, all.n + part.n);
         for (size_t k = 0; k < part.n; k++)
@@ -154,6 +156,8 @@ static bool collect_series(struct api_call *call, struct querier *querier, struc
                            struct series_list *all, struct err *err)
 {
     for (size_t i = 0; i < call->job->sets_count; i++) {
+        /* One series beyond the limit reveals truncation. The function "series" tells the storage
+         * that no samples will be read. */
         const struct select_hints hints = { .limit = call->job->limit ? call->job->limit + 1 : 0,
                                             .function = STR("series") };
         struct series_set *set;

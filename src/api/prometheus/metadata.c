@@ -87,6 +87,8 @@ static bool collect_families(struct families *families, struct err *err)
     struct querier *querier;
     struct series_set *set;
     struct series *series = NULL;
+
+    /* This selects every series that has a metric name. */
     struct matcher named = { .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
     const struct matchers matchers = { &named, 1 };
     const wall_ms now = wire_time_to_ms(call->now);
@@ -95,7 +97,7 @@ static bool collect_families(struct families *families, struct err *err)
                          now + METADATA_AGE_MS, &querier, err))
         return false;
 
-    bool ok = querier_select(querier, &matchers, NULL, &set, err);
+    bool ok = querier_select(querier, &matchers, /*hints=*/NULL, &set, err);
     while (ok) {
         ok = series_set_next(set, &series, err);
         if (!ok || !series)
@@ -170,6 +172,8 @@ void v1_metadata(struct api_call *call)
     if (!number_param(call, "limit", &limit) ||
         !number_param(call, "limit_per_metric", &job->per_metric_limit))
         return;
+
+    /* Unlike on other endpoints, a limit of 0 returns nothing. A negative one means no limit. */
     job->limit = limit < 0 ? SIZE_MAX : (size_t)limit;
     job->label = v1_param(call, "metric");
     v1_run(call, work_metadata);

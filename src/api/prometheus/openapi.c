@@ -52,7 +52,7 @@ static void write_path(struct buf *out, struct str pattern, bool as_params)
         bool is_param = str_starts(segment, STR(":"));
         struct str name = is_param ? str_from(segment, 1) : segment;
         if (as_params && is_param)
-            write_param(out, name, "path", true, schema_of(name));
+            write_param(out, name, "path", /*required=*/true, schema_of(name));
         else if (!as_params)
             buf_printf(out, is_param ? "/{%.*s}" : "/%.*s", STR_ARG(name));
     }
@@ -69,7 +69,7 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
 
     if (params.n || str_find_byte(pattern, ':') != STR_NPOS)
         buf_c(out, "      parameters:\n");
-    write_path(out, pattern, true);
+    write_path(out, pattern, /*as_params=*/true);
     while (params.n && str_split(&params, ' ', &name)) {
         bool required = str_ends(name, STR("!"));
         if (required)
@@ -87,7 +87,7 @@ static void write_route(struct buf *out, const struct route_doc *route)
     struct str methods = str_c(route->at.methods), pattern = str_c(route->at.pattern), method;
     if (route == route_docs || !str_eq(str_c(route[-1].at.pattern), pattern)) {
         buf_c(out, "  ");
-        write_path(out, pattern, false);
+        write_path(out, pattern, /*as_params=*/false);
         buf_c(out, ":\n");
     }
     while (str_split(&methods, ',', &method))

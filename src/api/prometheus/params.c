@@ -97,6 +97,8 @@ bool v1_match_params(struct api_call *call, enum v1_match mode)
     for (size_t i = 0; i < texts.n; i++) {
         if (!v1_add_selector(call, texts.v[i], &effort, &err))
             return v1_bad_request(call, "%s%s", error_prefix, err.text);
+
+        /* A selector that matches the empty label set has no matcher that requires a label. */
         if (mode != V1_MATCH_ANY && matchers_match(&job->sets[i], (struct labels){ 0 }))
             return v1_bad_request(call, "%smatch[] must contain at least one non-empty matcher",
                                   error_prefix);

@@ -100,6 +100,7 @@ static void respond_samples(struct api_call *call, struct read_request *request,
         return;
     }
 
+    /* Lower the reservation to the size of the compressed body, which is all that remains. */
     memory_release(&response->memory, response->body.n);
     http_response_header(call->res, STR("Content-Type"), STR("application/x-protobuf"));
     http_response_header(call->res, STR("Content-Encoding"), STR("snappy"));
@@ -109,6 +110,7 @@ static void respond_samples(struct api_call *call, struct read_request *request,
 /* Decodes the request and responds in the format that it prefers. */
 static void handle_read(struct api_call *call)
 {
+    /* The format is known only after decoding, so the request always goes into this arena. */
     struct streamed_response *response = MEM_NEW(struct streamed_response);
     struct buf message = { 0 };
     struct err err = { 0 };

@@ -211,6 +211,7 @@ static void format_prefixes(struct num_prefix *prefixes, const int64_t *t, size_
 static const struct num_prefix *shared_prefixes(struct result_body *body,
                                                 const struct promql_series *series)
 {
+    /* Format the timestamps once if the first two series point to the same array of them. */
     if (!body->prefixes && body->n >= 2 && body->result->series[0].t == body->result->series[1].t) {
         body->times = body->result->series[0].t;
         for (size_t i = 0; i < body->n; i++)
@@ -229,13 +230,13 @@ static void write_floats(struct result_body *body, const struct promql_series *s
                          struct buf *out)
 {
     const struct num_prefix *shared = shared_prefixes(body, series);
-    struct num_prefix own[BATCH_POINTS];
+    struct num_prefix unshared[BATCH_POINTS];
     while (body->next_point < series->n && out->n < CHUNK_BYTES) {
         const size_t n = min_size(series->n - body->next_point, BATCH_POINTS);
         if (!shared)
-            format_prefixes(own, series->t + body->next_point, n);
+            format_prefixes(unshared, series->t + body->next_point, n);
         buf_reserve(out, n * NUM_PREFIXED_MAX);
-        char *end = num_put_prefixed(out->p + out->n, shared ? shared + body->next_point : own,
+        char *end = num_put_prefixed(out->p + out->n, shared ? shared + body->next_point : unshared,
                                      series->v + body->next_point, n);
         *end = 0;
         out->n = (size_t)(end - out->p);
@@ -326,6 +327,8 @@ static bool pull_result(void *arg, struct buf *out, bool *done)
         if (out->n >= CHUNK_BYTES)
             return true;
         const struct promql_series *series = &result->series[body->next_series];
+
+        /* A comma precedes each series but the first, unless an earlier chunk has begun it. */
         if (body->next_series && body->next_point == 0 && !body->floats_done)
             buf_byte(out, ',');
         if (!body->is_matrix)

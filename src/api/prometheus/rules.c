@@ -36,11 +36,13 @@ struct rules_body {
     size_t rules_written; /* In the current group. */
     struct json_writer w;
 
-    const struct labels *ruler_labels; /* A copy of api_v1.rules.ruler_labels. */
-    bool keeps_empty;                  /* Whether groups without matching rules are listed. */
+    /* The external labels of a Thanos ruler, or NULL in a server. If it is set, the response has
+     * the format of Thanos. */
+    const struct labels *ruler_labels;
+    bool keeps_empty; /* Whether groups without matching rules are listed. */
 
     /* State of the current group. */
-    bool partial;
+    bool partial; /* Its queries accept partial responses. */
     struct arena arena;
     struct encoded_rule *encoded; /* Has one slot for each rule of the group. */
 };
@@ -52,6 +54,7 @@ static void write_time(struct json_writer *w, struct str key, rule_time t)
     jw_time(w, key, t == RULE_NEVER ? WIRE_TIME_ZERO : rule_time_to_wire(t));
 }
 
+/* Writes the partial response strategy of the current group, which only a Thanos ruler has. */
 static void write_strategy(struct json_writer *w, const struct rules_body *body)
 {
     if (body->ruler_labels)
@@ -176,6 +179,7 @@ static struct rule_view with_external_labels(struct rules_body *body, const stru
     return out;
 }
 
+/* Encodes a rule and keeps the text until write_sorted_rules(). */
 static void buffer_rule(struct rules_body *body, const struct rule_view *rule)
 {
     struct rule_view *kept = ARENA_NEW(&body->arena, struct rule_view);
@@ -221,6 +225,8 @@ static void on_group(void *arg, const struct rule_group_view *group)
 static void on_rule(void *arg, const struct rule_view *rule)
 {
     struct rules_body *body = arg;
+
+    /* A Thanos ruler adds its external labels before filtering, and sorts the rules. */
     struct rule_view shown = body->ruler_labels ? with_external_labels(body, rule) : *rule;
     if (!rule_passes(&body->filter, &shown))
         return;
@@ -266,6 +272,8 @@ static bool write_group(struct rules_body *body, struct rule_group *group)
         return true;
 
     body->rules_written = 0;
+
+    /* Only a Thanos ruler has ruler_labels. Its rules are buffered in the arena and then sorted. */
     if (body->ruler_labels)
         arena_init_recycled(&body->arena, ARENA_NO_LIMIT);
     rule_group_read(group, &reader);
@@ -295,6 +303,8 @@ static const char *list_key(const struct rules_body *body)
 {
     if (!body->alerts_only)
         return "groups";
+
+    /* The Thanos ruler capitalizes this key. */
     return body->ruler_labels ? "Alerts" : "alerts";
 }
 
@@ -303,7 +313,7 @@ static bool pull_rules(void *arg, struct buf *out, bool *done)
 {
     struct rules_body *body = arg;
     size_t groups_count = body->groups ? body->groups->n : 0;
-    bool has_room = true;
+    bool page_has_room = true;
     if (!body->begun) {
         buf_printf(out, "{\"status\":\"success\",\"data\":{\"%s\":[", list_key(body));
         json_writer_init(&body->w, out);
@@ -312,16 +322,17 @@ static bool pull_rules(void *arg, struct buf *out, bool *done)
 
     body->w.out = out;
     while (body->next_group < groups_count && out->n < CHUNK_BYTES) {
-        has_room = write_group(body, body->groups->v[body->next_group]);
-        if (!has_room)
+        page_has_room = write_group(body, body->groups->v[body->next_group]);
+        if (!page_has_room)
             break;
         body->next_group++;
     }
-    *done = body->next_group == groups_count || !has_room;
+    *done = body->next_group == groups_count || !page_has_room;
     if (!*done)
         return true;
 
-    /* Thanos encodes an empty list as null. */
+    /* A Thanos ruler encodes an empty list of alerts as null, which replaces the "[". The writer
+     * needs a comma only after it has written an element. */
     if (body->ruler_labels && body->alerts_only && !body->w.need_comma) {
         buf_truncate(out, out->n - 1);
         buf_c(out, "null}}");
@@ -329,7 +340,7 @@ static bool pull_rules(void *arg, struct buf *out, bool *done)
     }
 
     buf_byte(out, ']');
-    if (!has_room) {
+    if (!page_has_room) {
         struct buf token = { 0 };
         buf_printf(out, ",\"groupNextToken\":\"%.*s\"",
                    STR_ARG(token_of(body->groups->v[body->next_group], &token)));
@@ -458,6 +469,8 @@ void v1_rules(struct api_call *call)
 
     const struct matchers *sets = call->job->sets;
     const size_t sets_count = call->job->sets_count;
+
+    /* A Thanos ruler lists empty groups too, unless the request filters by more than the type. */
     body->keeps_empty = body->ruler_labels && sets_count == 0 && !v1_param(call, "rule_name[]").n &&
                         !v1_param(call, "rule_group[]").n && !v1_param(call, "file[]").n;
 

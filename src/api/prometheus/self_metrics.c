@@ -139,6 +139,8 @@ void v1_self_metrics(struct api_call *call)
     struct str pattern = v1_param(call, "metric_name_pattern");
     struct metrics_response response = { 0 };
     struct err err = { 0 };
+
+    /* The pattern is wrapped in a matcher only to check its cost. */
     const struct matchers filter = { &(struct matcher){ .op = MATCH_RE, .value = pattern }, 1 };
     bool ok = api_check_cheap_matchers(&filter, 1, &err);
     if (ok && pattern.n) {

@@ -16,7 +16,7 @@ void v1_status_replay(struct api_call *call)
 
 void v1_features(struct api_call *call)
 {
-    v1_respond(call, call->v1->status.features_json, NULL);
+    v1_respond(call, call->v1->status.features_json, /*warnings=*/NULL);
 }
 
 static void write_notification(struct json_writer *w, struct str text, struct wire_time since)

@@ -105,6 +105,8 @@ void v1_status_runtimeinfo(struct api_call *call)
     jw_kv_bool(&w, STR("reloadConfigSuccess"), atomic_load(&call->v1->status.reload_ok));
     jw_time(&w, STR("lastConfigTime"),
             (struct wire_time){ .s = atomic_load(&call->v1->status.reloaded_at) / 1000 });
+
+    /* These members are constant. They exist because clients expect Prometheus's fields. */
     jw_kv_i64(&w, STR("corruptionCount"), 0);
     jw_kv_i64(&w, STR("goroutineCount"), 0);
     jw_kv_i64(&w, STR("GOMAXPROCS"), 0);

@@ -21,6 +21,8 @@ struct targets_response {
 static size_t find_port_colon(struct str host)
 {
     size_t colon = str_rfind_byte(host, ':'), bracket = str_rfind_byte(host, ']');
+
+    /* Several colons without brackets are an IPv6 address that has no port. */
     bool is_port = colon != STR_NPOS &&
                    (bracket == STR_NPOS ? str_find_byte(host, ':') == colon : colon > bracket);
     return is_port ? colon : STR_NPOS;
@@ -56,6 +58,8 @@ static void write_global_url(struct targets_response *response, struct str url)
     const struct str port = colon == STR_NPOS ? STR_EMPTY : str_from(parsed.host, colon + 1);
     for (size_t i = 0; i < ARRAY_LEN(loopback_hosts); i++)
         is_local |= str_eq(host, loopback_hosts[i]);
+
+    /* This server itself gets its external address. Another local target keeps its own port. */
     if (is_local && str_eq(port, api->targets.own_port)) {
         parsed.scheme = api->targets.external_scheme;
         parsed.host = api->targets.external_host;
@@ -372,7 +376,7 @@ void v1_relabel_steps(struct api_call *call)
     jw_object_end(&response.w);
 
     if (response.found)
-        v1_respond(call, buf_view(&steps), NULL);
+        v1_respond(call, buf_view(&steps), /*warnings=*/NULL);
     else
         v1_bad_request(call, "error retrieving scrape config: scrape pool %s not found",
                        api_quoted(response.arena, response.pool));

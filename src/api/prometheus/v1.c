@@ -214,8 +214,9 @@ void api_v1_end(struct api_call *call)
     for (size_t i = 0; i < job->sets_count; i++)
         matchers_deinit(&job->sets[i]);
     for (size_t i = 0; i < job->view_sets_count; i++) {
-        struct matchers own = job->view_sets[i];
-        matchers_deinit(&own);
+        /* The array is const, so the matchers are released through a copy. */
+        struct matchers copy = job->view_sets[i];
+        matchers_deinit(&copy);
     }
     call->job = NULL;
 }

@@ -117,6 +117,8 @@ static void handle_write(struct api_call *call, enum write_version version)
     uint64_t length = 0;
     struct memory_reservation memory = { 0 };
     struct str body = call->req->body;
+
+    /* If the length is malformed, nothing is reserved and snappy_decode() reports the error. */
     bool fits = !uvarint_take(&body, &length) || v1_write_reserve(call, length, &memory, &result);
 
     bool decoded = fits && snappy_decode(call->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);

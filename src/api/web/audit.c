@@ -1,8 +1,8 @@
-/* Formats audit records. The logger escapes all values, so a client cannot forge a record or a field.
- * It also omits fields that do not fit into a line. A value that the client controls is therefore
- * cut to a length at which all fields fit even when escaped. If the action succeeded, the rest of
- * the value follows in further records, so that a client cannot hide what it did behind padding.
- * These records leave half of the log queue to the first lines of other records. */
+/* Formats audit records. The logger escapes all values, so a client cannot forge a record or a
+ * field. It also omits fields that do not fit into a line. A value that the client controls is
+ * therefore cut to a length at which all fields fit even when escaped. If the action succeeded, the
+ * rest of the value follows in further records, so that a client cannot hide what it did behind
+ * padding. These records leave half of the log queue to the first lines of other records. */
 #include "api/web/audit.h"
 
 #include "base/log.h"
@@ -140,6 +140,8 @@ static void write_record(struct record *record, struct arena *arena, bool succee
 void audit_write(struct audit_log *log, const struct api_call *call, struct str route)
 {
     const struct access_identity *identity = &call->access.identity;
+
+    /* ACCESS_ALL_ROLES tests for any role. An anonymous client that has one is not rate-limited. */
     const bool is_unauthenticated =
         identity->method == ACCESS_BY_NOTHING && !access_permits(&call->access, ACCESS_ALL_ROLES);
     if (is_unauthenticated && !within_rate_limit(log, call->now)) {

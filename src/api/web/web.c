@@ -104,6 +104,7 @@ static void record_metrics(struct web *web, const struct web_call *request, stru
     if (web->observe)
         web->observe(web->observe_arg, values, stopwatch_seconds(request->watch));
 
+    /* The remaining metrics exist only if the server has the Prometheus component. */
     if (!web->prometheus_stats.requests)
         return;
     counter_add_shared(
@@ -115,8 +116,8 @@ static void record_metrics(struct web *web, const struct web_call *request, stru
                           (double)body->n);
 }
 
-/* Writes the audit record, records metrics, releases the GET slot and compresses API responses before calling the caller's
- * finish callback. */
+/* Writes the audit record, records metrics, releases the GET slot and compresses API responses
+ * before calling the caller's finish callback. */
 static void finish_request(struct api_call *call)
 {
     struct web_call *request = web_call_of(call);
@@ -197,6 +198,8 @@ static bool forward(struct web_call *request)
     const struct web_metrics_process *child = request->web->metrics_process;
     if (!child || (!request->has_route && !str_eq(request->call.req->method, STR("OPTIONS"))))
         return false;
+
+    /* A request without a handler label is left out of this process's metrics. */
     request->handler = STR_EMPTY;
     child->forward(child->arg, &request->call, on_forwarded);
     return true;
@@ -247,6 +250,9 @@ static void child_metrics_fetched(void *arg, struct str body)
 static void handle_metrics(struct api_call *call)
 {
     const struct web_metrics_process *child = web_call_of(call)->web->metrics_process;
+
+    /* Fetch the metrics of the other process and let the alert thread update its gauges, as far as
+     * the server has them. */
     if (child)
         child->fetch(child->arg, call, STR(OWN_METRICS_PATH), child_metrics_fetched);
     else if (call->api)
@@ -377,6 +383,7 @@ static void handle_asset(struct api_call *call)
  * prefix. */
 static void handle_old_page(struct api_call *call)
 {
+    /* /classic/PAGE and /new/PAGE lead to /PAGE. /graph has no parameter and leads to /query. */
     struct str page = http_route_param(&call->route, STR("page"));
     const struct http_request *req = call->req;
     http_respond_redirect(call->res, req,
@@ -565,6 +572,8 @@ static bool dispatch_route(struct web_call *request, struct str path, bool early
 
 /* ---- API entry points ---- */
 
+/* Returns the `handler` label for the request metrics. It is empty for other paths than
+ * Alertmanager's, which are then not measured. */
 static struct str v2_handler_label(struct str path)
 {
     static const char *const known[] = { "/api/v2/alerts", "/api/v2/alerts/groups",
@@ -803,7 +812,7 @@ static void handle_after_startup(struct web_call *request)
     }
 
     enum http_route_result found;
-    if (!dispatch_route(request, path, false, &found)) {
+    if (!dispatch_route(request, path, /*early=*/false, &found)) {
         http_respond_unrouted(request->call.res, request->call.req, found, &request->call.route,
                               web->prefix);
         api_finish(&request->call);
@@ -859,8 +868,8 @@ static const struct api_route *identify_call(const struct web *web, struct api_c
 }
 
 /* Returns true if the request may proceed, and otherwise fills in the response. A request without a
- * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any role
- * suffices. */
+ * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any
+ * role suffices. */
 static bool authorize(const struct web *web, struct api_call *call, const struct api_route *route)
 {
     const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
@@ -891,8 +900,10 @@ enum request_class web_admit(struct web *web, struct web_call *request, uint64_t
     if (!route)
         return CLASS_READ;
 
-    /* No other role may compete with the senders of alerts for memory. */
     ASSERT(route->class != CLASS_NONE);
+
+    /* A large request keeps the critical class only on a route for senders, so that no other role
+     * competes with alerts for memory. */
     if (route->class == CLASS_CRITICAL && route->role != ACCESS_SEND &&
         body_bytes > ADMISSION_FREE_BYTES)
         return CLASS_WRITE;
@@ -940,7 +951,7 @@ static void handle_during_startup(struct web_call *request)
         handle_early_v1(request, path);
     else if (str_eq(path, STR("/federate")))
         respond_unavailable(request);
-    else if (!dispatch_route(request, path, true, &ignored))
+    else if (!dispatch_route(request, path, /*early=*/true, &ignored))
         wait_for_start(request);
 }
 

@@ -1,6 +1,6 @@
-/* The HTTP router in front of the APIs. It handles authorization, the route prefix, lifecycle endpoints, /metrics,
- * the web UI, the limit on concurrent GET requests, compression and request metrics. It performs no
- * I/O: it turns a request value into a response value.
+/* The HTTP router in front of the APIs. It handles authorization, the route prefix, lifecycle
+ * endpoints, /metrics, the web UI, the limit on concurrent GET requests, compression and request
+ * metrics. It performs no I/O: it turns a request value into a response value.
  *
  * Opening the storage can take minutes. During that time the router serves health checks, replay
  * progress and the web UI, and rejects Prometheus API requests with 503 as Prometheus does. All
@@ -43,8 +43,8 @@ extern const size_t web_prometheus_metrics_count;
 
 struct web;
 
-/* One request. The caller allocates it in the request's arena and sets req, res, access, the times, finish
- * and carrier in `call`. */
+/* One request. The caller allocates it in the request's arena and sets req, res, access, the times,
+ * finish and carrier in `call`. */
 struct web_call {
     struct api_call call;
     void (*finish)(
@@ -60,8 +60,9 @@ struct web_call {
     struct web_call *next; /* The next request that waits for startup. */
 };
 
-/* How the main process of a combined server reaches the metrics process. The callbacks may be called
- * on any thread, and they call `done` once, with the call as its first argument, on any thread. */
+/* How the main process of a combined server reaches the metrics process. The callbacks may be
+ * called on any thread, and they call `done` once, with the call as its first argument, on any
+ * thread. */
 struct web_metrics_process {
     void *arg;
     bool has_ruler_api;
@@ -111,8 +112,8 @@ struct web {
     struct str version;      /* tocsin's version, for the fallback front page. */
     struct api_v1 *early_v1; /* Serves /api/v1 while the Prometheus component is starting. */
 
-    /* If not NULL, receives each measured request for further metrics, on the thread that finishes it.
-     * `labels` holds the route, the method in lower case, and the status. */
+    /* If not NULL, receives each measured request for further metrics, on the thread that finishes
+     * it. `labels` holds the route, the method in lower case, and the status. */
     void (*observe)(void *arg, const struct str labels[3], double seconds);
     void *observe_arg;
     struct web_stats stats;
@@ -128,16 +129,16 @@ struct web {
 struct str web_prefix(struct arena *arena, struct str flag);
 
 /* Authorizes a request from its headers and returns its class. body_bytes is the announced length
- * of the body, or UINT64_MAX if that is unknown. If the request is denied, the function fills in the
- * response and returns CLASS_NONE, without finishing the call. May be called on any thread. */
+ * of the body, or UINT64_MAX if that is unknown. If the request is denied, the function fills in
+ * the response and returns CLASS_NONE, without finishing the call. May be called on any thread. */
 enum request_class web_admit(struct web *web, struct web_call *request, uint64_t body_bytes);
 
 /* Routes an admitted request. The call's finish callback runs exactly once, possibly later on
  * another thread. */
 void web_handle(struct web *web, struct web_call *request);
 
-/* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The caller
- * sets req, res, access and now in the call. May be called on any thread. */
+/* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The
+ * caller sets req, res, access and now in the call. May be called on any thread. */
 void web_audit_rejection(struct web *web, struct api_call *call);
 
 /* Calls visit for each entry of all route tables. The entry's pattern is relative to base, which is

@@ -168,6 +168,9 @@ static void refresh(struct web_access *access)
         http_auth_release(access->auth);
         access->auth = auth;
         access->broken = false;
+
+        /* A listener cannot switch between HTTP and HTTPS. A plain one ignores new TLS settings,
+         * and a TLS one keeps its context if they are removed. */
         if (tls && access->tls_enabled) {
             tls_server_release(access->tls);
             access->tls = tls;
@@ -225,6 +228,7 @@ struct web_access *web_access_watch(struct fs *fs, struct str path)
 {
     struct web_access *access = create(fs, path);
     access->notices_logged = true; /* The main process has logged them. */
+    /* The hook is called only because it loads the file and logs any error. */
     if (path.n)
         http_auth_release(hook_auth(access));
     return access;
@@ -286,6 +290,8 @@ bool web_access_identify_grpc(struct web_access *access, const struct access_grp
 
     mutex_lock(&access->lock);
     refresh(access);
+
+    /* If a valid version of the file has shown that roles are disabled, every client passes. */
     bool is_authenticated = access->has_loaded && !atomic_load(&access->has_roles);
     if (!is_authenticated && access->broken)
         *roles = 0;

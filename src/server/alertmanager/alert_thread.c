@@ -73,6 +73,7 @@ static void log_notice(const struct notify_notice *notice)
                  LOG_STR("aggrGroup", notice->group_key), LOG_INT("attempts", notice->attempts),
                  LOG_STR("err", notice->err));
         return;
+    /* This notice is only for the history. */
     case NOTIFY_NOTICE_DELIVERY_FAILED:
         return;
     case NOTIFY_NOTICE_RECOVERED:
@@ -119,8 +120,8 @@ static void log_silence(const struct silence_change *change)
                    STR_ARG(matcher->value));
     }
 
-    rfc3339_write_nano(&starts, (struct wire_time){ silence->starts_at.s, 0 }, 0);
-    rfc3339_write_nano(&ends, (struct wire_time){ silence->ends_at.s, 0 }, 0);
+    rfc3339_write_nano(&starts, (struct wire_time){ silence->starts_at.s, 0 }, /*offset_s=*/0);
+    rfc3339_write_nano(&ends, (struct wire_time){ silence->ends_at.s, 0 }, /*offset_s=*/0);
 
     log_info(messages[change->kind], LOG_STR("component", STR("silences")),
              LOG_STR("Id", silence->id), LOG_STR("CreatedBy", silence->created_by),
@@ -244,10 +245,13 @@ static void end_iteration(void *arg)
 {
     struct alert_thread *thread = arg;
     alert_thread_step(thread, (struct replica_event){ .kind = REPLICA_FLUSH });
+
+    /* The flag is cleared only now, so that the step above does not schedule this function
+     * again. */
     thread->iteration_end_due = false;
 
     finish_reload(thread);
-    alert_thread_respond_groups(thread, false);
+    alert_thread_respond_groups(thread, /*stopping=*/false);
     if (thread->events.lines.n)
         event_recorder_submit(thread->recorder, &thread->events.lines);
 
@@ -288,7 +292,7 @@ static void stop_timed_out(void *arg)
 static void begin_stop(struct alert_thread *thread)
 {
     loop_timer_in(thread->loop, &thread->stop_timer, LAST_SNAPSHOT_MS);
-    alert_thread_respond_groups(thread, true);
+    alert_thread_respond_groups(thread, /*stopping=*/true);
     alert_thread_step(thread, (struct replica_event){ .kind = REPLICA_STOP });
 }
 
@@ -343,6 +347,7 @@ void alert_thread_submit(struct alert_thread *thread, struct api_op *op)
     message->in_arena = true;
     message->request = op;
 
+    /* Alerts go to the inbox. Of the other requests, only reads have a read_cancelled callback. */
     struct mailbox *mailbox = thread->inbox;
     if (op->type != API_PUT_ALERTS)
         mailbox = op->read_cancelled ? thread->reads : thread->writes;
@@ -378,6 +383,8 @@ void alert_thread_results_end(struct alert_thread *thread)
 {
     if (mailbox_post_batch(thread->inbox, &thread->results))
         return;
+
+    /* The inbox is closed, so the results are discarded. */
     for (struct mailbox_message *m = thread->results.newest, *next; m; m = next) {
         next = m->next;
         message_free(container_of(m, struct alert_message, envelope));

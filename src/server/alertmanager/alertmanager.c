@@ -66,6 +66,8 @@ static const struct metric_desc standalone_metrics[] = {
 static bool prepare_config(void *arg, const struct config *config, void **prepared, struct err *err)
 {
     struct alertmanager *am = arg;
+
+    /* The extensions are off if the cluster needs a secret and has none. */
     if (am->gossip && !gossip_thread_has_extensions(am->gossip) &&
         !compiled_config_check_without_secret(config, err))
         return false;
@@ -182,7 +184,7 @@ void alertmanager_broadcast(void *alertmanager, struct str key, struct str bytes
 {
     struct alertmanager *am = alertmanager;
     if (am->gossip)
-        gossip_thread_send(am->gossip, STR_EMPTY, key, bytes);
+        gossip_thread_send(am->gossip, /*to=*/STR_EMPTY, key, bytes);
 }
 
 void alertmanager_report_reload(struct alertmanager *am, enum config_scope failing)
@@ -278,6 +280,7 @@ struct labels alertmanager_route_labels(void *arg, struct arena *arena,
     if (group->route->labels.n == 0)
         return (struct labels){ 0 };
 
+    /* Route labels are templates over a notification, so one is built here but never sent. */
     struct compiled_config *compiled = compiled_config_of(view->receivers);
     struct notification *notification = notification_new();
     struct notification_alert *alerts =
@@ -300,7 +303,8 @@ struct labels alertmanager_route_labels(void *arg, struct arena *arena,
     notification->now = view->now;
 
     struct template_renderer *renderer = template_renderer_new(compiled->templates);
-    struct labels out = render_route_labels(renderer, arena, notification, zones_hook, NULL, NULL);
+    struct labels out =
+        render_route_labels(renderer, arena, notification, zones_hook, /*failed=*/NULL, NULL);
     out = labels_copy(arena, out);
     template_renderer_free(renderer);
     notification_release(notification);

@@ -30,8 +30,7 @@ void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t 
 /* Submits an API request to the alert thread. It may be called on any thread. */
 void alertmanager_submit(void *alertmanager, struct api_op *op);
 
-/* Passes a test notification to the send thread; see api.h. It must be called on the alert
- * thread. */
+/* Passes a test notification to the send thread; see api.h. It may be called on any thread. */
 void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
                             struct test_report *report);
 

@@ -13,7 +13,7 @@ static void respond(struct api_op *op, bool ok)
 void alert_thread_respond_unavailable(struct api_op *op)
 {
     err_set(&op->err, ERR_UNAVAILABLE, "the server is shutting down");
-    respond(op, false);
+    respond(op, /*ok=*/false);
 }
 
 /* ---- writes ---- */
@@ -38,6 +38,8 @@ static void submit_write(struct alert_thread *thread, struct api_op *op,
 
 void alert_thread_respond_write(struct engine_request *request)
 {
+    /* If some alerts exceeded the memory budget, the client gets an error although the others were
+     * stored. */
     respond(request->user, request->ok && request->over_budget == 0);
 }
 
@@ -58,8 +60,8 @@ void alert_thread_respond_groups(struct alert_thread *thread, bool stopping)
             continue;
         }
         op->now = alert_thread_now(thread).wall;
-        op->view = dispatch_view(dispatch, op->now, true);
-        respond(op, true);
+        op->view = dispatch_view(dispatch, op->now, /*groups=*/true);
+        respond(op, /*ok=*/true);
     }
 }
 
@@ -68,7 +70,7 @@ static void wait_for_groups(struct alert_thread *thread, struct api_op *op)
     MEM_RESERVE(thread->groups_waiting, thread->groups_waiting_capacity,
                 thread->groups_waiting_count + 1);
     thread->groups_waiting[thread->groups_waiting_count++] = op;
-    alert_thread_respond_groups(thread, false);
+    alert_thread_respond_groups(thread, /*stopping=*/false);
 }
 
 /* A request for alerts or groups, and its progress in dispatch_prepare_view(). */
@@ -86,6 +88,8 @@ static void get_view(struct alert_thread *thread, void *arg)
     struct dispatch *dispatch = alert_engine_dispatch(thread->engine);
     op->now = alert_thread_now(thread).wall;
 
+    /* Only a read has read_cancelled. A write that needs the alerts, such as an acknowledgement,
+     * does not wait for the silences to be matched. */
     if (alert_engine_is_stopping(thread->engine)) {
         alert_thread_respond_unavailable(op);
     } else if (op->read_cancelled && op->read_cancelled(op)) {
@@ -96,8 +100,8 @@ static void get_view(struct alert_thread *thread, void *arg)
     } else if (op->type == API_GROUPS) {
         wait_for_groups(thread, op);
     } else {
-        op->view = dispatch_view(dispatch, op->now, false);
-        respond(op, true);
+        op->view = dispatch_view(dispatch, op->now, /*groups=*/false);
+        respond(op, /*ok=*/true);
     }
 }
 
@@ -133,7 +137,7 @@ static void encode_nflog(struct alert_thread *thread, void *arg)
     const struct replicated_state log = nflog_replica(alert_engine_nflog(thread->engine));
 
     if (!log.encode(log.state, &request->cursor, SLICE_BYTES, &request->op->nflog))
-        respond(request->op, true);
+        respond(request->op, /*ok=*/true);
     else if (!alert_thread_continue_read(thread, encode_nflog, request))
         alert_thread_respond_unavailable(request->op);
 }
@@ -229,6 +233,8 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
     struct arena arena;
     mono_ms next = dispatch_next_flush(alert_engine_dispatch(thread->engine), route->route,
                                        labels_fingerprint(route->group));
+
+    /* Convert the monotonic deadline to wall-clock time. */
     route->next_flush =
         mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
     if (route->route->kind != ROUTE_CONFIGURED)
@@ -271,7 +277,7 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         return;
     case API_SILENCES:
         op->silences = silence_store_view(alert_engine_silences(thread->engine));
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_SILENCE_GET:
         get_silence(thread, op);
@@ -284,18 +290,18 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         return;
     case API_STATUS:
         get_cluster(thread, op);
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_NODES:
         get_cluster(thread, op);
         get_nodes(thread, now, op);
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_HISTORY:
         op->history = history_log_view(thread->history, wire_time_to_ms(op->now));
         for (size_t i = 0; i < op->alert_routes_count; i++)
             fill_notification_state(thread, now, op->alert_routes[i]);
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_NFLOG:
         get_nflog(thread, op);
@@ -303,11 +309,11 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
     case API_HEARTBEATS:
         op->heartbeats =
             alert_engine_heartbeats(thread->engine, now, op->arena, &op->heartbeats_count);
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_COLLECT:
         alert_engine_update_gauges(thread->engine, now);
-        respond(op, true);
+        respond(op, /*ok=*/true);
         return;
     case API_RELOAD: /* The main thread handles reloads. */
         alert_thread_respond_unavailable(op);

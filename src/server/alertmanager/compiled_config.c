@@ -208,6 +208,7 @@ bool compiled_config_check_without_secret(const struct config *config, struct er
     if (config->heartbeats_count == 0)
         return true;
 
+    /* Find the file that has the section, for the error message. */
     struct str path = STR_EMPTY;
     for (size_t i = 0; i < config->sources_count; i++)
         if (yaml_get(config->sources[i].doc.root, STR("heartbeats")))

@@ -53,6 +53,8 @@ static void perform(void *arg, struct mailbox_message *envelope)
     while (engine_job_step(message->job))
         if (mailbox_post_response(disk->inbox, &message->envelope))
             return;
+
+    /* The cause may be a full disk, which the gauges should show at once. */
     if (!message->job->ok)
         measure_space(disk);
     if (!mailbox_post_response(disk->outbox, &message->envelope))

@@ -37,7 +37,7 @@ static bool write_time(struct buf *out, const ProtobufCMessageDescriptor *type, 
     bool is_out_of_range;
 
     if (type == &tocsin__events__timestamp__descriptor) {
-        if (!rfc3339_parse(text, &t, NULL))
+        if (!rfc3339_parse(text, &t, /*offset_s=*/NULL))
             return false;
     } else {
         if (!str_ends(text, STR("s")) ||
@@ -46,6 +46,7 @@ static bool write_time(struct buf *out, const ProtobufCMessageDescriptor *type, 
         t = wire_time_add_ms((struct wire_time){ 0 }, llround(seconds * 1000));
     }
 
+    /* Both messages have the seconds in field 1 and the nanoseconds in field 2. */
     if (t.s != 0)
         pb_write_i64(out, 1, t.s);
     if (t.ns != 0)

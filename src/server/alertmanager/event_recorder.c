@@ -139,6 +139,7 @@ static void close_if_done(struct event_recorder *recorder)
 
 static void send_waiting(struct output *output);
 
+/* Removes a post from the busy list and frees it. */
 static void post_end(struct post *post)
 {
     struct output *output = post->output;
@@ -150,6 +151,7 @@ static void post_end(struct post *post)
     post_free(post);
 }
 
+/* Ends a post and starts the next. This may free the output, if it is closed. */
 static void post_finish(struct post *post)
 {
     struct output *output = post->output;
@@ -192,7 +194,7 @@ static void post_done(void *arg, const struct http_result *result)
         .factor = 2,
     };
     loop_timer_in(output->recorder->loop, &post->timer,
-                  backoff_delay_ms(&backoff, (unsigned)(post->attempts - 1), NULL));
+                  backoff_delay_ms(&backoff, (unsigned)(post->attempts - 1), /*rng=*/NULL));
 }
 
 /* Starts queued posts, up to the webhook's concurrency limit. */
@@ -313,7 +315,7 @@ static bool produce(struct output *output, struct str json, size_t *bytes)
     return ok;
 }
 
-/* Formats the output's name, for example "kafka:a:9092,name:9092/topic". */
+/* Formats the output's name, for example "kafka:a:9092,b:9092/topic". */
 static void name_kafka(struct buf *name, const struct event_kafka_output *kafka)
 {
     struct str *brokers = mem_alloc_array(kafka->brokers.n, sizeof *brokers);
@@ -343,6 +345,7 @@ static bool append_to_file(struct event_recorder *recorder, struct str path, str
 
 static void count_event(struct output *output, enum event_type type, size_t bytes, bool ok)
 {
+    /* The byte counter has no result label, so it reads only the first two values. */
     const struct str labels[] = { event_type_name(type), output->name,
                                   ok ? STR("success") : STR("error") };
     counter_add(metric_vec_counter(output->recorder->stats.recorded, labels), 1);
@@ -436,7 +439,7 @@ static struct output *add_output(struct event_recorder *recorder, const struct c
 static void add_kafka(struct event_recorder *recorder, const struct config *config,
                       const struct event_kafka_output *kafka)
 {
-    struct output *output = add_output(recorder, config, NULL, NULL, kafka);
+    struct output *output = add_output(recorder, config, /*file=*/NULL, /*webhook=*/NULL, kafka);
     struct err err = { 0 };
     const struct kafka_producer_options options = {
         .brokers = kafka->brokers,
@@ -476,13 +479,13 @@ static void configure(struct event_recorder *recorder, const struct config *conf
     const struct event_recorder_config *section = config->event_recorder;
     close_outputs(recorder);
     for (size_t i = 0; section && i < section->file_outputs_count; i++)
-        add_output(recorder, config, &section->file_outputs[i], NULL, NULL);
+        add_output(recorder, config, &section->file_outputs[i], /*webhook=*/NULL, /*kafka=*/NULL);
     for (size_t i = 0; section && i < section->webhook_outputs_count; i++)
-        add_output(recorder, config, NULL, &section->webhook_outputs[i], NULL);
+        add_output(recorder, config, /*file=*/NULL, &section->webhook_outputs[i], /*kafka=*/NULL);
     for (size_t i = 0; section && i < section->kafka_outputs_count; i++)
         add_kafka(recorder, config, &section->kafka_outputs[i]);
     for (size_t i = 0; section && i < section->stdout_outputs_count; i++)
-        add_output(recorder, config, NULL, NULL, NULL);
+        add_output(recorder, config, /*file=*/NULL, /*webhook=*/NULL, /*kafka=*/NULL);
 }
 
 /* ---- messages ---- */

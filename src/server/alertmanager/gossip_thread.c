@@ -49,6 +49,7 @@ struct str gossip_thread_name(const struct gossip_thread *gossip)
 /* If the mailbox is full, the event is dropped like a lost packet. */
 void gossip_thread_perform(struct gossip_thread *gossip, const struct replica_effect *effect)
 {
+    /* A response to a state exchange comes with its buffer, which is passed on without a copy. */
     if (effect->state)
         gossip_io_provide_state(gossip->service.io, effect->gossip.tag, effect->state);
     else if (is_permitted(gossip, effect->gossip.key))
@@ -63,7 +64,7 @@ void gossip_thread_send(void *gossip_thread, struct str to, struct str key, stru
     if (to.n)
         (void)gossip_io_send(gossip->service.io, to, key, bytes);
     else
-        (void)gossip_io_broadcast(gossip->service.io, key, bytes, false);
+        (void)gossip_io_broadcast(gossip->service.io, key, bytes, /*relay=*/false);
 }
 
 /* ---- the replica's port, on the gossip thread ---- */

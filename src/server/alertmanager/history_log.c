@@ -17,7 +17,7 @@
 
 /* The most bytes to broadcast per batch. Peers see the remaining notifications in the notification
  * log. */
-#define SHARED_MAX ((size_t)256 << 10)
+#define SHARED_BYTES_MAX ((size_t)256 << 10)
 
 struct history_message {
     struct mailbox_message envelope;
@@ -147,12 +147,12 @@ void history_log_catch_up(struct history_log *log)
 }
 
 /* Adds an event that originates on this replica, and queues it for broadcast. */
-static void add_own(struct history_log *log, struct history_event *event)
+static void add_and_share(struct history_log *log, struct history_event *event)
 {
     event->node = log->self;
     event->host = log->self_host;
     history_add(log->history, event);
-    if (log->send && log->members.n > 1 && log->shared.n < SHARED_MAX)
+    if (log->send && log->members.n > 1 && log->shared.n < SHARED_BYTES_MAX)
         history_write(&log->shared, event);
     schedule_flush(log);
 }
@@ -175,6 +175,7 @@ static void respond(struct history_log *log, struct str request)
     if (!log->send || !varint_take(&request, &since) || request.n == 0)
         return;
 
+    /* With the time removed, `request` holds only the requester's name. */
     if (!str_among(log->members.v, log->members.n, request)) {
         if (log->early_requests.n > EARLY_BYTES_MAX)
             buf_reset(&log->early_requests);
@@ -259,7 +260,7 @@ void history_log_notice(struct history_log *log, wall_ms now, const struct notif
         .truncated = notice->cut,
         .list = buf_view(&log->list),
     };
-    add_own(log, &event);
+    add_and_share(log, &event);
 }
 
 static uint64_t annotations_hash(const struct alert *alert)
@@ -295,6 +296,8 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
         return;
 
     arena_reset(&log->arena);
+
+    /* A muted alert counts as firing, and an unknown one as resolved. */
     bool was_firing = history_last_of(log->history, alert->fp) != HISTORY_RESOLVED;
     double age_s = (double)(now - (fires ? wire_time_to_ms(alert->starts_at) : ended)) / 1000;
     if (fires != was_firing)
@@ -326,14 +329,14 @@ static void add_ack(struct history_log *log, wall_ms now, const struct ack *ack,
     }
 
     for (size_t i = 0; i < ack->alerts_count && i < NOTIFY_LISTED_MAX; i++)
-        history_list_add(&list, ack_fingerprint(ack, i), false);
+        history_list_add(&list, ack_fingerprint(ack, i), /*resolved=*/false);
 
-    add_own(log, &(struct history_event){ .kind = kind,
-                                          .at = now,
-                                          .group = ack->silence->id,
-                                          .text = buf_view(&text),
-                                          .count = ack->alerts_count,
-                                          .list = buf_view(&list) });
+    add_and_share(log, &(struct history_event){ .kind = kind,
+                                                .at = now,
+                                                .group = ack->silence->id,
+                                                .text = buf_view(&text),
+                                                .count = ack->alerts_count,
+                                                .list = buf_view(&list) });
     buf_deinit(&text);
     buf_deinit(&list);
 }
@@ -373,8 +376,9 @@ void history_log_silence(struct history_log *log, wall_ms now, const struct sile
         rfc3339_write_ms(&text, silence->ends_at);
     }
 
-    add_own(log, &(struct history_event){
-                     .kind = kind, .at = now, .group = silence->id, .text = buf_view(&text) });
+    add_and_share(log,
+                  &(struct history_event){
+                      .kind = kind, .at = now, .group = silence->id, .text = buf_view(&text) });
     buf_deinit(&text);
 }
 
@@ -403,9 +407,13 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
         names[i] = arena_str(&texts, members->v[i].name);
         hosts[i] = arena_str(&texts, display_names[i]);
         bool is_new = !sorted_contains(log->members.v, log->members.n, &old_cursor, names[i]);
+
+        /* The first list is only the starting point, so its members are not recorded as joining. */
         if (log->members.n && is_new)
             history_add(log->history, &(struct history_event){
                                           .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
+
+        /* Only tocsin replicas send a status, and only they have a history to request. */
         if (i != members->self && members->v[i].sends_status && is_new)
             joined[joined_count++] = names[i];
     }

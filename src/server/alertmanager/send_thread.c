@@ -17,6 +17,7 @@
 
 struct send_message {
     struct mailbox_message envelope;
+    /* A cancellation of the attempt `id`; see send_thread_cancel(). */
     bool cancel, unless_sent;
     uint64_t id;
     struct notify_attempt attempt;

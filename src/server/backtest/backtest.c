@@ -82,7 +82,7 @@ static struct config *load_routing(const struct backtest_input *input, struct er
                                           features_matcher_mode(&input->process->features),
                                       .local_zone = zones_get(STR("Local")) };
     struct config *config;
-    if (!config_load(input->routing, &options, &config, NULL, err))
+    if (!config_load(input->routing, &options, &config, /*notices=*/NULL, err))
         return NULL;
     const bool has_route = config->route != NULL;
     const bool names_files = config->prometheus.scrape_config_files.n > 0;
@@ -93,7 +93,7 @@ static struct config *load_routing(const struct backtest_input *input, struct er
         err_set(err, ERR_INVALID, "a route is required");
     else if (names_files)
         err_set(err, ERR_INVALID, "scrape_config_files is not allowed in a backtest");
-    else if (config_load(input->routing, &options, &config, NULL, err))
+    else if (config_load(input->routing, &options, &config, /*notices=*/NULL, err))
         return config;
     return NULL;
 }
@@ -244,6 +244,8 @@ static void plan_tasks(struct backtest *backtest)
         for (size_t k = 0; k < loaded_count; k++) {
             if (str_eq(loaded[k].name, group->name)) {
                 replaced[k] = true;
+
+                /* The evaluation times depend on the file name, so this keeps them the same. */
                 group->file = loaded[k].file;
             }
         }
@@ -348,6 +350,8 @@ static bool start_task(struct backtest *backtest, struct task *task, struct err 
         .window_bytes = WINDOWS_BYTES / backtest->tasks_count,
         .stepwise = task->stepwise
     };
+
+    /* Only the proposed side sees the results of the replayed recording rules. */
     if (task->sides == SIDE_BIT(SIDE_PROPOSED))
         options.env.query.storage = &backtest->overlay.view;
 
@@ -431,6 +435,8 @@ static bool evaluate(struct backtest *backtest, struct task *task, struct err *e
         if (!figures)
             continue;
         figures->count += status.started;
+
+        /* Rules with the same name share these figures, so replace only this rule's part. */
         figures->firing = figures->firing - task->firing + status.firing;
         if (status.firing)
             report_firing(&backtest->report, figures, at_ms, task->next_ms);
@@ -453,6 +459,7 @@ static bool advance_sides(struct backtest *backtest, wall_ms at_ms, struct err *
     return true;
 }
 
+/* Orders tasks by their next evaluation, and then by their position in the array of tasks. */
 static bool runs_before(const struct task *a, const struct task *b)
 {
     return a->next_ms != b->next_ms ? a->next_ms < b->next_ms : a < b;

@@ -118,5 +118,6 @@ void overlay_deinit(struct overlay *overlay)
 
 void overlay_hide(struct overlay *overlay, struct str name)
 {
+    /* The map is a set, so the value only has to differ from NULL. */
     (void)map_put(&overlay->names, name, overlay);
 }

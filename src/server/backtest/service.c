@@ -189,6 +189,8 @@ bool backtest_service_start(const struct process *process, struct query_watchdog
     *out = service;
     service->process = process;
     mutex_init(&service->lock);
+
+    /* Create the counter of each final state, so that it is exported from the start. */
     for (size_t state = RUN_DONE; state < ARRAY_LEN(state_names); state++)
         (void)metric_vec_counter(finished, &state_names[state]);
 

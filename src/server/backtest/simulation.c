@@ -142,7 +142,7 @@ bool simulation_advance(struct simulation *sim, wall_ms at_ms, struct err *err)
         if (due.ms >= at_ms)
             break;
         sim->now_ms = max_i64(sim->now_ms, due.ms);
-        step(sim, NULL);
+        step(sim, /*event=*/NULL);
     }
 
     sim->now_ms = at_ms;

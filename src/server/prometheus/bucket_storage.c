@@ -83,6 +83,7 @@ static bool collect_chunk(void *arg, const struct encoded_chunk *encoded, struct
  * after the previous point and not before mint. */
 static int64_t first_repeat_time(const int64_t *times, size_t i, int64_t mint)
 {
+    /* Go back by as many whole five-minute steps as fit into the point's hour. */
     int64_t t = times[i] - times[i] % RESOLUTION_1H / RESOLUTION_5M * RESOLUTION_5M;
     while (t < mint || (i && t <= times[i - 1]))
         t += RESOLUTION_5M;
@@ -94,6 +95,9 @@ static bool read_repeated(struct view_series view, struct columns *out, struct e
 {
     struct columns hours = { 0 };
     const int64_t maxt = view.maxt;
+
+    /* A point after maxt can still have repeats before it. The margin keeps the loops below from
+     * overflowing. */
     view.maxt = INT64_MAX - RESOLUTION_5M;
     const bool ok = view_series_read(&view, view.mint, view.maxt, &hours, err);
 
@@ -240,8 +244,12 @@ static int64_t coarsest_resolution(const struct select_hints *hints)
     /* A step should contain five points, and a range needs two. */
     const int64_t by_step = hints->step_ms / 5, by_range = hints->range_ms / 2;
 
+    /* "series" marks a request for label sets without samples, which any resolution can serve. */
     if (str_eq(hints->function, STR("series")))
         return RESOLUTION_1H;
+
+    /* This is an instant selector. count_values turns values into labels, so it needs exact
+     * ones. */
     if (hints->range_ms == 0)
         return str_eq(hints->function, STR("count_values")) ? RESOLUTION_RAW : by_step;
     for (size_t i = 0; i < ARRAY_LEN(aggregate_functions); i++)
@@ -294,7 +302,8 @@ static bool merge_label_strings(struct bucket_querier *querier, struct str *name
     struct store_part *parts;
     size_t parts_count;
     *out = (struct strs){ 0 };
-    if (!open_blocks(querier, STORE_METHOD_LABEL_NAMES, 0, &parts, &parts_count, err))
+    if (!open_blocks(querier, STORE_METHOD_LABEL_NAMES, /*resolution_ms=*/0, &parts, &parts_count,
+                     err))
         return false;
 
     struct merge_source *sources =
@@ -317,7 +326,7 @@ static bool bucket_label_values(struct querier *querier, struct str name,
 static bool bucket_label_names(struct querier *querier, const struct matchers *matchers,
                                size_t limit, struct strs *out, struct err *err)
 {
-    return merge_label_strings(querier_of(querier), NULL, matchers, limit, out, err);
+    return merge_label_strings(querier_of(querier), /*name=*/NULL, matchers, limit, out, err);
 }
 
 static void bucket_close(struct querier *base)

@@ -31,12 +31,12 @@ static void add_feature(void *arg, const char *category, struct str name, bool e
 
 static void add_function(void *arg, struct str name)
 {
-    add_feature(arg, "templating_functions", name, true);
+    add_feature(arg, "templating_functions", name, /*enabled=*/true);
 }
 
 static void add_provider(void *arg, struct str name)
 {
-    add_feature(arg, "service_discovery_providers", name, true);
+    add_feature(arg, "service_discovery_providers", name, /*enabled=*/true);
 }
 
 /* Adds the features that no other module lists. */

@@ -56,7 +56,8 @@ static void broadcast_updates(struct ha_service *service, struct str updates)
 {
     counter_add_shared(&service->stats.elections, 1);
     if (service->gossip.io && may_share_state(service))
-        (void)gossip_io_broadcast(service->gossip.io, STR(HA_SERVICE_GOSSIP_KEY), updates, false);
+        (void)gossip_io_broadcast(service->gossip.io, STR(HA_SERVICE_GOSSIP_KEY), updates,
+                                  /*relay=*/false);
     else if (service->process->alerting)
         service->process->alerting->broadcast(service->process->alerting->arg,
                                               STR(HA_SERVICE_GOSSIP_KEY), updates);
@@ -83,6 +84,8 @@ static bool check_replica(void *arg, struct str cluster, struct str replica, wal
     enum ha_result result =
         ha_tracker_check(service->tracker, cluster, replica, now, &elected, &updates);
     service->changed = service->changed || updates.n;
+
+    /* `elected` points into the tracker, so this message is formatted under the lock. */
     if (result == HA_REJECT)
         err_set(&why->text, ERR_CONFLICT,
                 "replicas did not match, rejecting sample: replica=%.*s, elected=%.*s",
@@ -265,6 +268,8 @@ bool ha_service_start(const struct process *process, struct ha_service **out, st
     load_elections(service);
     service->save_timer = (struct loop_timer){ .fire = save_elections, .arg = service };
     loop_timer_every(service->loop, &service->save_timer, SAVE_MS);
+
+    /* The tracker needs its own gossip only in a cluster without the Alertmanager component. */
     return (process->alerting || flags->cluster.listen_address.n == 0 ||
             open_gossip(service, err)) &&
            loop_thread_start(&service->thread, "ha-tracker", service->loop, err);

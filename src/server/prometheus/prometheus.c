@@ -35,11 +35,13 @@
 #include <unistd.h>
 
 /* The block duration in agent mode. The head holds up to one and a half times this range. */
-#define AGENT_KEEP_MS        (30 * 60 * 1000)
+#define AGENT_BLOCK_MS       (30 * 60 * 1000)
 #define RETENTION_DEFAULT_MS ((int64_t)15 * 24 * 3600 * 1000)
 #define ALERT_BATCH_DEFAULT  256
 #define EXEMPLARS_DEFAULT    100000
-#define STALLED_BYTES_MAX    ((size_t)256 << 20)
+
+/* The upper bound for tsdb_options.stalled_max_bytes, the data buffered while the disk is full. */
+#define STALLED_BYTES_MAX ((size_t)256 << 20)
 
 /* Each of these buffers may use the memory limit divided by its divisor. */
 #define CACHE_MEMORY_DIVISOR    32
@@ -258,6 +260,8 @@ static void collect_metrics(void *stats_arg, void *arg)
     if (prom->api.query.cache) {
         const struct result_cache_stats cache = result_cache_stats(prom->api.query.cache);
         gauge_set(&stats->cache_bytes, (double)cache.bytes);
+
+        /* A counter cannot be set, so each one is advanced to the total that its source keeps. */
         counter_add(&stats->steps_reused, cache.steps_reused - counter_get(&stats->steps_reused));
         counter_add(&stats->steps_evaluated,
                     cache.steps_evaluated - counter_get(&stats->steps_evaluated));
@@ -303,7 +307,7 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
     const struct tsdb_options tsdb_options = {
         .fs = prom->process->fs,
         .dir = flags->tsdb.path,
-        .block_ms = flags->agent.enabled ? AGENT_KEEP_MS : flags->tsdb.min_block_duration_ms,
+        .block_ms = flags->agent.enabled ? AGENT_BLOCK_MS : flags->tsdb.min_block_duration_ms,
         .block_max_ms = flags->tsdb.max_block_duration_ms,
         .retention_ms = settings.retention_ms,
         .retention_bytes = settings.retention_bytes,
@@ -568,7 +572,8 @@ static bool start_rules(struct prometheus *prom, struct err *err)
 
 /* ---- scraping ---- */
 
-static void describe_external_url(struct prometheus *prom)
+/* Gives /api/v1/targets the scrape pools, and the addresses from which it builds globalUrl. */
+static void describe_targets(struct prometheus *prom)
 {
     const struct str_list *listeners = &prom->process->options->web.listen_addresses;
     struct str address = listeners->n ? listeners->v[0] : STR(":9090");
@@ -588,7 +593,7 @@ static bool start_scraping(struct prometheus *prom, struct err *err)
                               &prom->scrape_manager, err))
         return false;
     remote_write_set_scrape_pools(prom->remote_write, scrape_manager_pools(prom->scrape_manager));
-    describe_external_url(prom);
+    describe_targets(prom);
     return true;
 }
 
@@ -727,6 +732,8 @@ static bool compile_cors_origin(const struct options *flags, struct regex **out,
 bool prometheus_check(const struct options *flags, struct fs *fs, struct err *err)
 {
     struct regex *origins = NULL;
+
+    /* The pattern is compiled only to validate it. */
     bool ok = compile_cors_origin(flags, &origins, err) && store_api_check(flags, fs, err);
     regex_release(origins);
     if (ok && flags->query.replica_labels.n &&
@@ -801,7 +808,7 @@ void prometheus_stop(struct prometheus *prom)
 {
     if (!prom)
         return;
-    prometheus_quiesce(prom, 0);
+    prometheus_quiesce(prom, /*drain_ms=*/0);
     shipper_service_stop(prom->shipper);
     maintenance_stop(&prom->maintenance);
 

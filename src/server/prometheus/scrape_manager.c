@@ -230,6 +230,7 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .memory = process->memory,
         .user_agent = USER_AGENT,
         .type_and_unit = feature_on(&process->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        /* A negative tolerance disables the adjustment. */
         .tolerance_ms =
             flags->scrape.adjust_timestamps ? flags->scrape.timestamp_tolerance_ns / 1000000 : -1,
         .monitored = process->alerting != NULL,
@@ -237,6 +238,8 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .offset_seed = str_hash(process->hostname, 0),
         .failed = log_scrape_failure,
         .arg = manager,
+        /* A replica marks the series that disappeared before it started as stale. 0 disables
+         * that. */
         .replica_since = flags->cluster.peers.n && !flags->agent.enabled ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {

@@ -118,7 +118,8 @@ bool shipper_service_open(const struct process *process, struct shipper_service 
     service->process = process;
     *out = service;
 
-    if (!shipper_service_open_bucket(process->options, NULL, process->fs, &service->objstore, err))
+    if (!shipper_service_open_bucket(process->options, /*config=*/NULL, process->fs,
+                                     &service->objstore, err))
         return false;
     if (!service->objstore)
         return true;

@@ -20,6 +20,8 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *r
 
     if (!reload_external_labels(store->process->reload, a, &part->external))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
+
+    /* `without` lists the replica labels of the request. */
     if (request->without.n == 1 && str_eq(request->without.v[0], STR(STORE_API_AS_STORED)))
         part->external = (struct labels){ 0 };
     if (!storage_querier(store->api->tsdb.storage, a, request->mint, request->maxt, &part->querier,
@@ -97,7 +99,7 @@ bool store_api_start(struct store_api *store, struct err *err)
         return true;
     server.memory_max = min_size(server.memory_max, store->api->query.memory_max_bytes);
 
-    /* A call holds no reservation, so it must fit into the margin above the thresholds. */
+    /* A gRPC call does not reserve its memory, so it is limited to a tenth of the memory limit. */
     const uint64_t margin_bytes = memory_limit_bytes(store->process->memory) / 10;
     server.memory_max = min_size(server.memory_max, margin_bytes);
     server.watchdog = store->watchdog;

@@ -96,7 +96,7 @@ static void check_for_changes(void *arg)
 
     if (!same) {
         log_info("Reloading because a configuration file has changed");
-        reload_request(watcher->process->reload, NULL);
+        reload_request(watcher->process->reload, /*request=*/NULL);
     } else if (load_status_failing(watcher->process->load_status)) {
         watcher->retry(watcher->arg);
     }

@@ -17,7 +17,8 @@ static bool parse_tls_config(struct arena *arena, struct str path, struct fs *fs
 {
     struct buf text = { 0 };
     bool ok = fs_read_file(fs, path, KEY_FILE_BYTES_MAX, &text, err) &&
-              cluster_tls_config_parse(arena, buf_view(&text), fs_dir_of(path), NULL, config, err);
+              cluster_tls_config_parse(arena, buf_view(&text), fs_dir_of(path), /*notices=*/NULL,
+                                       config, err);
     tls_wipe(&text); /* The file may contain a private key. */
     return ok;
 }
@@ -155,7 +156,7 @@ static bool reload_tls(struct gossip_service *service, struct err *err)
 
     /* All texts are inline now, so loading needs no file system. */
     struct gossip_io_options loaded = { 0 };
-    bool ok = load_contexts(&config, NULL, &loaded, err);
+    bool ok = load_contexts(&config, /*fs=*/NULL, &loaded, err);
     if (ok && gossip_io_set_tls(service->io, loaded.tls_client, loaded.tls_server))
         memcpy(service->tls_digest, digest, sizeof digest);
     gossip_options_release(&loaded);
@@ -220,6 +221,8 @@ bool gossip_service_open(struct gossip_service *service, const struct process *p
     io->peer_stats = &service->peer_stats;
     io->io_stats = &service->io_stats;
     service->io = gossip_io_open(io, err);
+
+    /* The driver has its own references to the TLS contexts. */
     bool with_tls = io->tls_server != NULL;
     tls_client_release(io->tls_client);
     tls_server_release(io->tls_server);

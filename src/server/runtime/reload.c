@@ -82,7 +82,7 @@ static void report_result(struct reload *reload, bool ok)
 void reload_report_failure(struct reload *reload)
 {
     if (!reload->stopped)
-        report_result(reload, false);
+        report_result(reload, /*ok=*/false);
 }
 
 const struct err *reload_error(const struct reload *reload)
@@ -108,7 +108,7 @@ static void reject_config(struct reload *reload, const char *message)
     if (!reload->options.is_silent)
         log_error(message, LOG_STR("component", STR("configuration")),
                   LOG_STR("file", reload->options.path), LOG_ERR(&reload->err));
-    finish_reload(reload, false);
+    finish_reload(reload, /*ok=*/false);
 }
 
 static void warn_of_secret(void *arg, struct str field, const struct err *err)
@@ -136,7 +136,7 @@ static void all_committed(struct reload *reload)
     if (reload->first)
         loop_stop(reload->options.loop);
     reload->first = false;
-    finish_reload(reload, true);
+    finish_reload(reload, /*ok=*/true);
 }
 
 static void one_committed(void *arg)
@@ -165,6 +165,7 @@ static bool prepare_all(struct reload *reload, struct config *config)
              participant->prepare(participant->arg, config, &reload->prepared[i], &reload->err)))
             continue;
 
+        /* Participant i has rejected the configuration, so the earlier ones drop their state. */
         while (i-- > 0)
             if (reload->participants[i].drop)
                 reload->participants[i].drop(reload->participants[i].arg, reload->prepared[i]);
@@ -239,6 +240,8 @@ bool reload_first(struct reload *reload, struct config *config, struct err *err)
     }
 
     commit_all(reload);
+
+    /* all_committed() clears `first` and stops the loop. It may have run already. */
     if (reload->first)
         loop_run(reload->options.loop);
     return true;
@@ -299,13 +302,15 @@ void reload_stop(struct reload *reload)
 {
     if (!reload)
         return;
+
+    /* Fail the requests of the reload in progress, and then those that wait for the next one. */
     err_set(&reload->err, ERR_UNAVAILABLE, STOPPED);
-    complete_requests(reload, false);
+    complete_requests(reload, /*ok=*/false);
     mutex_lock(&reload->lock);
     reload->stopped = true;
     collect_requests(reload);
     mutex_unlock(&reload->lock);
-    complete_requests(reload, false);
+    complete_requests(reload, /*ok=*/false);
 }
 
 void reload_free(struct reload *reload)

@@ -57,7 +57,7 @@ static void on_signal(void *arg, int signo)
         runtime->signalled = true;
         runtime_quit(runtime);
     } else if (runtime->reload && !runtime->ignore_sighup) {
-        reload_request(runtime->reload, NULL);
+        reload_request(runtime->reload, /*request=*/NULL);
     }
 }
 
@@ -165,8 +165,10 @@ int runtime_run(struct runtime *runtime, const struct runtime_mode *mode)
         log_error(mode->failure_message, LOG_ERR(&err));
     }
 
-    /* After POST /-/quit, a first signal must not end the process immediately. */
     signals_free(signals);
+
+    /* A second signal ends the process immediately. After POST /-/quit, the next signal would be
+     * the first, so it must not. */
     if (runtime->signalled)
         restore_default_signals();
 

@@ -55,6 +55,8 @@ static void visit_elements(struct search *search, const struct bind *descriptor,
 
     for (size_t i = 0; i < count; i++) {
         const char *element = elements + i * descriptor->type->size;
+
+        /* The first member of a map's element is its key. */
         if (descriptor->kind == BIND_KIND_MAP)
             buf_printf(&search->field, ".%.*s", STR_ARG(*(const struct str *)element));
         else if (descriptor->kind == BIND_KIND_LIST)
@@ -81,7 +83,7 @@ static void visit_object(struct search *search, const struct bind_type *type, co
         if (key.n)
             buf_printf(&search->field, "%s%s", path_length ? "." : "", descriptor->key);
         if (descriptor->kind == BIND_KIND_OBJECT || descriptor->kind == BIND_KIND_INLINE)
-            visit_object(search, descriptor->type, value, false);
+            visit_object(search, descriptor->type, value, /*is_header=*/false);
         else if (descriptor->type)
             visit_elements(search, descriptor, object);
         else if (descriptor->kind == BIND_KIND_STR && str_ends(key, STR("_file")) &&
@@ -103,7 +105,7 @@ void secret_files_check(const struct config *config,
         buf_printf(&search.field, "receivers[%zu]", i);
         if (config->receivers[i].used)
             visit_object(&search, &config_receiver_bind, (const char *)&config->receivers[i],
-                         false);
+                         /*is_header=*/false);
         buf_reset(&search.field);
     }
 
@@ -113,15 +115,15 @@ void secret_files_check(const struct config *config,
     rest.scrape_configs_count = 0;
     for (size_t i = 0; i < rest.jobs_count; i++) {
         buf_printf(&search.field, "scrape_configs[%.*s]", STR_ARG(rest.jobs[i]->job_name));
-        visit_object(&search, &scrape_config_bind, (const char *)rest.jobs[i], false);
+        visit_object(&search, &scrape_config_bind, (const char *)rest.jobs[i], /*is_header=*/false);
         buf_reset(&search.field);
     }
 
-    visit_object(&search, &prometheus_sections_bind, (const char *)&rest, false);
-    visit_object(&search, &prometheus_remote_bind, (const char *)&rest, false);
+    visit_object(&search, &prometheus_sections_bind, (const char *)&rest, /*is_header=*/false);
+    visit_object(&search, &prometheus_remote_bind, (const char *)&rest, /*is_header=*/false);
     buf_c(&search.field, "event_recorder");
     if (config->event_recorder)
         visit_object(&search, &event_recorder_config_bind, (const char *)config->event_recorder,
-                     false);
+                     /*is_header=*/false);
     buf_deinit(&search.field);
 }

@@ -102,10 +102,11 @@ static struct wire_time truncate_to_ms(struct wire_time t)
 }
 
 /* Removes the labels that --query.replica-label names, so that all replicas produce the same alert.
- * A label of that name which the rule produced itself, in `own`, distinguishes alerts and is kept.
+ * A label of that name which the rule produced itself, in rule_labels, distinguishes alerts and
+ * is kept.
  */
-static struct labels drop_replica_labels(struct arena *a, struct labels labels, struct labels own,
-                                         const struct str_list *names)
+static struct labels drop_replica_labels(struct arena *a, struct labels labels,
+                                         struct labels rule_labels, const struct str_list *names)
 {
     if (names->n == 0)
         return labels;
@@ -113,7 +114,7 @@ static struct labels drop_replica_labels(struct arena *a, struct labels labels, 
     struct label *kept = arena_alloc_array(a, labels.n, sizeof *kept);
     size_t n = 0;
     for (size_t i = 0; i < labels.n; i++)
-        if (!str_list_has(names, labels.v[i].name) || labels_has(own, labels.v[i].name))
+        if (!str_list_has(names, labels.v[i].name) || labels_has(rule_labels, labels.v[i].name))
             kept[n++] = labels.v[i];
     return (struct labels){ kept, n };
 }
@@ -162,6 +163,8 @@ static void route_batch(struct alert_delivery *delivery, uint64_t group,
     size_t kept = alert_delivery_relabel(&delivery->options.replica_labels, config, &arena, alerts,
                                          n, relabeled);
 
+    /* An entry of alerting.alertmanagers points at this server, so the same alerts also arrive over
+     * HTTP. Applying that entry's relabeling keeps both copies equal. */
     if (group && self) {
         struct alert_spec *local = arena_alloc_array(&arena, kept, sizeof *local);
         kept = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
@@ -179,7 +182,7 @@ static void route_batch(struct alert_delivery *delivery, uint64_t group,
 
 static void send_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 {
-    route_batch(arg, 0, alerts, n);
+    route_batch(arg, /*group=*/0, alerts, n);
 }
 
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *delivery)
@@ -190,7 +193,7 @@ const struct alert_sink *alert_delivery_sink(struct alert_delivery *delivery)
 static void evaluation_send(void *arg, const struct alert_spec *alerts, size_t n)
 {
     const struct alert_evaluation *evaluation = arg;
-    route_batch(evaluation->delivery, 0, alerts, n);
+    route_batch(evaluation->delivery, /*group=*/0, alerts, n);
 }
 
 static void evaluation_publish(void *arg, const struct alert_spec *alerts, size_t n)
@@ -279,11 +282,15 @@ void alert_delivery_report_rules(struct alert_delivery *delivery, const struct r
     const struct rule_reader reader = { .arg = &digest,
                                         .group = digest_group,
                                         .rule = digest_rule };
+
+    /* A sum does not depend on the order of the groups. */
     uint64_t sum = 0;
     for (size_t i = 0; i < groups->n; i++) {
         rule_group_read(groups->v[i], &reader);
         sum += hash_xxh64(buf_view(&digest.text));
     }
+
+    /* The lowest bit is set because a hash of 0 means that a replica evaluates no rules. */
     link->set_rules(link->arg, sum | 1, digest.count);
     buf_deinit(&digest.text);
 }
@@ -428,7 +435,7 @@ struct alert_delivery *alert_delivery_start(const struct alert_delivery_options 
                                                               .commit = commit_config });
     if (loop_thread_start(&delivery->thread, "notifier", delivery->loop, err))
         return delivery;
-    alert_delivery_stop(delivery, 0);
+    alert_delivery_stop(delivery, /*drain_ms=*/0);
     return NULL;
 }
 

@@ -70,6 +70,8 @@ static bool write_namespaces(struct api_rules *rules, bool *has_changed, struct 
 {
     struct str space;
     *has_changed = false;
+
+    /* Add each changed namespace to `unwritten`, unless it is already there. */
     while (api_groups_unsaved(&rules->groups, &space)) {
         *has_changed = true;
         size_t i = 0;
@@ -82,6 +84,7 @@ static bool write_namespaces(struct api_rules *rules, bool *has_changed, struct 
         }
     }
 
+    /* Write them all, and keep only those that failed in the list. */
     size_t failed = 0;
     for (size_t i = 0; i < rules->unwritten_count; i++) {
         if (write_namespace(rules, buf_view(&rules->unwritten[i]),
@@ -224,6 +227,7 @@ void api_rules_each(struct api_rules *rules,
 {
     mutex_lock(&rules->lock);
     for (size_t i = 0; i < rules->groups.n; i++)
+        /* A group without text has been deleted. */
         if (rules->groups.v[i]->text.n)
             visit(arg, rules->groups.v[i]);
     mutex_unlock(&rules->lock);
@@ -273,7 +277,7 @@ static bool set_group(struct api_rules *rules, const struct api_v1_ruler_request
         buf_printf(&text, "%s%.*s", i ? ", " : "", STR_ARG(file.errors[i]));
 
     if (ok) {
-        rule_file_write_group(&file, 0, &text);
+        rule_file_write_group(&file, /*group=*/0, &text);
         ok = api_groups_set(&rules->groups, request->space, file.groups[0].name, buf_view(&text),
                             clock_wall_ms(), updates, err);
     } else {
@@ -296,8 +300,8 @@ static bool delete_groups(struct api_rules *rules, const struct api_v1_ruler_req
             (request->group.n && !str_eq(group->name, request->group)))
             continue;
         found = true;
-        ok = api_groups_set(&rules->groups, group->space, group->name, STR_EMPTY, clock_wall_ms(),
-                            updates, err);
+        ok = api_groups_set(&rules->groups, group->space, group->name, /*text=*/STR_EMPTY,
+                            clock_wall_ms(), updates, err);
     }
 
     if (!found)

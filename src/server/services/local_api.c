@@ -52,6 +52,8 @@ bool local_api_get(struct api_v1 *api, const struct config *config, struct arena
 
     sem_init(&local.finished, 0, 0);
     api_v1_handle(&local.call, path);
+
+    /* Retry if a signal interrupts the wait. */
     while (sem_wait(&local.finished) != 0)
         continue;
 

@@ -67,6 +67,8 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
     struct query_log *log = MEM_NEW(struct query_log);
     struct err err = { 0 };
     log->fs = fs;
+
+    /* The seed only has to differ between processes. */
     log->monitor = query_monitor_new((uint64_t)clock_mono_ns() ^ (uint64_t)clock_wall_ms() << 20);
     mutex_init(&log->lock);
 
@@ -132,6 +134,7 @@ static void write_time(struct json_writer *w, const char *key, int64_t ms)
 /* Appends one line of JSON, with the members in Prometheus's order. */
 static void write_line(struct buf *line, const struct query_ran *query)
 {
+    /* api_v1_write_stats() takes a job, which the query of a rule does not have. */
     const struct api_v1_job measured = { .query_stats = *query->stats,
                                          .queued_s = query->queued_s };
     struct json_writer w;

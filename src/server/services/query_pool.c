@@ -339,6 +339,8 @@ void query_pool_submit(struct query_pool *pool, struct query_job *job)
     bool rejected = pool->stopping;
     if (!rejected) {
         queue_add(job->is_rule ? &pool->rules : &pool->clients, job);
+
+        /* The watchdog may be suspended, because this pool had no job. */
         if (pool->busy == 0)
             periodic_task_run_within(&pool->options.watchdog->periodic, WATCH_MS);
         set_busy(pool, pool->busy + 1);

@@ -80,7 +80,7 @@ static bool load_file(struct rules_loaded *loaded, struct str path,
         report_error(loaded, options, path, err_text(&err));
 
     const size_t groups_before = loaded->n;
-    bool ok = read && load_text(loaded, path, buf_view(&text), false, options);
+    bool ok = read && load_text(loaded, path, buf_view(&text), /*is_group=*/false, options);
     buf_deinit(&text);
     if (ok || !options->skip_invalid)
         return ok;
@@ -108,6 +108,7 @@ struct rules_loaded *rules_load(const struct config *config,
     size_t failed = 0;
     struct str rest = buf_view(&files), file;
     while (ok && str_split(&rest, '\0', &file)) {
+        /* Several patterns may match one file. map_put() returns NULL only the first time. */
         if (file.n && !map_put(&seen, file, loaded) && !load_file(loaded, file, options))
             failed++;
     }
@@ -152,7 +153,7 @@ static void load_group(void *arg, const struct api_group *group)
     if (map_get(&load->files, group->space))
         buf_printf(&prefixed, "api:%.*s", STR_ARG(group->space));
     (void)load_text(load->loaded, prefixed.n ? buf_view(&prefixed) : group->space, group->text,
-                    true, load->options);
+                    /*is_group=*/true, load->options);
     buf_deinit(&prefixed);
 }
 

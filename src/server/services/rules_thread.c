@@ -101,6 +101,8 @@ static void report(void *arg, const struct rule_report *rule_report)
 {
     struct evaluation *evaluation = arg;
     static const struct promql_stats none;
+
+    /* Only a warning has a log message. */
     if (rule_report->what) {
         log_warn(rule_report->what, LOG_STR("component", STR("rule manager")),
                  LOG_STR("file", rule_report->file), LOG_STR("group", rule_report->group),
@@ -196,6 +198,7 @@ static void evaluate_concurrently(void *arg, void (*run_one)(void *ctx, size_t i
     mutex_init(&batch.lock);
     cond_init(&batch.ended);
 
+    /* This thread also evaluates rules, so at most n - 1 further jobs are useful. */
     while (batch.active_helpers + 1 < n && batch.active_helpers < HELPERS_MAX &&
            acquire_slot(rules))
         batch.active_helpers++;
@@ -369,6 +372,7 @@ static bool prepare_config(void *arg, const struct config *config, void **prepar
                                                 .restores = !rules->loaded,
                                                 .skip_invalid =
                                                     !rules->loaded && rules->options.skipped_files,
+                                                /* Only a Thanos ruler has a query callback. */
                                                 .of_ruler = rules->options.query != NULL };
     *prepared = rules_load(config, &options, err);
     return *prepared != NULL;
@@ -384,12 +388,13 @@ static void drop_config(void *arg, void *prepared)
  */
 static void apply_groups(struct rules_thread *rules)
 {
-    const struct config *before = rules->config;
+    /* It is NULL for the first configuration, whose groups restore the state of their alerts. */
+    const struct config *old_config = rules->config;
     const struct rules_load_options options = { .features = rules->options.features,
                                                 .seed = rules->options.seed,
-                                                .restores = !before };
+                                                .restores = !old_config };
     struct rules_loaded *next =
-        rules->incoming ? rules->incoming : rules_load_from_active(before, rules->list);
+        rules->incoming ? rules->incoming : rules_load_from_active(old_config, rules->list);
     if (rules->incoming)
         rules->has_skipped_files = next->skipped_files > 0;
     rules->incoming = NULL;
@@ -406,10 +411,12 @@ static void apply_groups(struct rules_thread *rules)
     rules->list = rule_manager_list(rules->manager);
     mutex_unlock(&rules->lock);
     rule_list_release(old);
-    config_release(before);
+    config_release(old_config);
 
     if (rules->options.delivery)
         alert_delivery_report_rules(rules->options.delivery, rules->list);
+
+    /* The groups of a skipped file would count as removed, and their alerts would be resolved. */
     if (rules->options.delivery && !rules->has_skipped_files)
         alert_delivery_set_groups(rules->options.delivery, rules->list);
 }

@@ -109,6 +109,9 @@ bool uploader_holds_block(void *arg, const struct ulid *id, int level, enum tsdb
 {
     struct uploader *uploader = arg;
     (void)level;
+
+    /* Retention (TSDB_DROPPED) also keeps a block that cannot be uploaded because of an overlap,
+     * and keeps all blocks until the store has listed the latest uploads. */
     return shipper_needs(uploader->shipper, id) ||
            (how == TSDB_DROPPED &&
             (shipper_is_stuck(uploader->shipper, id) || atomic_load(&uploader->store_is_stale)));

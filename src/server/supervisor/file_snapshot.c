@@ -132,6 +132,8 @@ static bool read_file(struct fs *fs, struct fs_file *handle, uint64_t offset, vo
 
     if (!snapshot->disk->read(snapshot->disk, file->on_disk, offset, out, size, read_bytes, err))
         return false;
+
+    /* This read does not continue the collected contents, so it is not remembered. */
     if (offset != file->contents.n)
         return true;
 

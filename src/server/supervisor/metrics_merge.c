@@ -164,15 +164,16 @@ void metrics_merge_write(struct metrics_merge *merge, struct str own, struct str
 {
     struct buf base = { 0 };
     if (merge->retired.n) {
-        add_expositions(own, buf_view(&merge->retired), &base, NULL);
+        add_expositions(own, buf_view(&merge->retired), &base, /*common=*/NULL);
         own = buf_view(&base);
     }
 
+    /* If the metrics process did not respond, its last counters stand in for it. */
     if (child.n) {
         buf_reset(&merge->current);
         add_expositions(own, child, out, &merge->current);
     } else {
-        add_expositions(own, buf_view(&merge->current), out, NULL);
+        add_expositions(own, buf_view(&merge->current), out, /*common=*/NULL);
     }
     buf_deinit(&base);
 }
@@ -180,7 +181,7 @@ void metrics_merge_write(struct metrics_merge *merge, struct str own, struct str
 void metrics_merge_retire(struct metrics_merge *merge)
 {
     struct buf sum = { 0 };
-    add_expositions(buf_view(&merge->retired), buf_view(&merge->current), &sum, NULL);
+    add_expositions(buf_view(&merge->retired), buf_view(&merge->current), &sum, /*common=*/NULL);
     metrics_merge_deinit(merge);
     merge->retired = sum;
 }

@@ -71,7 +71,7 @@ struct parent_link {
     struct message_queue inbox, outbox;
     size_t channel_bytes; /* The bytes that the channel had queued when it was last used. */
     bool flush_posted, dropping;
-    struct map64 evaluations;  /* The values are struct keyed_list. */
+    struct map64 evaluations;  /* The values are struct held_alerts. */
     struct buf replicas;       /* The payload of the last MESSAGE_REPLICAS. */
     struct buf alerting_files; /* The payload of the last MESSAGE_ALERTING_FILES. */
 
@@ -292,6 +292,8 @@ static void publish(void *arg, uint64_t group, const struct alert_spec *alerts, 
         buf_str(held, buf_view(&part));
         if (held->n >= ALERTS_PART_BYTES)
             send_locked(link, MESSAGE_ALERTS, held);
+
+        /* Even with nothing to send, the flush starts the timer for the held alerts. */
         request_flush(link);
         mutex_unlock(&link->lock);
     }
@@ -386,7 +388,7 @@ static void receive(void *arg, enum message_type type, struct str payload)
     } else {
         pass_to_main_thread(link, type, payload);
         if (type == MESSAGE_RELOAD)
-            reload_request(runtime_reload(link->runtime), NULL);
+            reload_request(runtime_reload(link->runtime), /*request=*/NULL);
     }
 }
 
@@ -416,6 +418,8 @@ static enum message_type wait_for_message(struct parent_link *link, struct buf *
 static void encode_files(struct parent_link *link, struct buf *out)
 {
     file_snapshot_encode(link->files, out);
+
+    /* The margin leaves room for the other fields of the message. */
     if (out->n < MESSAGE_BYTES_MAX - ALERTS_PART_BYTES)
         return;
 
@@ -473,6 +477,8 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 
     link->owes_result = false;
     parent_link_report_load(link, ok ? NULL : reload_error(runtime_reload(link->runtime)));
+
+    /* Free the remembered files. */
     file_snapshot_decode(link->files, STR_EMPTY);
 }
 
@@ -582,6 +588,8 @@ void parent_link_ready(struct parent_link *link, int64_t settle_ms)
     struct buf files = { 0 }, message = { 0 };
     end_startup(link);
     encode_files(link, &files);
+
+    /* Free the remembered files, which the parent keeps from now on. */
     file_snapshot_decode(link->files, STR_EMPTY);
     pb_write_str(&message, READY_FIELD_FILES, buf_view(&files));
     pb_write_i64(&message, READY_FIELD_SETTLE_MS, settle_ms);

@@ -31,7 +31,7 @@ int64_t policy_restart_delay_ms(uint32_t failures)
     static const struct backoff backoff = { .first_ms = RESTART_MS_MIN,
                                             .max_ms = RESTART_MS_MAX,
                                             .factor = 2 };
-    return backoff_delay_ms(&backoff, failures > 0 ? failures - 1 : 0, NULL);
+    return backoff_delay_ms(&backoff, failures > 0 ? failures - 1 : 0, /*rng=*/NULL);
 }
 
 bool policy_is_hung(const struct liveness *liveness)

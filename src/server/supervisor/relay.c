@@ -83,6 +83,7 @@ static void alerts_stored(void *arg)
     request_free(request);
 }
 
+/* Submits a request to the alert thread. The channel is paused while too many are unfinished. */
 static void submit_publication(struct supervisor *supervisor, struct request *request,
                                size_t message_bytes)
 {
@@ -135,6 +136,7 @@ void relay_groups(struct supervisor *supervisor)
     if (supervisor->shutdown.detached || !supervisor->child.has_groups)
         return;
 
+    /* A publication without a group and without alerts only reports the configured groups. */
     struct request *request = request_new(supervisor, API_PUT_ALERTS, alerts_stored);
     const size_t n = supervisor->groups.n / sizeof(uint64_t);
     uint64_t *ids = arena_alloc_array(&request->arena, n, sizeof *ids);

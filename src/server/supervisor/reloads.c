@@ -121,6 +121,8 @@ static void finish_load(struct supervisor *supervisor, const struct err *error)
         log_error("Loading configuration file failed", LOG_CSTR("component", "prometheus"),
                   LOG_ERR(error));
 
+    /* If newer files are queued and known to be invalid, the status keeps their error, whatever the
+     * result of this load. */
     if (!supervisor->reloads.queued.exists)
         supervisor->reloads.newest_error = *error;
     publish_result(supervisor, supervisor->reloads.newest_error.code == ERR_NONE
@@ -150,6 +152,8 @@ static void queue_files(void *arg)
 
     supervisor->reloads.newest_error =
         supervisor->main_request.error ? *supervisor->main_request.error : (struct err){ 0 };
+
+    /* New files without a known error may repair a failing child, so it is restarted at once. */
     if (supervisor->main_request.error)
         publish_result(supervisor, supervisor->main_request.error);
     else

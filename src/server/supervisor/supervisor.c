@@ -130,6 +130,8 @@ static void check_startup(struct supervisor *supervisor)
  * The first evaluations after a start or a stall may find nothing only because the samples have a
  * gap. Each publication therefore says whether the child has settled (alert/rule_groups.h). */
 
+/* Records that the child has ended or that its heartbeat is overdue. A child must then work for
+ * settle_ms again before its samples count as fresh. */
 static void distrust_child(void *arg)
 {
     struct supervisor *supervisor = arg;
@@ -204,6 +206,8 @@ static const char *describe_exit(const struct child *child, int status, struct e
     }
     if (WIFSIGNALED(status)) {
         const char *name = sigabbrev_np(WTERMSIG(status));
+
+        /* For a signal without a name, the text is "killed by SIGNAL". */
         err_set(detail, ERR_UNAVAILABLE, "killed by SIG%s", name ? name : "NAL");
         return "signal";
     }
@@ -225,7 +229,8 @@ static void close_child(struct child *child)
     *child = (struct child){ .fds = { -1, -1 }, .statm_fd = -1 };
 }
 
-/* Ends the main thread's wait in supervisor_drain(). */
+/* During shutdown, stops using the Alertmanager component and ends the main thread's wait in
+ * supervisor_drain(). Otherwise it does nothing. */
 static void detach(void *arg)
 {
     struct supervisor *supervisor = arg;
@@ -339,6 +344,7 @@ static void receive(void *arg, enum message_type type, struct str payload)
     } else if (child->state == CHILD_EXITING) {
         return;
     } else if (type == MESSAGE_HEARTBEAT) {
+        /* The payload names a thread that makes no progress, and is empty if there is none. */
         child->liveness.stalled = payload.n ? child->liveness.stalled + 1 : 0;
         if (child->state == CHILD_READY && !child->liveness.stalled)
             trust_child(supervisor);
@@ -374,10 +380,10 @@ static void tick(void *arg)
     check_startup(supervisor);
     relay_cluster_state(supervisor);
 
-    /* The child cannot trim this process, so that happens here before the child would refuse
-     * work. */
+    /* Only the side effect is needed: when memory is too short for queries, the check makes this
+     * process return its freed memory to the system, which the child cannot do for it. */
     (void)memory_check(supervisor->options.process->memory, MEMORY_QUERIES,
-                       process_memory_bytes(supervisor->child.statm_fd), 0);
+                       process_memory_bytes(supervisor->child.statm_fd), /*more_bytes=*/0);
 
     /* Heartbeats cannot arrive while the channel is not read. */
     if (!relay_is_paused(supervisor))
@@ -396,6 +402,8 @@ static void exchange_memory_use(struct supervisor *supervisor, uint64_t child_by
     memory_set_other_process(memory, child_bytes);
 
     const uint64_t own_bytes = memory_get_usage(memory).used_bytes - child_bytes;
+
+    /* The child gets a message only when the use crosses a multiple of STEP_BYTES. */
     if (own_bytes / STEP_BYTES == supervisor->child.reported_bytes / STEP_BYTES)
         return;
 
@@ -486,7 +494,7 @@ static void spawn(void *arg)
     set_state(supervisor, CHILD_STARTING);
     http_forwarder_set_socket(supervisor->relay.forwarder, child->fds[CHILD_CONNECTIONS]);
     child->reported_bytes = 0;
-    exchange_memory_use(supervisor, 0);
+    exchange_memory_use(supervisor, /*child_bytes=*/0);
     reloads_start_child(supervisor);
     relay_cluster_state(supervisor);
     loop_timer_in(supervisor->loop, &supervisor->memory_timer, REAP_POLL_MS);
@@ -526,6 +534,8 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
         (struct loop_call){ .run = report_started, .arg = supervisor };
 
     metric_stats_init(metrics, ARRAY_LEN(metrics), &supervisor->stats);
+
+    /* Create the counter of each reason, so that it is exported from the start. */
     for (size_t i = 0; i < ARRAY_LEN(failure_reasons); i++)
         metric_vec_counter(supervisor->stats.failures, (struct str[]){ str_c(failure_reasons[i]) });
     metric_registry_add(options->process->registry, metrics, ARRAY_LEN(metrics), &supervisor->stats,

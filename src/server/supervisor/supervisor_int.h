@@ -69,7 +69,7 @@ struct supervisor {
     int own_statm_fd;
     struct loop_timer tick_timer, memory_timer, restart_timer, reap_timer;
     struct loop_timer overdue_timer, settle_timer;
-    uint64_t run;      /* See struct alert_publication. */
+    uint64_t run;      /* Counts the exits and stalls; see alert_publication.run. */
     struct buf groups; /* The payload of the last MESSAGE_GROUPS. */
 
     /* The main thread's current request; see supervisor_call(). */
