@@ -80,6 +80,8 @@ void scrape_append_begin(struct scrape_appender *scrape, const struct scrape_app
     else
         scrape->appended_max = default_sample_limit(input->budget_bytes); /* I3 */
     scrape->bucket_limit_hit = false;
+    /* The default limit is checked in advance, so that an oversized response creates no series
+     * (I3). */
     scrape->sample_limit_hit = !limits->samples && input->syntax != EXPFMT_SYNTAX_PROTOBUF &&
                                has_more_lines(input->body, scrape->appended_max);
 
@@ -256,7 +258,7 @@ static bool count_rejection(struct scrape_appender *scrape, enum append_status s
     case APPEND_OK:
         return true;
     case APPEND_MEMORY_BUSY:
-    case APPEND_SERIES_CAPPED: /* I4 */
+    case APPEND_SERIES_CAPPED: /* Storage has no room for this new series (I4). */
         scrape->counts.capped++;
         return true;
     case APPEND_OUT_OF_ORDER:
@@ -316,6 +318,7 @@ static void cache_series(struct scrape_appender *scrape, struct scrape_cache_ent
         return;
     }
     cached->ref = ref;
+    /* A repeated line does not change what its first occurrence has tracked. */
     if (cached->tracked_round != round)
         scrape_cache_track(&scrape->walk, cached, accepted && tracked);
 }
@@ -341,6 +344,7 @@ static bool process_sample(struct scrape_appender *scrape, struct scrape_cache_e
     struct int_histogram reduced_int;
     struct float_histogram reduced_float;
 
+    /* A _created line only supplies a start timestamp, and is not a sample. */
     if (scrape->start_zeros && !expfmt_start_of(&scrape->starts, &scrape->parser, &scrape->start))
         return true;
     scrape->counts.scraped++;
@@ -402,8 +406,8 @@ static inline bool append_plain_sample(struct scrape_appender *scrape,
     const struct scrape_config *config = scrape->input.rules->config;
     const bool has_timestamp = sample->has_t && config->honor_timestamps;
     const int64_t t = has_timestamp ? sample->t : scrape->input.t;
-    if (t > scrape->input.t_max ||
-        append_sample(scrape->input.appender, &cached->ref, NULL, t, sample->value) != APPEND_OK)
+    if (t > scrape->input.t_max || append_sample(scrape->input.appender, &cached->ref,
+                                                 /*labels=*/NULL, t, sample->value) != APPEND_OK)
         return false;
 
     scrape_cache_track(&scrape->walk, cached, !has_timestamp || config->track_timestamps_staleness);
@@ -470,13 +474,15 @@ static void process_comment(struct scrape_appender *scrape, enum expfmt_entry en
 {
     struct scrape_cache *cache = scrape->input.cache;
     struct expfmt_mark mark = expfmt_mark(&scrape->parser, entry);
+    /* The entry stores the family's index and the type plus 1, so that 0 means none. */
     size_t family_ref = 0;
     if (entry != EXPFMT_COMMENT && scrape->parser.family.n > 0)
         family_ref = 1 + scrape_cache_set_metadata(cache, entry, &scrape->parser);
 
+    /* The parser gives no mark for an entry that it cannot skip in the next scrape. */
     if (mark.n == 0)
         return;
-    struct scrape_cache_entry *cached = lookup_line(scrape, mark, true);
+    struct scrape_cache_entry *cached = lookup_line(scrape, mark, /*comment=*/true);
     if (cached)
         scrape_cache_advance(&scrape->walk, cached);
     else
@@ -495,7 +501,7 @@ static void append_stale_marker(void *arg, series_ref ref)
     appender->options.discard_out_of_order = true;
 
     /* Storage rejects the marker if the target has returned and written newer samples. */
-    append_sample(appender, &ref, NULL, scrape->input.t, stale_nan());
+    append_sample(appender, &ref, /*labels=*/NULL, scrape->input.t, stale_nan());
     appender->options.discard_out_of_order = false;
 }
 
@@ -520,7 +526,7 @@ static enum scrape_append_state finish_response(struct scrape_appender *scrape, 
            scrape->counts.kept + scrape->counts.series_limit_dropped <= scrape->counts.scraped);
 
     scrape_cache_each_stale(&scrape->walk, append_stale_marker, scrape);
-    scrape_cache_round_end(&scrape->walk, true);
+    scrape_cache_round_end(&scrape->walk, /*complete=*/true);
     return SCRAPE_APPEND_DONE;
 }
 
@@ -529,7 +535,8 @@ enum scrape_append_state scrape_append_step(struct scrape_appender *scrape, size
 {
     struct expfmt_parser *parser = &scrape->parser;
     enum expfmt_entry entry;
-    if (scrape->sample_limit_hit && !scrape->input.rules->config->limits.samples) /* I3 */
+    /* The default limit fails at once (I3), and a configured one after the last line (I2). */
+    if (scrape->sample_limit_hit && !scrape->input.rules->config->limits.samples)
         return finish_response(scrape, err);
 
     for (; lines; lines--) {
@@ -564,7 +571,7 @@ enum scrape_append_state scrape_append_step(struct scrape_appender *scrape, size
 
         if (!is_expected) {
             mark = expfmt_mark(parser, entry);
-            cached = lookup_line(scrape, mark, false);
+            cached = lookup_line(scrape, mark, /*comment=*/false);
         }
         if (!process_sample(scrape, cached, mark, err))
             return SCRAPE_APPEND_FAILED;
@@ -588,6 +595,6 @@ void scrape_append_mark_all_stale(struct scrape_appender *scrape,
     scrape->input = *input;
     scrape_cache_walk_begin(&scrape->walk, input->cache);
     scrape_cache_each_stale(&scrape->walk, append_stale_marker, scrape);
-    if (scrape_cache_round_end(&scrape->walk, false))
+    if (scrape_cache_round_end(&scrape->walk, /*complete=*/false))
         counter_add_shared(&input->stats->cache_flushed, 1);
 }

@@ -7,7 +7,8 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 
-/* Allows for a target whose first scrapes all fail. The value is the same as in Prometheus. */
+/* Failed scrapes may grow the cache to twice its size after the last complete response, plus this
+ * many lines and families. The value is the same as in Prometheus. */
 #define GROWTH_ALLOWED 1000
 
 /* In a response with repeated lines, how far to search ahead for the current position. */

@@ -144,28 +144,29 @@ static void sync_target(struct sync *sync, const struct target_set *set,
 static void sync_groups(struct sync *sync, struct pool *pool, const struct target_set *set,
                         bool job_changed)
 {
-    /* P3: groups are keyed by address, which is safe because the old set still holds them. */
-    struct map64 unwanted = { 0 };
+    /* A group whose targets were all dropped last time is not relabeled again (P3). Groups are
+     * keyed by address, which is safe because the old set still holds them. */
+    struct map64 dropped_groups = { 0 };
     for (size_t i = 0; pool->set && !job_changed && i < pool->set->groups_count; i++)
         if (pool->all_dropped[i])
-            map64_put(&unwanted, (uintptr_t)pool->set->groups[i], pool);
+            map64_put(&dropped_groups, (uintptr_t)pool->set->groups[i], pool);
 
     pool->all_dropped =
         mem_realloc_array(pool->all_dropped, set->groups_count, sizeof *pool->all_dropped);
     for (size_t i = 0; i < set->groups_count; i++) {
         const size_t targets_count = set->groups[i]->targets_count,
                      dropped_before = sync->dropped_total;
-        const bool is_unwanted = map64_get(&unwanted, (uintptr_t)set->groups[i]) != NULL;
+        const bool was_all_dropped = map64_get(&dropped_groups, (uintptr_t)set->groups[i]) != NULL;
         for (struct target_position position = { u32_from_size(i), 0 }; position.at < targets_count;
              position.at++) {
-            if (is_unwanted)
+            if (was_all_dropped)
                 drop_target(sync, position);
             else
                 sync_target(sync, set, position);
         }
         pool->all_dropped[i] = sync->dropped_total - dropped_before == targets_count;
     }
-    map64_deinit(&unwanted);
+    map64_deinit(&dropped_groups);
 }
 
 /* Makes all scrapes of the pool fail while it exceeds its target_limit. */
@@ -208,7 +209,7 @@ static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struc
     for (size_t i = 0; i < pool->active_count; i++)
         map64_put(&sync.old, pool->active[i].target->hash, &pool->active[i]);
     if (set)
-        sync_groups(&sync, pool, set, old_config != NULL);
+        sync_groups(&sync, pool, set, /*job_changed=*/old_config != NULL);
     ASSERT(sync.old.count == pool->active_count &&
            sync.positions.count == sync.active_count); /* P1 */
     ASSERT(sync.dropped_count <= sync.dropped_total);
@@ -227,7 +228,7 @@ static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struc
 
     for (size_t i = 0; i < old_count; i++) {
         if (!map64_get(&sync.positions, old_active[i].target->hash))
-            pools->options.stop(pools->options.arg, old_active[i].target, true);
+            pools->options.stop(pools->options.arg, old_active[i].target, /*mark_stale=*/true);
     }
 
     check_target_limit(pools, pool);
@@ -310,7 +311,8 @@ void scrape_pools_apply(struct scrape_pools *pools, struct scrape_job *const *jo
             continue;
         for (size_t k = 0; k < old_pools[i]->active_count; k++)
             /* As in Prometheus, a job that a reload removes gets no staleness markers. */
-            pools->options.stop(pools->options.arg, old_pools[i]->active[k].target, false);
+            pools->options.stop(pools->options.arg, old_pools[i]->active[k].target,
+                                /*mark_stale=*/false);
         remove_metrics(pools, pool_name(old_pools[i]));
         free_pool(old_pools[i]);
     }
@@ -334,7 +336,7 @@ void scrape_pools_update(struct scrape_pools *pools, struct str job, const struc
     if (!pool)
         return;
     const struct target_set *old = pool->set;
-    sync_pool(pools, pool, target_set_retain(set), NULL);
+    sync_pool(pools, pool, target_set_retain(set), /*old_config=*/NULL);
     target_set_release(old);
 }
 

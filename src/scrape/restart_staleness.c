@@ -78,15 +78,16 @@ void restart_staleness_mark(struct storage *storage, const struct scrape_append_
 
     if (storage_querier(storage, &memory, t - LOOKBACK_MS, t, &querier, &ignored)) {
         wall_ms last_scrape =
-            scan_series(querier, matchers, up, ONLY_UP, querier->mint, t - 1, NULL);
+            scan_series(querier, matchers, up, ONLY_UP, querier->mint, t - 1, /*appender=*/NULL);
 
         /* Do nothing if another target with these labels was scraped in the same millisecond,
          * because their series cannot be distinguished. */
-        const bool attributable =
-            last_scrape != NEVER && last_scrape < started &&
-            scan_series(querier, matchers, up, EXCEPT_UP, last_scrape, last_scrape, NULL) == NEVER;
+        const bool attributable = last_scrape != NEVER && last_scrape < started &&
+                                  scan_series(querier, matchers, up, EXCEPT_UP, last_scrape,
+                                              last_scrape, /*appender=*/NULL) == NEVER;
         const struct append_options options = { .discard_out_of_order = true,
                                                 .may_be_rejected = true };
+        /* Without the first matcher, this selects the target's series of any name. */
         if (attributable && storage_appender(storage, &options, &appender, &ignored))
             scan_series(querier, (struct matchers){ matchers.v + 1, matchers.n - 1 }, up, EXCEPT_UP,
                         last_scrape, t, appender);

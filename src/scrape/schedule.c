@@ -68,6 +68,7 @@ wall_ms schedule_start_scrape(struct schedule *schedule, mono_ms now, wall_ms wa
         wall + early_max_ms <
             schedule->aligned) /* This is the first scrape, or the clock was set back. */
         schedule->aligned = wall - (now.ms - schedule->due.ms);
+    /* Advance by whole intervals to the ideal time of this scrape. */
     schedule->aligned +=
         (wall + early_max_ms - schedule->aligned) / schedule->interval_ms * schedule->interval_ms;
 

@@ -105,6 +105,7 @@ static const struct bind scrape_fields[] = {
 static bool scrape_check(struct binding *binding, void *object, struct err *err)
 {
     struct scrape_config *config = object;
+    /* Static addresses are checked only without relabeling rules, which could rewrite them. */
     return discovery_configs_check(&config->discovery, err) &&
            http_client_config_check(binding, &config->http, err) &&
            (config->relabel_count || target_address_check_static(&config->discovery, err)) &&
@@ -272,11 +273,11 @@ static void inherit_limits(struct scrape_limits *limits, const struct scrape_lim
 
 /* Resolves an optional boolean and stores the result, because Prometheus always shows these
  * settings with a value. */
-static bool inherit_bool(enum tristate *own, enum tristate global)
+static bool inherit_bool(enum tristate *setting, enum tristate global)
 {
-    if (*own == TRISTATE_ABSENT)
-        *own = global == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
-    return *own == TRISTATE_TRUE;
+    if (*setting == TRISTATE_ABSENT)
+        *setting = global == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
+    return *setting == TRISTATE_TRUE;
 }
 
 static bool inherit_times(struct scrape_config *config, const struct scrape_settings *global,

@@ -69,15 +69,15 @@
 
 #define GZIP_HEADER_BYTES 10
 
-/* The report series. Those from REPORTS_ALWAYS on require extra_scrape_metrics. */
+/* The report series. Those from REPORTS_STANDARD on require extra_scrape_metrics. */
 enum report {
     UP,
     DURATION,
     SCRAPED,
     KEPT,
     ADDED,
-    REPORTS_ALWAYS,
-    TIMEOUT = REPORTS_ALWAYS,
+    REPORTS_STANDARD,
+    TIMEOUT = REPORTS_STANDARD,
     SAMPLE_LIMIT,
     BODY_BYTES,
     REPORTS
@@ -303,14 +303,16 @@ static void append_report(struct scrape *scrape, enum report which, wall_ms t, d
     struct labels labels;
     enum append_status status = APPEND_UNKNOWN_SERIES;
     if (scrape->reports[which])
-        status = append_sample(scrape->run.appender, &scrape->reports[which], NULL, t, value);
+        status =
+            append_sample(scrape->run.appender, &scrape->reports[which], /*labels=*/NULL, t, value);
     if (status == APPEND_UNKNOWN_SERIES) {
         arena_reset(&shard->memory);
         labels = scrape_series_report_labels(scrape->target->visible, report_names[which],
                                              &shard->memory);
 
-        /* Report series come last in the batch, so the options affect no other samples. As a
-         * source of their own, they are accepted even if the target's series are not. */
+        /* Report series must be stored even if the memory limit rejects the target's other series,
+         * so they are essential and count under a separate source, the inverted hash. They come
+         * last in the batch, so these options affect no other samples. */
         scrape->run.appender->options.is_essential = true;
         scrape->run.appender->options.source = ~scrape->target->hash;
 
@@ -363,7 +365,7 @@ static void set_job(struct scrape *scrape, struct scrape_job *job);
 static void write_final_markers(void *arg)
 {
     struct scrape *scrape = arg;
-    const int reports_count = scrape->job->config->extra_metrics ? REPORTS : REPORTS_ALWAYS;
+    const int reports_count = scrape->job->config->extra_metrics ? REPORTS : REPORTS_STANDARD;
     scrape->run.appender = open_batch(scrape);
     if (scrape->run.appender) {
         mark_all_stale(scrape);
@@ -390,6 +392,7 @@ static void on_first_missed_scrape(void *arg)
 static void begin_ending(struct scrape *scrape)
 {
     ASSERT(scrape->stopping && scrape->stage == WAITING); /* L1 */
+    /* A target that was never scraped has no timestamp, and no series to mark. */
     if (!scrape->mark_stale || scrape->run.timestamp == 0) {
         scrape_free(scrape);
         return;
@@ -500,7 +503,7 @@ static void finish_scrape(struct scrape *scrape, const struct scrape_append_coun
     scrape->run.response = NULL;
     if (scrape->run.over_budget)
         scrape_cache_clear(&scrape->cache);
-    memory_release(&scrape->run.reservation, 0);
+    memory_release(&scrape->run.reservation, /*bytes=*/0);
     schedule_next_scrape(scrape);
 }
 
@@ -544,6 +547,7 @@ static void parse_next_slice(void *arg)
         return;
     case SCRAPE_APPEND_FAILED: {
         struct scrape_append_counts counts = appender->counts;
+        /* The samples are discarded. A new batch takes the staleness markers and report series. */
         append_rollback(scrape->run.appender);
         scrape->run.appender = open_batch(scrape);
         fail_scrape(scrape, &counts);
@@ -570,7 +574,7 @@ static size_t body_limit(const struct scrape_config *config)
 static bool fail_body_size_limit(struct scrape *scrape)
 {
     counter_add_shared(&scrape->shard->scraper->options.stats->exceeded_body_size, 1);
-    scrape->run.body_bytes = -1;
+    scrape->run.body_bytes = -1; /* Prometheus reports an exceeded limit as this size. */
     return err_set(&scrape->run.err, ERR_LIMIT, "body size limit exceeded");
 }
 
@@ -660,7 +664,7 @@ static void decompress_next_slice(void *arg)
     enum decompress_state state =
         decompressor_step(response->decompressor, DECOMPRESS_SLICE_BYTES, &response->plain, &err);
 
-    if (!reserve_memory(scrape, 0)) {
+    if (!reserve_memory(scrape, /*more_bytes=*/0)) {
         fail_budget(scrape);
         fail_fetch(scrape);
     } else if (state == DECOMPRESS_DONE) {
@@ -687,7 +691,8 @@ static void on_fetch_done(struct scrape *scrape, const struct fetch_result *resu
     scrape->stage = READING;
     scrape->run.appender = open_batch(scrape);
 
-    /* L6: a request that was denied a file descriptor fails with ERR_LIMIT. */
+    /* Set the share of the descriptor limit for the next request (L6): the largest after a
+     * response, the smallest after a failure, and one step more after a denial (ERR_LIMIT). */
     if (result->err->code != ERR_LIMIT)
         scrape->request.files_share = result->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
     else if (scrape->request.files_share < FILES_SHARE_UNPROVEN)
@@ -727,6 +732,7 @@ static void client_done(void *arg, const struct http_result *response)
         .err = &response->err,
         .cause = response->cause
     };
+    /* Any response lets the next scrape use the keep-alive client again (L4). */
     scrape->request.unreachable = scrape->request.unreachable && result.status == 0;
     on_fetch_done(scrape, &result);
 }
@@ -803,6 +809,7 @@ static void fetch_with_client(struct scrape *scrape, struct str redirected_to, i
         .files_share = scrape->request.files_share,
         .timeout_ms = scrape->target->timeout_ms - (clock_mono().ms - scrape->run.started_at.ms),
     };
+    /* The time has run out, but 0 would mean no timeout. */
     if (scrape->request.call.timeout_ms <= 0)
         scrape->request.call.timeout_ms = 1;
     http_client_send(scrape->request.client, &scrape->request.call);
@@ -841,7 +848,7 @@ static void keepalive_done(void *arg, enum keepalive_result outcome,
     }
     if (outcome == KEEPALIVE_UNREACHABLE) {
         scrape->request.unreachable = true;
-        fetch_with_client(scrape, STR_EMPTY, 0);
+        fetch_with_client(scrape, /*redirected_to=*/STR_EMPTY, /*redirect_status=*/0);
         return;
     }
 
@@ -902,13 +909,14 @@ static void begin_scrape(void *arg)
     }
 
     scrape->stage = FETCHING;
+    /* A new keep-alive connection keeps its descriptor, so it is opened only if enough are free. */
     if (scrape->request.keepalive && !scrape->request.unreachable &&
         (keepalive_client_is_open(scrape->request.keepalive) ||
          fd_limit_has_room(1, FILES_SHARE_KEPT))) {
         on_request_started(scrape);
         fetch_with_keepalive(scrape);
     } else {
-        fetch_with_client(scrape, STR_EMPTY, 0);
+        fetch_with_client(scrape, /*redirected_to=*/STR_EMPTY, /*redirect_status=*/0);
     }
 }
 
@@ -947,7 +955,7 @@ static void set_job(struct scrape *scrape, struct scrape_job *job)
     };
 
     struct buf seconds = { 0 };
-    num_write_f64(&seconds, (double)target->timeout_ms / 1000, 'f', -1);
+    num_write_f64(&seconds, (double)target->timeout_ms / 1000, 'f', /*precision=*/-1);
     struct str text = str_sub(buf_view(&seconds), 0, sizeof scrape->request.timeout_text);
     memcpy(scrape->request.timeout_text, text.p, text.n);
     scrape->request.headers[0] = (struct http_header){ STR("Accept"), job->accept };
@@ -1042,7 +1050,7 @@ static void scrape_free(struct scrape *scrape)
 
     detach_cache(scrape->target, &scrape->cache);
     scrape_cache_deinit(&scrape->cache);
-    memory_release(&scrape->run.reservation, 0);
+    memory_release(&scrape->run.reservation, /*bytes=*/0);
     scrape_job_release(scrape->job);
     scrape_job_release(scrape->next_job);
     target_release(scrape->target);
@@ -1119,7 +1127,8 @@ static void post_command(struct scraper *scraper, enum shard_command command, st
                                          .job = job ? scrape_job_retain(job) : NULL,
                                          .mark_stale = mark_stale };
 
-    /* The mailbox is closed because the process is shutting down. */
+    /* A command must not be dropped, so it is posted as a response, which ignores the capacity.
+     * That fails only at shutdown, when the mailbox is closed. */
     if (!mailbox_post_response(shard->mailbox, &message->envelope)) {
         target_release(message->target);
         scrape_job_release(message->job);
@@ -1129,25 +1138,25 @@ static void post_command(struct scraper *scraper, enum shard_command command, st
 
 static void on_start(void *arg, struct target *target, struct scrape_job *job)
 {
-    post_command(arg, COMMAND_START, target, job, false);
+    post_command(arg, COMMAND_START, target, job, /*mark_stale=*/false);
 }
 
 static void on_change(void *arg, struct target *target, struct scrape_job *job, bool keep_series)
 {
     if (keep_series) {
-        post_command(arg, COMMAND_CHANGE, target, job, false);
+        post_command(arg, COMMAND_CHANGE, target, job, /*mark_stale=*/false);
         return;
     }
 
     /* Restart the target, so that series that the new configuration no longer produces become
      * stale. */
-    post_command(arg, COMMAND_STOP, target, NULL, true);
-    post_command(arg, COMMAND_START, target, job, false);
+    post_command(arg, COMMAND_STOP, target, /*job=*/NULL, /*mark_stale=*/true);
+    post_command(arg, COMMAND_START, target, job, /*mark_stale=*/false);
 }
 
 static void on_stop(void *arg, struct target *target, bool mark_stale)
 {
-    post_command(arg, COMMAND_STOP, target, NULL, mark_stale);
+    post_command(arg, COMMAND_STOP, target, /*job=*/NULL, mark_stale);
 }
 
 /* ---- Threads ---- */

@@ -104,7 +104,7 @@ struct labels scrape_series_report_labels(struct labels target, struct str name,
                                           struct arena *arena)
 {
     struct label label = { NAME, name };
-    return merge_target_labels(false, target, (struct labels){ &label, 1 }, arena);
+    return merge_target_labels(/*honor_labels=*/false, target, (struct labels){ &label, 1 }, arena);
 }
 
 /* ---- Validation ---- */

@@ -61,9 +61,9 @@ static void canonical_query(struct arena *arena, struct buf *out, struct str que
     for (size_t i = 0; i < params.n; i++) {
         if (i)
             buf_byte(out, '&');
-        http_uri_encode(out, params.v[i].name, false);
+        http_uri_encode(out, params.v[i].name, /*path=*/false);
         buf_byte(out, '=');
-        http_uri_encode(out, params.v[i].value, false);
+        http_uri_encode(out, params.v[i].value, /*path=*/false);
     }
 }
 
@@ -97,7 +97,7 @@ size_t sigv4_sign(struct arena *arena, const struct sigv4_request *req,
     size_t out_count = 0;
     bool is_s3 = str_eq(req->service, STR("s3"));
     struct civil utc;
-    civil_from_unix(req->now.s, 0, 0, &utc);
+    civil_from_unix(req->now.s, /*ns=*/0, /*offset_s=*/0, &utc);
     struct str date = arena_printf(arena, "%04d%02d%02d", (int)utc.year, utc.month, utc.day);
     struct str stamp =
         arena_printf(arena, "%.*sT%02d%02d%02dZ", STR_ARG(date), utc.hour, utc.minute, utc.second);
@@ -136,7 +136,7 @@ size_t sigv4_sign(struct arena *arena, const struct sigv4_request *req,
     if (is_s3)
         buf_str(&canonical, buf_view(&path));
     else
-        http_uri_encode(&canonical, buf_view(&path), true);
+        http_uri_encode(&canonical, buf_view(&path), /*path=*/true);
     buf_byte(&canonical, '\n');
     canonical_query(arena, &canonical, req->url->raw_query);
     buf_byte(&canonical, '\n');

@@ -343,6 +343,7 @@ static void read_profile(const struct auth_env *env, struct str name, bool in_co
         else if (str_is_one_of(key, other_sources))
             out->other_source = key;
     }
+    /* Keys from the credentials file, which is read first, take precedence. */
     if (!has_keys(out->keys))
         out->keys = keys;
 }
@@ -353,11 +354,13 @@ static bool load_profile(struct aws_credentials *chain, const struct auth_env *e
                          struct err *err)
 {
     struct profile profile = { 0 };
-    read_profile(env, name, false, &profile);
+    read_profile(env, name, /*in_config_file=*/false, &profile);
     if (!chain->options.skips_config_file)
-        read_profile(env, name, true, &profile);
+        read_profile(env, name, /*in_config_file=*/true, &profile);
     chain->value = profile.keys;
 
+    /* The SDK assumes a profile's role even if the profile has keys, but uses the other sources
+     * only if it has none. With skips_config_file, the role is ignored. */
     struct str unsupported = STR_EMPTY;
     if (profile.has_role && !chain->options.skips_config_file)
         unsupported = STR("role_arn");
@@ -571,6 +574,7 @@ enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struc
 void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES])
 {
+    /* These cases follow the order in which aws_credentials_start() tries the sources. */
     paths[0] = STR_EMPTY;
     paths[1] = STR_EMPTY;
     paths[2] = STR_EMPTY;

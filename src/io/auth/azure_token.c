@@ -8,8 +8,8 @@
 #include "base/url/url.h"
 #include "io/auth/oauth.h"
 
-#define ASSERTION_TYPE "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
-#define ASSERTION_S    600
+#define ASSERTION_TYPE       "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
+#define ASSERTION_LIFETIME_S 600
 
 struct cloud {
     struct str name, login, audience;
@@ -43,8 +43,9 @@ static void request_managed_identity(const struct auth_env *env, struct str clie
     http_form_add(&query, "resource",
                   str_ends(scope, suffix) ? str_sub(scope, 0, scope.n - suffix.n) : scope);
     *request = auth_get(
-        NULL, arena_printf(env->arena, "http://169.254.169.254/metadata/identity/oauth2/token?%.*s",
-                           STR_ARG(buf_view(&query))));
+        /*http=*/NULL,
+        arena_printf(env->arena, "http://169.254.169.254/metadata/identity/oauth2/token?%.*s",
+                     STR_ARG(buf_view(&query))));
     auth_add_header(request, STR("Metadata"), STR("true"));
     buf_deinit(&query);
 }
@@ -95,6 +96,8 @@ static bool first_certificate(struct str pem, struct str *text)
     return at != STR_NPOS;
 }
 
+/* Writes a header that identifies the certificate by its thumbprint (x5t), and includes it (x5c) if
+ * with_chain is set. `certificate` is the base64 text of `der`. See RFC 7515, section 4.1. */
 static void write_jwt_header(struct buf *json, struct str certificate, struct str der,
                              bool with_chain)
 {
@@ -134,7 +137,7 @@ static void write_claims(struct buf *json, const struct auth_env *env, struct st
     jw_kv(&writer, STR("sub"), client);
     jw_kv(&writer, STR("jti"), env->id);
     jw_kv_i64(&writer, STR("nbf"), env->now.s);
-    jw_kv_i64(&writer, STR("exp"), env->now.s + ASSERTION_S);
+    jw_kv_i64(&writer, STR("exp"), env->now.s + ASSERTION_LIFETIME_S);
     jw_object_end(&writer);
 }
 

@@ -121,6 +121,8 @@ struct credentials credentials_copy(struct arena *arena, const struct credential
     };
 }
 
+/* Replaces the credentials and schedules their renewal. valid_ms is INT64_MAX if they never
+ * expire. */
 static enum auth_step store_credentials(struct credential_provider *provider,
                                         struct credentials credentials, int64_t valid_ms)
 {
@@ -177,8 +179,8 @@ static bool start_oauth2(struct credential_provider *provider, const struct auth
 
     /* Some servers expect the client credentials in the form instead of the header. */
     provider->oauth2_retry = *next;
-    provider->oauth2_retry.body = oauth_client_form(arena, config, secret, true);
-    next->body = oauth_client_form(arena, config, secret, false);
+    provider->oauth2_retry.body = oauth_client_form(arena, config, secret, /*in_params=*/true);
+    next->body = oauth_client_form(arena, config, secret, /*in_params=*/false);
     auth_add_header(next, STR("Authorization"), oauth_authorization(arena, config, secret));
     return true;
 }
@@ -221,9 +223,11 @@ static enum auth_step after_aws_step(struct credential_provider *provider, enum 
             (struct credentials){ .aws = provider->aws.value, .aws_region = provider->aws.region },
             AWS_VALID_MS);
 
-    /* Once there have been keys, their absence is an outage of their source. */
+    /* Fall back to anonymous access only if there have never been keys. Otherwise their source has
+     * an outage, which is an error. */
     if (step == AUTH_FAILED && provider->aws.found_no_source &&
         provider->aws.options.allows_anonymous && provider->value.aws.access_key.n == 0) {
+        /* Warn only once: the region is empty until the first result is stored. */
         if (provider->value.aws_region.n == 0)
             log_warn("No AWS credentials were found, sending unsigned requests", LOG_ERR(err));
         return store_credentials(

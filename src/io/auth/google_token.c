@@ -44,7 +44,7 @@ static void request_from_metadata(struct arena *arena, struct str scope, struct 
     struct buf url = { 0 };
     buf_c(&url, METADATA_URL "?scopes=");
     http_query_escape(&url, scope);
-    *next = auth_get(NULL, arena_str_take(arena, &url));
+    *next = auth_get(/*http=*/NULL, arena_str_take(arena, &url));
     auth_add_header(next, STR("Metadata-Flavor"), STR("Google"));
 }
 
@@ -203,6 +203,7 @@ static bool request_with_external_account(struct google_exchange *exchange,
     const json_t *source = json_object_get(file, "credential_source"),
                  *format = json_object_get(source, "format");
     const struct str path = auth_json_text(arena, source, "file");
+    /* environment_id marks an AWS source, which may have a url too. */
     if (json_object_get(source, "environment_id") || (!path.n && !json_object_get(source, "url")))
         return err_set(err, ERR_INVALID,
                        "the credential_source of an external_account must be a file or a url; "
@@ -214,6 +215,8 @@ static bool request_with_external_account(struct google_exchange *exchange,
             return err_set(err, ERR_INVALID, "credential_source lacks subject_token_field_name");
     }
     prepare_impersonation(exchange, arena, file, scope, http);
+    /* With impersonation, the first token only has to authorize that call, and the token of the
+     * service account gets the requested scope. */
     prepare_exchange(exchange, arena, file,
                      exchange->impersonation.url.n ? STR(PLATFORM_SCOPE) : scope, http);
 

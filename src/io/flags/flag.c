@@ -236,7 +236,8 @@ static void enter_command(struct parser *parser, const struct command *command)
 }
 
 /* Finds a flag. If it belongs to the default subcommand, enters that command. */
-static const struct flag *find_flag_entering(struct parser *parser, struct str name, char letter)
+static const struct flag *find_flag_or_enter_default(struct parser *parser, struct str name,
+                                                     char letter)
 {
     const struct flag *flag =
         command_line_find_flag(parser->line->path, parser->line->depth, name, letter);
@@ -261,21 +262,22 @@ static bool parse_long(struct parser *parser, struct str token)
         value = str_from(body, eq + 1);
     }
 
-    const struct flag *flag = find_flag_entering(parser, name, 0);
+    const struct flag *flag = find_flag_or_enter_default(parser, name, /*letter=*/0);
     const bool negated = !flag && str_starts(name, STR("no-"));
     if (negated)
-        flag = find_flag_entering(parser, str_from(name, strlen("no-")), 0);
+        flag = find_flag_or_enter_default(parser, str_from(name, strlen("no-")), /*letter=*/0);
     if (!flag || (negated && flag->kind != FLAG_BOOL)) {
         if (set_built_in_flag(parser, name))
             return true;
-        parser->line->hint = command_line_flag_hint(parser->line, name, 0);
+        parser->line->hint = command_line_flag_hint(parser->line, name, /*letter=*/0);
         return err_set(parser->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
     }
     if (!mark_given(parser, flag))
         return false;
 
     if (flag->kind == FLAG_BOOL) {
-        /* A boolean flag has no value, so text after "=" is parsed as a separate word. */
+        /* A boolean flag has no value. Text after "=" is parsed as a separate word, as kingpin
+         * does, or is an error if rejects_typos is set. */
         if (!set_value(parser->line, flag, negated ? STR("false") : STR("true"), parser->err))
             return false;
         if (eq == STR_NPOS || (!parser->line->rejects_typos && parse_word(parser, value)))
@@ -299,7 +301,7 @@ static bool parse_letters(struct parser *parser, struct str token)
 {
     for (size_t i = 1; i < token.n; i++) {
         char letter = token.p[i];
-        const struct flag *flag = find_flag_entering(parser, STR_EMPTY, letter);
+        const struct flag *flag = find_flag_or_enter_default(parser, STR_EMPTY, letter);
         if (!flag) {
             if (letter == 'h') {
                 parser->line->help = true;
@@ -310,7 +312,7 @@ static bool parse_letters(struct parser *parser, struct str token)
             struct str name = str_from(token, 1);
             name = str_sub(name, 0, str_find_byte(name, '='));
             parser->line->hint =
-                name.n > 2 ? command_line_flag_hint(parser->line, name, 0) : STR_EMPTY;
+                name.n > 2 ? command_line_flag_hint(parser->line, name, /*letter=*/0) : STR_EMPTY;
             if (parser->line->hint.n == 0)
                 parser->line->hint = command_line_flag_hint(parser->line, STR_EMPTY, letter);
             return err_set(parser->err, ERR_INVALID, "unknown short flag '-%c'", letter);
@@ -355,7 +357,8 @@ static bool is_mistyped_command(const struct command *command, struct str word)
     return command_line_similar_child(command, word).n > 0;
 }
 
-/* A word after `help`. */
+/* Parses a word after `help`, which names the command to describe. Words after a command without
+ * subcommands are ignored. */
 static bool parse_help_word(struct parser *parser, struct str word)
 {
     const struct command *command = current_command(parser->line),
@@ -388,20 +391,21 @@ static bool parse_word(struct parser *parser, struct str word)
             parser->line->help = true;
             return true;
         }
-        const struct command *fallback = command_line_default_child(command);
-        if (!fallback)
+        const struct command *default_child = command_line_default_child(command);
+        if (!default_child)
             return reject_command(parser, word);
-        if (parser->line->rejects_typos && !fallback->args_count && !fallback->commands_count)
+        if (parser->line->rejects_typos && !default_child->args_count &&
+            !default_child->commands_count)
             return reject_command(parser, word);
         if (parser->line->rejects_typos && is_mistyped_command(command, word)) {
             (void)reject_command(parser, word);
             parser->line->hint = arena_printf(
                 parser->line->arena, "%.*s To use the word as an argument, write \"%s %s %.*s\".",
-                STR_ARG(parser->line->hint), command->name, fallback->name, STR_ARG(word));
+                STR_ARG(parser->line->hint), command->name, default_child->name, STR_ARG(word));
             return false;
         }
         parser->line->implying_word = word;
-        enter_command(parser, fallback);
+        enter_command(parser, default_child);
     }
 
     const struct command *leaf = current_command(parser->line);
@@ -518,6 +522,8 @@ static bool fill_defaults(struct parser *parser, bool lenient)
     return true;
 }
 
+/* Fails if the next positional argument is required and missing. args_seen never moves past a
+ * repeated argument, so its list shows whether it was given. */
 static bool check_args(const struct parser *parser)
 {
     const struct command *leaf = current_command(parser->line);
@@ -556,9 +562,9 @@ bool command_line_parse(struct command_line *line, const struct command *program
             return false;
     }
 
-    const struct command *fallback;
-    while ((fallback = command_line_default_child(current_command(line))) != NULL)
-        enter_command(&parser, fallback);
+    const struct command *default_child;
+    while ((default_child = command_line_default_child(current_command(line))) != NULL)
+        enter_command(&parser, default_child);
     line->nothing_named = line->depth == 1 && program->commands_count;
     bool lenient =
         line->help || line->help_long || line->help_man || line->version || line->nothing_named;

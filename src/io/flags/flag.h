@@ -41,7 +41,7 @@ struct flag {
     size_t offset;
     const char *fallback; /* text of the default; NULL: zero value */
     const char *help;
-    const char *placeholder; /* for help; NULL: the name in capitals */
+    const char *placeholder; /* the value's name in the help; NULL: its choices or its type */
     const char *choices;     /* "a,b,c" of FLAG_ENUM */
 
     /* The name of the value in error messages, such as "log level", or NULL for "enum value". */

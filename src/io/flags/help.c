@@ -104,6 +104,7 @@ static const char *roff_escape(char c)
 static void write_roff(struct buf *out, const char *before, struct str text, const char *after)
 {
     buf_c(out, before);
+    /* A leading dot would start a roff request, unless a zero-width character precedes it. */
     if (str_starts(text, STR(".")))
         buf_c(out, "\\&");
 
@@ -146,7 +147,7 @@ static void page_document(const struct page *page, const char *text)
         else if (page->man)
             write_roff(page->out, "", line, "");
         else
-            write_wrapped(page->out, line, 0, 0);
+            write_wrapped(page->out, line, /*column=*/0, /*indent=*/0);
     }
 }
 
@@ -453,7 +454,7 @@ static const struct flag *flag_on_path(const struct command *const *path, size_t
                                        struct str token)
 {
     if (str_starts(token, STR("--")))
-        return command_line_find_flag(path, depth, str_from(token, 2), 0);
+        return command_line_find_flag(path, depth, str_from(token, 2), /*letter=*/0);
     return token.n == 2 && token.p[0] == '-'
                ? command_line_find_flag(path, depth, STR_EMPTY, token.p[1])
                : NULL;

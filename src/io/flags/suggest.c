@@ -114,6 +114,8 @@ static bool has_part(struct str name, struct str part)
 static struct str sibling_flag_hint(const struct command_line *line, struct str name, char letter)
 {
     struct suggestions suggestions = { .count = 0 };
+    /* The group is the last named command, or its parent if it has no subcommands. The program
+     * itself, at level 0, is not searched. */
     size_t level = line->named_depth - 1;
     if (level > 0 && line->path[level]->commands_count == 0)
         level--;

@@ -318,7 +318,7 @@ static void fail_connection(struct connection *connection, const struct err *why
             continue;
         call->connection = NULL;
         if (call->reuses_connection && !call->has_response)
-            assign_connection(call, false);
+            assign_connection(call, /*may_reuse=*/false);
         else
             fail_call(call, why);
     }
@@ -401,6 +401,7 @@ static void submit_request(struct client_call *call)
         header("user-agent", STR("tocsin")),
         header("grpc-timeout", str_of(timeout, (size_t)timeout_bytes)),
     };
+    /* Without a timeout, the last header is left out. */
     const size_t headers_count =
         call->request->timeout_ms ? ARRAY_LEN(headers) : ARRAY_LEN(headers) - 1;
 
@@ -608,8 +609,8 @@ static struct worker *acquire_worker(struct grpc_client *client)
         worker->observer = &client->observer;
     }
 
-    loop_run_once(worker->loop, 0);
-    free_connections(worker, false);
+    loop_run_once(worker->loop, /*timeout_ms=*/0);
+    free_connections(worker, /*all=*/false);
     return worker;
 }
 
@@ -625,6 +626,7 @@ static void init_call(struct worker *worker, struct client_call *call, struct gr
     if (worker->observer->started)
         worker->observer->started(worker->observer->arg, request->method);
 
+    /* The message prefix: not compressed, and the length. */
     buf_byte(&call->body, 0);
     buf_be32(&call->body, u32_from_size(request->message.n));
     buf_str(&call->body, request->message);
@@ -650,13 +652,14 @@ bool grpc_request_until(struct grpc_client *client, struct grpc_request *request
     for (size_t i = 0; i < count; i++)
         init_call(worker, &calls[i], &requests[i]);
     for (size_t i = 0; i < count; i++)
-        assign_connection(&calls[i], true);
+        assign_connection(&calls[i], /*may_reuse=*/true);
     if (should_stop)
         loop_timer_every(worker->loop, &poll, STOP_POLL_MS);
     if (worker->unfinished_count)
         loop_run(worker->loop);
     loop_timer_stop(worker->loop, &poll);
     bool ended = worker->unfinished_count == 0;
+    /* Cancel the calls that are still running. fail_call() ignores those that have ended. */
     err_set(&stopped, ERR_CANCELLED, "stopped");
 
     for (size_t i = 0; i < count; i++) {
@@ -666,7 +669,7 @@ bool grpc_request_until(struct grpc_client *client, struct grpc_request *request
     }
 
     worker->calls = NULL;
-    free_connections(worker, false);
+    free_connections(worker, /*all=*/false);
     mem_free(calls);
     mutex_lock(&client->lock);
     worker->next = client->idle_workers;
@@ -705,9 +708,9 @@ void grpc_client_free(struct grpc_client *client)
     while (client->idle_workers) {
         struct worker *worker = client->idle_workers;
         client->idle_workers = worker->next;
-        free_connections(worker, true);
+        free_connections(worker, /*all=*/true);
         dns_free(worker->dns);
-        loop_run_once(worker->loop, 0);
+        loop_run_once(worker->loop, /*timeout_ms=*/0);
         loop_free(worker->loop);
         mem_free(worker);
     }

@@ -63,6 +63,7 @@ struct connection {
 struct stream {
     struct grpc_call pub;
     struct refcount refs;
+    /* The HTTP/2 stream has closed. For a handler that is still running, the call is cancelled. */
     _Atomic bool is_detached;
     struct grpc_server *server;
 
@@ -81,7 +82,9 @@ struct stream {
     struct cond room;
     struct buf out;
     size_t sent_bytes; /* The number of bytes of out that were passed to nghttp2. */
-    bool wake_posted, ended, stalled;
+    bool wake_posted;
+    bool ended;   /* The status is set, and no further message will be added. */
+    bool stalled; /* The handler has stopped waiting for a slow client. */
     int status;
     struct buf status_text;
 };
@@ -274,6 +277,8 @@ static void close_connection(struct connection *connection);
 static void account_memory(struct stream *stream)
 {
     mutex_lock(&stream->lock);
+    /* While grpc_call_send() makes the handler wait, that bounds the responses, so they are not
+     * counted. */
     const bool is_flow_controlled = stream->is_dispatched && !stream->ended && !stream->stalled;
     const size_t response = is_flow_controlled ? 0 : stream->out.capacity;
     mutex_unlock(&stream->lock);
@@ -356,6 +361,7 @@ static int64_t parse_timeout_ms(struct str s)
         return 0;
     for (size_t i = 0; i < ARRAY_LEN(units); i++)
         if (units[i].unit == s.p[s.n - 1])
+            /* Adding 1 keeps a very short timeout from becoming 0, which means none. */
             return (int64_t)((__int128)n * units[i].ns / 1000000) + 1;
     return 0;
 }
@@ -440,6 +446,7 @@ static void dispatch_call(struct stream *stream)
     } else if (stream->server->bytes > stream->server->options.held_bytes_max) {
         end_call(stream, GRPC_RESOURCE_EXHAUSTED, "the server has reached its memory limit");
     } else if (is_reflection(stream)) {
+        /* reflect() has already responded to each request. */
         end_call(stream, GRPC_OK, "");
     } else if (body.n < MESSAGE_PREFIX_BYTES ||
                get_be32(body.p + 1) != body.n - MESSAGE_PREFIX_BYTES) {
@@ -736,6 +743,8 @@ struct grpc_server *grpc_server_start(const struct grpc_server_options *options,
                                                            .tls = options->tls ? current_tls : NULL,
                                                            .http2 = true,
                                                            .deadline_ms = IDLE_MS,
+                                                           /* One more must be accepted, because its
+                                                            * arrival triggers the eviction. */
                                                            .connections_max =
                                                                server->connections_max + 1 };
     server->listener = tcp_listen(server->loop, NULL, &listener_options, err);
@@ -781,7 +790,7 @@ void grpc_server_free(struct grpc_server *server)
         thread_join(&server->thread);
     }
 
-    loop_run_once(server->loop, 0); /* Run the calls that are still posted. */
+    loop_run_once(server->loop, /*timeout_ms=*/0); /* Run the calls that are still posted. */
     tcp_listener_free(server->listener);
     loop_free(server->loop);
     cond_deinit(&server->changed);

@@ -6,7 +6,7 @@
  * finish the call exactly once.
  *
  * The numbers of connections and calls, the request size and the buffered responses are limited. A
- * call is cancelled when its client disconnects or its deadline passes. The server handles
+ * call is cancelled when its client disconnects or resets the stream. The server handles
  * grpc.health.v1 itself.
  *
  * Start and stop the server on the same thread, which must not be the server's own. */

@@ -265,6 +265,7 @@ void access_respond_denied(const struct access *access, unsigned roles, struct h
     }
 
     struct buf text = { 0 };
+    /* The name is empty unless exactly one configurable role would permit the request. */
     const struct str role = access_role_name((enum access_role)(roles & ACCESS_ALL_ROLES));
     if (role.n)
         buf_printf(&text, "Forbidden: this request requires the %.*s role.", STR_ARG(role));

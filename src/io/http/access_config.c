@@ -331,7 +331,7 @@ static bool check_control(const struct web_config *config, struct notices *notic
 
     for (size_t i = 0; i < control->users_count; i++)
         if (!str_map_has(&config->users, control->users[i].name))
-            notice_add(notices, NOTICE_WARNING, control->users[i].line, NULL, 0,
+            notice_add(notices, NOTICE_WARNING, control->users[i].line, /*fields=*/NULL, 0,
                        "access_control.users: %s has no password in basic_auth_users",
                        bind_quote(control->users[i].name).text);
     return true;

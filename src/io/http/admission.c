@@ -45,9 +45,10 @@ static bool has_slow_client(const struct admission_entry *entry, int64_t now_ms)
            now_ms - entry->since_ms >= ADMISSION_SLOW_CLIENT_MS;
 }
 
-/* Returns the class in which the entry competes, or REQUEST_CLASSES if it cannot be shed. A
- * received write is applied and answered. If its client does not take the response, what remains of
- * it is no more important than a read. */
+/* Returns the priority of an entry when a victim is selected; the lowest is shed first. A read, or
+ * a request that is still being received, has its own class. Any other request must be completed,
+ * which REQUEST_CLASSES expresses, unless its client is slow to read the response. It then ranks as
+ * a read. */
 static enum request_class rank_of(const struct admission_entry *entry, int64_t now_ms)
 {
     if (entry->class == CLASS_READ || entry->stage == ADMISSION_RECEIVING)
@@ -107,7 +108,8 @@ struct admission_entry *admission_charge(struct admission *ledger, struct admiss
     if (bytes_from(ledger, CLASS_READ) <= ledger->bytes_max)
         return NULL;
 
-    /* Received writes cannot be shed. If they fill the ledger, a higher class may overdraw it. */
+    /* Received writes cannot be shed, and may fill the ledger. While this class and the higher ones
+     * hold at most half of it, only lower ranks are shed, even if the limit stays exceeded. */
     const bool may_overdraw = bytes_from(ledger, entry->class) <= ledger->bytes_max / 2;
 
     struct choice best = { 0 };
@@ -116,7 +118,8 @@ struct admission_entry *admission_charge(struct admission *ledger, struct admiss
         const enum request_class rank = rank_of(candidate, now_ms);
         if (candidate->bytes == 0 || rank > entry->class || (rank == entry->class && may_overdraw))
             continue;
-        /* The offset keeps the size relevant among requests that have only just begun a stage. */
+        /* Within a rank, the request with the largest product of size and age is shed. The constant
+         * keeps that product from being 0 for requests that have just begun a stage. */
         const double age_ms = (double)(now_ms - candidate->since_ms + ADMISSION_SLOW_CLIENT_MS);
         consider(&best, (struct choice){ candidate, rank, (double)candidate->bytes * age_ms });
     }

@@ -145,7 +145,7 @@ size_t http_response_compress(const struct http_request *req, struct http_respon
     }
 
     struct buf compressed = { 0 };
-    compressor_write(compressor, buf_view(&res->body), true, &compressed);
+    compressor_write(compressor, buf_view(&res->body), /*last=*/true, &compressed);
     compressor_free(compressor);
     buf_deinit(&res->body);
     res->body = compressed;

@@ -122,6 +122,8 @@ void http_request_params(const struct http_request *req, struct http_params *out
     if (invalid_type && may_be_urlencoded(req->method))
         form.error = arena_str(req->arena, err_text(&err));
 
+    /* If the body has no values, those of the query need no copy. The first error is reported, in
+     * the same order as below. */
     if (form.n + parts.n == 0) {
         if (form.error.n > 0)
             query.error = form.error;

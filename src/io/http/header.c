@@ -185,6 +185,7 @@ bool http_media_type_parse(struct arena *arena, struct str text, struct http_med
 
         name = arena_lower(arena, name);
         value = unquote(arena, value);
+        /* A parameter may be repeated only with the same value. */
         struct str before = http_media_param(media, name);
         if (before.p && str_eq(before, value))
             continue;

@@ -234,6 +234,7 @@ static bool consume_lines(struct http_response_parser *parser, struct str *bytes
 {
     bool is_headers = parser->part == RESPONSE_PART_HEADERS;
     struct buf *buffer = is_headers ? &parser->headers : &parser->line;
+    /* An incomplete line is not an error while it is within the limit. */
     if (!accumulate_line(buffer, bytes, is_headers))
         return buffer->n <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
     const bool ok = is_headers ? read_headers(parser, err) : read_framing(parser, err);

@@ -47,6 +47,7 @@ static bool match_pattern(struct str pattern, struct str path, struct matching *
     struct str expected, segment;
     bool more = true;
     for (unsigned depth = 0; more; depth++) {
+        /* Earlier segments occupy higher bits of the rank, so they decide first. */
         unsigned shift = depth < RANK_SEGMENTS ? RANK_BITS * (RANK_SEGMENTS - 1 - depth) : 0;
         bool pattern_ends = str_find_byte(pattern_rest, '/') == STR_NPOS,
              path_ends = str_find_byte(path_rest, '/') == STR_NPOS;
@@ -186,7 +187,7 @@ static bool find_redirect(struct http_routes routes, struct str method, struct s
 {
     struct matching matching = { 0 };
     struct str other = toggle_slash(arena, path);
-    if (best_route(routes, method, other, &matching, NULL)) {
+    if (best_route(routes, method, other, &matching, /*fixed=*/NULL)) {
         out->fixed = other;
         *result = HTTP_ROUTE_SLASH;
         return true;
@@ -221,7 +222,7 @@ static bool find_route(struct http_routes routes, struct str method, struct str 
 {
     struct matching found = { 0 };
     *match = (struct http_route_match){ .fixed = STR_EMPTY, .allowed = STR_EMPTY };
-    match->route = best_route(routes, method, path, &found, NULL);
+    match->route = best_route(routes, method, path, &found, /*fixed=*/NULL);
     if (!match->route)
         return false;
     match->params_count = found.params_count;

@@ -61,6 +61,7 @@ static bool next_fragment(struct fragment_reader *reader)
 void secret_fragments_add(struct map64 *fragments, struct str secret)
 {
     struct fragment_reader reader = { .text = secret };
+    /* The map serves as a set, so any value other than NULL will do. */
     while (next_fragment(&reader))
         (void)map64_put(fragments, reader.fragment, fragments);
 }
@@ -69,6 +70,7 @@ void secret_fragments_find(const struct map64 *fragments, struct str text, bool 
 {
     struct fragment_reader reader = { .text = text };
     while (next_fragment(&reader)) {
+        /* The slot of the ring that is written next holds the fragment's first character. */
         const size_t start = reader.offsets[reader.count % FRAGMENT_LENGTH];
         if (map64_get(fragments, reader.fragment))
             memset(hidden + start, true, reader.at - start);

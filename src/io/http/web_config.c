@@ -315,7 +315,7 @@ static bool parse_file(struct binding *binding, struct str text, const struct bi
     if (!yaml_parse(doc, text, err))
         return false;
     if (doc->has_more_documents)
-        notice_add(binding->notices, NOTICE_WARNING, 1, NULL, 0,
+        notice_add(binding->notices, NOTICE_WARNING, 1, /*fields=*/NULL, 0,
                    "Only the first YAML document is used. All settings after the separator --- are "
                    "ignored");
     *root = doc->root;
@@ -361,16 +361,17 @@ static void copy_server_tls(struct arena *arena, struct web_tls_config *config)
     copy_list(arena, &config->curve_preferences);
 }
 
-/* Upstream accepts these files too, so they are not errors. */
+/* Warns about TLS settings that have no effect. They are not errors, because upstream accepts
+ * them. */
 static void warn_about_unused_tls(const struct web_config *config, const struct yaml_node *root,
                                   struct notices *notices)
 {
     const struct yaml_node *tls = yaml_get(root, STR("tls_server_config"));
     if (tls && tls->kind == YAML_MAPPING && tls->n > 0 && !config->tls_enabled)
-        notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
+        notice_add(notices, NOTICE_WARNING, tls->line, /*fields=*/NULL, 0,
                    "tls_server_config has no certificate, so the server uses plain HTTP");
     else if (tls && config->tls.client_allowed_sans.n > 0 && config->tls.client_auth_type.n == 0)
-        notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
+        notice_add(notices, NOTICE_WARNING, tls->line, /*fields=*/NULL, 0,
                    "client_allowed_sans has no effect without client_auth_type");
 }
 
@@ -383,6 +384,7 @@ bool web_config_parse(struct arena *arena, struct str text, struct str base,
 
     struct binding binding = { .arena = arena, .notices = notices };
     bool ok = parse_file(&binding, text, &web_config_bind, out, &root, &doc, err);
+    /* These checks run even if binding failed, so that all errors are reported together. */
     if (root) {
         struct err problem = { 0 };
         if (!headers_check(&out->http.headers, &problem))

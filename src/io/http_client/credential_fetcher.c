@@ -118,6 +118,7 @@ bool credential_fetcher_ready(struct credential_fetcher *fetcher,
             return step == AUTH_DONE;
         send_request(fetcher);
     }
+    /* Credentials that are only due for renewal stay in use during the exchange. */
     if (state != CREDENTIALS_MISSING)
         return true;
 

@@ -15,6 +15,7 @@ struct host_set {
     uint64_t slots[HOST_SET_SLOTS]; /* Hashes of the members. 0 marks a free slot. */
 };
 
+/* The lowest bit is always set, so that no hash is 0. The other bits select the slot. */
 static inline uint64_t host_set_hash(struct str host)
 {
     return str_hash(host, HOST_SET_SLOTS) | 1;

@@ -47,7 +47,8 @@ static struct pooled_client *acquire_client(struct http_blocking *pool)
             pooled->loop,
             &(struct http_client_options){ .user_agent = buf_view(&pool->user_agent) });
     }
-    loop_run_once(pooled->loop, 0); /* Running one iteration makes this thread the loop's owner. */
+    loop_run_once(pooled->loop,
+                  /*timeout_ms=*/0); /* Running one iteration makes this thread the loop's owner. */
     return pooled;
 }
 

@@ -48,7 +48,7 @@ enum {
 enum { CONNECTIONS_MIN = 8, CONNECTIONS_MAX = 16384, IDLE_CONNECTIONS_MAX = 256 };
 enum {
     /* This many simultaneous calls count as a burst. */
-    TRIM_CALLS = 256,
+    BURST_CALLS_MIN = 256,
     /* The number of spares kept after a burst. */
     SPARES_IDLE = 8
 };
@@ -141,8 +141,9 @@ struct http_client *http_client_new(struct loop *loop, const struct http_client_
     client->window_timer = (struct loop_timer){ .fire = adjust_windows, .arg = client };
     client->dns = dns_new(loop, options->dns_pool);
 
-    /* Opening the pool's descriptors now keeps them out of the reserve that short-lived connections
-     * need once kept connections have used their share of the limit. */
+    /* A pool needs descriptors of its own. If it were opened later, when keep-alive connections
+     * have used up their share of the limit, it would take those reserved for short-lived
+     * connections. */
     client->plain_pool = http_pool_get(client, &(struct pool_settings){ 0 }, &(struct err){ 0 });
     return client;
 }
@@ -190,7 +191,8 @@ static void enqueue(struct http_call_state *state)
 {
     struct http_client *client = state->client;
 
-    /* A shared buffer keeps the arena of a queued call untouched (C2). */
+    /* The key is built in the client's buffer, so that a queued call allocates no arena block
+     * (C2). */
     struct buf *key = &client->key;
     buf_reset(key);
     buf_str(key, state->request.url.scheme);
@@ -328,7 +330,7 @@ static void on_dialed(void *arg, int fd, const struct addr *remote, const struct
         return;
     }
 
-    host_set_put(&state->client->healthy_hosts, state->host->hash, false);
+    host_set_put(&state->client->healthy_hosts, state->host->hash, /*is_member=*/false);
     state->err = *err;
     if (err->code == ERR_UNAVAILABLE)
         state->err.code = ERR_IO;
@@ -373,6 +375,8 @@ static void on_system_authorities(void *arg)
     start_transfer(state);
 }
 
+/* Hands the current request to libcurl. If it needs the system's CAs and they are not loaded, reads
+ * them first; on_system_authorities() then calls this function again. */
 static void start_transfer(struct http_call_state *state)
 {
     struct http_client *client = state->client;
@@ -406,10 +410,14 @@ static bool may_take_slot(const struct http_client *client, const struct host_qu
 {
     size_t free_slots = client->connections_max - client->active;
     size_t held = host->owner ? owner_slots(client, host->owner) : host->active;
+    /* An owner's first call may take any slot. */
     if (host->owner && held == 0)
         return true;
+    /* A host stays within its window, and leaves about as many slots free as it holds. */
     if (host->active >= free_slots || host->active >= host->window)
         return false;
+    /* The last eighth of the slots is for first calls, and the last quarter for responding
+     * hosts. */
     if (held > 0 && free_slots <= client->connections_max / 8)
         return false;
     return free_slots > client->connections_max / 4 ||
@@ -466,6 +474,8 @@ static void adjust_windows(void *arg)
 
     for (struct host_queue *host = TAILQ_FIRST(&client->ring); host;
          host = TAILQ_NEXT(host, in_ring)) {
+        /* A full window grows if no call has completed since the last check, which suggests high
+         * latency, or if completions have risen by half since it last grew. */
         if (host->active >= host->window &&
             (host->finished == 0 ||
              host->finished >= host->finished_before_growth + host->finished_before_growth / 2)) {
@@ -500,7 +510,7 @@ static void limit_spares(struct http_client *client, size_t limit)
 /* Returns heap memory to the operating system once a burst of calls has ended. */
 static void trim_after_burst(struct http_client *client)
 {
-    if (client->calls_count > 0 || client->calls_count_peak < TRIM_CALLS)
+    if (client->calls_count > 0 || client->calls_count_peak < BURST_CALLS_MIN)
         return;
     client->calls_count_peak = 0;
     limit_spares(client, SPARES_IDLE);
@@ -659,6 +669,7 @@ static void deliver_result(struct http_call_state *state)
     struct str cause =
         failed && state->request.has_url ? add_request_context(state) : err_text(&state->err);
     struct http_result result = {
+        /* A response that failed within its body counts too, unless the call timed out. */
         .arrived = status >= 200 && (!failed || (state->response.body_bytes && !state->timed_out)),
         .status = (int)status,
         .status_text = state->response.status_text,
@@ -683,6 +694,7 @@ static void deliver_result(struct http_call_state *state)
                                                                          : (struct addr){ 0 };
 
     if (state->stage == CALL_RUNNING) {
+        /* Even after a success, CALL_FAILED tells state_free() that the call holds no slot. */
         release_slot(state);
         state->stage = CALL_FAILED;
     }
@@ -709,7 +721,7 @@ static void on_deadline(void *arg)
     if (state->stage == CALL_TOKEN)
         http_token_remove_waiter(state);
     if (state->stage == CALL_RUNNING && state->response.head_status == 0)
-        host_set_put(&state->client->healthy_hosts, state->host->hash, false);
+        host_set_put(&state->client->healthy_hosts, state->host->hash, /*is_member=*/false);
     if (state->stage != CALL_FAILED)
         fail_later(state);
 }
@@ -930,6 +942,7 @@ static void complete_transfer(struct http_call_state *state, CURLcode code)
     if (state->stage == CALL_ZOMBIE)
         return; /* free_zombies() frees it. */
     ASSERT(state->stage == CALL_RUNNING);
+    /* before_lookup() or open_socket() aborted the transfer, because it needs a new connection. */
     if (state->dial.is_needed) {
         start_dial(state);
         return;

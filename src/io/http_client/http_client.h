@@ -33,8 +33,9 @@
 
 struct http_client;
 
-/* Shares of the file descriptor limit, for files_share below. The remainder is reserved for alerts
- * and notifications. */
+/* Shares of the file descriptor limit in 256ths, for files_share below. KEPT applies to connections
+ * that stay open between requests, UNPROVEN to servers that are not known to respond, and MAX to
+ * the others. The remainder is reserved for alerts and notifications. */
 enum { FILES_SHARE_KEPT = 128, FILES_SHARE_UNPROVEN = 160, FILES_SHARE_MAX = 192 };
 
 struct http_client_stats {

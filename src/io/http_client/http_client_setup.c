@@ -24,10 +24,11 @@ enum {
     HANDSHAKE_TIMEOUT_MS = 10000,
     DIALS_MAX = 5, /* libcurl asks for another connection if the server refuses an HTTP/2 stream. */
     RESPONSE_BYTES_DEFAULT = 64 * 1024,
-    SMALL_BYTES_MAX = 64 * 1024,
-    /* Short responses do not need libcurl's default of 16 KiB per call. */
-    SMALL_BUFFER_BYTES = 4096,
-    LARGE_BUFFER_BYTES = 64 * 1024, /* Streamed responses are read in larger chunks. */
+    /* A call whose response limit is at most this gets the receive buffer below, instead of
+     * libcurl's default of 16 KiB. */
+    SHORT_RESPONSE_BYTES_MAX = 64 * 1024,
+    SHORT_RESPONSE_BUFFER_BYTES = 4096,
+    STREAM_BUFFER_BYTES = 64 * 1024, /* Streamed responses are read in larger chunks. */
 };
 
 /* ---- Files ---- */
@@ -133,7 +134,7 @@ static bool add_header(struct http_call_state *state, struct curl_slist **list, 
         return err_set(err, ERR_INVALID, "net/http: invalid header field value for \"%.*s\"",
                        STR_ARG(name));
 
-    /* The secret follows the scheme. Without a scheme it is the whole value. */
+    /* The secret follows the scheme. Without a scheme it is the whole value: STR_NPOS + 1 is 0. */
     if (str_eq_nocase(name, STR("Authorization")))
         register_secret(state, str_from(value, str_find_byte(value, ' ') + 1));
 
@@ -322,11 +323,12 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
     struct http_call_state *state = arg;
     (void)local;
     (void)remote_port;
-    if (!state->call)
+    if (!state->call) /* The call was cancelled. */
         return CURL_PREREQFUNC_ABORT;
 
     state->connection.local_port = local_port;
     state->connection.uses_http2 = http_call_http2_connection(state) != NULL;
+    /* A new connection has its address from the dial. For a reused one, libcurl supplies it. */
     if (state->dial.socket_state == SOCKET_HANDED_OVER) {
         state->dial.socket_state = SOCKET_NONE;
         http_watch_monitor(state);
@@ -367,7 +369,7 @@ static CURLcode configure_handshake(CURL *easy, void *context, void *arg)
 {
     struct http_call_state *state = arg;
     long connect_status = 0;
-    if (!state->call)
+    if (!state->call) /* The call was cancelled. */
         return CURLE_ABORTED_BY_CALLBACK;
     curl_easy_getinfo(easy, CURLINFO_HTTP_CONNECTCODE, &connect_status);
 
@@ -420,7 +422,9 @@ void http_call_set_socket(struct http_call_state *state, int fd, const struct ad
     if (state->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
         curl_easy_setopt(state->transfer.easy, CURLOPT_FORBID_REUSE, 1L);
 
-    /* The wildcard matches whichever name libcurl has for the host. */
+    /* libcurl resolves the host before it asks for the socket, so the dialed address goes into a
+     * DNS cache for this call alone. The wildcard matches whichever name libcurl has for the
+     * host. */
     struct buf entry = { 0 };
     struct curl_slist *resolve = NULL;
     buf_printf(&entry, "*:%u:%s", (unsigned)state->dial.port, remote->ip.n == 16 ? "[" : "");
@@ -515,6 +519,7 @@ static bool set_proxy(struct http_call_state *state, const struct http_proxy_con
     state->transfer.proxy_uses_tls =
         str_starts(proxy, STR("https://")) && state->call->unix_socket.n == 0;
 
+    /* Only an HTTPS request through a proxy uses a CONNECT tunnel. */
     if (!state->transfer.proxied || !config || !str_eq(state->request.url.scheme, STR("https")))
         return true;
     for (size_t i = 0; i < config->proxy_connect_header.n; i++)
@@ -602,9 +607,12 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         return line_bytes;
     }
 
+    /* An empty line ends the headers. */
     if (str_trim(line).n == 0) {
         curl_easy_getinfo(state->transfer.easy, CURLINFO_RESPONSE_CODE,
                           &state->response.head_status);
+        /* After an error status, close the connection if the next one should try another
+         * address. */
         if (state->response.head_status >= 400 && dial_report_rejection(&state->connection.remote))
             curl_easy_setopt(state->transfer.easy, CURLOPT_FORBID_REUSE, 1L);
         if (state->response.head_status != 408 || !http_call_may_be_stale(state))
@@ -619,6 +627,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     if (ascii_is_space(line.p[0]) &&
         state->response.headers_count) { /* This line continues the previous header. */
         struct str *value = &state->response.headers[state->response.headers_count - 1].value;
+        /* The value is copied again, and counting the copy bounds the arena. */
         state->response.headers_bytes += value->n;
         *value = str_trim(
             arena_concat(&state->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
@@ -660,7 +669,7 @@ static size_t on_body(char *bytes, size_t size, size_t count, void *arg)
 {
     struct http_call_state *state = arg;
     size_t length = size * count;
-    if (!state->call)
+    if (!state->call) /* The call was cancelled. */
         return 0;
     if (is_redirect(state)) {
         state->response.body_bytes += length;
@@ -746,9 +755,9 @@ static void set_transfer_options(struct http_call_state *state)
     CURL *easy = state->transfer.easy;
     curl_easy_setopt(easy, CURLOPT_PRIVATE, state);
     if (state->call->on_body_chunk)
-        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)LARGE_BUFFER_BYTES);
-    else if (state->call->response_bytes_max <= SMALL_BYTES_MAX)
-        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)SMALL_BUFFER_BYTES);
+        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)STREAM_BUFFER_BYTES);
+    else if (state->call->response_bytes_max <= SHORT_RESPONSE_BYTES_MAX)
+        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)SHORT_RESPONSE_BUFFER_BYTES);
 
     const bool gzip = state->call->accept_gzip &&
                       (curl_version_info(CURLVERSION_NOW)->features & CURL_VERSION_LIBZ);

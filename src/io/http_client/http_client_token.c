@@ -118,7 +118,7 @@ static struct token *find_or_add_token(struct http_client *client, struct str ke
     evict_one_token(client);
     token = MEM_NEW(struct token);
     buf_str(&token->key, key);
-    token->fetcher = credential_fetcher_new(client, NULL);
+    token->fetcher = credential_fetcher_new(client, /*fs=*/NULL);
     arena_init(&token->arena, ARENA_NO_LIMIT);
     map_put(&client->tokens, buf_view(&token->key), token);
     return token;
@@ -167,6 +167,7 @@ enum token_result http_token_get(struct http_call_state *state, struct err *err)
     struct token *token =
         find_or_add_token(state->client, oauth_cache_key(&state->arena, oauth, secret));
     state->credentials.token = token;
+    /* An exchange is about to start, and it may outlive the call's configuration (O2). */
     if (token_state(token) != CREDENTIALS_FRESH && !credential_fetcher_is_busy(token->fetcher))
         copy_settings(token, oauth);
 

@@ -188,6 +188,7 @@ static void on_ready(void *arg, unsigned events)
 {
     struct watch *watch = arg;
     int curl_events = 0;
+    /* An idle connection was closed or received data. libcurl checks it before reusing it. */
     if (watch->idle) {
         stop_polling(watch);
         return;
@@ -220,6 +221,8 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *arg, void *s
     (void)socket_arg;
     struct watch *watch = map64_get(&client->watches, key_of(fd));
     if (what == CURL_POLL_REMOVE) {
+        /* A connection stays registered for its next request. Other descriptors are removed,
+         * because libcurl may close them without notice (W1). */
         if (watch && (watch->connected || (watch->cookie && watch->cookie == cookie_of(fd)))) {
             watch->connected = true;
             watch->idle = true;

@@ -11,6 +11,7 @@
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
 
+/* A larger buffer for response headers is freed before the next request. */
 #define KEEP_HEADER_BYTES 1024
 
 struct keepalive_client {
@@ -38,6 +39,7 @@ bool keepalive_client_supports(struct str url, const struct http_client_config *
         return false;
 
     const struct str host = keepalive_client_host(url);
+    /* A path must follow the host directly, and the host must have no escape or IPv6 zone. */
     return SCHEME.n + host.n < url.n && str_find_byte(host, '?') == STR_NPOS &&
            str_find_byte(host, '%') == STR_NPOS;
 }

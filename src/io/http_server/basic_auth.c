@@ -83,7 +83,7 @@ struct http_auth *http_auth_new(const struct http_auth_spec *spec)
     auth->rate_interval_ns = spec->rate_interval_ns;
     auth->rate_burst = spec->rate_burst;
     auth->rate_tokens = (double)spec->rate_burst;
-    auth->rate_at_ns = INT64_MIN;
+    auth->rate_at_ns = INT64_MIN; /* There has been no request yet. */
 
     ssize_t got = getrandom(auth->salt, sizeof auth->salt, 0);
     ASSERT(got == SALT_BYTES);
@@ -291,6 +291,8 @@ bool password_worker_may_use_cache(struct password_worker *worker,
     if (cache_has(check->auth, &check->auth->verified_by_address, address_digest))
         return true;
 
+    /* The password is new for this address. If its checks are waiting or being rejected, an
+     * immediate success would let it test guesses without waiting for bcrypt (G4). */
     mutex_lock(&worker->lock);
     bool uncontended = worker->waiting_count < HTTP_AUTH_QUEUE_MAX &&
                        count_queued_for(worker, &check->client_ip) == 0;

@@ -41,7 +41,7 @@ enum {
     SPARE_MAX = 128,
     SILENT_CLIENT_MS = 100, /* An unused connection can be evicted after this time without data, */
     UNUSED_MS = 1000,       /* and after this time in any case. */
-    HEAVIEST_KEPT_MS = 10,  /* Not every new connection repeats the search for the address. */
+    DOMINANT_CACHE_MS = 10, /* How long the result of dominant_address() is reused. */
     NO_ROOM_PAUSE_MS = 2,
     NO_DESCRIPTOR_PAUSE_MS = 100,
     PROBE_INTERVAL_MS = 2500,
@@ -62,6 +62,7 @@ static struct ip client_ip_of(const struct addr *a)
     return ip;
 }
 
+/* Returns how many connections are accepted beyond connections_max, to read their headers (A2). */
 static size_t spare_connections(const struct http_server *server)
 {
     const size_t eighth = server->config.limits.connections_max / 8;
@@ -81,6 +82,7 @@ size_t http_accept_open_count(const struct http_server *server)
 
 /* ---- Eviction ---- */
 
+/* Returns whether the connection is open but has no admitted request (A3). */
 static bool is_unused(const struct conn *conn)
 {
     return !conn->admitted && !conn->shut_down;
@@ -133,17 +135,18 @@ static struct ip dominant_address(const struct http_server *server)
     return most.count > total / ADDRESS_COUNTERS ? most.ip : (struct ip){ 0 };
 }
 
-/* Returns the next connection to evict, or NULL if none is unused. */
+/* Returns the next connection to evict, or NULL. If one address dominates the unused connections,
+ * only its connections are considered. */
 static struct conn *longest_unused(struct http_server *server, int64_t now_ms)
 {
-    if (now_ms - server->heaviest_ms >= HEAVIEST_KEPT_MS) {
-        server->heaviest = dominant_address(server);
-        server->heaviest_ms = now_ms;
+    if (now_ms - server->dominant_at_ms >= DOMINANT_CACHE_MS) {
+        server->dominant_ip = dominant_address(server);
+        server->dominant_at_ms = now_ms;
     }
     for (struct conn *conn = TAILQ_LAST(&server->conns, conn_list); conn;
          conn = TAILQ_PREV(conn, conn_list, link))
         if (is_unused(conn) &&
-            (server->heaviest.n == 0 || ip_eq(&conn->client_ip, &server->heaviest)))
+            (server->dominant_ip.n == 0 || ip_eq(&conn->client_ip, &server->dominant_ip)))
             return conn;
     return NULL;
 }
@@ -157,9 +160,13 @@ static bool had_time_to_send(const struct conn *conn, int64_t now_ms)
 
     struct tcp_info info;
     socklen_t n = sizeof info;
+    /* The client is not at fault if the connection has only just become unused, waits for a
+     * password check, or has data that the server has not read. */
     const bool server_is_behind =
         now_ms - conn->unused_since_ms < NO_ROOM_PAUSE_MS || conn->awaited ||
         poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, 0) == 1;
+    /* tcpi_last_data_sent is the time in milliseconds since the last response, or since the TCP
+     * handshake if there has been none. */
     return !server_is_behind && getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
            info.tcpi_last_data_sent >= SILENT_CLIENT_MS;
 }
@@ -233,6 +240,7 @@ static void pass_to_worker(struct worker *worker, int fd, struct accepted_conn *
                        sizeof accepted->from);
 }
 
+/* Passes an already closed connection to the worker, which picks it up unless it is hung (A4). */
 static void send_probe(struct worker *worker)
 {
     int ends[2];

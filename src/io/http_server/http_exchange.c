@@ -48,11 +48,11 @@ METRIC_GLOBAL(COUNTER, shed, "tocsin_http_server_requests_shed_total",
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* The same limit as in Go's server. */
     RESPONSE_CHUNK_BYTES = 64 * 1024,
-    CORKED_BYTES = 128 * 1024,
-    BATCH_BYTES = 384 * 1024,
+    CORKED_BYTES = 128 * 1024, /* A streamed response is corked once this much has been sent. */
+    BATCH_BYTES = 384 * 1024,  /* The target size of its chunks from then on. */
     FREE_LIST_MAX = 64,
-    KEPT_BODY_BYTES = 16 * 1024, /* The largest buffer that an exchange on the free list keeps. */
-    EMPTY_PULLS_MAX = 1000,
+    KEPT_BODY_BYTES = 16 * 1024,   /* The largest buffer that an exchange on the free list keeps. */
+    EMPTY_PULLS_MAX = 1000,        /* A producer that returns nothing this many times has failed. */
     CHARGE_UNIT_BYTES = 16 * 1024, /* Smaller changes are not worth taking the server lock. */
 };
 
@@ -284,6 +284,8 @@ static bool suspend_connection(struct exchange *exchange, void **context)
     mutex_lock(&server->lock);
     if (server->grace_expired) {
         int expected = EXCHANGE_HANDLING;
+        /* An abandoned exchange holds a reference to the server, which must exist before the owner
+         * can see the new state. */
         http_server_retain(server);
         bool abandoned =
             atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_ABANDONED);
@@ -304,6 +306,7 @@ static bool suspend_connection(struct exchange *exchange, void **context)
     MHD_suspend_connection(mhd);
     int expected = EXCHANGE_HANDLING;
     if (!atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_SUSPENDED)) {
+        /* The owner finished in the meantime, and did not resume the connection (X3). */
         ASSERT(expected == EXCHANGE_DONE);
         MHD_resume_connection(mhd);
     }
@@ -423,6 +426,7 @@ void exchange_shed(struct admission_entry *entry)
     revoke_admission(exchange);
     if (atomic_load(&exchange->state) == EXCHANGE_ABANDONED)
         return;
+    /* A client that is sending or receiving is disconnected. One that waits gets a 503. */
     if (entry->stage != ADMISSION_WORKING)
         http_conn_shutdown(exchange->conn);
     else if (!cancel_read(exchange, CANCEL_SHED))
@@ -523,7 +527,8 @@ static void pull_chunk(struct exchange *exchange)
     for (int pulls = 0; exchange->stream.chunk.n < enough && !exchange->stream.chunk_is_last &&
                         !exchange->stream.wants_pause && !exchange->stream.pull_failed;
          pulls++) {
-        /* Some producers add nothing to a buffer that they consider full. */
+        /* Some producers add nothing to a buffer that they consider full. Once the chunk has data,
+         * they therefore write to an empty buffer, which is then appended to it. */
         struct buf *out = exchange->stream.chunk.n ? &piece : &exchange->stream.chunk;
         exchange->stream.pull_failed =
             exchange->cancelled || (exchange->stream.chunk.n == 0 && pulls == EMPTY_PULLS_MAX) ||
@@ -692,7 +697,7 @@ static ssize_t pull_bytes(void *arg, uint64_t sent_bytes, char *out, size_t out_
     const struct str next =
         str_sub(buf_view(&exchange->stream.chunk), exchange->stream.chunk_offset, out_bytes);
     if (next.n == 0 && exchange->stream.chunk_is_last) {
-        set_corked(exchange, false);
+        set_corked(exchange, /*on=*/false);
         return MHD_CONTENT_READER_END_OF_STREAM;
     }
     if (next.n == 0)
@@ -850,7 +855,7 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
 }
 
 struct header_list {
-    struct exchange *x;
+    struct exchange *exchange;
     struct http_header *headers;
     size_t count, capacity;
     const char *end; /* The end of the previous value in the library's buffer. */
@@ -903,8 +908,8 @@ static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char
     /* Surrounding whitespace is not part of the value. */
     struct str plain = str_trim_set(str_of(value ? value : "", value_bytes), STR(" \t"));
     list->headers[list->count++] =
-        (struct http_header){ arena_str(&list->x->arena, str_of(key, key_bytes)),
-                              arena_str(&list->x->arena, plain) };
+        (struct http_header){ arena_str(&list->exchange->arena, str_of(key, key_bytes)),
+                              arena_str(&list->exchange->arena, plain) };
     return MHD_YES;
 }
 
@@ -913,7 +918,7 @@ static bool read_headers(struct exchange *exchange, const char *method, const ch
 {
     struct http_request *req = &exchange->pub.request;
     int count = MHD_get_connection_values_n(exchange->mhd, MHD_HEADER_KIND, NULL, NULL);
-    struct header_list list = { .x = exchange, .capacity = count > 0 ? (size_t)count : 0 };
+    struct header_list list = { .exchange = exchange, .capacity = count > 0 ? (size_t)count : 0 };
     list.headers = arena_alloc_array(&exchange->arena, list.capacity, sizeof *list.headers);
     MHD_get_connection_values_n(exchange->mhd, MHD_HEADER_KIND, add_header, &list);
 
@@ -988,7 +993,7 @@ static void apply_auth_result(struct exchange *exchange, enum basic_auth_result 
         reject_unauthorized(exchange);
         return;
     case BASIC_AUTH_BUSY:
-    case BASIC_AUTH_VERIFY_PASSWORD:
+    case BASIC_AUTH_VERIFY_PASSWORD: /* The password worker did not accept the check. */
         reject_request(exchange, 503, STR("Service Unavailable\n"));
         return;
     }
@@ -1018,6 +1023,7 @@ static bool authenticate(struct exchange *exchange, void **context)
                                                      clock_mono_ns(), &exchange->password_check);
     exchange->add_headers = result != BASIC_AUTH_CONFIG_ERROR && result != BASIC_AUTH_RATE_LIMITED;
     exchange->password_check.client_ip = exchange->conn->client_ip;
+    /* A known user can have passed only through the password cache, which may not apply. */
     if (result == BASIC_AUTH_PASS && exchange->password_check.known_user &&
         !password_worker_may_use_cache(server->password_worker, &exchange->password_check))
         result = BASIC_AUTH_VERIFY_PASSWORD;
@@ -1059,6 +1065,8 @@ static bool admit(struct exchange *exchange)
         config->admit ? config->admit(config->arg, &exchange->pub) : CLASS_CRITICAL;
     if (exchange->pub.response.status == 401)
         counter_add_shared(&unauthorized, 1);
+    /* The TLS handshake of a client that has any role does not count towards the handshake
+     * limit. */
     if (exchange->conn->handshake && access_permits(&exchange->pub.access, ACCESS_ALL_ROLES))
         tls_accept_refund(exchange->conn->handshake);
     return class != CLASS_NONE && enter_ledger(exchange, class);
@@ -1080,8 +1088,8 @@ static enum MHD_Result start_body(struct exchange *exchange)
         return send_response(exchange);
     }
 
-    /* libmicrohttpd accepts chunk line endings that proxies do not, so no further request may
-     * follow. */
+    /* A chunked request is the last on its connection. libmicrohttpd accepts chunk line endings
+     * that proxies do not, so the two could disagree about where the next request starts. */
     if (length == UINT64_MAX)
         exchange->conn->close_after_response = true;
 
@@ -1159,6 +1167,7 @@ static enum MHD_Result wait_for_owner(struct exchange *exchange, void **context)
         return send_response(exchange);
     if (suspend_connection(exchange, context))
         return MHD_YES;
+    /* The grace period of a shutdown is over. *context is NULL if the exchange was abandoned. */
     return *context ? send_response(exchange) : send_timeout_response(conn);
 }
 
@@ -1171,7 +1180,7 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
     (void)arg;
     (void)url;
 
-    if (complete_resume(conn)) {
+    if (complete_resume(conn)) { /* The exchange was abandoned while suspended. */
         *context = NULL;
         return send_timeout_response(conn);
     }
@@ -1187,8 +1196,8 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
         if (!read_headers(exchange, method, version))
             return send_response(exchange); /* Nothing after this request is read. */
         if (authenticate(exchange, context))
-            return MHD_YES;
-        if (!*context)
+            return MHD_YES; /* The connection is suspended until the password has been checked. */
+        if (!*context)      /* A shutdown abandoned the exchange during the password check. */
             return send_timeout_response(conn);
         if (exchange->stage != STAGE_VERIFY_PASSWORD)
             return start_body(exchange);

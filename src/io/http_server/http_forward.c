@@ -47,8 +47,8 @@ struct transfer {
     TAILQ_ENTRY(transfer) link;
     struct http_forwarder *forwarder;
     struct http_exchange *exchange;
-    void (*forwarded)(void *arg, bool ok);
-    void (*fetched)(void *arg, struct str body); /* NULL unless this is a fetch. */
+    void (*forward_done)(void *arg, bool ok);
+    void (*fetch_done)(void *arg, struct str body); /* NULL unless this is a fetch. */
     void *arg;
     int64_t timeout_ms;
     mono_ms deadline;
@@ -259,11 +259,11 @@ static void report_result(struct transfer *transfer, bool ok)
     struct http_response *res = &transfer->exchange->response;
     TAILQ_REMOVE(&forwarder->pending, transfer, link);
 
-    if (transfer->fetched) {
+    if (transfer->fetch_done) {
         ok = ok && transfer->complete && transfer->parser.status == 200;
-        transfer->fetched(transfer->arg, ok ? arena_str(transfer->exchange->request.arena,
-                                                        buf_view(&transfer->body))
-                                            : STR_EMPTY);
+        transfer->fetch_done(transfer->arg, ok ? arena_str(transfer->exchange->request.arena,
+                                                           buf_view(&transfer->body))
+                                               : STR_EMPTY);
         transfer_free(transfer);
         return;
     }
@@ -272,17 +272,18 @@ static void report_result(struct transfer *transfer, bool ok)
         copy_response_headers(transfer);
     if (!ok || transfer->complete) {
         buf_str(&res->body, ok ? buf_view(&transfer->body) : STR_EMPTY);
-        transfer->forwarded(transfer->arg, ok);
+        transfer->forward_done(transfer->arg, ok);
         transfer_free(transfer);
         return;
     }
 
+    /* The response is longer than the buffer, so the server pulls the rest (stage 2). */
     loop_poll_set(transfer->poll, 0);
     res->pull = pull_body;
     res->pull_end = end_body;
     res->pull_arg = transfer;
     transfer->streaming = true;
-    transfer->forwarded(transfer->arg, true);
+    transfer->forward_done(transfer->arg, /*ok=*/true);
 }
 
 static void on_ready(void *arg, unsigned events)
@@ -294,12 +295,12 @@ static void on_ready(void *arg, unsigned events)
         return;
     }
 
-    const size_t enough = transfer->fetched ? FETCH_BYTES_MAX : BUFFER_BYTES;
+    const size_t enough = transfer->fetch_done ? FETCH_BYTES_MAX : BUFFER_BYTES;
     continue_request(transfer);
     if (!receive_response(transfer, &transfer->body, enough))
-        report_result(transfer, false);
+        report_result(transfer, /*ok=*/false);
     else if (transfer->complete || transfer->body.n >= enough)
-        report_result(transfer, true);
+        report_result(transfer, /*ok=*/true);
 }
 
 /* Retries connections that could not be passed, enforces deadlines and passes on disconnects. */
@@ -311,11 +312,12 @@ static void check_transfers(void *arg)
         next = TAILQ_NEXT(transfer, link);
         if ((transfer->peer_fd >= 0 && !pass_connection(transfer)) ||
             !mono_before(loop_now(forwarder->loop), transfer->deadline)) {
-            report_result(transfer, false);
+            report_result(transfer, /*ok=*/false);
             continue;
         }
 
-        /* A client that has only closed its sending side still gets the response. */
+        /* Pass a client's disconnect on as a half-close. The other server can then cancel its work,
+         * and a client that has only closed its sending side still gets the response. */
         if (!transfer->half_closed && !transfer->unsent[0].n && !transfer->unsent[1].n &&
             http_exchange_client_gone(transfer->exchange)) {
             transfer->half_closed = true;
@@ -339,7 +341,7 @@ static void start_transfer(void *arg)
     if (forwarder->count > HTTP_FORWARD_REQUESTS_MAX || forwarder->sock < 0 ||
         !fd_limit_has_room(2, FD_SHARE) ||
         socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0) {
-        report_result(transfer, false);
+        report_result(transfer, /*ok=*/false);
         return;
     }
 
@@ -354,7 +356,7 @@ static void start_transfer(void *arg)
 
     continue_request(transfer);
     if (!pass_connection(transfer))
-        report_result(transfer, false);
+        report_result(transfer, /*ok=*/false);
 }
 
 static struct transfer *transfer_new(struct http_forwarder *forwarder,
@@ -388,7 +390,7 @@ void http_forward(struct http_forwarder *forwarder, struct http_exchange *exchan
                   void (*done)(void *arg, bool ok), void *arg)
 {
     struct transfer *transfer = transfer_new(forwarder, exchange, arg);
-    transfer->forwarded = done;
+    transfer->forward_done = done;
     transfer->is_head = str_eq(exchange->request.method, STR("HEAD"));
     transfer->unsent[1] = exchange->request.body;
     write_forwarded_head(&transfer->head, &exchange->request);
@@ -400,7 +402,7 @@ void http_fetch(struct http_forwarder *forwarder, struct http_exchange *exchange
                 int64_t timeout_ms, void (*done)(void *arg, struct str body), void *arg)
 {
     struct transfer *transfer = transfer_new(forwarder, exchange, arg);
-    transfer->fetched = done;
+    transfer->fetch_done = done;
     transfer->timeout_ms = timeout_ms;
     buf_printf(&transfer->head, "GET %.*s HTTP/1.1\r\n", STR_ARG(target));
     submit_transfer(transfer);
@@ -422,7 +424,7 @@ void http_forwarder_set_socket(struct http_forwarder *forwarder, int sock)
 {
     forwarder->sock = sock;
     while (sock < 0 && !TAILQ_EMPTY(&forwarder->pending))
-        report_result(TAILQ_FIRST(&forwarder->pending), false);
+        report_result(TAILQ_FIRST(&forwarder->pending), /*ok=*/false);
 }
 
 void http_forwarder_free(struct http_forwarder *forwarder)

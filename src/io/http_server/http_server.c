@@ -43,7 +43,8 @@
 #include <unistd.h>
 
 enum {
-    HEADER_BYTES = 128 * 1024,
+    HEADER_LIMIT_DEFAULT_BYTES = 128 * 1024,
+    /* The room for response headers in a connection's buffer. */
     RESPONSE_HEADER_BYTES = 16 * 1024,
     CONNECTIONS_MAX = 8192,
     /* Even the smallest memory limit must leave room for a few browsers and alert senders. */
@@ -54,15 +55,16 @@ enum {
     QUEUE_THREADS_MIN = 3,
     SCAN_INTERVAL_MS_MIN = 5,
     SCAN_INTERVAL_MS_MAX = 1000,
-    CROWDED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
-    FLUSH_MS = 1000,        /* The time allowed for sending the last responses at shutdown. */
-    END_MS = 10000,         /* The time allowed for the workers to exit. */
-    SOCKET_CHECK_MS = 1000, /* The time in one phase after which the socket's state is queried. */
+    CROWDED_IDLE_MS = 5000,  /* The idle timeout when more than 7/8 of the slots are in use. */
+    FLUSH_MS = 1000,         /* The time allowed for sending the last responses at shutdown. */
+    WORKERS_EXIT_MS = 10000, /* The time allowed for the workers to exit. */
+    SOCKET_CHECK_MS = 1000,  /* The time in one phase after which the socket's state is queried. */
     LISTENERS_MAX = 64,
-    /* A client that has left looks like one that has only closed its sending side. Such a client
-     * gets this long for a read. */
+    /* A client that has left looks like one that has only closed its sending side. Its read request
+     * is therefore cancelled only after it has waited this long. */
     HALF_CLOSED_READ_MS = 2000,
-    /* A class gets a thread for each such part of the ledger, because running handlers use memory. */
+    /* Each class gets one more thread per this much of held_bytes_max, since handlers use
+     * memory. */
     BYTES_PER_THREAD = 16 << 20,
 };
 
@@ -109,7 +111,7 @@ static void apply_default_limits(struct http_server_limits *limits)
     }
 
     if (limits->header_bytes_max == 0)
-        limits->header_bytes_max = HEADER_BYTES;
+        limits->header_bytes_max = HEADER_LIMIT_DEFAULT_BYTES;
 
     const size_t buffers_bytes = limits->buffers_bytes_max ? limits->buffers_bytes_max : SIZE_MAX;
     const size_t affordable =
@@ -199,6 +201,7 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     server->listeners = mem_alloc_array(config->listeners_count, sizeof *server->listeners);
     for (size_t i = 0; ok && i < config->listeners_count; i++) {
         ok = open_listener(&server->listeners[i], &config->listeners[i], err);
+        /* A failed listener with a descriptor counts too, so that http_server_free() closes it. */
         if (ok || server->listeners[i].fd >= 0)
             server->listeners_count++;
     }
@@ -309,6 +312,7 @@ static bool is_late(const struct http_server *server, struct conn *conn, enum co
     case CONN_HANDLED:
         return late;
     case CONN_WRITING:
+        /* The connection waits for the producer of the next chunk, and not for the client. */
         if (conn->pulling)
             return waited_ms >= server->config.limits.read_timeout_ms ||
                    reader_has_left(conn, waited_ms);
@@ -502,12 +506,13 @@ bool http_server_start(struct http_server *server, struct err *err)
         struct worker *worker = &server->workers[i];
         *worker = (struct worker){ .server = server };
         worker->daemon = MHD_start_daemon(
-            flags, 0, NULL, NULL, exchange_access, server, MHD_OPTION_EXTERNAL_LOGGER, log_library,
-            NULL, MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, server, MHD_OPTION_NOTIFY_COMPLETED,
-            exchange_end, server, MHD_OPTION_NOTIFY_CONNECTION, http_conn_notify, worker,
-            MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_THREAD_STACK_SIZE,
-            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_buffer_bytes(limits),
-            MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX, MHD_OPTION_ARRAY, tls, MHD_OPTION_END);
+            flags, /*port=*/0, NULL, NULL, exchange_access, server, MHD_OPTION_EXTERNAL_LOGGER,
+            log_library, NULL, MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, server,
+            MHD_OPTION_NOTIFY_COMPLETED, exchange_end, server, MHD_OPTION_NOTIFY_CONNECTION,
+            http_conn_notify, worker, MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL,
+            MHD_OPTION_THREAD_STACK_SIZE, HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+            connection_buffer_bytes(limits), MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX,
+            MHD_OPTION_ARRAY, tls, MHD_OPTION_END);
         if (!worker->daemon)
             return err_set(err, ERR_IO, "cannot start the HTTP server's threads");
         server->workers_count++;
@@ -536,12 +541,12 @@ static bool none_suspended(struct http_server *server)
     return server->suspended_count == 0;
 }
 
-/* Aborts the process if the workers do not exit within END_MS. */
+/* Aborts the process if the workers do not exit within WORKERS_EXIT_MS. */
 static void shutdown_watchdog_main(void *arg)
 {
     struct http_server *server = arg;
     struct pollfd p = { .fd = server->acceptor.wake_fd, .events = POLLIN };
-    if (poll(&p, 1, END_MS) == 0) {
+    if (poll(&p, 1, WORKERS_EXIT_MS) == 0) {
         log_error("HTTP worker thread did not stop in time, exiting");
         log_flush();
         abort();
@@ -589,7 +594,7 @@ bool http_server_stop(struct http_server *server, int64_t grace_ms)
         worker_queue_stop(&server->queues[i]);
 
     mutex_lock(&server->lock);
-    wait_until(server, none_suspended, mono_add(clock_mono(), END_MS));
+    wait_until(server, none_suspended, mono_add(clock_mono(), WORKERS_EXIT_MS));
 
     /* Allow time to send the 503 responses of the abandoned exchanges. */
     wait_until(server, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));
@@ -609,7 +614,7 @@ void http_server_free(struct http_server *server)
 {
     if (!server)
         return;
-    http_server_stop(server, 0);
+    http_server_stop(server, /*grace_ms=*/0);
     password_worker_free(server->password_worker);
     close_listeners(server);
     mem_free(server->workers);

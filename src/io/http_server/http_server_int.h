@@ -259,8 +259,9 @@ struct http_server {
     size_t conns_count;
     struct admission ledger;
     size_t closing_count; /* Connections that were shut down but are not closed yet. */
-    struct ip heaviest;   /* The address that dominated the unused connections at heaviest_ms. */
-    int64_t heaviest_ms;
+    struct ip
+        dominant_ip; /* The address that dominated the unused connections at dominant_at_ms. */
+    int64_t dominant_at_ms;
     struct exchange *free_list;
     size_t free_count;
     size_t suspended_count; /* A connection counts until its pool thread has seen it again. */

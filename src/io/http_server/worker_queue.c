@@ -40,11 +40,11 @@ static bool must_wait(const struct worker_queue *queue, const struct exchange *e
 {
     if (exchange->task != TASK_START || queue->stop)
         return false;
-    size_t own_threads = 0;
+    size_t client_threads = 0;
     for (size_t i = 0; i < queue->busy_count; i++)
         if (ip_eq(&queue->running[i], &exchange->client_ip))
-            own_threads++;
-    return own_threads + 1 >= queue->threads_max ||
+            client_threads++;
+    return client_threads + 1 >= queue->threads_max ||
            (starts_large_request(exchange) && queue->has_large_request);
 }
 

@@ -36,7 +36,7 @@ struct attempt {
     struct dial *dial;
     struct addr address;
     int64_t avoid_until_ms; /* The first sort key. 0 without a recent failure. */
-    size_t rank;            /* The second sort key. */
+    size_t rank;            /* The second sort key: the position if no address had failed. */
 
     int fd;
     struct loop_poll *poll; /* NULL unless the attempt is running. */
@@ -95,12 +95,15 @@ bool dial_report_rejection(const struct addr *remote)
     return is_substitute;
 }
 
-/* Records whether the successful attempt was sorted ahead of an address with a better rank. */
+/* Records whether the address that connected is a substitute: it was tried ahead of a preferred
+ * address only because that one had failed recently. */
 static void record_winner(const struct attempt *winner)
 {
     const struct dial *dial = winner->dial;
+    /* The record stays as it is, because a client may reconnect directly to the address that an
+     * earlier dial has chosen. */
     if (dial->count == 1)
-        return; /* A client may connect again to the address that an earlier dial has chosen. */
+        return;
 
     bool is_substitute = false;
     for (const struct attempt *later = winner + 1; later < dial->attempts + dial->count; later++)
@@ -177,7 +180,7 @@ static int64_t age_ms(const struct attempt *attempt)
     return clock_mono().ms - attempt->started_at.ms;
 }
 
-/* Closes a running attempt. It counts as a failure only if it has had its head start. */
+/* Closes a running attempt. Its address counts as failed only if it had STAGGER_MS to respond. */
 static void abandon_attempt(struct attempt *attempt)
 {
     if (age_ms(attempt) >= STAGGER_MS)
@@ -239,7 +242,7 @@ static void on_give_up(void *arg)
     struct dial *dial = arg;
     if (dial->running > 0)
         dial_explain_timeout(dial, &dial->err);
-    finish(dial, -1, (struct addr){ 0 });
+    finish(dial, /*fd=*/-1, (struct addr){ 0 });
 }
 
 static void record_error(struct attempt *attempt, int errnum)
@@ -353,7 +356,7 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
         return;
     }
     err_set(&dial->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "dial tcp: %s", err->text);
-    finish(dial, -1, (struct addr){ 0 });
+    finish(dial, /*fd=*/-1, (struct addr){ 0 });
 }
 
 struct dial *dial_start(struct loop *loop, const struct dial_target *target, dial_done_fn *done,

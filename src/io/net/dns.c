@@ -186,6 +186,7 @@ static struct question *next_question(struct pool *pool)
 {
     struct question_list *queue = TAILQ_EMPTY(&pool->queue) ? &pool->slow_queue : &pool->queue;
     struct question *question = TAILQ_FIRST(queue);
+    /* has_worker_for() must not count this worker as busy. */
     pool->workers--;
     if (!question || !has_worker_for(pool, question))
         return NULL;
@@ -223,6 +224,7 @@ static void worker_main(void *arg)
             dns_search_records(question->name, (enum dns_type)question->type, &result->answer);
 
         mutex_lock(&service.lock);
+        /* A name that is not a local one goes back to its own pool for a DNS search. */
         if (pool == &service.local && result->answer.count == 0) {
             result_release(result);
             submit(question->pool, question);
@@ -286,12 +288,16 @@ static void join_question(struct pool *pool, struct dns_lookup *lookup)
         post_completion(lookup, result_new(ERR_LIMIT));
         return;
     }
+    /* The last search succeeded after all its lookups had given up. Using its result once lets a
+     * name resolve even if every search outlasts the deadline. */
     if (question->is_unclaimed) {
         question->is_unclaimed = false;
         post_completion(lookup, result_retain(question->addresses));
         return;
     }
 
+    /* Without a free worker, recent addresses are used at once. A search still refreshes them, and
+     * tries /etc/hosts first, which does not have to wait for the pool. */
     const bool is_busy = !has_worker_for(pool, question);
     if (is_busy && question->addresses && is_recent(question))
         post_completion(lookup, result_retain(question->addresses));

@@ -134,6 +134,7 @@ static bool add_records(struct search *search, enum dns_type type, const unsigne
 static enum err_code query(struct search *search, const char *name, enum dns_type type)
 {
     unsigned char response[NS_MAXMSG];
+    /* The name is encoded only to validate it. */
     if (ns_name_pton(name, response, NS_MAXCDNAME) < 0)
         return search->wants_host ? ERR_NOT_FOUND : ERR_INVALID;
 
@@ -184,6 +185,7 @@ static enum err_code query_addresses(struct search *search, const char *name)
         if (ipv4 == ERR_TIMEOUT && ipv6 == ERR_TIMEOUT)
             attempt++;
     }
+    /* A name that exists but has no address counts as not found. */
     return ipv4 == ERR_NONE ? ERR_NOT_FOUND : ipv4;
 }
 
@@ -287,7 +289,8 @@ static void add_hosts_entries(const char *name, struct dns_answer *answer)
     struct str address;
     while (fgets(line, sizeof line, file))
         if (resolv_conf_match_host(str_c(line), str_c(name), &address))
-            (void)ask_system(arena_cstr(&answer->arena, address), NULL, AI_NUMERICHOST, answer);
+            (void)ask_system(arena_cstr(&answer->arena, address), /*service=*/NULL, AI_NUMERICHOST,
+                             answer);
     fclose(file);
 }
 
@@ -301,6 +304,7 @@ static void complete_from_hosts(const char *name, struct dns_answer *answer)
         if (addr_eq(&answer->addrs[i], &found))
             return;
 
+    /* The address did not come from the file, so the original answer is restored. */
     answer->count = 0;
     dns_answer_add(answer, found);
 }
@@ -324,7 +328,7 @@ static void search_host(struct search *search)
 {
     struct dns_answer *answer = search->answer;
     const mono_ms start = clock_mono();
-    const int status = ask_system(search->name, NULL, 0, answer);
+    const int status = ask_system(search->name, /*service=*/NULL, /*flags=*/0, answer);
     if (answer->count == 0)
         dns_search_local(search->name, answer);
     else if (answer->count == 1)
@@ -340,7 +344,7 @@ static void search_host(struct search *search)
 
     /* Some servers reject or drop queries with EDNS0. */
     _res.options &= ~(unsigned long)RES_USE_EDNS0;
-    (void)ask_system(search->name, NULL, 0, answer);
+    (void)ask_system(search->name, /*service=*/NULL, /*flags=*/0, answer);
     if (answer->count > 0)
         answer->error = ERR_NONE;
 }
@@ -369,7 +373,7 @@ void dns_search_service(const char *name, struct dns_answer *answer)
     };
 
     if (ascii_is_alpha(name[0]))
-        (void)ask_system(NULL, name, 0, answer);
+        (void)ask_system(/*host=*/NULL, name, /*flags=*/0, answer);
     for (size_t i = 0; answer->count == 0 && i < ARRAY_LEN(mail_ports); i++)
         if (str_eq_nocase(str_c(name), str_c(mail_ports[i].name)))
             dns_answer_add(answer, (struct addr){ .port = mail_ports[i].port });

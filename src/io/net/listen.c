@@ -46,12 +46,12 @@ static int try_listen(const struct addr *address, bool dual_stack, const char **
 static int listen_at(const struct addr *address, const char **step)
 {
     if (!ip_is_unspecified(&address->ip))
-        return try_listen(address, false, step);
+        return try_listen(address, /*dual_stack=*/false, step);
     struct addr wildcard = { .ip.n = 16, .port = address->port };
-    int fd = try_listen(&wildcard, true, step);
+    int fd = try_listen(&wildcard, /*dual_stack=*/true, step);
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL)) {
         wildcard.ip.n = 4;
-        fd = try_listen(&wildcard, false, step);
+        fd = try_listen(&wildcard, /*dual_stack=*/false, step);
     }
     return fd;
 }
@@ -143,7 +143,7 @@ int listen_tcp(struct str address, struct err *err)
     }
 
     if (host.n == 0) {
-        local.ip.n = 16;
+        local.ip.n = 16; /* The IPv6 wildcard, which listens on both families. */
     } else if (!ip_parse(host, &local.ip) && !resolve(host, &local)) {
         err_set(err, ERR_NOT_FOUND, "listen tcp: lookup %.*s: no such host", STR_ARG(host));
         return -1;

@@ -44,10 +44,13 @@ static void check(void *arg)
     const int64_t no_packet_ms = min_i64(no_data_ms, no_ack_ms);
     const bool is_unreachable = no_packet_ms >= SILENCE_MS_MAX &&
                                 info.tcpi_retransmits + info.tcpi_probes >= UNANSWERED_MIN;
+    /* The last data is older than the ping. TICK_MS allows for the difference between the
+     * clocks. */
     const bool ignored_ping = liveness->awaits_response &&
                               no_data_ms > clock_mono().ms - liveness->pinged_at.ms + TICK_MS;
     if (is_unreachable || ignored_ping) {
-        /* This also discards unsent data, which could otherwise arrive after a newer request. */
+        /* Connecting to AF_UNSPEC resets the connection but keeps the descriptor. It also discards
+         * unsent data, which could otherwise arrive after a newer request. */
         const struct sockaddr disconnect = { .sa_family = AF_UNSPEC };
         if (connect(liveness->fd, &disconnect, sizeof disconnect) != 0)
             shutdown(liveness->fd, SHUT_RDWR);

@@ -119,12 +119,12 @@ static bool select_address(bool want_private, struct ip *out)
 
 bool netif_private_ip(struct ip *ip)
 {
-    return select_address(true, ip);
+    return select_address(/*want_private=*/true, ip);
 }
 
 bool netif_public_ip(struct ip *ip)
 {
-    return select_address(false, ip);
+    return select_address(/*want_private=*/false, ip);
 }
 
 bool netif_has_ip(const struct ip *ip)

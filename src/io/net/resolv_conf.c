@@ -78,6 +78,7 @@ static void set_ndots(struct str options, struct __res_state *state)
     const struct str prefix = STR("ndots:");
     uint64_t ndots;
     for (struct str option; next_word(&options, &option);)
+        /* The mask only shows the compiler that the value fits into the bit field. */
         if (str_starts(option, prefix) && num_parse_u64(str_from(option, prefix.n), 10, &ndots))
             state->ndots = min_u64(ndots, RES_MAXNDOTS) & RES_MAXNDOTS;
 }

@@ -7,7 +7,7 @@
  * - `closed` is called once, as the last callback. If the owner frees the connection in a callback,
  *   the memory is kept until that callback returns (`callback_depth`, `freed`).
  * - Data that TLS has already decrypted is delivered without waiting for the socket.
- * - A failure detected in a call by the owner is reported in the next loop iteration (`later`). */
+ * - A failure detected in a call by the owner is reported in the next loop iteration (`deferred`). */
 #include "io/net/tcp.h"
 
 #include "base/mem.h"
@@ -53,7 +53,7 @@ struct tcp {
     struct loop_timer deadline;
 
     /* Fires in the next iteration to report a failure or to read buffered TLS data. */
-    struct loop_timer later;
+    struct loop_timer deferred;
     struct chunk *head, **tail;
     size_t queued, queued_max;
 
@@ -61,7 +61,7 @@ struct tcp {
      */
     bool ending, ended;
     bool tls_wants_write, freed;
-    bool failed;     /* The `later` timer must close the connection with `failure`. */
+    bool failed;     /* The `deferred` timer must close the connection with `failure`. */
     bool peer_ended; /* The peer has finished sending. Queued data is still written. */
     int callback_depth;
     struct tls_client *tls_client;
@@ -111,7 +111,7 @@ static void close_socket(struct tcp *conn)
         close(conn->fd);
     conn->fd = -1;
     loop_timer_stop(conn->loop, &conn->deadline);
-    loop_timer_stop(conn->loop, &conn->later);
+    loop_timer_stop(conn->loop, &conn->deferred);
     conn->state = TCP_CLOSED;
 
     if (conn->listener) {
@@ -147,10 +147,10 @@ static void end_callbacks(struct tcp *conn)
         free_memory(conn);
 }
 
-static void schedule_later(struct tcp *conn)
+static void schedule_deferred(struct tcp *conn)
 {
-    if (!timer_is_armed(&conn->later.entry))
-        loop_timer_in(conn->loop, &conn->later, 0);
+    if (!timer_is_armed(&conn->deferred.entry))
+        loop_timer_in(conn->loop, &conn->deferred, 0);
 }
 
 /* Schedules the report of a failure that was detected in a call by the owner. conn->failure must be set.
@@ -158,7 +158,7 @@ static void schedule_later(struct tcp *conn)
 static void fail_later(struct tcp *conn)
 {
     conn->failed = true;
-    schedule_later(conn);
+    schedule_deferred(conn);
 }
 
 static void write_endpoints(struct tcp *conn, struct buf *out)
@@ -405,10 +405,10 @@ static void read_all(struct tcp *conn)
     }
 
     if (conn->tls && conn->state == TCP_OPEN && !conn->freed && tls_session_pending(conn->tls))
-        schedule_later(conn);
+        schedule_deferred(conn);
 }
 
-static void on_later(void *arg)
+static void on_deferred(void *arg)
 {
     struct tcp *conn = arg;
     begin_callbacks(conn);
@@ -495,6 +495,8 @@ static void on_ready(void *arg, unsigned events)
         if (events & LOOP_WRITE) {
             bool had_queued = conn->head != NULL;
             conn->tls_wants_write = false;
+            /* If the peer has finished, an empty queue is a normal close, and `why` has no
+             * error. */
             if (!flush_queue(conn, &why) || (conn->peer_ended && !conn->head))
                 close_with(conn, &why);
             else if (had_queued && !conn->head && conn->events.drained)
@@ -527,7 +529,7 @@ static struct tcp *tcp_new(struct loop *loop, int fd)
     conn->tail = &conn->head;
     conn->queued_max = WRITE_BYTES_MAX;
     conn->deadline = (struct loop_timer){ .fire = on_deadline, .arg = conn };
-    conn->later = (struct loop_timer){ .fire = on_later, .arg = conn };
+    conn->deferred = (struct loop_timer){ .fire = on_deferred, .arg = conn };
     return conn;
 }
 
@@ -590,7 +592,7 @@ static void on_dialed(void *arg, int fd, const struct addr *remote, const struct
 struct tcp *tcp_dial(struct loop *loop, const struct dial_target *to,
                      const struct tcp_options *options)
 {
-    struct tcp *conn = tcp_new(loop, -1);
+    struct tcp *conn = tcp_new(loop, /*fd=*/-1);
     conn->events = options->events;
     conn->arg = options->arg;
     conn->remote = to->address;

@@ -28,7 +28,7 @@ enum {
     MESSAGE_BYTE_NS = 500,
 
     /* A thread that reaches a message this soon after accepting the connection is not overloaded. */
-    PROMPT_NS = 100 * 1000 * 1000,
+    UNMETERED_AGE_NS_MAX = 100 * 1000 * 1000,
 };
 
 static struct counter shed;
@@ -41,8 +41,8 @@ struct tls_accept {
     struct ip client;
     int64_t measured_ns; /* The monotonic time of the last measurement. */
     int64_t charged_ns;
-    int64_t accepted_ns;  /* The monotonic time at which the connection was accepted. */
-    bool uses_spare_time; /* See may_proceed(). */
+    int64_t accepted_ns; /* The monotonic time at which the connection was accepted. */
+    bool is_unmetered;   /* It is over the meter's limit and not charged. See may_proceed(). */
     bool finished;
 
     struct arena arena;
@@ -206,7 +206,7 @@ static int64_t measure_elapsed_ns(struct tls_accept *accept)
 
 static void charge(struct tls_accept *accept, int64_t spent_ns)
 {
-    if (accept->uses_spare_time)
+    if (accept->is_unmetered)
         return;
     accept->charged_ns += spent_ns;
     handshake_meter_charge(&accept->server->handshakes, &accept->client, spent_ns, clock_mono_ns());
@@ -214,21 +214,22 @@ static void charge(struct tls_accept *accept, int64_t spent_ns)
 
 void tls_accept_refund(struct tls_accept *accept)
 {
-    accept->uses_spare_time = false;
+    accept->is_unmetered = false;
     if (accept->charged_ns)
         charge(accept, -accept->charged_ns);
     handshake_meter_trust(&accept->server->handshakes, &accept->client);
 }
 
-/* Decides whether the next flight of the handshake is processed. Beyond the meter's limit, it still is
- * while the thread keeps up. That delays other connections by at most PROMPT_NS per loop iteration.
- * Such time is not charged, so that the meter keeps its room for other addresses. */
+/* Decides whether the next flight of the handshake is processed. If the meter denies it, it still
+ * proceeds on a connection that was accepted less than UNMETERED_AGE_NS_MAX ago, since the thread
+ * is then keeping up. Such time is not charged, so that the meter keeps its room for other
+ * addresses. */
 static bool may_proceed(struct tls_accept *accept)
 {
     const int64_t now_ns = clock_mono_ns();
-    accept->uses_spare_time =
+    accept->is_unmetered =
         !handshake_meter_allows(&accept->server->handshakes, &accept->client, now_ns);
-    return !accept->uses_spare_time || now_ns - accept->accepted_ns < PROMPT_NS;
+    return !accept->is_unmetered || now_ns - accept->accepted_ns < UNMETERED_AGE_NS_MAX;
 }
 
 /* Returns 0 to process a message of the client, or the error that ends the handshake. */

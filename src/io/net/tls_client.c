@@ -52,7 +52,8 @@ static bool add_file(struct buf *out, struct str path, struct map64 *seen)
     bool read = fs_read_file(fs_posix(), path, BUNDLE_BYTES_MAX, &text, &ignored);
     struct str rest = buf_view(&text), certificate;
     while ((certificate = next_certificate(&rest)).n > 0)
-        if (!map64_put(seen, str_hash(certificate, 0), seen))
+        /* The map serves as a set, and map64_put() returns NULL for a new key. */
+        if (!map64_put(seen, str_hash(certificate, /*seed=*/0), seen))
             buf_printf(out, "%.*s\n", STR_ARG(certificate));
     buf_deinit(&text);
     return read;
@@ -313,7 +314,7 @@ void tls_session_cache_free(struct tls_session_cache *cache)
 /* Returns the server's slot, after removing any other server from it. */
 static struct session_slot *slot_of(struct tls_session_cache *cache, struct str server)
 {
-    struct session_slot *slot = &cache->slots[str_hash(server, 0) % SESSION_SLOTS];
+    struct session_slot *slot = &cache->slots[str_hash(server, /*seed=*/0) % SESSION_SLOTS];
     if (!str_eq(buf_view(&slot->server), server)) {
         slot_clear(slot);
         buf_str(&slot->server, server);
@@ -492,7 +493,7 @@ struct tls_handshake *tls_handshake_new(struct tls_client *client, SSL_CTX *cont
               SSL_CTX_set1_sigalgs_list(context, SIGNATURE_ALGORITHMS) &&
               (!client->key_pair.leaf ||
                SSL_CTX_use_cert_and_key(context, client->key_pair.leaf, client->key_pair.key,
-                                        client->key_pair.intermediates, 1));
+                                        client->key_pair.intermediates, /*override=*/1));
     if (!ok)
         tls_openssl_error(&handshake->failure);
     return handshake;

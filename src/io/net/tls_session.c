@@ -234,6 +234,7 @@ static enum tls_result client_handshake(struct tls_session *session, struct err 
 
 void tls_session_http2(struct tls_session *session)
 {
+    /* OpenSSL takes the wire format, with a length byte, and GnuTLS takes the bare name. */
     unsigned char list[] = { 2, 'h', '2' };
     if (session->ssl)
         SSL_set_alpn_protos(session->ssl, list, sizeof list);

@@ -294,7 +294,7 @@ static bool is_handled_extension(const X509 *cert, int nid)
 static const char *certificate_fault(struct search *search, X509 *cert)
 {
     int at = -1;
-    while ((at = X509_get_ext_by_critical(cert, 1, at)) >= 0)
+    while ((at = X509_get_ext_by_critical(cert, /*crit=*/1, at)) >= 0)
         if (!is_handled_extension(cert,
                                   OBJ_obj2nid(X509_EXTENSION_get_object(X509_get_ext(cert, at)))))
             return "unhandled critical extension";
@@ -360,7 +360,7 @@ static bool wildcard_covers_excluded_host(const X509 *leaf, const X509 *ca)
         const ASN1_STRING *host = GENERAL_NAME_get0_value(
             sk_GENERAL_SUBTREE_value(constraints->excludedSubtrees, i)->base, &type);
         buf_reset(&seen);
-        covered = type == GEN_DNS && find_name(leaf, bytes_of(host), NULL, &seen);
+        covered = type == GEN_DNS && find_name(leaf, bytes_of(host), /*address=*/NULL, &seen);
     }
     buf_deinit(&seen);
     NAME_CONSTRAINTS_free(constraints);

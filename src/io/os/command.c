@@ -141,7 +141,7 @@ static void supervise(struct command *command, int stdout_fd, int stderr_fd)
     /* The pipes may still hold output from before the exit. */
     bool has_more;
     do
-        has_more = read_output(command, pipes, 0);
+        has_more = read_output(command, pipes, /*wait_ms=*/0);
     while (has_more && !command->output[OUT].overflow);
 
     if (command->output[OUT].overflow)

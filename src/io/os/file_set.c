@@ -137,6 +137,7 @@ static void finish_read(struct file *file)
     struct file *result = file;
     map_remove(&pool.pending, file->source.path);
 
+    /* If the content is unchanged, the waiters share the copy from the previous read. */
     if (file->err.code == ERR_NONE) {
         struct file *previous = map_remove(&pool.latest, file->source.path);
         if (previous && str_eq(buf_view(&previous->text), buf_view(&file->text)))

@@ -42,7 +42,7 @@ struct loop {
     uv_loop_t uv;
     uv_poll_t timer;
     int timer_fd;
-    mono_ms armed; /* The deadline of timer_fd, or MONO_NEVER if it is disarmed. */
+    mono_ms timer_fd_deadline; /* MONO_NEVER if timer_fd is disarmed. */
     uv_async_t wake;
     uv_prepare_t prepare;
     uv_check_t check;
@@ -202,12 +202,12 @@ static void on_timer(uv_poll_t *handle, int status, int events)
     (void)events;
     ssize_t n = read(loop->timer_fd, &expirations, sizeof expirations);
     ASSERT(n == sizeof expirations || errno == EAGAIN);
-    loop->armed = MONO_NEVER;
+    loop->timer_fd_deadline = MONO_NEVER;
 }
 
 static void arm_timer_fd(struct loop *loop, mono_ms deadline)
 {
-    if (deadline.ms == loop->armed.ms)
+    if (deadline.ms == loop->timer_fd_deadline.ms)
         return;
     struct itimerspec setting = { 0 }; /* disarmed */
     if (deadline.ms != MONO_NEVER.ms) {
@@ -220,7 +220,7 @@ static void arm_timer_fd(struct loop *loop, mono_ms deadline)
 
     int rc = timerfd_settime(loop->timer_fd, TFD_TIMER_ABSTIME, &setting, NULL);
     ASSERT(rc == 0);
-    loop->armed = deadline;
+    loop->timer_fd_deadline = deadline;
 }
 
 static void iteration_end(struct loop *loop)
@@ -273,7 +273,7 @@ struct loop *loop_new(const char *name)
 {
     struct loop *loop = MEM_NEW(struct loop);
     loop->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-    loop->armed = MONO_NEVER;
+    loop->timer_fd_deadline = MONO_NEVER;
     int rc = loop->timer_fd < 0 ? -errno : uv_loop_init(&loop->uv);
 
     /* A lack of resources is an operational error, so it is logged and not asserted. */

@@ -19,7 +19,7 @@ static struct zone *load_zone(struct str name)
         const char *tz = getenv("TZ");
         return zone_load_local(fs_posix(), tz != NULL, str_c(tz));
     }
-    return zone_load(fs_posix(), name, NULL, &err);
+    return zone_load(fs_posix(), name, /*local=*/NULL, &err);
 }
 
 struct zone *zones_get(struct str name)

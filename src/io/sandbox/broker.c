@@ -8,7 +8,7 @@
  * A child is forked twice. The intermediate process exits at once, and the kernel gives the orphan
  * to the server, which is a subreaper. The server can then signal it and wait for it without the
  * broker's help, and the child keeps running if the broker is killed. Some emulators have no
- * subreapers. The variable `server` is then 0, the exit status of a child is lost, and the child must
+ * subreapers. The variable `subreaper` is then 0, the exit status of a child is lost, and the child must
  * notice by itself that its sockets have closed. */
 #include "io/sandbox/broker.h"
 
@@ -71,8 +71,9 @@ static bool serve_file(int sock, const struct broker_options *options)
     return true;
 }
 
-/* Runs in the intermediate process and then in the child. It does not return. */
-static void become_child(const struct broker_options *options, pid_t server, int files,
+/* Runs in the intermediate process and then in the child. It does not return. subreaper is the
+ * server's process ID, or 0 if the server cannot adopt orphans. */
+static void become_child(const struct broker_options *options, pid_t subreaper, int files,
                          const int *fds)
 {
     const pid_t intermediate = getpid();
@@ -82,7 +83,7 @@ static void become_child(const struct broker_options *options, pid_t server, int
     /* The death signal refers to the current parent, so wait until the server has adopted the child. */
     while (getppid() == intermediate)
         usleep(ADOPTION_POLL_US);
-    if (server && (prctl(PR_SET_PDEATHSIG, (long)SIGKILL) != 0 || getppid() != server))
+    if (subreaper && (prctl(PR_SET_PDEATHSIG, (long)SIGKILL) != 0 || getppid() != subreaper))
         _exit(1);
 
     if (options->may_open) {
@@ -103,7 +104,7 @@ static bool is_wanted(const int fds[BROKER_CHILD_FDS])
 
 /* Serves one request for a child. Returns false if the server has closed the socket. */
 static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_options *options,
-                        pid_t server)
+                        pid_t subreaper)
 {
     int fds[BROKER_CHILD_FDS], files[2];
     char byte;
@@ -120,7 +121,7 @@ static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_opti
         if (pid == 0) {
             for (size_t i = 0; i < SOCKETS; i++)
                 close(sockets[i].fd);
-            become_child(options, server, files[1], fds);
+            become_child(options, subreaper, files[1], fds);
         }
         close(files[1]);
         if (pid > 0)
@@ -143,7 +144,8 @@ static void close_all_except(int a, int b)
 }
 
 /* Serves requests until the server closes its sockets. */
-static void broker_main(const struct broker_options *options, pid_t server, int files, int spawns)
+static void broker_main(const struct broker_options *options, pid_t subreaper, int files,
+                        int spawns)
 {
     struct pollfd sockets[SOCKETS] = { [SERVER_FILES] = { .fd = files, .events = POLLIN },
                                        [SERVER_SPAWNS] = { .fd = spawns, .events = POLLIN },
@@ -157,7 +159,7 @@ static void broker_main(const struct broker_options *options, pid_t server, int 
         if (sockets[CHILD_FILES].revents && !serve_file(sockets[CHILD_FILES].fd, options))
             close_if_open(&sockets[CHILD_FILES].fd);
         if ((sockets[SERVER_FILES].revents && !serve_file(files, options)) ||
-            (sockets[SERVER_SPAWNS].revents && !serve_spawn(sockets, options, server)))
+            (sockets[SERVER_SPAWNS].revents && !serve_spawn(sockets, options, subreaper)))
             return;
     }
 }
@@ -167,12 +169,12 @@ static void broker_main(const struct broker_options *options, pid_t server, int 
 bool broker_start(const struct broker_options *options, struct err *err)
 {
     int files[2] = { -1, -1 }, spawns[2] = { -1, -1 };
-    const pid_t server =
+    const pid_t subreaper =
         options->child_main && prctl(PR_SET_CHILD_SUBREAPER, 1L) == 0 ? getpid() : 0;
     const bool opened = open_pair(files) && open_pair(spawns);
     const pid_t pid = opened ? fork() : -1;
     if (pid == 0) {
-        broker_main(options, server, files[1], spawns[1]);
+        broker_main(options, subreaper, files[1], spawns[1]);
         _exit(0);
     }
 

@@ -44,7 +44,7 @@ static bool add_path_rule(int ruleset_fd, int dir, const char *name, uint64_t ri
 {
     int fd = openat(dir, name, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
-        return true;
+        return true; /* Anything that cannot be opened as a directory is skipped. */
     const struct landlock_path_beneath_attr rule = { .allowed_access = rights, .parent_fd = fd };
     bool ok =
         syscall(SYS_landlock_add_rule, ruleset_fd, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0 ||
@@ -168,9 +168,9 @@ static int block_dangerous_calls(scmp_filter_ctx filter)
     int rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(clone), 1,
                               SCMP_A0(SCMP_CMP_MASKED_EQ, CLONE_THREAD, 0));
     if (rc == 0)
-        rc = block_set_id_files(filter, SCMP_SYS(open), 1);
+        rc = block_set_id_files(filter, SCMP_SYS(open), /*flags_argument=*/1);
     if (rc == 0)
-        rc = block_set_id_files(filter, SCMP_SYS(openat), 2);
+        rc = block_set_id_files(filter, SCMP_SYS(openat), /*flags_argument=*/2);
     for (size_t i = 0; rc == 0 && i < ARRAY_LEN(blocked_calls); i++)
         rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), blocked_calls[i], 0);
     return rc;

@@ -282,6 +282,7 @@ static int code_of(struct str line)
 static void handle_line(struct smtp_session *session, struct str line, struct buf *out)
 {
     const int code = code_of(line);
+    /* session->code is 0 at the first line of a reply, which must have a code. */
     if (session->code == 0 && code == 0) {
         /* A server that does not know EHLO may reject it in any form. */
         if (session->state == SMTP_EHLO)

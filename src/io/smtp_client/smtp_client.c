@@ -67,7 +67,7 @@ static void stop_delivery(struct smtp_call_state *delivery)
     struct smtp_client *client = delivery->client;
     struct smarthost *host = delivery->host;
     if (!host)
-        return;
+        return; /* The delivery has already been stopped. */
 
     loop_timer_stop(client->loop, &delivery->deadline);
     file_set_free(delivery->tls_files);
@@ -134,6 +134,7 @@ static void on_deadline(void *arg)
 {
     struct smtp_call_state *delivery = arg;
     struct smtp_result result = delivery->session.result;
+    /* Once QUIT has been sent, the session's result stands. */
     if (delivery->session.state != SMTP_QUIT) {
         result.retry = true;
         err_set(&result.err, ERR_IO, "send email: context deadline exceeded");

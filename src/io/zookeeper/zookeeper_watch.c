@@ -245,7 +245,7 @@ static struct node *add_node(struct zookeeper_watch *watch, struct str path)
     node = mem_alloc(sizeof *node + path.n + 1);
     memcpy(node->path, path.p, path.n);
     map_put(&watch->nodes, str_of(node->path, path.n), node);
-    account_node(watch, node, 0);
+    account_node(watch, node, /*data_bytes=*/0);
     mark_outdated(watch, node, OUTDATED_ALL);
     return node;
 }
@@ -340,6 +340,7 @@ static int await_creation(struct zookeeper_watch *watch, zhandle_t *session, str
     int result = lib.zoo_exists(session, root->path, SET_WATCH, NULL);
     mutex_lock(&watch->lock);
 
+    /* If the root has appeared meanwhile, it is queued again and counts as missing until then. */
     if (result == ZOK)
         mark_outdated(watch, root, OUTDATED_ALL);
     return result == ZOK ? ZNONODE : result;
@@ -385,7 +386,7 @@ static void read_until_inactive(struct zookeeper_watch *watch, zhandle_t *sessio
     while (is_active(watch)) {
         if (STAILQ_EMPTY(&watch->queue) && !synced) {
             synced = true;
-            queue_event(watch, STR_EMPTY, STR_EMPTY);
+            queue_event(watch, STR_EMPTY, STR_EMPTY); /* This becomes the `synced` callback. */
         }
         if (STAILQ_EMPTY(&watch->queue) || watch->undelivered_bytes > UNDELIVERED_BYTES_MAX)
             cond_wait(&watch->changed, &watch->lock);
