@@ -210,6 +210,8 @@ static bool report_mismatch(const struct backup_reader *reader, struct err *err)
     const size_t sums_tail_bytes =
         writer->sums.n + padding_bytes(writer->sums.n) + 2 * (size_t)BLOCK_BYTES;
     const size_t unread_bytes = reader->expected.n - reader->matched;
+
+    /* If the difference is in SHA256SUMS, name the file on whose line it is. */
     if (writer->left_bytes == 0 && unread_bytes <= sums_tail_bytes) {
         struct str rest = str_from(buf_view(&writer->sums), sums_tail_bytes - unread_bytes), line;
         if (rest.n && str_split(&rest, '\n', &line)) {
@@ -273,6 +275,8 @@ static bool read_manifest(struct backup_reader *reader, struct err *err)
            reader->visitor.manifest(reader->visitor.arg, &reader->manifest, err);
 }
 
+/* Collects the start of the archive in two stages: the first tar header, and then the manifest,
+ * whose size that header states. */
 static bool read_head(struct backup_reader *reader, struct str *bytes, struct err *err)
 {
     const struct str chunk = str_sub(*bytes, 0, reader->head_bytes - reader->head.n);

@@ -57,6 +57,8 @@ bool backup_manifest_add(struct backup_manifest *manifest, struct arena *arena, 
                          uint64_t size_bytes, struct err *err)
 {
     enum backup_part part = BACKUP_PART_TSDB;
+
+    /* The limit stays 0 if the name is neither a block file nor one of the fixed names. */
     uint64_t bytes_max = backup_is_block_file(name) ? BLOCK_FILE_BYTES_MAX : 0;
     for (size_t i = 0; i < ARRAY_LEN(fixed_files); i++) {
         if (str_eq(name, fixed_files[i].name)) {

@@ -139,7 +139,7 @@ static bool read_chunk(struct backup_stream *stream, struct str *chunk, struct e
 bool backup_stream_next(struct backup_stream *stream, struct buf *out, bool *done, struct err *err)
 {
     struct str chunk = STR_EMPTY;
-    if (!stream->writer.manifest)
+    if (!stream->writer.manifest) /* This is the first call. */
         backup_writer_init(&stream->writer, &stream->manifest, out);
     else if (read_chunk(stream, &chunk, err))
         backup_writer_add(&stream->writer, chunk, out);

@@ -100,6 +100,8 @@ bool backup_unpacker_begin(struct backup_unpacker *unpacker, const struct backup
                          STR_ARG(unpacker->dirs[part]), STR_ARG(backup_part_name(part)));
     }
 
+    /* Destinations may be equal or nested, so nothing is created until all have been checked. A
+     * skipped part has an empty path, which creates nothing. */
     for (size_t part = 0; part < BACKUP_PARTS; part++)
         if (!create_directory(unpacker, unpacker->staging[part], err))
             return false;

@@ -61,7 +61,7 @@ struct replica_effect *replica_add_effect(struct replica *replica, enum replica_
 void replica_to_gossip(struct replica *replica, struct gossip_event event)
 {
     if (replica->options.engine.clustered &&
-        (replica->options.extensions || !gossip_key_is_own(event.key)))
+        (replica->options.extensions || !gossip_key_is_tocsin(event.key)))
         replica_add_effect(replica, REPLICA_EFFECT_GOSSIP)->gossip = event;
 }
 

@@ -52,7 +52,7 @@ static void on_deliver(void *arg, struct str key, struct str bytes, bool full)
     struct replica_port *port = arg;
     struct replica *replica = port->replica;
     (void)full;
-    if (gossip_key_is_own(key) && !replica->options.extensions) {
+    if (gossip_key_is_tocsin(key) && !replica->options.extensions) {
         counter_add_shared(&replica->sync_stats.rejected, 1);
         return;
     }

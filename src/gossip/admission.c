@@ -94,7 +94,7 @@ static void enqueue_unverified(struct gossip *gossip, const struct msg_alive *me
     msg_alive_encode(&slot->alive, message);
 
     if (!timer_is_armed(&admission->timer.entry))
-        gossip_timer_arm(&gossip->timers, &admission->timer, gossip->now, 0);
+        gossip_timer_arm(&gossip->timers, &admission->timer, gossip->now, /*delay_ms=*/0);
 }
 
 /* Returns whether reports about other nodes could be forged and must be verified. */
@@ -178,7 +178,7 @@ void admission_defer_move(struct gossip *gossip, struct node *node, const struct
 void admission_resume_move(struct gossip *gossip, struct node *node)
 {
     if (node->extra && node->extra->move)
-        gossip_timer_arm(&gossip->timers, &node->extra->move->timer, gossip->now, 0);
+        gossip_timer_arm(&gossip->timers, &node->extra->move->timer, gossip->now, /*delay_ms=*/0);
 }
 
 bool admission_allow_move(struct gossip *gossip, struct node *node, const struct msg_alive *message)
@@ -187,6 +187,8 @@ bool admission_allow_move(struct gossip *gossip, struct node *node, const struct
     struct node_extra *extra = node_extra(node);
     if (!needs_verification(gossip))
         return true;
+
+    /* An earlier address change of this node is still being verified. */
     if (extra->move)
         return false;
 
@@ -200,6 +202,7 @@ bool admission_ack(struct gossip *gossip, uint32_t seq)
     struct gossip_admission *admission = &gossip->admission;
     struct move *move = map64_get(&admission->moves, seq);
     if (move) {
+        /* The node still responds at its old address, so the change is ignored (W5). */
         admission_cancel_move(gossip, move->node);
         return true;
     }

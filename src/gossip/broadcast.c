@@ -47,7 +47,7 @@ static enum audience audience_of(struct str key)
 {
     if (str_starts(key, STR(GOSSIP_ALERT_PREFIX)))
         return AUDIENCE_SHARING;
-    return gossip_key_is_own(key) ? AUDIENCE_TOCSIN : AUDIENCE_ALL;
+    return gossip_key_is_tocsin(key) ? AUDIENCE_TOCSIN : AUDIENCE_ALL;
 }
 
 static bool in_audience(const struct gossip *gossip, const struct node *node,
@@ -111,15 +111,16 @@ void broadcast_receive_user(struct gossip *gossip, struct gossip_addr from, stru
     }
 
     if (!str_eq(key, STR(BATCH_KEY))) {
-        deliver(gossip, from, key, data, false);
+        deliver(gossip, from, key, data, /*full=*/false);
         return;
     }
 
+    /* A batch may contain only tocsin's keys, and no further batch. */
     bool bad = false;
     struct str rest = data;
     while (gossip_full_state_next(&rest, &key, &data, &bad))
-        if (gossip_key_is_own(key) && !str_eq(key, STR(BATCH_KEY)))
-            deliver(gossip, from, key, data, false);
+        if (gossip_key_is_tocsin(key) && !str_eq(key, STR(BATCH_KEY)))
+            deliver(gossip, from, key, data, /*full=*/false);
 }
 
 void broadcast_receive_state(struct gossip *gossip, struct gossip_addr from, struct str state)
@@ -130,7 +131,7 @@ void broadcast_receive_state(struct gossip *gossip, struct gossip_addr from, str
     counter_add(&gossip->stats->received_size_full, state.n);
 
     while (gossip_full_state_next(&rest, &key, &data, &bad))
-        deliver(gossip, from, key, data, true);
+        deliver(gossip, from, key, data, /*full=*/true);
     if (bad)
         effect_log(gossip, LOG_WARN, "Failed to decode full state received from peer");
 }
@@ -286,7 +287,7 @@ void broadcast_send_packet(struct gossip *gossip, struct gossip_addr to, struct 
     size_t room = packet_budget(gossip);
     if (piggyback && message.n < room)
         add_queued_messages(gossip, room - message.n);
-    broadcast_send_parts(gossip, to, false);
+    broadcast_send_parts(gossip, to, /*crc=*/false);
 }
 
 void broadcast_send_padded(struct gossip *gossip, struct gossip_addr to, uint64_t seed)
@@ -300,7 +301,7 @@ void broadcast_send_padded(struct gossip *gossip, struct gossip_addr to, uint64_
     const size_t size = packet_budget(gossip) + PACKET_HEADER;
     if (gossip->message.n < size)
         buf_str(&gossip->message, str_of(padding, size - gossip->message.n));
-    broadcast_send_packet(gossip, to, buf_view(&gossip->message), false);
+    broadcast_send_packet(gossip, to, buf_view(&gossip->message), /*piggyback=*/false);
 }
 
 /* Accepts other members, and recently dead nodes so that they can refute their failure. */
@@ -494,8 +495,8 @@ static void flush_bulk_records(struct gossip *gossip, struct pending_message_lis
 }
 
 /* Sends the bulk items under tocsin's keys, combined into FullStates under BATCH_KEY. */
-static void flush_bulk_own(struct gossip *gossip, struct pending_message_list *list,
-                           struct recipients to)
+static void flush_bulk_tocsin_messages(struct gossip *gossip, struct pending_message_list *list,
+                                       struct recipients to)
 {
     buf_reset(&gossip->body);
     for (size_t i = 0; i < list->count; i++) {
@@ -518,7 +519,7 @@ static void flush_streams(struct gossip *gossip, struct pending_message_list *li
                           enum audience audience)
 {
     void (*const send)(struct gossip *, struct pending_message_list *, struct recipients) =
-        audience == AUDIENCE_ALL ? flush_bulk_records : flush_bulk_own;
+        audience == AUDIENCE_ALL ? flush_bulk_records : flush_bulk_tocsin_messages;
     send(gossip, list, (struct recipients){ .audience = audience });
 
     const struct recipients fallback = { .audience = audience, .fallback_only = true };
@@ -528,6 +529,7 @@ static void flush_streams(struct gossip *gossip, struct pending_message_list *li
     if (!needed)
         return;
 
+    /* send() takes the items that are marked as bulk, so mark exactly those that went by UDP. */
     for (size_t i = 0; i < list->count; i++)
         list->items[i]->bulk = list->items[i]->in_packet;
     send(gossip, list, fallback);
@@ -535,20 +537,20 @@ static void flush_streams(struct gossip *gossip, struct pending_message_list *li
 
 /* Returns whether the node is sent packets under tocsin's keys. That includes recently dead nodes,
  * which may only be suspended or unreachable in one direction. */
-static bool receives_own_keys(const struct gossip *gossip, const struct node *node,
-                              enum audience audience)
+static bool receives_tocsin_keys(const struct gossip *gossip, const struct node *node,
+                                 enum audience audience)
 {
     return in_audience(gossip, node, audience) && is_gossip_target(gossip, node, NULL);
 }
 
 /* Sends and clears a pending list of messages under tocsin's keys. They are not retransmitted. */
-static void flush_own(struct gossip *gossip, struct pending_message_list *list,
-                      enum audience audience)
+static void flush_tocsin_messages(struct gossip *gossip, struct pending_message_list *list,
+                                  enum audience audience)
 {
     size_t count = 0;
     struct node **targets = mem_alloc_array(gossip->nodes_count, sizeof(struct node *));
     for (size_t i = 0; i < gossip->nodes_count; i++)
-        if (receives_own_keys(gossip, gossip->nodes[i], audience))
+        if (receives_tocsin_keys(gossip, gossip->nodes[i], audience))
             targets[count++] = gossip->nodes[i];
 
     if (count > 0) {
@@ -577,7 +579,7 @@ static void flush_records(struct gossip *gossip)
             continue;
         gossip_part_encode(new_message(gossip), list->items[i]->key, list->items[i]->data);
         struct queue_item *item =
-            queue_put(&gossip->broadcast.user, STR_EMPTY, buf_view(&gossip->message));
+            queue_put(&gossip->broadcast.user, /*subject=*/STR_EMPTY, buf_view(&gossip->message));
         if (count > 0)
             queue_sent(&gossip->broadcast.user, item, user_transmit_limit(gossip));
     }
@@ -591,9 +593,9 @@ static void flush_pending(struct gossip *gossip, struct gossip_timer *timer)
     (void)timer;
     gossip->broadcast.flushed_at = gossip->now;
     if (gossip->broadcast.pending_alerts.count > 0)
-        flush_own(gossip, &gossip->broadcast.pending_alerts, AUDIENCE_SHARING);
+        flush_tocsin_messages(gossip, &gossip->broadcast.pending_alerts, AUDIENCE_SHARING);
     if (gossip->broadcast.pending_own.count > 0)
-        flush_own(gossip, &gossip->broadcast.pending_own, AUDIENCE_TOCSIN);
+        flush_tocsin_messages(gossip, &gossip->broadcast.pending_own, AUDIENCE_TOCSIN);
     if (gossip->broadcast.pending_records.count > 0)
         flush_records(gossip);
     ASSERT(gossip->broadcast.pending_alerts.count == 0 &&
@@ -635,14 +637,16 @@ void broadcast_submit(struct gossip *gossip, struct str key, struct str data, bo
 {
     if (key.n == 0 || key.n > GOSSIP_NAME_BYTES_MAX)
         return;
-    if (relay && (data.n > GOSSIP_RELAY_BYTES_MAX || gossip_key_is_own(key)))
+
+    /* The original sender has already sent such updates to every member that needs them. */
+    if (relay && (data.n > GOSSIP_RELAY_BYTES_MAX || gossip_key_is_tocsin(key)))
         return;
 
     /* A relayed update normally waits for the gossip tick. */
     if (relay && !relays_immediately(gossip)) {
         gossip_part_encode(new_message(gossip), key, data);
         if (gossip->message.n <= GOSSIP_OVERSIZE_BYTES) {
-            queue_put(&gossip->broadcast.user, STR_EMPTY, buf_view(&gossip->message));
+            queue_put(&gossip->broadcast.user, /*subject=*/STR_EMPTY, buf_view(&gossip->message));
             if (gossip->broadcast.user.count > GOSSIP_QUEUE_MAX ||
                 gossip->broadcast.user.bytes > GOSSIP_QUEUE_BYTES_MAX)
                 counter_add(&gossip->stats->messages_pruned,
@@ -673,8 +677,8 @@ void broadcast_submit(struct gossip *gossip, struct str key, struct str data, bo
 void broadcast_send_direct(struct gossip *gossip, const struct gossip_event *event)
 {
     struct node *node = node_find(gossip, event->name);
-    if (!node || !gossip_key_is_own(event->key) ||
-        !receives_own_keys(gossip, node, audience_of(event->key)))
+    if (!node || !gossip_key_is_tocsin(event->key) ||
+        !receives_tocsin_keys(gossip, node, audience_of(event->key)))
         return;
 
     char text[WIRE_KEY_BYTES_MAX + 1];
@@ -682,6 +686,8 @@ void broadcast_send_direct(struct gossip *gossip, const struct gossip_event *eve
     gossip_part_encode(new_message(gossip), key, event->bytes);
     const bool in_packet = !event->reliable && gossip->message.n + 1 <= packet_budget(gossip);
 
+    /* Use TCP instead of a packet, or in addition if the node does not respond to UDP. A dead node
+     * has no outbox and can only be sent the packet. */
     if (node_is_member(node) && (!in_packet || node_needs_tcp(node))) {
         struct blob *blob = outbox_blob_new(gossip, key, event->bytes);
         if (blob) {
@@ -694,7 +700,7 @@ void broadcast_send_direct(struct gossip *gossip, const struct gossip_event *eve
 
     packet_parts_reset(&gossip->parts);
     packet_parts_add(&gossip->parts, MSG_USER, buf_view(&gossip->message));
-    broadcast_send_parts(gossip, node->addr, true);
+    broadcast_send_parts(gossip, node->addr, /*crc=*/true);
 }
 
 /* ---- ticks ---- */
@@ -733,6 +739,8 @@ void broadcast_start(struct gossip *gossip)
     gossip->broadcast.last_tick = gossip->now;
     gossip->broadcast.prune_timer.fire = prune_tick;
     gossip_timer_arm(&gossip->timers, &gossip->broadcast.prune_timer, gossip->now, GOSSIP_PRUNE_MS);
+
+    /* Backdate the last flush, so that the first update does not wait. */
     gossip->broadcast.flushed_at = mono_add(gossip->now, -GOSSIP_FLUSH_GAP_MS);
 }
 

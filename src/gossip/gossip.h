@@ -7,7 +7,7 @@
  * GOSSIP_TIMER at gossip_deadline(). The module reads no clock, and all randomness except
  * encryption nonces derives from the seed.
  *
- * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with GOSSIP_OWN_PREFIX
+ * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with GOSSIP_TOCSIN_PREFIX
  * is a tocsin extension. Its messages go directly to members whose metadata identifies them as
  * tocsin, and it is part of a push/pull only between such members. A key that starts with
  * GOSSIP_ALERT_PREFIX is exchanged only between nodes that share alerts (gossip_meta_sharing()).
@@ -35,9 +35,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GOSSIP_OWN_PREFIX "tocsin." /* The prefix of keys that only tocsin nodes understand. */
+#define GOSSIP_TOCSIN_PREFIX "tocsin." /* The prefix of keys that only tocsin nodes understand. */
 
-#define GOSSIP_ALERT_PREFIX GOSSIP_OWN_PREFIX "alert" /* The prefix of keys that carry alerts. */
+#define GOSSIP_ALERT_PREFIX GOSSIP_TOCSIN_PREFIX "alert" /* The prefix of keys that carry alerts. */
 
 /* A received update that changed the local state is relayed once, unmodified, if it is no longer
  * than this. The sender has already sent longer updates to every member over TCP. */
@@ -319,7 +319,7 @@ void gossip_full_state_add(struct buf *out, struct str key, struct str data);
 MUST_CHECK bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data,
                                        bool *bad);
 
-/* Returns whether the key starts with GOSSIP_OWN_PREFIX. */
-bool gossip_key_is_own(struct str key);
+/* Returns whether the key starts with GOSSIP_TOCSIN_PREFIX. */
+bool gossip_key_is_tocsin(struct str key);
 
 #endif

@@ -220,8 +220,8 @@ struct stream {
     struct gossip_timer resume_timer; /* Resumes decompression. */
     struct gossip_addr addr;
     struct stream_reader reader;
-    bool join;     /* GOSSIP_JOIN started this push/pull, and the result is reported with `tag`. */
-    bool own_keys; /* The push/pull includes tocsin's keys. */
+    bool join; /* GOSSIP_JOIN started this push/pull, and the result is reported with `tag`. */
+    bool with_tocsin_keys;   /* The push/pull includes tocsin's keys. */
     bool accepted_push_pull; /* The stream is counted in tcp_state.push_pulls. */
     uint64_t tag;            /* The owner's tag of a push/pull, or the sequence number of a ping. */
     mono_ms started_at;
@@ -240,7 +240,7 @@ struct blob {
 
 /* The key of a Part whose data is a FullState of several messages. tocsin nodes send it over TCP.
  */
-#define BATCH_KEY GOSSIP_OWN_PREFIX "batch"
+#define BATCH_KEY GOSSIP_TOCSIN_PREFIX "batch"
 
 struct pending_message {
     struct str key, data; /* Both are stored after the struct. */

@@ -212,6 +212,8 @@ static void on_command(void *arg, struct mailbox_message *envelope)
 {
     struct gossip_io *io = arg;
     struct io_command *command = container_of(envelope, struct io_command, envelope);
+
+    /* A command carries either new TLS contexts or an event. */
     if (!io->closing && command->client) {
         transport_set_tls(io->transport, command->client, command->server);
     } else if (!io->closing) { /* I2 */

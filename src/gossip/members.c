@@ -203,6 +203,8 @@ static void transition(struct gossip *gossip, struct node *node, const struct re
         outbox_drop(gossip, node);
         admission_resume_move(gossip, node);
         struct gossip_effect *left = notify_owner(gossip, GOSSIP_MEMBER_LEFT, node);
+        /* `dead` tells the owner that the process may still be running, which a refused connection
+         * has ruled out. */
         left->dead = to == GOSSIP_DEAD && !node->exited;
     } else if (meta_differs) {
         notify_owner(gossip, GOSSIP_MEMBER_UPDATED, node);
@@ -285,6 +287,8 @@ static void refute(struct gossip *gossip, struct node *self, const struct report
         return;
 
     announce_self(gossip, report->incarnation, node_meta(self));
+
+    /* Having to refute suggests that the local node is slow, so its health score worsens. */
     probe_add_health(gossip, 1);
 }
 
@@ -562,7 +566,7 @@ void members_merge(struct gossip *gossip, struct str nodes)
 void members_start(struct gossip *gossip)
 {
     gossip->self = node_add(gossip, gossip->config.name);
-    announce_self(gossip, 0, gossip->config.meta);
+    announce_self(gossip, /*previous=*/0, gossip->config.meta);
     count_alive_message(gossip, gossip->config.name);
 }
 
@@ -606,6 +610,8 @@ void members_leave(struct gossip *gossip)
 
 void members_poll_leave(struct gossip *gossip)
 {
+    /* The timer is armed exactly while a leave is in progress. The leave message is removed from
+     * the queue after its last transmission. */
     if (timer_is_armed(&gossip->leave_timer.entry) &&
         (gossip->members_count == 0 ||
          !queue_has(&gossip->broadcast.membership, gossip->config.name)))

@@ -10,6 +10,8 @@
 #include "base/bytes.h"
 #include "base/wire/msgpack.h"
 
+/* The local node understands the protocol versions 1 to 5 and uses 2. The messages of the
+ * application have only version 0. */
 const uint8_t msg_local_vsn[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
 
 /* ---- writing ---- */
@@ -27,6 +29,8 @@ static void write_str_field(struct buf *out, struct str key, struct str value)
     msgpack_write_str(out, value);
 }
 
+/* Writes a byte slice, which memberlist encodes as a MessagePack string. An empty value is written
+ * as nil if `nil` is set. */
 static void write_bin_field(struct buf *out, struct str key, struct str value, bool nil)
 {
     msgpack_write_str(out, key);
@@ -96,21 +100,21 @@ void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *m
 
 void msg_ack_encode(struct buf *out, const struct msg_ack *message)
 {
-    begin_message(out, MSG_ACK, 2);
+    begin_message(out, MSG_ACK, /*fields_count=*/2);
     write_bin_field(out, STR("Payload"), message->payload, message->payload_nil);
     write_u64_field(out, STR("SeqNo"), message->seq);
 }
 
 void msg_nack_encode(struct buf *out, const struct msg_nack *message)
 {
-    begin_message(out, MSG_NACK, 1);
+    begin_message(out, MSG_NACK, /*fields_count=*/1);
     write_u64_field(out, STR("SeqNo"), message->seq);
 }
 
 void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *message)
 {
     ASSERT(type == MSG_SUSPECT || type == MSG_DEAD);
-    begin_message(out, type, 3);
+    begin_message(out, type, /*fields_count=*/3);
     write_str_field(out, STR("From"), message->from);
     write_u64_field(out, STR("Incarnation"), message->incarnation);
     write_str_field(out, STR("Node"), message->node);
@@ -120,7 +124,7 @@ void msg_alive_encode(struct buf *out, const struct msg_alive *message)
 {
     /* A shorter Vsn crashes memberlist peers. A received message may have a longer one. */
     ASSERT(message->vsn.n >= VSN_BYTES);
-    begin_message(out, MSG_ALIVE, 6);
+    begin_message(out, MSG_ALIVE, /*fields_count=*/6);
     write_str_field(out, STR("Addr"), message->addr);
     write_u64_field(out, STR("Incarnation"), message->incarnation);
     write_bin_field(out, STR("Meta"), message->meta, message->meta_nil);
@@ -131,14 +135,14 @@ void msg_alive_encode(struct buf *out, const struct msg_alive *message)
 
 void msg_err_encode(struct buf *out, struct str text)
 {
-    begin_message(out, MSG_ERR, 1);
+    begin_message(out, MSG_ERR, /*fields_count=*/1);
     write_str_field(out, STR("Error"), text);
 }
 
 void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *message)
 {
     ASSERT(message->nodes >= 0 && message->user_state_bytes >= 0);
-    begin_message(out, MSG_PUSH_PULL, 3);
+    begin_message(out, MSG_PUSH_PULL, /*fields_count=*/3);
     write_bool_field(out, STR("Join"), message->join);
     write_u64_field(out, STR("Nodes"), (uint64_t)message->nodes);
     write_u64_field(out, STR("UserStateLen"), (uint64_t)message->user_state_bytes);
@@ -160,14 +164,14 @@ void msg_node_encode(struct buf *out, const struct msg_node *message)
 
 void msg_user_header_encode(struct buf *out, size_t bytes)
 {
-    begin_message(out, MSG_USER, 1);
+    begin_message(out, MSG_USER, /*fields_count=*/1);
     write_u64_field(out, STR("UserMsgLen"), bytes);
 }
 
 void msg_compress_encode(struct buf *out, struct str packed)
 {
-    begin_message(out, MSG_COMPRESS, 2);
-    write_u64_field(out, STR("Algo"), 0);
+    begin_message(out, MSG_COMPRESS, /*fields_count=*/2);
+    write_u64_field(out, STR("Algo"), 0); /* LZW */
     write_str_field(out, STR("Buf"), packed);
 }
 

@@ -79,6 +79,7 @@ enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struc
 
 uint64_t gossip_meta_sharing_group(const struct gossip_meta *meta)
 {
+    /* Comparing a node with itself tests whether it can share alerts at all. */
     return gossip_meta_sharing(meta, meta) == GOSSIP_SHARING_ACTIVE ? meta->delivery_hash : 0;
 }
 

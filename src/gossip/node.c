@@ -183,6 +183,7 @@ static void run_gossip_step(struct gossip_node *node, const struct gossip_event 
     for (size_t i = 0; i < out.count; i++)
         perform_gossip_effect(node, &out.effects[i]);
 
+    /* Free the list that a nested step may have left, and keep this one for reuse. */
     gossip_out_deinit(&node->out);
     node->out = out;
     end_event(node);
@@ -219,7 +220,7 @@ static void join_all(struct gossip_node *node, uint64_t peer_tag, const struct g
 static void start_lookup(struct gossip_node *node, const struct peer_effect *effect)
 {
     if (effect->kind == PEER_JOIN_NAME)
-        map64_put(&node->join_lookups, effect->tag, node);
+        map64_put(&node->join_lookups, effect->tag, node); /* Only the key matters. */
     node->network.resolve(node->network.arg, effect->tag, effect->host, effect->port);
 }
 

@@ -19,8 +19,9 @@
 
 static void count_dropped(struct gossip *gossip, struct str key)
 {
-    counter_add(gossip_key_is_own(key) ? &gossip->stats->outbox_dropped
-                                       : gossip_stats_by_key(gossip->stats->oversized_dropped, key),
+    counter_add(gossip_key_is_tocsin(key)
+                    ? &gossip->stats->outbox_dropped
+                    : gossip_stats_by_key(gossip->stats->oversized_dropped, key),
                 1);
 }
 
@@ -43,7 +44,8 @@ struct blob *outbox_blob_new(struct gossip *gossip, struct str key, struct str d
     memcpy(key_copy, key.p, key.n);
     blob->key = str_of(key_copy, key.n);
     refcount_init(&blob->refs);
-    packet_seal_stream(&gossip->seal, &gossip->scratch, &blob->bytes, buf_view(&plain), true);
+    packet_seal_stream(&gossip->seal, &gossip->scratch, &blob->bytes, buf_view(&plain),
+                       /*opening=*/true);
     buf_deinit(&plain);
     gossip->tcp.blob_bytes += blob->bytes.n;
     return blob;
@@ -84,10 +86,12 @@ static void drain(struct gossip *gossip, struct node *node)
     }
 }
 
+/* Returns whether the blob must be dropped because too many bytes wait for the member. This limit
+ * does not apply to Alertmanager's keys (O2). */
 static bool exceeds_backlog(const struct gossip *gossip, const struct outbox *outbox,
                             const struct blob *blob)
 {
-    if (!gossip->config.backlog_bytes_max || !gossip_key_is_own(blob->key))
+    if (!gossip->config.backlog_bytes_max || !gossip_key_is_tocsin(blob->key))
         return false;
 
     size_t bytes = 0;
@@ -120,7 +124,7 @@ void outbox_sent(struct gossip *gossip, struct node *node, struct blob *blob, bo
     ASSERT(outbox->streams > 0 && outbox->streams <= GOSSIP_OUTBOX_STREAMS);
     outbox->streams--;
 
-    if (!gossip_key_is_own(blob->key)) {
+    if (!gossip_key_is_tocsin(blob->key)) {
         counter_add(gossip_stats_by_key(ok ? gossip->stats->oversized_sent
                                            : gossip->stats->oversized_failed,
                                         blob->key),

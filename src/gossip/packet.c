@@ -59,6 +59,7 @@ bool packet_decrypt(struct buf *out, struct gossip_keyring *keyring, struct str 
     for (size_t i = 0; i < keyring->count; i++) {
         if (!aead_open(keyring->aeads[i], nonce, aad, sealed, out))
             continue;
+        /* Remove the PKCS#7 padding, whose last byte is its length. */
         if (version == 0) {
             size_t padded_bytes = out->n - before;
             size_t padding = padded_bytes > 0 ? (uint8_t)out->p[out->n - 1] : 0;
@@ -137,6 +138,7 @@ static void walk_compound(struct packet_walk *walk, struct str body, unsigned de
     }
 }
 
+/* Decompresses a message and visits its content. The only algorithm is 0, which is LZW. */
 static void walk_compress(struct packet_walk *walk, struct str body, unsigned depth)
 {
     ASSERT(depth < GOSSIP_NEST_MAX); /* P2 */
@@ -176,7 +178,7 @@ static void walk_message(struct packet_walk *walk, struct str message, unsigned 
 
 void packet_walk(struct packet_walk *walk, struct str plain)
 {
-    walk_message(walk, plain, 0);
+    walk_message(walk, plain, /*depth=*/0);
 }
 
 /* ---- sending ---- */

@@ -42,7 +42,7 @@ struct target { /* One --cluster.peer value. */
     uint16_t port;
     uint64_t tag;              /* Identifies the lookup in progress, or is 0. */
     bool lookup_done;          /* The initial lookup has finished. */
-    bool empty;                /* The lookup returned no address and will be retried. */
+    bool answer_was_empty;     /* The lookup returned no address and will be retried. */
     bool join_by_name;         /* The lookup failed, so the peer is joined by name. */
     struct gossip_addr *addrs; /* The last answer, which is kept while lookups fail. Owned. */
     size_t addrs_count;
@@ -531,7 +531,7 @@ static void start_first_joins(struct peer *peer)
     for (size_t i = 0; i < peer->targets_count; i++) {
         struct target *target = &peer->targets[i];
         for (size_t k = 0; k < target->addrs_count; k++)
-            failed_add(peer, target->addrs[k], NULL);
+            failed_add(peer, target->addrs[k], /*former=*/NULL);
     }
 
     for (size_t i = 0; i < peer->targets_count; i++) {
@@ -554,7 +554,7 @@ static void resolve_timeout(struct peer *peer)
         struct target *target = &peer->targets[i];
         if (target->lookup_done)
             continue;
-        if (target->empty) {
+        if (target->answer_was_empty) {
             peer->phase = PEER_STOPPED;
             add_message(peer, PEER_FATAL, LOG_ERROR,
                         "unable to initialize gossip mesh: no address for peer %.*s",
@@ -562,7 +562,7 @@ static void resolve_timeout(struct peer *peer)
             return;
         }
         target->join_by_name = target->lookup_done = true;
-        target->tag = 0;
+        target->tag = 0; /* A late result of the lookup is ignored. */
     }
 
     start_first_joins(peer);
@@ -581,7 +581,7 @@ static void store_answer(struct peer *peer, struct target *target, const struct 
         addr.port = target->port;
 
         /* Like Alertmanager, skip the local address only after an empty result at startup. */
-        if (!target->empty || !gossip_addr_eq(addr, peer->config.advertise))
+        if (!target->answer_was_empty || !gossip_addr_eq(addr, peer->config.advertise))
             target->addrs[target->addrs_count++] = addr;
     }
 }
@@ -597,6 +597,8 @@ static void forget_unconfigured(struct peer *peer)
         view_changed(peer);
 }
 
+/* Handles a lookup result during startup. A failed lookup leads to a join by name, and an empty
+ * answer is retried. The initial joins start once all targets are done. */
 static void handle_first_lookup_result(struct peer *peer, struct target *target,
                                        const struct peer_event *event)
 {
@@ -606,7 +608,7 @@ static void handle_first_lookup_result(struct peer *peer, struct target *target,
     } else {
         store_answer(peer, target, event);
         target->lookup_done = target->addrs_count > 0;
-        target->empty = !target->lookup_done;
+        target->answer_was_empty = !target->lookup_done;
     }
 
     bool all_done = true;
@@ -614,7 +616,7 @@ static void handle_first_lookup_result(struct peer *peer, struct target *target,
         all_done = all_done && peer->targets[i].lookup_done;
     if (all_done)
         start_first_joins(peer);
-    else if (target->empty)
+    else if (target->answer_was_empty)
         peer->next.retry_lookups =
             mono_min(peer->next.retry_lookups, mono_add(peer->now, RESOLVE_RETRY_MS));
 }
@@ -651,7 +653,8 @@ static void handle_lookup_result(struct peer *peer, const struct peer_event *eve
 
 /* ---- tasks ---- */
 
-/* Returns whether a task is due, and if so reschedules it. An interval of 0 disables it. */
+/* Returns whether a task is due, and if so reschedules it. With an interval of 0, it does not run
+ * again until the caller sets *next. */
 static bool claim_due_task(struct peer *peer, mono_ms *next, int64_t interval_ms)
 {
     if (mono_before(peer->now, *next))
@@ -695,6 +698,7 @@ static void become_ready(struct peer *peer, const char *message)
  * members, or at the settle timeout. */
 static void settle(struct peer *peer)
 {
+    /* Polls count during the initial joins, but the node is not ready until those have ended. */
     bool joined = peer->phase == PEER_RUNNING;
     if (joined && !mono_before(peer->now, peer->settling.deadline)) {
         become_ready(peer, "gossip not settled but continuing anyway");
@@ -720,9 +724,9 @@ static void run_tasks(struct peer *peer)
     if (peer->phase == PEER_RESOLVING) {
         if (peer->now.ms - peer->started_at.ms >= peer->config.resolve_timeout_ms) {
             resolve_timeout(peer);
-        } else if (claim_due_task(peer, &peer->next.retry_lookups, 0)) {
+        } else if (claim_due_task(peer, &peer->next.retry_lookups, /*interval_ms=*/0)) {
             for (size_t i = 0; i < peer->targets_count; i++)
-                if (peer->targets[i].empty && peer->targets[i].tag == 0)
+                if (peer->targets[i].answer_was_empty && peer->targets[i].tag == 0)
                     resolve(peer, &peer->targets[i]);
         }
     }

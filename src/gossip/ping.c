@@ -44,7 +44,7 @@ struct str ping_encode(struct gossip *gossip, struct str name, uint32_t seq)
 uint32_t ping_challenge(struct gossip *gossip, struct str name, struct gossip_addr to)
 {
     const uint32_t seq = (uint32_t)rng_u64(&gossip->rng) | SEQ_RANDOM;
-    broadcast_send_packet(gossip, to, ping_encode(gossip, name, seq), false);
+    broadcast_send_packet(gossip, to, ping_encode(gossip, name, seq), /*piggyback=*/false);
     return seq;
 }
 
@@ -77,7 +77,7 @@ static bool accept_request(struct gossip *gossip, struct str source_ip, uint16_t
 /* Sends the message in gossip->message. */
 static void send_message(struct gossip *gossip, const struct destination *to)
 {
-    broadcast_send_packet(gossip, to->addr, buf_view(&gossip->message), to->trusted);
+    broadcast_send_packet(gossip, to->addr, buf_view(&gossip->message), /*piggyback=*/to->trusted);
 }
 
 void ping_received(struct gossip *gossip, const struct msg_ping *message)
@@ -142,6 +142,8 @@ void ping_indirect_received(struct gossip *gossip, const struct msg_indirect_pin
 
 void ping_ack_received(struct gossip *gossip, uint32_t seq)
 {
+    /* An ack responds to a challenge ping, to a ping on behalf of another node, or to the local
+     * probe. Only challenges have random sequence numbers. */
     if (seq & SEQ_RANDOM) {
         admission_ack(gossip, seq);
         return;

@@ -32,7 +32,7 @@
 #define HELPERS_MAX         3
 #define HEALTH_MAX          7
 #define UDP_RECOVERY_PROBES 3
-#define PADDED_ONE_IN       4
+#define PADDED_ONE_IN       4 /* About one in this many pings to tocsin members is padded. */
 
 void probe_add_health(struct gossip *gossip, int delta)
 {
@@ -81,10 +81,11 @@ static void send_direct_ping(struct gossip *gossip)
     const struct node *target = gossip->probe.node;
     const struct str ping = ping_encode(gossip, node_name(target), gossip->probe.seq);
     if (target->state != GOSSIP_SUSPECT) {
+        /* A ping of full size detects a path that loses only large packets. */
         if (target->tocsin && (node_needs_tcp(target) || gossip->probe.seq % PADDED_ONE_IN == 0))
             broadcast_send_padded(gossip, target->addr, gossip->probe.seq);
         else
-            broadcast_send_packet(gossip, target->addr, ping, true);
+            broadcast_send_packet(gossip, target->addr, ping, /*piggyback=*/true);
         return;
     }
 
@@ -120,7 +121,8 @@ static void send_indirect_pings(struct gossip *gossip)
         if (request.nack)
             probe->nacks_requested++;
         msg_indirect_ping_encode(new_message(gossip), &request);
-        broadcast_send_packet(gossip, helpers[i]->addr, buf_view(&gossip->message), true);
+        broadcast_send_packet(gossip, helpers[i]->addr, buf_view(&gossip->message),
+                              /*piggyback=*/true);
     }
 }
 
@@ -182,6 +184,7 @@ static enum probe_phase defer_tick(struct gossip *gossip)
     return gossip->probe.phase;
 }
 
+/* Asks other members to ping the target, and pings it over TCP, after the direct ping failed. */
 static enum probe_phase escalate(struct gossip *gossip)
 {
     struct probe *probe = &gossip->probe;
@@ -212,6 +215,8 @@ static enum probe_phase await_udp(struct gossip *gossip)
     return PROBE_TCP_ONLY;
 }
 
+/* Ends a probe whose target is running at its recorded address, which voids a pending address
+ * change. The health score improves, unless the local socket rejected the ping. */
 static enum probe_phase succeed(struct gossip *gossip)
 {
     gossip->probe.node->exited = false;

@@ -167,13 +167,13 @@ static void finish_stream(struct gossip *gossip, struct stream *stream, bool ok,
 static void close_stream(struct gossip *gossip, struct stream *stream)
 {
     effect_add(gossip, GOSSIP_CLOSE)->stream = stream->id;
-    finish_stream(gossip, stream, true, STR_EMPTY);
+    finish_stream(gossip, stream, /*ok=*/true, STR_EMPTY);
 }
 
 static void fail_stream(struct gossip *gossip, struct stream *stream, struct str why)
 {
     effect_add(gossip, GOSSIP_ABORT)->stream = stream->id;
-    finish_stream(gossip, stream, false, why);
+    finish_stream(gossip, stream, /*ok=*/false, why);
 }
 
 /* Aborts a stream because of a resource limit (E3). */
@@ -218,19 +218,19 @@ static void write_message(struct gossip *gossip, struct stream *stream, struct s
     ASSERT(stream->phase != STREAM_DIALLING);
     struct gossip_effect *effect = effect_add(gossip, GOSSIP_WRITE);
     packet_seal_stream(&gossip->seal, &gossip->scratch, &gossip->sealed, plain,
-                       stream->role != STREAM_ACCEPTED);
+                       /*opening=*/stream->role != STREAM_ACCEPTED);
     effect->stream = stream->id;
     effect->bytes = effect_sealed(gossip);
 }
 
 /* ---- push/pull ---- */
 
-static bool state_has_own_keys(struct str state)
+static bool state_has_tocsin_keys(struct str state)
 {
     struct str key, data;
     bool bad = false;
     while (gossip_full_state_next(&state, &key, &data, &bad))
-        if (gossip_key_is_own(key))
+        if (gossip_key_is_tocsin(key))
             return true;
     return false;
 }
@@ -243,7 +243,7 @@ static void request_state(struct gossip *gossip, struct stream *stream)
     renew_timeout(gossip, stream);
     struct gossip_effect *effect = effect_add(gossip, GOSSIP_NEED_STATE);
     effect->tag = stream->id;
-    effect->own = stream->own_keys;
+    effect->own = stream->with_tocsin_keys;
 }
 
 /* Warns once when the state approaches Alertmanager's size limit, and every time it exceeds the
@@ -323,6 +323,7 @@ void stream_handle_state(struct gossip *gossip, uint64_t tag, struct str state)
         return;
     }
 
+    /* The peer opened this stream. Respond to its push/pull, and then merge its state. */
     struct buf response = { 0 };
     gossip_full_state_encode_response(&response, state, stream->reader.tail, gossip->hash_seed);
     write_state(gossip, stream, stream->reader.header.join, buf_view(&response)); /* E2 */
@@ -337,12 +338,12 @@ static void push_pull_with(struct gossip *gossip, struct gossip_addr to, bool jo
     const struct node *node = node_by_addr(gossip, to);
     stream->join = join;
     stream->tag = tag;
-    stream->own_keys = node != NULL && node->tocsin;
+    stream->with_tocsin_keys = node != NULL && node->tocsin;
 }
 
 void stream_join(struct gossip *gossip, struct gossip_addr to, uint64_t tag)
 {
-    push_pull_with(gossip, to, true, tag);
+    push_pull_with(gossip, to, /*join=*/true, tag);
 }
 
 /* Alertmanager repairs missed updates only at the next random push/pull, which can take minutes in
@@ -353,7 +354,7 @@ void stream_resync_node(struct gossip *gossip, const struct node *node)
     ASSERT(node != gossip->self && node->state == GOSSIP_ALIVE);
     if (token_bucket_consume(&gossip->tcp.resync_bucket, gossip->now, GOSSIP_RESYNC_EVERY_MS,
                              GOSSIP_RESYNC_BURST))
-        push_pull_with(gossip, node->addr, false, 0);
+        push_pull_with(gossip, node->addr, /*join=*/false, /*tag=*/0);
 }
 
 /* Accepts other alive nodes whose tocsin flag equals *tocsin, or all of them if tocsin is NULL. */
@@ -385,9 +386,11 @@ void stream_compare_states(struct gossip *gossip, uint64_t tag)
     size_t count =
         nodes_pick(gossip, GOSSIP_COMPARES_UPSTREAM, is_alive_of_kind, &upstream, picked);
     count += nodes_pick(gossip, GOSSIP_COMPARES_TOCSIN, is_alive_of_kind, &tocsin, picked + count);
+
+    /* A request with a tag waits for its own push/pulls, so it cannot rely on a running one. */
     for (size_t i = 0; i < count; i++)
         if (tag || !comparing_with(gossip, picked[i]->addr))
-            push_pull_with(gossip, picked[i]->addr, false, tag);
+            push_pull_with(gossip, picked[i]->addr, /*join=*/false, tag);
     report_if_compared(gossip, tag); /* This completes the request if no member was picked. */
 }
 
@@ -404,8 +407,8 @@ static void push_pull_tick(struct gossip *gossip, struct gossip_timer *timer)
 {
     struct node *node;
     gossip_timer_arm(&gossip->timers, timer, gossip->now, push_pull_interval(gossip));
-    if (nodes_pick(gossip, 1, is_alive_of_kind, NULL, &node) == 1)
-        push_pull_with(gossip, node->addr, false, 0);
+    if (nodes_pick(gossip, 1, is_alive_of_kind, /*arg=*/NULL, &node) == 1)
+        push_pull_with(gossip, node->addr, /*join=*/false, /*tag=*/0);
 }
 
 void streams_start(struct gossip *gossip)
@@ -534,13 +537,15 @@ static void handle_request(struct gossip *gossip, struct stream *stream)
     ASSERT(!stream->accepted_push_pull); /* A stream carries only one request. */
     switch ((uint8_t)stream->reader.body.p[0]) {
     case MSG_PUSH_PULL:
+        /* These streams cannot be evicted, so leave room for one ping or user message. */
         if (gossip->tcp.push_pulls + 1 >= GOSSIP_STREAMS_MAX) {
             counter_add(&gossip->stats->streams_rejected, 1);
             break;
         }
         gossip->tcp.push_pulls++;
         stream->accepted_push_pull = true;
-        stream->own_keys = state_has_own_keys(stream->reader.tail);
+        /* The response includes tocsin's keys only if the request does. */
+        stream->with_tocsin_keys = state_has_tocsin_keys(stream->reader.tail);
         request_state(gossip, stream);
         return;
     case MSG_USER:
@@ -666,6 +671,7 @@ static void decode_input(struct gossip *gossip, struct stream *stream)
     }
 }
 
+/* Decompresses the next slice of a stream, or waits if this step has already done one. */
 static void resume_decoding(struct gossip *gossip, struct gossip_timer *timer)
 {
     if (gossip->step.decompressed)
@@ -679,6 +685,7 @@ void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes)
     struct stream *stream = map64_get(&gossip->tcp.streams, id);
     if (!stream || stream->phase != STREAM_READING || bytes.n == 0)
         return; /* Bytes after a complete request are ignored. */
+    /* The only response to a user message is an error message. */
     if (stream->role == STREAM_USER) {
         fail_stream(gossip, stream, STR("the peer failed to decode the message"));
         return;
@@ -691,6 +698,8 @@ void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes)
 
     buf_str(&stream->reader.raw, bytes);
     gossip->tcp.buffered_bytes += bytes.n;
+
+    /* During decompression, resume_timer continues the decoding. */
     if (!stream->reader.inflating)
         decode_input(gossip, stream);
 }
@@ -713,6 +722,8 @@ void stream_handle_eof(struct gossip *gossip, uint64_t id)
     if (stream->role == STREAM_ACCEPTED) {
         if (stream->reader.raw.n > 0) {
             counter_add(&gossip->stats->streams_dropped_bad, 1);
+            /* As in read_failed(), only a failure in the encryption or compression layer gets an
+             * error message. */
             if (stream->reader.label_done && !stream->reader.compression_done)
                 respond_with_error(gossip, stream, "unexpected EOF");
         }

@@ -145,7 +145,7 @@ static enum stream_result read_compressed(struct stream_reader *reader)
     case MSG_OK:
         break;
     }
-    if (algo != 0) {
+    if (algo != 0) { /* The only algorithm is LZW. */
         snprintf(reader->why_text, sizeof reader->why_text,
                  "Cannot decompress unknown algorithm %llu", (unsigned long long)algo);
         return fail_with(reader, STREAM_OUTER, reader->why_text);

@@ -212,7 +212,7 @@ static void conn_read_frames(struct conn *conn, struct str bytes)
         case TLS_FRAME_PACKET:
             counter_add(&transport->options.stats->tls_packet_bytes_received, frame.msg.n);
             if (frame.msg.n > 0)
-                report_event(transport, GOSSIP_PACKET, 0, from, frame.msg);
+                report_event(transport, GOSSIP_PACKET, /*stream=*/0, from, frame.msg);
             tcp_set_deadline(conn->tcp,
                              mono_add(loop_now(transport->options.loop), FRAMES_IDLE_MS));
             at += used;
@@ -224,7 +224,8 @@ static void conn_read_frames(struct conn *conn, struct str bytes)
             become_stream(conn);
             struct str rest = str_from(buf_view(&input), at + used);
 
-            /* If the state machine rejected the stream, conn has been freed. */
+            /* If the state machine rejected the stream, conn has been freed. The ID that
+             * become_stream() assigned is therefore derived from the counter. */
             uint64_t stream = transport->next_stream - 2;
             if (rest.n > 0 && map64_get(&transport->streams, stream))
                 report_event(transport, GOSSIP_STREAM_BYTES, stream, (struct gossip_addr){ 0 },
@@ -267,6 +268,7 @@ static void conn_closed(void *arg, const struct err *why)
         if (uses_tls(transport) && conn->outgoing && reason.code != ERR_NONE)
             counter_add(&transport->options.stats->tls_write_errors_stream, 1);
         conn_free(conn);
+        /* ERR_NONE is an orderly close, and ERR_UNAVAILABLE is a refused connection. */
         if (reason.code == ERR_NONE)
             report_event(transport, GOSSIP_STREAM_EOF, stream, addr, STR_EMPTY);
         report_event(transport,
@@ -305,7 +307,7 @@ static struct tls_server *on_tls(void *arg)
 static void on_packet(void *arg, const struct addr *from, struct str bytes)
 {
     struct transport *transport = arg;
-    report_event(transport, GOSSIP_PACKET, 0, from_addr(from), bytes);
+    report_event(transport, GOSSIP_PACKET, /*stream=*/0, from_addr(from), bytes);
 }
 
 /* Binds TCP and, without TLS, UDP to the same port. With port 0, it retries if the port that the
@@ -452,8 +454,9 @@ void transport_send(struct transport *transport, struct gossip_addr to, struct s
     if (!uses_tls(transport)) {
         struct addr dest = to_addr(to);
         struct err err;
+        /* A full socket buffer (ERR_UNAVAILABLE) counts as ordinary packet loss. */
         if (!udp_send(transport->udp, &dest, packet, &err) && err.code != ERR_UNAVAILABLE)
-            report_event(transport, GOSSIP_PACKET_FAILED, 0, to, STR_EMPTY);
+            report_event(transport, GOSSIP_PACKET_FAILED, /*stream=*/0, to, STR_EMPTY);
         return;
     }
 

@@ -107,7 +107,7 @@ void gossip_full_state_encode_response(struct buf *out, struct str own, struct s
     buf_str(out, own);
 }
 
-bool gossip_key_is_own(struct str key)
+bool gossip_key_is_tocsin(struct str key)
 {
-    return str_starts(key, STR(GOSSIP_OWN_PREFIX));
+    return str_starts(key, STR(GOSSIP_TOCSIN_PREFIX));
 }

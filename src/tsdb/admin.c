@@ -10,6 +10,7 @@
 
 /* ---- deletion ---- */
 
+/* Writes a tombstones record to the WAL, unless it consists of only its type byte. */
 static bool write_tombstones(struct head *head, const struct buf *record, struct err *err)
 {
     /* The time range is empty because checkpoints filter tombstones individually. */
@@ -47,7 +48,7 @@ static bool head_delete(struct head *head, const struct matchers *matchers, int6
     isolation_reader_open(&head->isolation, &user, mint);
 
     rwlock_read_lock(&head->index_lock);
-    bool ok = head_matching(head, matchers, 0, &arena, &slots, &n, err);
+    bool ok = head_matching(head, matchers, /*first_id=*/0, &arena, &slots, &n, err);
     rwlock_read_unlock(&head->index_lock);
 
     record_begin(&record, RECORD_TOMBSTONES);
@@ -93,7 +94,7 @@ static bool delete_series(struct storage *storage, const struct matchers *sets, 
 
     /* Out-of-order samples can be deleted only in blocks (head/out_of_order.c). */
     if (ok && has_ooo)
-        ok = tsdb_flush_out_of_order(db, db->last_ulid_ms, err);
+        ok = tsdb_flush_out_of_order(db, /*now=*/db->last_ulid_ms, err);
 
     struct block_list blocks = tsdb_blocks(db, mint, maxt);
     for (size_t s = 0; ok && s < sets_count; s++) {
@@ -202,7 +203,7 @@ static bool snapshot(struct storage *storage, wall_ms now, bool skip_head, struc
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
 
     mutex_lock(&db->work);
-    civil_from_unix(now / 1000, 0, 0, &c);
+    civil_from_unix(now / 1000, /*ns=*/0, /*offset_s=*/0, &c);
     buf_printf(name, "%04lld%02d%02dT%02d%02d%02dZ-%016llx", (long long)c.year, c.month, c.day,
                c.hour, c.minute, c.second, (unsigned long long)rng_u64(&db->rng));
     struct str snapshot_dir = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
@@ -216,8 +217,9 @@ static bool snapshot(struct storage *storage, wall_ms now, bool skip_head, struc
     return ok;
 }
 
-/* The directory is named like an unfinished block, which both tocsin and Prometheus remove at
- * startup. A crash during a backup therefore cannot keep deleted blocks on the disk. */
+/* Creates a snapshot of the blocks and the head for a backup. The directory is named like an
+ * unfinished block, which both tocsin and Prometheus remove at startup. A crash during a backup
+ * therefore cannot keep deleted blocks on the disk. */
 static bool temporary_snapshot(struct storage *storage, wall_ms now, struct fs **fs,
                                struct buf *dir, struct err *err)
 {
@@ -343,6 +345,7 @@ static void status(struct storage *storage, size_t limit, struct arena *arena,
             size += (stored_size(name) + stored_size(value)) * entry->ids.n;
             if (is_metric)
                 top_push(&metrics, value, entry->ids.n);
+            /* Avoid formatting a pair that top_push() would discard. */
             if (entry->ids.n >= pairs.least.value)
                 top_push(&pairs, arena_printf(arena, "%.*s=%.*s", STR_ARG(name), STR_ARG(value)),
                          entry->ids.n);

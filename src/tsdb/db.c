@@ -112,6 +112,9 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *ulid
     struct block_meta meta;
     struct str dir = PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name));
     struct block *block = already_open(db, ulid);
+
+    /* meta.json is read separately, because handle_unreadable() needs to know whether it is
+     * intact. */
     if (!block && block_meta_read(db->fs, dir, &meta, &failure.err)) {
         failure.has_meta = true;
         block_meta_deinit(&meta);
@@ -198,6 +201,8 @@ static void mark_for_deletion(struct tsdb *db, const struct scan *scan, bool *to
                    bytes_max, to_delete);
 
     for (size_t i = 0; i < scan->blocks_count; i++) {
+        /* Spare the blocks that the owner still needs. For the other expired blocks, find out which
+         * retention limit applied, for the metrics. */
         if (to_delete[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
             to_delete[i] = false;
         if (!to_delete[i] || metas[i]->deletable)
@@ -345,6 +350,8 @@ static bool reload_blocks(struct tsdb *db, enum reload_phase phase,
     db->blocks_count = kept;
     mutex_unlock(&db->blocks_lock);
     db->head.replay_start = min_valid_time(db);
+
+    /* A different list of blocks can change the result of a query for any time. */
     if (kept != old.n || (kept > 0 && memcmp(fresh, old.v, kept * sizeof(struct block *)) != 0))
         change_log_record(&db->head.changes, INT64_MIN);
     gauge_set(&db->stats.blocks, (double)kept);
@@ -364,7 +371,7 @@ static bool reload_blocks(struct tsdb *db, enum reload_phase phase,
 
 bool tsdb_reload(struct tsdb *db, struct err *err)
 {
-    return reload_blocks(db, WHILE_RUNNING, NULL, err);
+    return reload_blocks(db, WHILE_RUNNING, /*required=*/NULL, err);
 }
 
 bool tsdb_publish(struct tsdb *db, struct block_batch *batch, bool is_complete, struct err *err)
@@ -399,6 +406,8 @@ static bool is_temporary(struct str name)
     return false;
 }
 
+/* Removes the temporary entries of the data directory if `sub` is empty, and otherwise those of
+ * that subdirectory, whose name starts with a slash. */
 static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
 {
     /* Without the lock, the files could belong to another running process. */
@@ -490,6 +499,8 @@ struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena 
     struct tsdb_gap *gaps = arena_alloc_array(arena, db->blocks_count + 1, sizeof *gaps);
     *n = 0;
 
+    /* `from` is where the data seen so far ends, and `next` is where data resumes. The extra
+     * iteration finds the gap between the last block and the head. */
     for (size_t i = 0; i <= db->blocks_count; i++) {
         const struct block_meta *meta = i < db->blocks_count ? &db->blocks[i]->meta : NULL;
         const int64_t next = meta && meta->mint < head_mint ? meta->mint : head_mint;
@@ -597,8 +608,9 @@ static bool quarantine_head(struct tsdb *db, const struct err *cause, struct err
     return ok;
 }
 
-/* Replay repairs a corrupt segment, but not a missing one or a corrupt or missing checkpoint.
- * Scraping and rules are then worth more than the recent samples, if quarantine is permitted. */
+/* Loads the head. Replay repairs a corrupt segment, but not a missing one or a corrupt or missing
+ * checkpoint. If quarantine is permitted, the server then starts with an empty head, because
+ * scraping and rules matter more than the recent samples. */
 static bool load_or_quarantine_head(struct tsdb *db, wall_ms now, struct err *err)
 {
     struct err cause = { 0 };
@@ -619,14 +631,15 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
     ASSERT(!options->read_only || !options->quarantine_blocks);
     struct tsdb *db = tsdb_new(options);
     db->last_ulid_ms = now - 1;
-    gauge_set(&db->stats.clean_start, -1);
+    gauge_set(&db->stats.clean_start, -1); /* This value remains if locking is off. */
 
     bool ok = db->options.read_only || fs_mkdir_all(db->fs, tsdb_dir(db), err);
     if (ok && !db->options.read_only)
         ok = (db->options.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
              remove_temporary(db, "/" NAME_WAL, err);
 
-    ok = ok && reload_blocks(db, AT_STARTUP, NULL, err) && load_or_quarantine_head(db, now, err);
+    ok = ok && reload_blocks(db, AT_STARTUP, /*required=*/NULL, err) &&
+         load_or_quarantine_head(db, now, err);
     if (!ok) {
         tsdb_free(db);
         return false;
@@ -653,6 +666,8 @@ static void write_snapshot(struct tsdb *db)
         return;
 
     wal_position(&head->wal, &position.segment, &position.offset);
+
+    /* wal_close() pads the last page, so the WAL will end at a page boundary. */
     position.offset = (position.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
     if (!mapper_sync(&head->mapper, &err) || !wal_maintain(&head->wal, &err)) {
         log_warn("Skipping snapshot of the TSDB head: failed to sync the WAL or head chunks",

@@ -87,6 +87,7 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
             ok = tsdb_copy_head_to_blocks(db, now, tsdb_dir(db), &batch, err);
             done += part;
         } else {
+            /* Retry with fewer groups if the budget was exceeded. Any other error ends the loop. */
             ok = db->head.replay_overflowed;
             part = (part + 1) / 2;
         }
@@ -146,7 +147,8 @@ static bool remove_surveyed(struct head *head, const struct replay_survey *surve
            wal_maintain(&head->wal, err);
 }
 
-/* Carries out attempts 2 and 3. */
+/* Replays only the surveyed series. If even those exceed the memory budget, writes them to blocks
+ * and leaves the head empty (attempts 2 and 3 at the top of this file). */
 static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, int64_t min_valid,
                           wall_ms now, struct err *err)
 {
@@ -171,6 +173,8 @@ static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, i
                   LOG_ERR(&cause));
 
     reset_head(db, &db->options);
+
+    /* The empty range of groups selects no series, but the replay still opens the WAL. */
     if (!head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err))
         return false;
     if (in_blocks && !remove_surveyed(&db->head, survey, &cause))
@@ -181,7 +185,7 @@ static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, i
 
 bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err)
 {
-    if (head_replay(&db->head, min_valid, NULL, err))
+    if (head_replay(&db->head, min_valid, /*filter=*/NULL, err))
         return true;
     if (!db->head.replay_overflowed || db->options.read_only)
         return false;

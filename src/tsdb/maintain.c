@@ -102,6 +102,8 @@ static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     struct block_batch batch = { 0 };
     bool ok = write_head_block(db, tsdb_dir(db), &meta, &batch, &err);
     const bool written = batch.n > 0;
+
+    /* The batch also lists a block that failed, which tsdb_publish() then removes. */
     if (written)
         ok = tsdb_publish(db, &batch, ok, &err);
     if (ok) {
@@ -149,6 +151,7 @@ void tsdb_watch_files(struct tsdb *db, enum wal_check how)
 
 /* ---- out of order ---- */
 
+/* Rounds t down to a multiple of width, also if t is negative. */
 static int64_t floor_range(int64_t t, int64_t width)
 {
     int64_t q = t / width;
@@ -212,6 +215,7 @@ bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
             end = INT64_MAX;
         struct block_meta meta =
             block_meta_first(tsdb_new_ulid(db, now), t, end <= maxt ? end : maxt + 1);
+        /* This hint keeps the block from counting as in-order; see block_meta_is_in_order(). */
         meta.from_selected_series = true;
         ok = write_head_block(db, dir, &meta, batch, err);
         block_meta_deinit(&meta);
@@ -285,11 +289,14 @@ static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **blocks, 
     struct block_batch batch = { 0 };
     bool written = false;
     const bool ok = compact_blocks(db->fs, tsdb_dir(db), blocks, n, meta, stop, &written, err);
+
+    /* After a failure, tsdb_publish() removes the new block if it already has its final name. */
     if (written || !ok) {
         block_batch_add(&batch, ulid);
         return tsdb_publish(db, &batch, ok, err);
     }
 
+    /* No sample remains, so there is no new block that names the old ones as its parents. */
     for (size_t i = 0; i < n; i++)
         if (!sets_replay_start(db, blocks[i]))
             mark_blocks(db, &blocks[i], 1, DELETABLE);
@@ -300,7 +307,7 @@ bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *block, struct 
 {
     struct block_meta meta;
     const struct stopwatch watch = stopwatch_start();
-    const bool ok = rewrite_blocks(db, now, &block, 1, REWRITE_CLEAN, NULL, &meta, err);
+    const bool ok = rewrite_blocks(db, now, &block, 1, REWRITE_CLEAN, /*stop=*/NULL, &meta, err);
     histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(watch));
     block_meta_deinit(&meta);
     return ok;
@@ -333,6 +340,8 @@ static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **blocks, si
             mark_blocks(db, blocks, n, FAILED);
     }
 
+    /* A single block without remaining samples may have been kept (see sets_replay_start()). If
+     * that counted as progress, the caller would compact it again forever. */
     const bool replaced_any = n > 1 || meta.stats.samples > 0 || blocks[0]->meta.deletable;
     block_meta_deinit(&meta);
     return ok && replaced_any;

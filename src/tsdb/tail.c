@@ -37,7 +37,7 @@ struct tsdb_tail {
      * segment was finished. */
     uint64_t buffered_upto;
     struct wal_summary_reader *summary; /* If set, it is read before `reader`. */
-    bool collected; /* The end of a checkpoint or summary has yet to be reported (T3). */
+    bool must_report_removals;          /* A checkpoint or summary has just ended (T3). */
     uint32_t collected_before;
     bool has_checkpoint;
     uint32_t checkpoint; /* The newest checkpoint that was read. */
@@ -88,16 +88,22 @@ static bool open_checkpoint(struct tsdb_tail *tail, uint32_t number, struct err 
     struct str dir = path_set(&tail->dir, "%s", CHECKPOINT_PATH(wal_dir(tail), number).p);
     tail->checkpoint = number;
     bool ok = wal_segments_list(tail->db->fs, dir, &segments, err) &&
-              (segments.n == 0 ||
-               open_reader(tail, dir, segments.v[0], segments.v[segments.n - 1], 0, err));
+              (segments.n == 0 || open_reader(tail, dir, segments.v[0], segments.v[segments.n - 1],
+                                              /*offset=*/0, err));
 
     /* After a transient error, the checkpoint is tried again. */
     tail->has_checkpoint = ok || is_data_loss(err);
+
+    /* A corrupt or missing checkpoint counts as entered, so that skip_segment() skips the
+     * checkpoint and not the segment after it. */
     tail->in_checkpoint = ok ? tail->reading : tail->has_checkpoint;
     wal_segments_deinit(&segments);
     return ok;
 }
 
+/* Opens the summary of the current segment, which has left the WAL. If a copy of the segment was
+ * kept, that is opened too and supplies the samples, and the summary supplies only the series
+ * (T4). */
 static bool open_summary(struct tsdb_tail *tail, struct err *err)
 {
     ASSERT(!tail->summary);
@@ -118,7 +124,7 @@ static bool open_summary(struct tsdb_tail *tail, struct err *err)
     return !kept ||
            open_reader(tail,
                        path_set(&tail->dir, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))),
-                       tail->segment, tail->segment, 0, err);
+                       tail->segment, tail->segment, /*offset=*/0, err);
 }
 
 /* Opens the next source of records: a summary, a checkpoint or a segment. */
@@ -128,6 +134,8 @@ static bool open_next_source(struct tsdb_tail *tail, struct err *err)
     if (!wal_start_find(tail->db, &log, err))
         return false;
 
+    /* Reading begins at the oldest segment, whose series records are needed (T2), or at the start
+     * position if that is in a removed segment. */
     uint32_t wanted = min_u32(log.segment, tail->start.segment);
     if (tail->segment < wanted) {
         tail->segment = wanted;
@@ -226,6 +234,7 @@ static bool next_record(struct tsdb_tail *tail, bool wants_samples, bool *got, b
     if (live && tail->reader.offset >= written)
         return true;
 
+    /* The read-ahead buffer is not valid beyond what had been written when it was filled. */
     if (tail->reader.offset >= tail->buffered_upto) {
         wal_reader_refresh(&tail->reader);
         tail->buffered_upto = live ? written : UINT64_MAX;
@@ -248,7 +257,7 @@ static void finish_source(struct tsdb_tail *tail)
     stop_reading(tail);
     if (tail->in_checkpoint) {
         tail->in_checkpoint = false;
-        tail->collected = true;
+        tail->must_report_removals = true;
         tail->collected_before = tail->checkpoint;
     } else {
         tail->segment++;
@@ -274,7 +283,7 @@ static bool skip_segment(struct tsdb_tail *tail, const struct err *cause)
 
     if (tail->in_checkpoint || tail->segment < end.segment) {
         finish_source(tail);
-        tail->collected = false; /* Series that were not repeated may still exist. */
+        tail->must_report_removals = false; /* Series that were not repeated may still exist. */
         return true;
     }
 
@@ -283,6 +292,7 @@ static bool skip_segment(struct tsdb_tail *tail, const struct err *cause)
     return false;
 }
 
+/* STEP_AGAIN made progress without producing a batch. STEP_END has caught up with the writer. */
 enum step { STEP_FAILED, STEP_AGAIN, STEP_BATCH, STEP_END };
 
 static enum step step_in_summary(struct tsdb_tail *tail, struct tail_batch *out, struct err *err)
@@ -295,8 +305,10 @@ static enum step step_in_summary(struct tsdb_tail *tail, struct tail_batch *out,
 
     wal_summary_reader_free(tail->summary);
     tail->summary = NULL;
-    tail->collected = true;
+    tail->must_report_removals = true;
     tail->collected_before = tail->segment;
+
+    /* An open reader means that the kept copy of this segment comes next (T4). */
     if (!tail->reading)
         finish_source(tail);
     return STEP_AGAIN;
@@ -332,8 +344,8 @@ static enum step step(struct tsdb_tail *tail, struct tail_batch *out, struct err
                                 .at = current_position(tail),
                                 .next = current_position(tail) };
 
-    if (tail->collected) {
-        tail->collected = false;
+    if (tail->must_report_removals) {
+        tail->must_report_removals = false;
         out->series_collected = true;
         out->collected_before = tail->collected_before;
         return STEP_BATCH;
@@ -360,6 +372,8 @@ static bool tsdb_tail_next(struct tail *base, struct tail_batch *out, bool *got,
     }
 
     *got = last == STEP_AGAIN || last == STEP_BATCH;
+
+    /* The flag stays pending until there is a batch to report it with. */
     out->skipped = *got && tail->skipped;
     tail->skipped = tail->skipped && !*got;
     return last != STEP_FAILED;

@@ -220,7 +220,7 @@ static bool count_values(struct analysis *analysis, const struct matchers *match
     arena_init(&arena, ARENA_NO_LIMIT);
 
     struct querier *q = block_querier(analysis->block, &arena, INT64_MIN, INT64_MAX);
-    bool ok = querier_label_names(q, matchers, 0, &names, err);
+    bool ok = querier_label_names(q, matchers, /*limit=*/0, &names, err);
     analysis->out->names = ok ? names.n : 0;
 
     struct storage_count *lengths =
@@ -230,7 +230,7 @@ static bool count_values(struct analysis *analysis, const struct matchers *match
     size_t metrics_n = 0;
 
     for (size_t i = 0; ok && i < names.n; i++) {
-        ok = querier_label_values(q, names.v[i], matchers, 0, &values, err);
+        ok = querier_label_values(q, names.v[i], matchers, /*limit=*/0, &values, err);
         lengths[i] = (struct storage_count){ names.v[i], 0 };
         counts[i] = (struct storage_count){ names.v[i], ok ? values.n : 0 };
         for (size_t k = 0; ok && k < values.n; k++)
@@ -293,11 +293,11 @@ bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name,
         int64_t span = analysis.block->meta.maxt - analysis.block->meta.mint;
         out->block = info_of(analysis.block, arena);
         out->pairs = analysis.pairs.by_key.count;
-        list_tallies(&analysis.pairs, true, span, limit, arena, &out->churn_pairs,
+        list_tallies(&analysis.pairs, /*churn=*/true, span, limit, arena, &out->churn_pairs,
                      &out->churn_pairs_count);
-        list_tallies(&analysis.names, true, span, limit, arena, &out->churn_names,
+        list_tallies(&analysis.names, /*churn=*/true, span, limit, arena, &out->churn_names,
                      &out->churn_names_count);
-        list_tallies(&analysis.pairs, false, span, limit, arena, &out->common_pairs,
+        list_tallies(&analysis.pairs, /*churn=*/false, span, limit, arena, &out->common_pairs,
                      &out->common_pairs_count);
     }
 
@@ -346,16 +346,17 @@ struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t blo
     head_init(&builder->head, &options, dir);
 
     if (fs_mkdir_all(fs, dir, err) &&
-        mapper_open(&builder->head.mapper, fs, buf_view(&builder->tmp.text), false, err))
+        mapper_open(&builder->head.mapper, fs, buf_view(&builder->tmp.text), /*read_only=*/false,
+                    err))
         return builder;
-    builder->head.mapper.fs = NULL;
+    builder->head.mapper.fs = NULL; /* The mapper is not open, so head_deinit() must skip it. */
     tsdb_builder_abandon(builder);
     return NULL;
 }
 
 bool tsdb_builder_appender(struct tsdb_builder *builder, struct appender **out, struct err *err)
 {
-    return head_appender(&builder->head, NULL, out, err);
+    return head_appender(&builder->head, /*options=*/NULL, out, err);
 }
 
 void tsdb_builder_abandon(struct tsdb_builder *builder)

@@ -89,16 +89,17 @@ struct scanned_series {
 };
 struct unread_scan {
     struct tsdb *db;
-    struct wal_truncation *cut;
+    struct wal_truncation *truncation;
     uint32_t segment; /* The segment that is being read. */
     struct wal_summary summary;
     struct map64 series; /* Maps a series ref to its struct scanned_series. */
     struct arena memory;
 };
 
+/* Returns whether the truncation removes the segment that is being read. */
 static bool is_summarizing(const struct unread_scan *scan)
 {
-    return scan->segment <= scan->cut->upto;
+    return scan->segment <= scan->truncation->upto;
 }
 
 /* Adds a sample to the summary if its segment will be removed, and otherwise marks its series as
@@ -106,7 +107,8 @@ static bool is_summarizing(const struct unread_scan *scan)
 static void add_sample(struct unread_scan *scan, uint64_t ref, int64_t t)
 {
     if (!is_summarizing(scan)) {
-        map64_put(&scan->cut->keep, ref, scan->db);
+        /* The map is used as a set, so any value other than NULL will do. */
+        map64_put(&scan->truncation->keep, ref, scan->db);
         return;
     }
 
@@ -166,10 +168,11 @@ static void preserve_segment(struct unread_scan *scan)
     const struct str from = TSDB_SEGMENT_PATH(db, NAME_WAL, scan->segment);
     struct buf bytes = { 0 };
     struct err err = { 0 };
-    const bool emptied =
-        scan->cut->rewrite && scan->segment == scan->cut->upto && scan->summary.n == 0;
+    const bool emptied = scan->truncation->rewrite && scan->segment == scan->truncation->upto &&
+                         scan->summary.n == 0;
 
-    /* No summary is written here, because an empty one would state that nothing was lost. */
+    /* A segment that is missing, or corrupt without any readable sample, gets no summary. An empty
+     * summary would state that nothing was lost. */
     if (!fs_exists(db->fs, from) || emptied) {
         scan->summary.n = 0;
         return;
@@ -179,7 +182,7 @@ static void preserve_segment(struct unread_scan *scan)
     bool ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_WAL_SUMMARIES, STR_ARG(tsdb_dir(db))), &err) &&
               fs_replace_file(db->fs, TSDB_SEGMENT_PATH(db, NAME_WAL_SUMMARIES, scan->segment),
                               buf_view(&bytes), &err);
-    if (ok && (scan->cut->rewrite || has_tail_in(db, scan->segment)))
+    if (ok && (scan->truncation->rewrite || has_tail_in(db, scan->segment)))
         ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), &err) &&
              db->fs->link(db->fs, from, TSDB_SEGMENT_PATH(db, NAME_KEPT_SEGMENTS, scan->segment),
                           &err);
@@ -197,7 +200,7 @@ static bool scan_unread(struct tsdb *db, struct wal_truncation *truncation,
                         struct tail_position from, struct err *err)
 {
     const uint32_t live = tsdb_tail_end(db).segment;
-    struct unread_scan scan = { .db = db, .cut = truncation, .segment = from.segment };
+    struct unread_scan scan = { .db = db, .truncation = truncation, .segment = from.segment };
     struct tail *tail;
     struct tail_batch batch;
     bool ok = true, got = true;
@@ -255,8 +258,8 @@ bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation, s
         return true;
     /* Until the tails have reported their positions, any segment may be unread. */
     if (!oldest_tail_position(db, &from) && !truncation->rewrite)
-        truncation->upto = -1;
-    if (from.segment == UINT32_MAX)
+        truncation->upto = -1;      /* Remove nothing. */
+    if (from.segment == UINT32_MAX) /* There are no tails. */
         return true;
 
     if (!wal_start_find(db, &start, err))
@@ -274,6 +277,8 @@ bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation, s
         while (db->options.agent_mode && from.segment <= truncation->upto &&
                wal_retention_unsent_bytes(db, from) > wal_size_limit(db))
             from.segment++;
+        /* End the truncation before the unread segments if they fit the limit (U1). Otherwise it
+         * goes ahead, and scan_unread() summarizes them (U2). */
         if (db->options.agent_mode || wal_retention_unsent_bytes(db, from) <= wal_size_limit(db))
             truncation->upto = (int64_t)from.segment - 1;
     }

@@ -22,7 +22,8 @@
 #define WINDOW_MS   (10 * 60 * 1000)
 #define WINDOWS_MAX 65536 /* Windows become longer if a segment spans more than about a year. */
 #define GROUP_BYTES (24u << 20)
-/* Set in the offsets of a summary, so that they sort after those of real records. */
+/* The offset of a batch from a summary is POSITION_MARK | window number << 32 | batch index. The
+ * mark makes it sort after the offsets of real records. */
 #define POSITION_MARK (UINT64_C(1) << 63)
 
 _Static_assert(sizeof MAGIC - 1 + sizeof(int64_t) == WAL_SUMMARY_HEADER_BYTES,
@@ -152,6 +153,8 @@ struct wal_summary_reader *wal_summary_reader_new(struct storage *storage,
     qsort(reader->summary.v, reader->summary.n, sizeof *reader->summary.v, compare_entries);
     uint64_t span = (uint64_t)reader->all.maxt - (uint64_t)reader->all.mint;
     reader->window_ms = max_u64(span / WINDOWS_MAX, WINDOW_MS);
+
+    /* A reader that returns only series covers the whole span with one window. */
     reader->windows = from ? span / reader->window_ms + 1 : 1;
     ASSERT(reader->windows <=
            WINDOWS_MAX + 1); /* The window number must fit into a position (O2). */
@@ -194,7 +197,8 @@ static bool begin_window(struct wal_summary_reader *reader, struct err *err)
                          reader->window.maxt, &q, err))
         return false;
 
-    bool ok = querier_label_values(q, STR("__name__"), NULL, 0, &reader->names, err);
+    bool ok = querier_label_values(q, STR("__name__"), /*matchers=*/NULL, /*limit=*/0,
+                                   &reader->names, err);
     for (size_t i = 0; ok && i < reader->names.n; i++)
         reader->names.v[i] = arena_str(&reader->names_memory, reader->names.v[i]);
     querier_close(q);
@@ -297,7 +301,7 @@ static bool add_metric(struct wal_summary_reader *reader, struct querier *q, str
     struct series_set *set;
     struct series *s;
 
-    if (!querier_select(q, &matchers, NULL, &set, err))
+    if (!querier_select(q, &matchers, /*hints=*/NULL, &set, err))
         return false;
 
     do {
@@ -314,6 +318,7 @@ static bool add_metric(struct wal_summary_reader *reader, struct querier *q, str
     return true;
 }
 
+/* Queues up to about GROUP_BYTES of batches, with a querier that is open only for this call. */
 static bool prepare_group(struct wal_summary_reader *reader, struct err *err)
 {
     ASSERT(!reader->first); /* The previous group must have been consumed (O3). */

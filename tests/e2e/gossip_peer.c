@@ -67,7 +67,7 @@ static void on_need_state(void *arg, uint64_t tag, bool own)
     printf("need_state own=%d\n", own);
     fflush(stdout);
     for (size_t i = 0; i < states_count; i++)
-        if (own || !gossip_key_is_own(states[i].key))
+        if (own || !gossip_key_is_tocsin(states[i].key))
             gossip_full_state_add(&state, states[i].key, buf_view(&states[i].data));
     gossip_io_provide_state(gossip, tag, &state);
 }

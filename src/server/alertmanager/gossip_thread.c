@@ -36,7 +36,7 @@ bool gossip_thread_has_extensions(const struct gossip_thread *gossip)
  * The check applies to each message because the web configuration can change at any time. */
 static bool is_permitted(const struct gossip_thread *gossip, struct str key)
 {
-    return !gossip_key_is_own(key) || gossip_thread_has_extensions(gossip);
+    return !gossip_key_is_tocsin(key) || gossip_thread_has_extensions(gossip);
 }
 
 /* ---- sending ---- */

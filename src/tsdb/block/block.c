@@ -155,7 +155,7 @@ bool block_delete(struct block *block, const struct matchers *matchers, int64_t 
         struct shared_tombstones *replaced = block->tombstones;
         block->tombstones = fresh;
         mutex_unlock(&block->tombstones_lock);
-        fresh = replaced;
+        fresh = replaced; /* The block's reference to the previous set is released below. */
     }
 
     block_tombstones_release(fresh);

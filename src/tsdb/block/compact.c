@@ -48,7 +48,7 @@ struct merge {
     size_t symbols_count;
     struct arena postings_arena, arena;
     /* The chunks of the current series after each stage. */
-    struct chunk_list found, normalized, rewritten;
+    struct chunk_list gathered, normalized, rewritten;
     const struct compact_options *options;
     int64_t mint, maxt; /* Both ends are inclusive. */
     struct block_writer writer;
@@ -133,6 +133,7 @@ static bool map_labels(const struct merge *merge, struct source *source, struct 
     for (size_t i = 0; i < n; i++) {
         uint32_t symbol = source->series.symbols[i];
         struct str text;
+        /* An index of version 1 has no table of numbers, so its symbols are looked up by text. */
         if (source->numbers && symbol < source->block->index.symbols_count)
             source->labels[i] = source->numbers[symbol];
         else if (source->numbers || !index_symbol(&source->block->index, symbol, &text, err) ||
@@ -195,19 +196,20 @@ static bool open_sources(struct merge *merge, struct err *err)
 
 /* ---- Merging ---- */
 
-/* Adds the chunks of the current series of the source to merge->found, without their deleted
+/* Adds the chunks of the current series of the source to merge->gathered, without their deleted
  * samples. */
 static bool collect_chunks(struct merge *merge, struct source *source, struct err *err)
 {
     ASSERT(source->more);
     const struct intervals *deleted = tombstones_get(&source->tombstones->set, source->all->at);
-    const size_t before = merge->found.n;
+    const size_t before = merge->gathered.n;
     for (size_t i = 0; i < source->series.chunks_count; i++) {
         const struct index_chunk *chunk = &source->series.chunks[i];
         struct chunk_bytes data;
         if (intervals_contain(deleted, chunk->mint, chunk->maxt))
             continue;
-        /* Blocks from old versions include their last millisecond. */
+        /* With keeps_all, a chunk that would be trimmed is an error. One more millisecond is
+         * allowed, because blocks from old versions include their end time. */
         if (merge->options->keeps_all &&
             (chunk->mint < merge->mint || chunk->maxt > merge->maxt + 1))
             return err_set(err, ERR_CORRUPT, "block %s has a chunk outside its time range",
@@ -218,13 +220,13 @@ static bool collect_chunks(struct merge *merge, struct source *source, struct er
 
         /* Advance the scan only to the first chunk, because the chunks of this series are still
          * needed. */
-        if (merge->found.n == before)
+        if (merge->gathered.n == before)
             segments_scan_at(&source->block->chunks, &source->scan, chunk->ref);
 
         struct encoded_chunk encoded = { chunk->mint, chunk->maxt, data.encoding, data.bytes };
         if (!intervals_overlap(deleted, chunk->mint, chunk->maxt))
-            chunk_list_borrow(&merge->found, &encoded);
-        else if (!chunk_without(&encoded, deleted, chunk_list_add, &merge->found, err))
+            chunk_list_borrow(&merge->gathered, &encoded);
+        else if (!chunk_without(&encoded, deleted, chunk_list_add, &merge->gathered, err))
             return false;
     }
     return true;
@@ -234,7 +236,7 @@ static bool write_series(struct merge *merge, const struct source *source, struc
 {
     const struct compact_options *options = merge->options;
     const struct chunk_list *chunks = options->rewrite ? &merge->rewritten : &merge->normalized;
-    if (!chunks_normalize_with(options->merge ? options->merge : raw_merge, &merge->found,
+    if (!chunks_normalize_with(options->merge ? options->merge : raw_merge, &merge->gathered,
                                merge->mint, merge->maxt, RAW_MERGE_LIMITS, &merge->normalized,
                                err) ||
         (options->rewrite &&
@@ -258,7 +260,7 @@ static bool merge_next(struct merge *merge, bool *more, struct err *err)
         return true;
 
     arena_reset(&merge->arena);
-    merge->found.n = 0;
+    merge->gathered.n = 0;
     merge->normalized.n = 0;
     merge->rewritten.n = 0;
     for (size_t i = 0; i < merge->sources_count; i++) {
@@ -304,7 +306,7 @@ static void merge_deinit(struct merge *merge)
     }
     mem_free(merge->sources);
     mem_free(merge->symbols);
-    chunk_list_deinit(&merge->found);
+    chunk_list_deinit(&merge->gathered);
     chunk_list_deinit(&merge->normalized);
     chunk_list_deinit(&merge->rewritten);
     arena_deinit(&merge->postings_arena);
@@ -329,7 +331,7 @@ bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks
     merge.sources = mem_alloc_array(n, sizeof *merge.sources);
     arena_init(&merge.postings_arena, ARENA_NO_LIMIT);
     arena_init(&merge.arena, ARENA_NO_LIMIT);
-    merge.found.arena = &merge.arena;
+    merge.gathered.arena = &merge.arena;
     merge.normalized.arena = &merge.arena;
     merge.rewritten.arena = &merge.arena;
 

@@ -266,7 +266,7 @@ static void read_compaction(struct json_reader *r, struct block_meta *meta)
 static void append_extra(struct buf *extra, struct str name, struct str json)
 {
     buf_c(extra, ",\n\t\"");
-    json_escape(extra, name, false);
+    json_escape(extra, name, /*html=*/false);
     buf_c(extra, "\": ");
     buf_str(extra, json);
 }
@@ -289,6 +289,7 @@ static bool split_extra(const struct block_meta *meta, struct str name, struct s
     jr_object(&r);
 
     while (jr_member(&r, &key) && jr_raw(&r, &raw)) {
+        /* The brace replaced the comma, so an offset in `text` is also valid in meta->extra. */
         found |= str_eq(key, name);
         if (str_eq(key, name))
             *json = str_of(meta->extra.p + (raw.p - text.p), raw.n);

@@ -68,6 +68,7 @@ static void close_window(struct scan *scan, size_t level)
         window->maxt <= scan->settled_maxt;
     if (window->open && finished && !window->failed && window->end - window->first >= 2) {
         scan->window = (struct planner_choice){ PLANNER_WINDOW, window->first, window->end };
+        /* From now on, only a window of a smaller range can replace this candidate. */
         scan->levels = level;
     }
     window->open = false;
@@ -132,6 +133,7 @@ struct planner_choice planner_choose(const struct planner_block *blocks, size_t 
         const struct planner_block *block = &blocks[i];
         if (options->merge_overlaps && !block->excluded)
             track_overlap(&scan, i, block->meta);
+        /* The newest block is considered only for overlaps. */
         if (i == count - 1)
             break;
 

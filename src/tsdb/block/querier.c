@@ -280,6 +280,7 @@ static bool values_visit(void *arg, struct str value, uint64_t list_at)
             return true;
     }
 
+    /* Skip the value unless its postings include one of the matching series. */
     if (walk->refs) {
         const uint8_t *list;
         size_t n;
@@ -374,7 +375,7 @@ static bool names_of_series(struct block_querier *querier, const struct matchers
     mem_free(seen);
     /* In index version 1, symbols are offsets that the bitmap may not cover, so duplicates can
      * remain. */
-    out->n = ok ? str_sort_unique(out->v, out->n, 0) : 0;
+    out->n = ok ? str_sort_unique(out->v, out->n, /*limit=*/0) : 0;
     return ok;
 }
 

@@ -37,7 +37,7 @@ static bool decode_floats(const struct encoded_chunk *chunk, int64_t mint, int64
     columns_reset(columns);
     if (!chunk_decode(chunk->encoding, chunk->bytes, mint, maxt, columns, err))
         return false;
-    rechunk_drop_deleted(columns, 0, 0, deleted);
+    rechunk_drop_deleted(columns, /*first_float=*/0, /*first_histogram=*/0, deleted);
 
     MEM_RESERVE(out->v, out->capacity, out->n + columns->n);
     for (size_t i = 0, at = out->n, n = columns->n; i < n; i++)
@@ -171,7 +171,7 @@ static bool append_histogram_sample(struct encoder *encoder, const struct raw_sa
                                     struct err *err)
 {
     struct histogram_sample h = { .t = sample->t, .h = sample->h, .fh = sample->fh };
-    enum reset_flag flag = histogram_chunk_first_flag(NULL, &h);
+    enum reset_flag flag = histogram_chunk_first_flag(/*prev=*/NULL, &h);
     if (encoder->encoding != CHUNK_NONE) {
         if (histogram_chunk_append(&encoder->histogram, &h, &flag))
             return true;
@@ -286,7 +286,7 @@ static bool reencode_run(raw_merger *merge, const struct chunk_list *in, size_t 
 
     for (size_t i = from; ok && i < to; i++) {
         one.n = 0;
-        ok = raw_decode(&in->v[i], mint, maxt, NULL, in->arena, &one, err);
+        ok = raw_decode(&in->v[i], mint, maxt, /*deleted=*/NULL, in->arena, &one, err);
         if (ok) {
             merge(&all, &one, in->arena, &merged);
             struct raw_samples previous = all;

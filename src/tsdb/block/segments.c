@@ -123,6 +123,8 @@ void segments_scan_at(const struct segments_reader *reader, struct segments_scan
 {
     uint64_t file = ref >> 32;
     uint64_t at = ref & 0xffffffffu;
+
+    /* A jump to another file, or back before the tracked range, starts a new scan. */
     if (file + 1 != scan->file || at < scan->from) {
         segments_scan_end(reader, scan);
         *scan = (struct segments_scan){
@@ -205,6 +207,7 @@ bool segments_write(struct segments_writer *writer, const struct chunk_bytes *ch
         return false;
 
     for (size_t i = 0; i < n; i++) {
+        /* A series that is larger than a whole file continues in the next one. */
         if (file_out_size(&writer->out) > SEGMENT_HEADER_BYTES &&
             file_out_size(&writer->out) + estimated_size(&chunks[i]) > writer->limit_bytes &&
             !start_next_file(writer, err))

@@ -41,6 +41,8 @@
 /* A burst of concurrent scrapes leaves many spare appenders. Only this many keep their buffers. */
 #define SPARES_WITH_BUFFERS 4
 
+/* The sample types, each with its own WAL record. INTS are integer histograms, HFLOATS are float
+ * histograms, and CUSTOM means custom buckets. */
 enum { PART_FLOATS, PART_INTS, PART_CUSTOM_INTS, PART_HFLOATS, PART_CUSTOM_HFLOATS, PARTS };
 static const enum record_type part_types[PARTS] = { RECORD_SAMPLES, RECORD_HISTOGRAMS,
                                                     RECORD_CUSTOM_HISTOGRAMS,
@@ -174,6 +176,8 @@ static void write_value(struct buf *b, uint64_t v)
     num_write_f64(b, f64_from_bits(v), 'g', -1);
 }
 
+/* Rejects a float that conflicts with the newest sample of its series. The error names both values,
+ * except that the timestamp 0 gets only the general text. The caller holds the stripe lock. */
 static enum append_status reject_duplicate(struct head_appender *appender,
                                            const struct head_series *series, int64_t t, uint64_t v)
 {
@@ -226,7 +230,9 @@ static void init_time_limits(struct head_appender *appender, int64_t t)
     load_time_limits(appender);
 }
 
-static bool in_window(const struct head_appender *appender, int64_t t)
+/* Returns whether t is within the out-of-order window. If the start of the window would underflow,
+ * every timestamp is. */
+static bool in_ooo_window(const struct head_appender *appender, int64_t t)
 {
     return appender->limits.ooo_window_ms > 0 &&
            (appender->limits.head_maxt < INT64_MIN + appender->limits.ooo_window_ms ||
@@ -250,7 +256,7 @@ static inline enum append_status check_timestamp(const struct head_appender *app
         }
     }
 
-    if (in_window(appender, t)) {
+    if (in_ooo_window(appender, t)) {
         *ooo = true;
         return in_order_only ? APPEND_OUT_OF_ORDER : APPEND_OK;
     }
@@ -261,6 +267,7 @@ static inline enum append_status check_timestamp(const struct head_appender *app
 
 /* ---- series ---- */
 
+/* Returns whether the sorted label set is non-empty and has no repeated name. */
 static bool labels_are_valid(struct labels ls)
 {
     for (size_t i = 1; i < ls.n; i++) {
@@ -270,6 +277,8 @@ static bool labels_are_valid(struct labels ls)
     return ls.n > 0;
 }
 
+/* Makes this batch write the series record to the WAL. The series is marked with the appender's
+ * number, so that its further samples in the batch do not queue it again. */
 static void queue_series_record(struct head_appender *appender, struct head_series *series,
                                 uint32_t slot)
 {
@@ -284,6 +293,8 @@ static void queue_series_record(struct head_appender *appender, struct head_seri
  * deletion becomes live again. */
 static inline struct head_series *series_by_ref(struct head *head, series_ref ref, uint32_t *slot)
 {
+    /* The upper half is the slot + 1. The lower half repeats the low bits of the series' WAL ref,
+     * which differ once the slot has been reused (see head_handle()). */
     uint32_t at = (uint32_t)(ref >> 32) - 1;
     if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT ||
         !head->segments[at / SERIES_PER_SEGMENT])
@@ -348,6 +359,8 @@ static struct head_series *resolve_series(struct head_appender *appender, series
         return NULL;
     }
 
+    /* If the series is not in the WAL yet, write its record even if another appender has queued it,
+     * because that appender may commit later than this one (A3). */
     uint16_t unlogged_by = __atomic_load_n(&series->unlogged_by, __ATOMIC_RELAXED);
     if (UNLIKELY(unlogged_by != 0 && unlogged_by != appender->number))
         queue_series_record(appender, series, *slot);
@@ -375,6 +388,8 @@ static void pack_record(struct head_appender *appender, struct str record)
     size_t from = appender->packed_bytes.n;
     struct wal_item item =
         wal_pack(record, how[appender->head->options.compression], &appender->packed_bytes);
+
+    /* wal_pack() appends nothing if it leaves the record uncompressed. */
     if (item.compression == WAL_PLAIN)
         buf_str(&appender->packed_bytes, record);
     add_packed(appender, from, item.compression);
@@ -508,13 +523,14 @@ static __attribute__((noinline)) enum append_status append_float_slow(
         struct mutex *lock = &head_stripe(appender->head, series)->lock;
         mutex_lock(lock);
         bool conflicts = series_last(series, &last) && last == t &&
-                         !series_last_equals(series, bits, NULL, NULL);
+                         !series_last_equals(series, bits, /*ih=*/NULL, /*fh=*/NULL);
         if (conflicts)
             status = reject_duplicate(appender, series, t, bits);
         mutex_unlock(lock);
         return status; /* An exact duplicate is accepted and has no effect. */
     }
 
+    /* Floats are written before histograms, so their type matters only after a histogram (A2). */
     if (UNLIKELY(appender->kinds.count > 0))
         track_sample_type(appender, slot, 1 + PART_FLOATS);
     return stage_float(appender, series, slot, t, bits);
@@ -527,6 +543,9 @@ static enum append_status head_sample(struct appender *base, series_ref *ref,
 {
     struct head_appender *appender = appender_of(base);
     uint32_t slot;
+
+    /* The first sample, and every LIMIT_CHECK_INTERVAL-th after it, takes the slow path, which
+     * checks the limit of the chunk buffer. */
     bool fast_path = appender->pending_count % LIMIT_CHECK_INTERVAL != 0 &&
                      appender->pending_count != appender->pending_capacity &&
                      t >= appender->limits.lowest && appender->kinds.count == 0;
@@ -584,7 +603,7 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
     status = check_timestamp(appender, appender->base.options.discard_out_of_order, has_last, last,
                              t, &same_time, &ooo);
     bool repeated = status == APPEND_OK && same_time;
-    bool conflicts = repeated && !series_last_equals(series, 0, h, fh);
+    bool conflicts = repeated && !series_last_equals(series, /*v=*/0, h, fh);
 
     /* Charge now and not at commit, so that the next new series of this batch sees the cost. */
     series_charge_histogram(appender->head, series, h, fh);
@@ -599,7 +618,7 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
 
     size_t part_index = histogram_part(h, fh);
 
-    /* This must come before track_sample_type(), because it clears the recorded types. */
+    /* parts_close() clears the recorded types, so it must come before track_sample_type(). */
     if (appender->parts[part_index].bytes.n > RECORD_BYTES)
         parts_close(appender);
     track_sample_type(appender, slot, 1 + part_index);
@@ -673,7 +692,7 @@ static series_ref head_find(struct appender *base, const struct labels *ls)
     bool created;
     uint32_t slot;
     const struct head_series *series =
-        head_series_get(appender_of(base)->head, *ls, 0, false, &created, &slot);
+        head_series_get(appender_of(base)->head, *ls, /*ref=*/0, /*create=*/false, &created, &slot);
     return series ? head_handle(slot, series_ref_load(series)) : 0;
 }
 
@@ -809,6 +828,8 @@ static bool write_batch_to_wal(struct head_appender *appender, struct err *err)
     return !appender->head->has_wal || wal_log(&appender->head->wal, appender->items, n, err);
 }
 
+/* Records the outcome of writing the new series to the WAL. unlogged_by is 0 after a success, or
+ * UNLOGGED_UNASSIGNED to make the next appender that uses a series try again. */
 static void mark_logged(struct head_appender *appender, uint16_t unlogged_by)
 {
     for (size_t i = 0; i < appender->new_count; i++)
@@ -1157,7 +1178,7 @@ bool head_appender(struct head *head, const struct append_options *options, stru
 {
     mutex_lock(&head->appenders.lock);
     struct head_appender *appender = head->appenders.spare;
-    uint16_t number = 0;
+    uint16_t number = 0; /* The number for a new appender. It stays 0 if all are in use. */
     if (appender) {
         head->appenders.spare = appender->next_spare;
     } else if (head->appenders.created < UNLOGGED_UNASSIGNED - 2) {

@@ -88,6 +88,7 @@ size_t exemplar_ring_count(struct exemplar_ring *ring)
     return n;
 }
 
+/* Appends the map key of a label set. The separator 0xff does not occur in UTF-8. */
 static void make_key(struct labels ls, struct buf *out)
 {
     for (size_t i = 0; i < ls.n; i++) {

@@ -44,11 +44,12 @@ struct remaining_data { /* Describes the data that remains after a pass over all
     int64_t mint;
 
     /* A series has only out-of-order data, so the head's time range must not change. */
-    bool blocked;
+    bool has_ooo_only_series;
     uint32_t lowest_file;
     uint64_t chunks;
 };
 
+/* Keeps the chunks_head file of a chunk in use. Its number is the upper half of the reference. */
 static void track_file(struct remaining_data *remaining, uint64_t ref)
 {
     uint32_t file = (uint32_t)(ref >> 32);
@@ -106,7 +107,7 @@ static void track_remaining(const struct head_series *series, struct remaining_d
 {
     int64_t mint = series_mint(series);
     if (mint == INT64_MAX)
-        remaining->blocked = true;
+        remaining->has_ooo_only_series = true;
     else if (mint < remaining->mint)
         remaining->mint = mint;
     for (size_t i = 0; i < series->full_count; i++)
@@ -163,7 +164,7 @@ static void truncate_all_series(struct head *head, int64_t mint, struct remainin
  * may write. */
 static void advance_head_start(struct head *head, const struct remaining_data *remaining)
 {
-    if (remaining->blocked || remaining->mint <= time_load(&head->mint))
+    if (remaining->has_ooo_only_series || remaining->mint <= time_load(&head->mint))
         return;
     int64_t lowest = head_lowest(head);
     int64_t to = min_i64(remaining->mint, lowest);
@@ -242,6 +243,7 @@ static void remove_series_batch(struct head *head, const uint32_t *slots, size_t
         bool is_removed = !has_data(series) &&
                           atomic_compare_exchange_strong(&series->state, &expected, SERIES_DEAD);
         ASSERT(expected != SERIES_DEAD); /* A series is on the list only once (G2). */
+        /* The series has received data since it was marked, so withdraw the mark. */
         if (!is_removed && expected == SERIES_PENDING_DELETION)
             atomic_store(&series->state, SERIES_LIVE);
         mutex_unlock(lock);
@@ -345,6 +347,7 @@ static void free_garbage(struct head *head)
         mem_free(garbage);
     }
 
+    /* Dropped files are not tracked by epoch, so they are closed only when no garbage remains. */
     if (!waiting)
         mapper_free_dropped(&head->mapper);
 }
@@ -368,6 +371,9 @@ struct checkpoint_filter {
     bool rewrite;
 };
 
+/* Returns whether a checkpoint copies the records of a series from the WAL. It does so for a live
+ * series, unless that is written from memory instead. A removed series is kept while remote write
+ * has not read its samples, or while the WAL may still have some (G4). */
 static bool keep_series(void *arg, uint64_t ref)
 {
     const struct checkpoint_filter *filter = arg;
@@ -375,6 +381,8 @@ static bool keep_series(void *arg, uint64_t ref)
         return !filter->rewrite;
     if (map64_get(filter->unsent, ref))
         return true;
+
+    /* A rewrite loses the order of series records and removals; see wal_has_removals. */
     if (filter->rewrite && filter->head->wal_has_removals)
         return false;
     void *until = map64_get(&filter->head->gc.kept_refs, ref);
@@ -466,7 +474,7 @@ bool head_plan_wal_truncation(struct head *head, struct wal_truncation *truncati
     *truncation = (struct wal_truncation){ 0 };
     if (!head->has_wal ||
         !wal_segments_list(head->fs, buf_view(&head->wal.dir.text), &segments, err))
-        return !head->has_wal;
+        return !head->has_wal; /* Without a WAL, the empty plan is a success. */
 
     int64_t first = segments.n ? segments.v[0] : 0;
     int64_t last = segments.n ? (int64_t)segments.v[segments.n - 1] - 1 : -1;

@@ -99,6 +99,7 @@ void head_deinit(struct head *head)
     for (uint32_t slot = 0, n = head_slots(head); slot < n; slot++) {
         struct head_series *series = head_at(head, slot);
         series_extra_free(series->extra);
+        /* Large arrays come from the heap. The others are freed with the slabs of the pool. */
         if (series->full_capacity * sizeof *series->full > POOL_BLOCK_MAX)
             head_pool_free(&head->pool, series->full, series->full_capacity * sizeof *series->full);
         if (series->labels_count * sizeof *series->labels > POOL_BLOCK_MAX)
@@ -118,11 +119,13 @@ void head_deinit(struct head *head)
     if (head->has_wbl)
         wal_close(&head->wbl);
     wal_times_deinit(&head->checkpoint_times);
-    if (head->mapper.fs)
+    if (head->mapper.fs) /* It is NULL unless the mapper is open. */
         mapper_close(&head->mapper);
 
     head_appenders_free(head);
     exemplar_ring_free(head->exemplars);
+
+    /* The segments of one huge page share an allocation; see add_segment(). */
     for (size_t i = 0; i < SERIES_SEGMENTS; i += SEGMENTS_PER_HUGE)
         mem_free(head->segments[i]);
     for (size_t i = 0; i < STRIPES; i++) {
@@ -346,6 +349,8 @@ struct head_series *head_series_get(struct head *head, struct labels ls, uint64_
     return series;
 }
 
+/* Returns the source to which the budget charges a new series. Scrapes and rules identify
+ * themselves. For remote write and OTLP, the source is a hash of the job and instance labels. */
 static struct series_origin origin_of(const struct append_options *options, struct labels ls)
 {
     if (options->source)
@@ -385,7 +390,7 @@ struct head_series *head_series_admit(struct head *head, struct labels ls,
         const bool is_retried = verdict == MEMORY_WAIT && origin.class == MEMORY_RECEIVED_SERIES;
         *status = is_retried ? APPEND_MEMORY_BUSY : APPEND_SERIES_CAPPED;
     } else if (!series) {
-        series = create_series(head, ls, hash, 0, slot);
+        series = create_series(head, ls, hash, /*ref=*/0, slot);
         if (series)
             series_budget_charge(&head->budget, origin.source,
                                  series_charged_bytes(series) + head->index.bytes - index_bytes);

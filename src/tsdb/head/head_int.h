@@ -678,6 +678,8 @@ struct wal_truncation {
     struct map64 keep;   /* Series refs to keep even if the head has dropped them. */
     bool rewrite;        /* The segments are corrupt, so the checkpoint is written from memory. */
 };
+
+/* Returns whether there is nothing to do. An ordinary truncation needs at least two segments. */
 static inline bool wal_truncation_is_empty(const struct wal_truncation *truncation)
 {
     return !truncation->rewrite && truncation->upto <= truncation->first;
@@ -723,7 +725,7 @@ void head_collect_ooo(struct head *head);
 /* ---- wal_watch.c ---- */
 
 /* Checks whether the files of the head are unchanged, and repairs chunks_head and the WBL. Returns
- * true if the WAL must be rewritten; the caller then carries out *cut. It is called by every
+ * true if the WAL must be rewritten; the caller then carries out *truncation. Called by every
  * maintenance run, and once more at shutdown after the last append. */
 bool head_watch_files(struct head *head, enum wal_check how, struct wal_truncation *truncation);
 

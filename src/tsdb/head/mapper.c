@@ -402,6 +402,8 @@ uint64_t mapper_write(struct mapper *mapper, const struct mapped_chunk *chunk, s
     atomic_store_explicit(&mapper->pending_bytes, pending->n, memory_order_relaxed);
 
     if (pending->n >= MAPPER_BUFFER_BYTES) {
+        /* While writes fail, retry only once per RETRY_SKIP chunks. A file that could not be
+         * created has no handle yet and is left to mapper_flush(). */
         if (mapper->stalled && mapper->chunks_until_retry > 0)
             mapper->chunks_until_retry--;
         else if (file->file)
@@ -456,6 +458,7 @@ bool mapper_watch(struct mapper *mapper)
 
         struct str path = FILE_PATH(mapper, file.number);
         if (mapper->fs->stat(mapper->fs, path, &st, &err)) {
+            /* The file is either intact or was replaced by the marker in an earlier call. */
             if (st.size_bytes >= file.size || st.size_bytes == sizeof mark)
                 continue;
             truncated = true;
@@ -571,12 +574,14 @@ bool mapper_read(struct mapper *mapper, uint64_t ref, struct buf *scratch, uint8
                                mapper->pending.n - (size_t)(at - file->size), encoding, bytes,
                                &need, err);
         buf_reset(scratch);
+        /* Copy the chunk, because `pending` can change once the lock is released. */
         if (ok) {
             buf_str(scratch, *bytes);
             *bytes = buf_view(scratch);
         }
     } else if (file->finished && !file->map.p) {
         struct err ignored;
+        /* If the file cannot be mapped, read_file() is used below. */
         if (!map_file(mapper, file, &ignored))
             file->map = (struct fs_map){ 0 };
     }

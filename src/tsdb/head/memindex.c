@@ -65,6 +65,7 @@ static void id_list_push(struct id_list *list, uint32_t id)
     } else if (last != words[end - 1]) { /* The list ends with a run. */
         words[end - 2] = id;
     } else {
+        /* The single id becomes a run, which is stored as its last id followed by its first. */
         words[end - 1] = id;
         push_word(list, last);
     }
@@ -221,6 +222,7 @@ static void table_remove(struct memindex *index, uint32_t hash, uint32_t slot)
     index->table_count--;
 }
 
+/* Records the series of a new id. `slot` is the series slot + 1, because 0 means removed. */
 static void page_set(struct memindex *index, uint32_t id, uint32_t slot)
 {
     size_t page = id / MEMINDEX_PAGE_IDS;
@@ -248,6 +250,8 @@ static void page_clear(struct memindex *index, uint32_t id)
     ASSERT(index->page_used[page] > 0);
     index->pages[page][id % MEMINDEX_PAGE_IDS] = 0;
     index->page_used[page]--;
+
+    /* Free an empty page, unless the next id will be stored in it. */
     if (index->page_used[page] == 0 && page != index->next_id / MEMINDEX_PAGE_IDS) {
         mem_free(index->pages[page]);
         index->pages[page] = NULL;
@@ -350,6 +354,7 @@ void memindex_release_numbers(struct memindex *index, const pair_id *numbers, si
     }
 }
 
+/* Returns the entry of a label pair, and creates it if necessary. */
 static struct index_entry *entry_get(struct memindex *index, sym name, sym value)
 {
     struct index_entry *entry = map64_get(&index->entries, pair_key(name, value));

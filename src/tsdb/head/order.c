@@ -103,6 +103,8 @@ static void sort_part(const struct head *head, struct rng *rng, struct part part
         struct part parts[3];
         size_t largest = 0;
         partition(head, part, part.v[rng_below(rng, part.n)].label, parts);
+        /* The series that equal the pivot continue with their next label. If none has one, they
+         * need no further sorting. */
         if (parts[1].n > 1 && !load_labels(head, parts[1]))
             parts[1].n = 0;
 

@@ -55,7 +55,7 @@ static void join_unflushed_times(struct head *head, struct head_series *series, 
 static void map_open_chunk(struct head *head, struct head_series *series, void *arg)
 {
     uint64_t *highest_ref = arg;
-    series_map_ooo(head, series, NULL);
+    series_map_ooo(head, series, /*markers=*/NULL);
     for (size_t i = 0; i < series->extra->ooo_chunks_count; i++)
         if (series->extra->ooo_chunks[i].ref > *highest_ref)
             *highest_ref = series->extra->ooo_chunks[i].ref;

@@ -29,7 +29,7 @@ struct head_view {
     struct series base;
     struct head_querier *querier;
     uint32_t slot;
-    bool repeats;
+    bool repeats; /* A copy of head_set.repeats. */
 
     /* Set if only the newest sample in the range is needed and it is already in these fields. */
     bool has_newest;
@@ -122,7 +122,7 @@ static bool read_in_order(struct head_querier *querier, const struct series_view
 }
 
 /* Merges the out-of-order samples into those that `out` has from the indexes first_run (floats) and
- * hn0 (histograms) onward. */
+ * first_h_run (histograms) onward. */
 static bool read_ooo(struct head_querier *querier, const struct series_view *view, size_t first_run,
                      size_t first_h_run, int64_t mint, int64_t maxt, struct columns *out,
                      struct err *err)
@@ -155,6 +155,7 @@ static bool read_ooo(struct head_querier *querier, const struct series_view *vie
             float_histogram_from_int(columns_arena(out), sample->h, h);
         else
             float_histogram_copy(columns_arena(out), sample->fh, h);
+        /* After the merge, the sample may follow another one than its hint refers to. */
         if (h->hint != RESET_GAUGE)
             h->hint = RESET_UNKNOWN;
         columns_push_histogram(out, sample->t, h);
@@ -241,7 +242,8 @@ static bool visit_full_hidden(struct head_querier *querier, const struct series_
         struct encoded_chunk chunk = { 0 };
         ok = mapper_read(&querier->head->mapper, view->full[i].ref, &querier->bytes,
                          &chunk.encoding, &chunk.bytes, err) &&
-             raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, &querier->scratch, &all, err);
+             raw_decode(&chunk, INT64_MIN, INT64_MAX, /*deleted=*/NULL, &querier->scratch, &all,
+                        err);
     }
 
     const size_t visible = all.n > view->hidden ? all.n - view->hidden : 0;
@@ -283,7 +285,7 @@ static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_v
     for (size_t i = 0; ok && i < view.ooo_count; i++)
         if (view.ooo[i].ref > series->querier->ooo_watermark)
             ok = visit_mapped(series->querier, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt,
-                              NULL, visit, arg, err);
+                              /*deleted=*/NULL, visit, arg, err);
     struct raw_samples open = { .v = view.ooo_open, .n = view.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
@@ -437,6 +439,7 @@ bool head_matching(struct head *head, const struct matchers *matchers, uint32_t 
     for (bool more = postings_seek(postings, first_id); more && postings->at < end_id;
          more = postings_next(postings)) {
         uint32_t slot = memindex_slot(&head->index, postings->at);
+        /* The result is slot + 1, or 0 for a removed series that is still in the postings. */
         if (slot)
             (*slots)[(*n)++] = slot - 1;
     }
@@ -479,15 +482,18 @@ static bool head_select(struct querier *base, const struct matchers *matchers,
                               .newest = hints && hints->newest };
 
     rwlock_read_lock(&querier->head->index_lock);
-    bool known = select_cache_get(querier->head, matchers, base->arena, &set->slots, &set->n);
+    bool seen_before = select_cache_get(querier->head, matchers, base->arena, &set->slots, &set->n);
     const uint32_t end_id = querier->head->index.next_id;
-    bool ok =
-        known || head_matching(querier->head, matchers, 0, base->arena, &set->slots, &set->n, err);
-    if (ok && !known && !(hints && hints->unsorted)) {
+    bool ok = seen_before || head_matching(querier->head, matchers, /*first_id=*/0, base->arena,
+                                           &set->slots, &set->n, err);
+    if (ok && !seen_before && !(hints && hints->unsorted)) {
         head_sort(querier->head, set->slots, set->n);
-        known = select_cache_put(querier->head, matchers, end_id, set->slots, set->n);
+        seen_before = select_cache_put(querier->head, matchers, end_id, set->slots, set->n);
     }
-    set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
+
+    /* An instant query with a range selector that was seen before is typical of a rule. It will
+     * probably run again, so its series get bookmarks (recent_int.h). */
+    set->repeats = seen_before && hints && hints->step_ms == 0 && hints->range_ms > 0;
     rwlock_read_unlock(&querier->head->index_lock);
     *out = &set->base;
     return ok;
@@ -579,7 +585,7 @@ static bool gather_syms(struct head_querier *querier, const struct matchers *mat
     *symbols = NULL;
     *n = 0;
 
-    if (!head_matching(head, matchers, 0, querier->base.arena, &slots, &slots_n, err))
+    if (!head_matching(head, matchers, /*first_id=*/0, querier->base.arena, &slots, &slots_n, err))
         return false;
     for (size_t i = 0; i < slots_n; i++) {
         const struct head_series *series = head_at(head, slots[i]);
@@ -635,7 +641,7 @@ static bool head_label_names(struct querier *base, const struct matchers *matche
 
     rwlock_read_lock(&querier->head->index_lock);
     if (matchers && matchers->n) {
-        ok = gather_syms(querier, matchers, (struct str){ 0 }, &symbols, &n, err);
+        ok = gather_syms(querier, matchers, /*name=*/(struct str){ 0 }, &symbols, &n, err);
     } else {
         const struct name_entry *label;
         symbols = mem_alloc_array(querier->head->index.names.count, sizeof *symbols);
@@ -662,7 +668,8 @@ static bool head_querier_metadata(struct querier *base, struct labels labels,
     struct head_querier *querier = querier_of(base);
     bool created, found = false;
     uint32_t slot;
-    struct head_series *series = head_series_get(querier->head, labels, 0, false, &created, &slot);
+    struct head_series *series =
+        head_series_get(querier->head, labels, /*ref=*/0, /*create=*/false, &created, &slot);
     if (!series)
         return false;
 

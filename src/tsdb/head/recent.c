@@ -179,6 +179,8 @@ bool recent_read(struct head *head, uint32_t slot, const struct isolation_user *
     mutex_lock(lock);
     const struct head_chunk *last =
         series->full_count ? &series->full[series->full_count - 1] : NULL;
+
+    /* The range may reach back into the last full chunk, but not beyond its start. */
     const bool needs_full = last && mint < series->chunk_mint && mint <= last->mint + last->span;
     if (!is_suitable(head, series, slot, reader) || (needs_full && mint < last->mint)) {
         mutex_unlock(lock);

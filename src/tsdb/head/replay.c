@@ -122,6 +122,7 @@ static uint32_t ref_slot(const struct replay *replay, uint64_t ref)
                                      : 0;
 }
 
+/* Remembers a ref that no series in the head uses, so that checkpoints keep its series record. */
 static void keep_old_ref(struct replay *replay, uint64_t ref)
 {
     MEM_RESERVE(replay->old_refs, replay->old_refs_capacity, replay->old_refs_count + 1);
@@ -189,6 +190,8 @@ static bool removes_series(const struct record_tombstone *tombstone)
     return tombstone->interval.mint == INT64_MIN && tombstone->interval.maxt == INT64_MAX;
 }
 
+/* Marks the series of a sample that is not in a block. All WBL samples count, because out-of-order
+ * samples can be older than the end of the blocks. */
 static void survey_sample(struct replay *replay, uint64_t ref, int64_t t)
 {
     if (!replay->in_wbl && t < replay->min_valid)
@@ -308,7 +311,7 @@ static bool load_chunks(struct replay *replay, struct err *err)
         struct err again = { 0 };
         if (!mapper_walk(&replay->head->mapper, remember_chunk, replay, &bad, &again)) {
             found_free(replay);
-            return remove_chunk_files(replay, 0, err);
+            return remove_chunk_files(replay, /*from=*/0, err);
         }
     }
 
@@ -316,7 +319,7 @@ static bool load_chunks(struct replay *replay, struct err *err)
         log_error("Failed to load head chunk files",
                   LOG_CSTR("err", "out of sequence m-mapped chunk"));
         found_free(replay);
-        return remove_chunk_files(replay, 0, err);
+        return remove_chunk_files(replay, /*from=*/0, err);
     }
     return true;
 }
@@ -403,8 +406,8 @@ static void replay_series(struct replay *replay)
 
         bool created;
         uint32_t slot;
-        struct head_series *series =
-            head_series_get(replay->head, item->labels, item->ref, true, &created, &slot);
+        struct head_series *series = head_series_get(replay->head, item->labels, item->ref,
+                                                     /*create=*/true, &created, &slot);
         if (!series)
             continue; /* The series limit was reached. Its samples are counted as unknown. */
 
@@ -416,6 +419,7 @@ static void replay_series(struct replay *replay)
         if (!ref_is_known)
             ref_put(replay, item->ref, slot);
 
+        /* A worker may still be appending to an existing series, which is modified below. */
         if (!created)
             replay_workers_flush_series(replay->workers, slot);
 
@@ -471,7 +475,8 @@ static void replay_histograms(struct replay *replay)
         }
         replay_workers_flush_series(replay->workers, slot);
         if (item->t >= replay->min_valid &&
-            series_append_histogram(replay->head, series, slot, item->t, item->h, item->fh, 0))
+            series_append_histogram(replay->head, series, slot, item->t, item->h, item->fh,
+                                    /*commit=*/0))
             wal_bounds_add(&replay->seen, item->t);
     }
 }
@@ -538,7 +543,7 @@ static void replay_ooo(struct replay *replay, uint64_t ref, const struct raw_sam
     struct head_series *series = series_of(replay, ref, &slot);
     if (!series)
         replay->unknown.samples++;
-    else if (series_append_ooo(replay->head, series, sample, NULL))
+    else if (series_append_ooo(replay->head, series, sample, /*markers=*/NULL))
         wal_bounds_add(&replay->seen_ooo, sample->t);
 }
 
@@ -555,7 +560,8 @@ static void drop_mapped(struct replay *replay, struct raw_samples *ooo, uint64_t
 
     if (!mapper_read(&replay->head->mapper, chunk_ref, &replay->marked_chunk, &chunk.encoding,
                      &chunk.bytes, &ignored) ||
-        !raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, &replay->record.arena, mapped, &ignored))
+        !raw_decode(&chunk, INT64_MIN, INT64_MAX, /*deleted=*/NULL, &replay->record.arena, mapped,
+                    &ignored))
         return;
 
     size_t kept = 0;
@@ -726,6 +732,8 @@ static bool replay_segments(struct replay *replay, struct str dir, uint32_t firs
         uint64_t before = reader.record_end;
         uint32_t segment = reader.segment;
         ok = wal_reader_next(&reader, &bytes, &got, &cause);
+        /* The segments of a checkpoint have their own numbers, which are not reported as
+         * progress. */
         if (reader.segment != segment && times != &replay->head->checkpoint_times)
             report_progress(replay, reader.segment);
 
@@ -735,6 +743,7 @@ static bool replay_segments(struct replay *replay, struct str dir, uint32_t firs
 
         if (ok && got && !record_decode(&replay->record, bytes, &cause)) {
             ok = false;
+            /* Move back before the malformed record, so that the repair removes it. */
             reader.record_end = segment == reader.segment ? before : 0;
             err_wrap(&cause, "corruption in segment %u", reader.segment);
         }
@@ -752,7 +761,8 @@ static bool replay_segments(struct replay *replay, struct str dir, uint32_t firs
     }
 
     if (!ok && cause.code == ERR_CORRUPT) {
-        *corruption = (struct corruption){ true, reader.segment, reader.record_end, cause };
+        *corruption =
+            (struct corruption){ /*found=*/true, reader.segment, reader.record_end, cause };
         ok = true;
     } else if (!ok) {
         *err = cause;
@@ -769,9 +779,10 @@ static bool replay_checkpoint(struct replay *replay, struct str wal_dir, uint32_
     struct str dir = CHECKPOINT_PATH(wal_dir, number);
     bool ok = wal_segments_list(replay->head->fs, dir, &segments, err);
     if (ok && segments.n)
-        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], 0,
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], /*offset=*/0,
                              &replay->head->checkpoint_times, &corruption, err);
     if (ok && corruption.found)
+        /* A checkpoint cannot be repaired (R3). Both calls return false. */
         ok = err_copy(err, &corruption.err) || err_wrap(err, "backfill checkpoint");
     wal_segments_deinit(&segments);
     return ok;
@@ -850,8 +861,8 @@ static bool replay_wbl(struct replay *replay, struct err *err)
 
     bool ok = wal_segments_list(head->fs, dir, &segments, err);
     if (ok && segments.n)
-        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], 0, &unused,
-                             &corruption, err);
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], /*offset=*/0,
+                             &unused, &corruption, err);
     wal_times_deinit(&unused);
     if (ok && corruption.found)
         ok = repair(replay, dir, &corruption, &head->stats.wbl_corruptions, err);
@@ -955,7 +966,7 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
     struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&head->dir.text)));
     bool ok = mapper_open(&head->mapper, head->fs, dir, head->options.read_only, err);
     if (!ok)
-        head->mapper.fs = NULL;
+        head->mapper.fs = NULL; /* The mapper is not open, so head_deinit() must skip it. */
     head->opening = true;
     head->replay_start = min_valid;
 
@@ -965,7 +976,7 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
      * snapshot cannot be used. A snapshot also cannot be loaded in part. */
     if (ok && !replay.removed_chunks && !filter && !survey)
         ok = head_snapshot_load(head, &replay, &loaded, &from, err);
-    head->wal_has_removals = loaded; /* The part before the snapshot is not read. */
+    head->wal_has_removals = loaded; /* The unread WAL before a snapshot may have some. */
     ok = ok && replay_wal(&replay, loaded ? &from : NULL, err) && replay_wbl(&replay, err) &&
          open_logs(&replay, err);
     struct err rewrite_err = { 0 };
@@ -978,6 +989,8 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
     if (ok) {
         report_unknown(&replay);
         finish_replay(&replay);
+        /* Collect the series that have no data left. This is needed even without blocks, but
+         * INT64_MIN would mean that no truncation is pending. */
         head_truncate(head, min_valid == INT64_MIN ? INT64_MIN + 1 : min_valid);
         head_collect(head);
     }
@@ -998,7 +1011,7 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
 bool head_replay(struct head *head, int64_t min_valid, const struct replay_filter *filter,
                  struct err *err)
 {
-    return replay_files(head, min_valid, filter, NULL, err);
+    return replay_files(head, min_valid, filter, /*survey=*/NULL, err);
 }
 
 bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *survey,
@@ -1006,5 +1019,5 @@ bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *sur
 {
     ASSERT(head->options.read_only);
     *survey = (struct replay_survey){ .times = WAL_BOUNDS_NONE };
-    return replay_files(head, min_valid, NULL, survey, err);
+    return replay_files(head, min_valid, /*filter=*/NULL, survey, err);
 }

@@ -57,7 +57,7 @@ struct replay_workers {
     bool ending;
     struct worker workers[THREADS_MAX];
     unsigned threads;
-    struct worker own; /* Collects the time range when the calling thread applies the batches. */
+    struct worker calling_thread; /* Collects the time range if there are no workers. */
 };
 
 /* ---- applying ---- */
@@ -78,7 +78,7 @@ static void apply_batch(struct head *head, const struct batch *batch, struct wor
             __builtin_prefetch(&segment[batch->v[i + 2 * PREFETCH].index], 1);
         if (i + PREFETCH < batch->n)
             series_prefetch(&segment[batch->v[i + PREFETCH].index]);
-        if (series_append_float(head, series, slot, t, sample->v, 0))
+        if (series_append_float(head, series, slot, t, sample->v, /*commit=*/0))
             wal_bounds_add(&times, t);
     }
     worker->times = times;
@@ -132,7 +132,7 @@ static void dispatch_batch(struct replay_workers *pool, uint32_t segment)
     pool->buffers[segment].batch = NULL;
 
     if (pool->threads == 0) {
-        apply_batch(pool->head, batch, &pool->own);
+        apply_batch(pool->head, batch, &pool->calling_thread);
         batch->next = pool->spare;
         pool->spare = batch;
         return;
@@ -178,6 +178,8 @@ static void reserve_buffers(struct replay_workers *pool, uint32_t segment)
 {
     size_t n = mem_grow(pool->buffers_count, (size_t)segment + 1);
     pool->buffers = mem_realloc_array(pool->buffers, n, sizeof *pool->buffers);
+
+    /* Stagger the sizes of the first batches, so that the buffers do not fill up together (T2). */
     for (size_t i = pool->buffers_count; i < n; i++)
         pool->buffers[i] =
             (struct replay_buffer){ NULL, BATCH / PHASES * (1 + (uint32_t)i % PHASES) };
@@ -233,7 +235,7 @@ struct replay_workers *replay_workers_start(struct head *head, unsigned threads)
     struct err ignored;
     pool->head = head;
     mutex_init(&pool->lock);
-    worker_init(pool, &pool->own);
+    worker_init(pool, &pool->calling_thread);
 
     threads = min_u32(threads, THREADS_MAX);
     for (unsigned i = 0; i < threads; i++) {
@@ -261,7 +263,7 @@ void replay_workers_finish(struct replay_workers *pool, struct wal_bounds *times
         cond_broadcast(&pool->workers[i].changed);
     mutex_unlock(&pool->lock);
 
-    wal_bounds_join(times, pool->own.times);
+    wal_bounds_join(times, pool->calling_thread.times);
     for (unsigned i = 0; i < pool->threads; i++) {
         struct worker *worker = &pool->workers[i];
         thread_join(&worker->thread);
@@ -274,7 +276,7 @@ void replay_workers_finish(struct replay_workers *pool, struct wal_bounds *times
         next = batch->next;
         mem_free(batch);
     }
-    cond_deinit(&pool->own.changed);
+    cond_deinit(&pool->calling_thread.changed);
     mutex_deinit(&pool->lock);
     mem_free(pool->buffers);
     mem_free(pool);

@@ -24,6 +24,7 @@ static void flush_record(struct rewriter *rewriter)
 {
     if (rewriter->ok && rewriter->record.n > 1) {
         struct wal_item item = wal_pack(buf_view(&rewriter->record), WAL_SNAPPY, &rewriter->packed);
+        /* wal_log() succeeds even if it only buffers the record, so check for a failed write. */
         rewriter->ok =
             wal_log(rewriter->out, &item, 1, rewriter->err) &&
             (!atomic_load(&rewriter->out->is_stalled) || wal_flush(rewriter->out, rewriter->err));
@@ -41,6 +42,7 @@ static void write_samples(struct rewriter *rewriter, uint64_t ref,
         const struct raw_sample *sample = &samples->v[i];
         enum record_type type = head_record_type(sample);
 
+        /* A record holds samples of one type, which its first byte states. */
         if (i == 0 || (uint8_t)rewriter->record.p[0] != type) {
             flush_record(rewriter);
             base_t = sample->t;
@@ -59,7 +61,7 @@ static void write_samples(struct rewriter *rewriter, uint64_t ref,
 static void write_chunk(struct rewriter *rewriter, uint64_t ref, const struct encoded_chunk *chunk)
 {
     rewriter->samples.n = 0;
-    rewriter->ok = rewriter->ok && raw_decode(chunk, rewriter->mint, INT64_MAX, NULL,
+    rewriter->ok = rewriter->ok && raw_decode(chunk, rewriter->mint, INT64_MAX, /*deleted=*/NULL,
                                               &rewriter->arena, &rewriter->samples, rewriter->err);
     write_samples(rewriter, ref, &rewriter->samples);
 }
@@ -84,8 +86,8 @@ static void write_series(struct rewriter *rewriter, struct head_series *series, 
                        series_labels(rewriter->head, series, &rewriter->arena));
     rwlock_read_unlock(&rewriter->head->index_lock);
 
-    const struct series_view view =
-        series_get_view(rewriter->head, series, slot, NULL, INT64_MIN, INT64_MAX, &rewriter->arena);
+    const struct series_view view = series_get_view(rewriter->head, series, slot, /*reader=*/NULL,
+                                                    INT64_MIN, INT64_MAX, &rewriter->arena);
     flush_record(rewriter);
 
     for (size_t i = 0; i < view.full_count; i++)
@@ -136,7 +138,7 @@ static void write_exemplar(void *arg, struct labels labels, const struct exempla
     bool created;
     uint32_t slot;
     const struct head_series *series =
-        head_series_get(rewriter->head, labels, 0, false, &created, &slot);
+        head_series_get(rewriter->head, labels, /*ref=*/0, /*create=*/false, &created, &slot);
     if (!series || exemplar->t < rewriter->mint)
         return;
     record_samples_begin(&rewriter->record, RECORD_EXEMPLARS, series->ref, exemplar->t);

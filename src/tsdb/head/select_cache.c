@@ -58,6 +58,7 @@ static const struct head_series *series_of(struct head *head, uint32_t id)
     return slot ? head_at(head, slot - 1) : NULL;
 }
 
+/* Inserts a series into an entry at its position in label order. */
 static void insert(struct head *head, struct selection *entry, uint32_t id)
 {
     const struct head_series *series = series_of(head, id);
@@ -250,6 +251,7 @@ bool select_cache_put(struct head *head, const struct matchers *matchers, uint32
     if (cache->seen.count > SELECT_CACHE_SEEN_MAX)
         map64_reset(&cache->seen);
 
+    /* One result may take at most a quarter of the cache. */
     if (seen_before && n <= SELECT_CACHE_IDS_MAX / 4) {
         if (cache->ids + n > SELECT_CACHE_IDS_MAX ||
             cache->text_bytes > SELECT_CACHE_TEXT_BYTES_MAX ||

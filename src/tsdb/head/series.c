@@ -99,7 +99,7 @@ void series_copy_open(const struct head_series *series, void *out)
 {
     ASSERT((series->open == OPEN_FLOAT) == (series->bytes != NULL));
     if (series->open == OPEN_FLOAT) {
-        chunk_buffer_copy(series->bytes, 0, xor_bytes(&series->floats), out);
+        chunk_buffer_copy(series->bytes, /*from=*/0, xor_bytes(&series->floats), out);
 
         /* The sample count in the header is not updated while the chunk grows. */
         put_be16(out, series->floats.n);
@@ -230,6 +230,7 @@ static __attribute__((noinline)) bool append_float_slow(struct head *head,
                                                         struct head_series *series, uint32_t slot,
                                                         int64_t t, uint64_t v, uint32_t commit)
 {
+    /* A stale marker that follows a histogram is stored as a histogram of the same type. */
     if (v == STALE_NAN_BITS && series->open == OPEN_HISTOGRAM) {
         const struct int_histogram ih = { .sum = f64_from_bits(v) };
         const struct float_histogram fh = { .sum = f64_from_bits(v) };
@@ -243,7 +244,7 @@ static __attribute__((noinline)) bool append_float_slow(struct head *head,
 
     if (series->open == OPEN_FLOAT) {
         if (series->floats.n == SAMPLES_PER_CHUNK / 4)
-            balance_chunk_end(series, 4);
+            balance_chunk_end(series, /*growth=*/4);
         if (series_floats_are_full(series, t))
             series_cut(head, series);
     } else if (series->open == OPEN_HISTOGRAM) {
@@ -262,7 +263,8 @@ static __attribute__((noinline)) bool append_float_slow(struct head *head,
     size_t length = xor_bytes(&encoder);
     if (length == 0) { /* A new chunk starts with two bytes for the sample count. */
         length = 2;
-        chunk_buffer_write(&head->pool, &series->bytes, 0, 0, (const uint8_t[2]){ 0 }, length);
+        chunk_buffer_write(&head->pool, &series->bytes, /*length=*/0, /*at=*/0,
+                           (const uint8_t[2]){ 0 }, length);
     }
     xor_append(&encoder, series->bytes->bytes[piece_offset(length - 1)], t, v, &step);
     chunk_buffer_write(&head->pool, &series->bytes, length, step.at, step.bytes, step.n);
@@ -343,7 +345,7 @@ bool series_append_histogram(struct head *head, struct head_series *series, uint
         histogram_chunk_start(&extra->histogram, &sample, flag);
     }
 
-    series_set_last(series, t, 0);
+    series_set_last(series, t, /*v=*/0);
     set_open(series, OPEN_HISTOGRAM);
     series_record_commit(head, series, slot, commit);
     return true;
@@ -451,6 +453,8 @@ bool series_append_ooo(struct head *head, struct head_series *series,
         return false;
 
     const struct raw_sample copy = copy_sample(*sample, &extra->ooo_memory);
+
+    /* The push only grows the array. The sample then goes to its position in time order. */
     raw_samples_push(&extra->ooo, &copy);
     memmove(extra->ooo.v + at + 1, extra->ooo.v + at, (extra->ooo.n - 1 - at) * sizeof copy);
     extra->ooo.v[at] = copy;
@@ -483,6 +487,7 @@ static uint32_t visible_total(struct head *head, const struct head_series *serie
     const struct stripe *stripe = head_stripe(head, series);
     for (size_t i = 0; i < stripe->old_count; i++) {
         const struct old_commit *old = &stripe->old[i];
+        /* The counts wrap around, so they are compared by their difference. */
         if (old->slot == slot && !isolation_visible(reader, old->commit) &&
             (int32_t)(old->before - visible) < 0)
             visible = old->before;

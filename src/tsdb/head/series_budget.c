@@ -4,8 +4,8 @@
  * The estimated size of a series includes room for one entry. */
 #include "tsdb/head/series_budget_int.h"
 
-#define GROWTH_BYTES_MIN 1024
-#define REJECTED         ((uintptr_t)1)
+#define GROWTH_BYTES_MIN 1024           /* A source with less growth is forgotten. */
+#define REJECTED         ((uintptr_t)1) /* The low bit of a value in series_budget.growth. */
 
 void series_budget_deinit(struct series_budget *budget)
 {
@@ -24,13 +24,15 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
     /* Replay needs another eighth for staged samples. */
     const struct memory_usage estimate = { .limit_bytes = memory_limit_bytes(budget->memory),
                                            .used_bytes = head_bytes + head_bytes / 8 };
-    enum memory_verdict verdict = memory_decide(origin.class, growth_bytes, 0, estimate);
+    enum memory_verdict verdict =
+        memory_decide(origin.class, growth_bytes, /*more_bytes=*/0, estimate);
 
-    /* The head keeps the memory of removed series for new ones, so it is measured although it is
-     * free. Above the head's previous size, the last series is added to the use, now that its size
-     * is known. */
+    /* Now check the measured use. Below its peak size, the head reuses the memory of removed
+     * series, which the measurement already includes, so only the more lenient limit for rules
+     * applies. At the peak, the head grows. The size of a series is known only after its creation,
+     * so the previous series is charged here. */
     if (verdict == MEMORY_GRANT && head_bytes < budget->head_bytes_peak) {
-        verdict = memory_admit(budget->memory, MEMORY_RULES, growth_bytes, 0);
+        verdict = memory_admit(budget->memory, MEMORY_RULES, growth_bytes, /*more_bytes=*/0);
     } else if (verdict == MEMORY_GRANT) {
         verdict =
             memory_admit(budget->memory, origin.class, growth_bytes, budget->last_series_bytes);

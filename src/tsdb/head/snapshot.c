@@ -184,12 +184,15 @@ static void write_exemplar(void *arg, struct labels series, const struct exempla
     struct writer *writer = out->writer;
     bool created;
     uint32_t slot;
-    struct head_series *s = head_series_get(writer->head, series, 0, false, &created, &slot);
+    struct head_series *s =
+        head_series_get(writer->head, series, /*ref=*/0, /*create=*/false, &created, &slot);
     if (!out->ok || !s)
         return;
     buf_reset(&writer->bytes);
     record_samples_begin(&writer->bytes, RECORD_EXEMPLARS, s->ref, exemplar->t);
     record_exemplar_item(&writer->bytes, s->ref, exemplar->t, s->ref, exemplar);
+
+    /* The body has the format of a WAL exemplars record; only the type byte differs. */
     writer->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     out->ok = write_record(writer, out->err);
 }
@@ -227,7 +230,7 @@ bool head_snapshot_write(struct head *head, const struct snapshot_position *posi
     struct str tmp_path = PATH("%s" SUFFIX_TMP, final.p);
 
     bool ok = fs_remove_tree(head->fs, tmp_path, err) &&
-              wal_open(&writer.out, head->fs, tmp_path, NULL, err);
+              wal_open(&writer.out, head->fs, tmp_path, /*options=*/NULL, err);
     if (ok) {
         ok = write_all(&writer, err);
         wal_close(&writer.out);
@@ -276,6 +279,8 @@ static bool parse_series(struct cursor *c, struct arena *arena, struct loaded_se
     loaded->encoding = get_u8(c);
     loaded->bytes = take_str(c);
 
+    /* The most recent samples follow the chunk. Only the last float value is needed; the timestamps
+     * and histograms are read to skip them. */
     if (loaded->encoding == CHUNK_XOR) {
         for (int i = 0; i < LAST_SAMPLES; i++) {
             take_be64(c);
@@ -342,8 +347,8 @@ static void load_chunk(struct head *head, struct head_series *series,
 {
     ASSERT(series->open == OPEN_NONE && series->full_count == 0);
     if (loaded->encoding == CHUNK_XOR) {
-        chunk_buffer_write(&head->pool, &series->bytes, 0, 0, (const uint8_t *)loaded->bytes.p,
-                           loaded->bytes.n);
+        chunk_buffer_write(&head->pool, &series->bytes, /*length=*/0, /*at=*/0,
+                           (const uint8_t *)loaded->bytes.p, loaded->bytes.n);
         series->floats =
             (struct xor_state){ .bits = (uint32_t)(8 * loaded->bytes.n),
                                 .n = (uint16_t)chunk_samples(CHUNK_XOR, loaded->bytes) };
@@ -355,7 +360,7 @@ static void load_chunk(struct head *head, struct head_series *series,
     series->floats.t = loaded->maxt;
     series->floats.v = loaded->last_v;
     series->chunk_mint = loaded->mint;
-    series->cut_at = loaded->maxt;
+    series->cut_at = loaded->maxt; /* The next sample starts a new chunk (S2). */
     series->total = (uint32_t)chunk_samples(loaded->encoding, loaded->bytes);
 }
 
@@ -397,11 +402,11 @@ static bool load_series(struct loader *loader, struct cursor *c)
 
     if (!parse_series(c, &loader->arena, &loaded))
         return false;
-    if (!loader->replay)
+    if (!loader->replay) /* This is the validation pass. */
         return !loaded.has_chunk || chunk_is_valid(&loaded);
 
     struct head_series *series =
-        head_series_get(loader->head, loaded.labels, loaded.ref, true, &created, &slot);
+        head_series_get(loader->head, loaded.labels, loaded.ref, /*create=*/true, &created, &slot);
     if (!series || head_replay_overflows(loader->head))
         return false;
     if (created && loaded.has_chunk)
@@ -454,7 +459,7 @@ static bool load_all(struct loader *loader, struct str dir, struct err *err)
     bool ok = wal_segments_list(loader->head->fs, dir, &segments, err) &&
               (segments.n > 0 || err_set(err, ERR_CORRUPT, "no segments")) &&
               wal_reader_open(&reader, loader->head->fs, dir, segments.v[0],
-                              segments.v[segments.n - 1], 0, err);
+                              segments.v[segments.n - 1], /*offset=*/0, err);
     if (ok) {
         while (ok) {
             ok = wal_reader_next(&reader, &bytes, &got, err);
@@ -503,6 +508,7 @@ bool head_snapshot_load(struct head *head, struct replay *replay, bool *loaded,
         log_warn("Failed to load snapshot of the TSDB head, replaying the whole WAL",
                  LOG_STR("dir", dir), LOG_ERR(&cause));
     } else {
+        /* The first pass only validated the snapshot. The second one loads it (S1). */
         loader.replay = replay;
         *loaded = load_all(&loader, dir, err) || err_wrap(err, "load chunk snapshot");
     }
@@ -510,5 +516,7 @@ bool head_snapshot_load(struct head *head, struct replay *replay, bool *loaded,
     arena_deinit(&loader.arena);
     record_deinit(&loader.record);
     path_deinit(&path);
+
+    /* Only a failure of the second pass is an error, because it has changed the head. */
     return *loaded || !loader.replay;
 }

@@ -27,7 +27,7 @@ struct block_out {
     uint32_t *numbers; /* Maps a head symbol to its number in the block. */
     struct arena arena;
     struct buf scratch;
-    struct chunk_list found, normalized;
+    struct chunk_list gathered, normalized;
     uint32_t *pairs;
     size_t pairs_capacity;
     struct block_writer writer;
@@ -117,7 +117,7 @@ static bool add_mapped_chunk(struct block_out *out, uint64_t ref, int64_t mint, 
     struct encoded_chunk chunk = { .mint = mint, .maxt = maxt };
     return mapper_read(&out->head->mapper, ref, &out->scratch, &chunk.encoding, &chunk.bytes,
                        err) &&
-           head_visit_chunk(&chunk, deleted, chunk_list_add, &out->found, err);
+           head_visit_chunk(&chunk, deleted, chunk_list_add, &out->gathered, err);
 }
 
 static bool add_open_chunk(struct block_out *out, const struct series_view *view, struct err *err)
@@ -134,13 +134,14 @@ static bool add_open_chunk(struct block_out *out, const struct series_view *view
         copy[2] = FLAG_UNKNOWN;
         chunk.bytes.p = copy;
     }
-    return head_visit_chunk(&chunk, &view->deleted, chunk_list_add, &out->found, err);
+    return head_visit_chunk(&chunk, &view->deleted, chunk_list_add, &out->gathered, err);
 }
 
 static bool gather_chunks(struct block_out *out, uint32_t slot, struct err *err)
 {
-    const struct series_view view = series_get_view(out->head, head_at(out->head, slot), slot, NULL,
-                                                    out->mint, out->maxt, &out->arena);
+    const struct series_view view =
+        series_get_view(out->head, head_at(out->head, slot), slot, /*reader=*/NULL, out->mint,
+                        out->maxt, &out->arena);
     ASSERT(view.hidden == 0); /* B1 */
     bool ok = true;
 
@@ -148,7 +149,7 @@ static bool gather_chunks(struct block_out *out, uint32_t slot, struct err *err)
         for (size_t i = 0; ok && i < view.ooo_count; i++)
             if (view.ooo[i].ref > atomic_load(&out->head->ooo.watermark))
                 ok = add_mapped_chunk(out, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt,
-                                      NULL, err);
+                                      /*deleted=*/NULL, err);
         return ok;
     }
 
@@ -165,11 +166,11 @@ static bool write_series(struct block_out *out, uint32_t slot, struct err *err)
                                                   .histogram_samples = HISTOGRAM_SAMPLES_MIN };
     const struct head_series *series = head_at(out->head, slot);
     arena_reset(&out->arena);
-    out->found.n = 0;
+    out->gathered.n = 0;
     out->normalized.n = 0;
 
     if (!gather_chunks(out, slot, err) ||
-        !chunks_normalize(&out->found, out->mint, out->maxt,
+        !chunks_normalize(&out->gathered, out->mint, out->maxt,
                           out->ooo ? ooo_limits : (struct raw_limits){ 0 }, &out->normalized, err))
         return false;
 
@@ -193,7 +194,7 @@ bool head_write_block(struct head *head, struct str parent, struct block_meta *m
     };
     struct isolation_user user;
     arena_init(&out.arena, ARENA_NO_LIMIT);
-    out.found.arena = &out.arena;
+    out.gathered.arena = &out.arena;
     out.normalized.arena = &out.arena;
 
     /* Registering as a reader keeps symbols and chunk files from being freed. */
@@ -213,7 +214,7 @@ bool head_write_block(struct head *head, struct str parent, struct block_meta *m
     mem_free(out.texts);
     mem_free(out.numbers);
     mem_free(out.pairs);
-    chunk_list_deinit(&out.found);
+    chunk_list_deinit(&out.gathered);
     chunk_list_deinit(&out.normalized);
     buf_deinit(&out.scratch);
     arena_deinit(&out.arena);

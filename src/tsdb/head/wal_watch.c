@@ -52,6 +52,7 @@ static bool check_wal(struct head *head, enum wal_check how, struct wal_truncati
     if (!wal_find_corruption(&head->wal, how, &upto)) {
         if (now.hash == head->checkpoint.hash)
             return false;
+        /* Only the checkpoint has changed. It is replaced together with the segment after it. */
         upto = head->checkpoint.next_segment;
     }
 
@@ -60,6 +61,9 @@ static bool check_wal(struct head *head, enum wal_check how, struct wal_truncati
     /* The new checkpoint must have a higher number than any existing one. */
     if (upto < now.next_segment && now.next_segment <= current)
         upto = now.next_segment;
+
+    /* Removals are valid only in their original order, so replace all segments that may have
+     * one. */
     if (head->wal_has_removals && upto < head->wal.inherited_end)
         upto = head->wal.inherited_end;
 

@@ -276,6 +276,8 @@ static bool process_record(struct checkpoint_writer *writer, struct wal_reader *
 
     if (!wal_reader_unpack(reader, &record, err) || !record_decode(&writer->record, record, err))
         return false;
+
+    /* The exact time range of the decoded record may still avoid encoding it again. */
     if (record.n && record_has_times((uint8_t)record.p[0]) &&
         try_drop_or_copy(writer, reader, packed, record_bounds(&writer->record), &ok, err))
         return ok;
@@ -288,7 +290,7 @@ static bool process_segments(struct checkpoint_writer *writer, struct fs *fs, st
 {
     struct wal_reader reader;
     struct str packed;
-    if (!wal_reader_open(&reader, fs, dir, first, last, 0, err))
+    if (!wal_reader_open(&reader, fs, dir, first, last, /*offset=*/0, err))
         return false;
 
     bool ok = true;
@@ -335,7 +337,7 @@ static bool process_wal(struct checkpoint_writer *writer, const struct checkpoin
 static bool write_metadata(struct checkpoint_writer *writer, struct err *err)
 {
     const struct series_metadata *metadata;
-    writer->record.n = 0;
+    writer->record.n = 0; /* This makes write_record() use an empty time range. */
     buf_reset(&writer->bytes);
     record_begin(&writer->bytes, RECORD_METADATA);
     for (size_t i = 0; (metadata = map64_next(&writer->metadata, &i)) != NULL;)
@@ -350,6 +352,8 @@ static bool write_contents(struct checkpoint_writer *writer, const struct checkp
     struct err cause = { 0 };
 
     bool read_all = process_wal(writer, plan, &cause);
+
+    /* A stalled output means that writing failed and not reading, so memory would not help. */
     if (!read_all && (!plan->write_from_memory || atomic_load(&writer->out.is_stalled)))
         return err_copy(err, &cause);
     if (!read_all && !plan->all_from_memory)
@@ -374,6 +378,8 @@ static void writer_deinit(struct checkpoint_writer *writer)
 bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
 {
     ASSERT(plan->write_from_memory || !plan->all_from_memory);
+
+    /* If the samples come from memory, a mint of INT64_MAX drops those in the files. */
     struct checkpoint_writer writer = { .mint = plan->all_from_memory ? INT64_MAX : plan->mint,
                                         .keep = plan->keep,
                                         .arg = plan->arg };
@@ -391,7 +397,8 @@ bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
         wal_times_now(&writer.out, &times);
         wal_close(&writer.out);
 
-        /* Every segment must have been synced. */
+        /* wal_close() reports no errors, so count the successful syncs. The segments are numbered
+         * from 0, and each needs one. */
         if (ok && atomic_load(&writer.out.stats.syncs) <= writer.out.segment)
             ok = err_set(err, ERR_IO, "sync %.*s failed", STR_ARG(tmp_path));
     }

@@ -17,7 +17,7 @@
 #define COPY_MIN     4  /* A shorter copy saves nothing. */
 #define COPY_MAX     11 /* The length and distance limits of a two-byte copy. */
 #define DISTANCE_MAX 2047
-#define SEEN_BITS    6
+#define SEEN_BITS    6 /* The hash table of recent values has 2^SEEN_BITS slots. */
 
 struct block {
     uint8_t *p;
@@ -73,8 +73,11 @@ static inline size_t emit_samples(struct block *block, const struct record_sampl
     } seen[1 << SEEN_BITS] = { 0 };
     const struct record_sample first = samples[0];
 
-    /* A run is a sequence of samples whose prefixes differ only in the first byte. */
+    /* The header ends with a timestamp, which the first sample treats as the previous value. */
     uint64_t last_value = (uint64_t)first.t;
+
+    /* A run is a sequence of samples whose prefixes differ only in the first byte. That byte has
+     * the low 7 bits of the reference delta, and run_ref has the others. */
     uint64_t run_ref = UINT64_MAX;
     uint64_t run_t = 0;
 
@@ -110,6 +113,7 @@ static inline size_t emit_samples(struct block *block, const struct record_sampl
         size_t equal_bytes = differs ? (size_t)__builtin_clzll(differs) / 8 : sizeof value;
         if (end - distance >= run_end && prefix_bytes - 1 + equal_bytes >= COPY_MIN &&
             prefix_bytes - 1 + equal_bytes <= COPY_MAX) {
+            /* The first byte of the varint has its continuation bit set if more bytes follow. */
             *emit_literal(block, 1) = (uint8_t)(run_ref ? ref_delta | 0x80 : ref_delta);
             emit_copy(block, prefix_bytes - 1 + equal_bytes, distance);
         } else {

@@ -143,6 +143,7 @@ static bool peek(struct wal_reader *reader, size_t n, const uint8_t **p, size_t 
                               WAL_READ_BYTES, &got, err))
             return false;
         reader->file_ended = got < WAL_READ_BYTES;
+        /* Fill an incomplete last page with zeros (L1). */
         size_t pad =
             got && reader->file_ended ? (size_t)(-(reader->offset + got) % WAL_PAGE_BYTES) : 0;
         memset(reader->buffer + got, 0, pad);
@@ -286,7 +287,7 @@ bool wal_reader_next_packed(struct wal_reader *reader, struct str *packed, bool 
         if (have == 0) { /* The end of the segment has been reached. */
             if (reader->in_record)
                 return report_corruption(reader, err, "last record is torn");
-            if (!next_segment(reader, 0, err))
+            if (!next_segment(reader, /*offset=*/0, err))
                 return false;
             continue;
         }

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 
+/* The indexes into record.capacity, one for each array of items. */
 enum {
     SLOT_SERIES,
     SLOT_SAMPLES,
@@ -65,7 +66,7 @@ void record_put_labels(struct buf *b, struct labels ls)
 
 bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out)
 {
-    const size_t n = read_count(c, 2);
+    const size_t n = read_count(c, /*each_bytes=*/2);
     struct label *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         v[i].name = take_str(c);
@@ -147,7 +148,7 @@ void record_put_histogram(struct buf *b, const struct int_histogram *h,
 
 static const struct histogram_span *read_spans(struct cursor *c, struct arena *arena, size_t *n)
 {
-    *n = read_count(c, 2);
+    *n = read_count(c, /*each_bytes=*/2);
     struct histogram_span *s = arena_alloc_array(arena, *n, sizeof *s);
     for (size_t i = 0; i < *n; i++) {
         int64_t offset = take_varint(c);
@@ -161,7 +162,7 @@ static const struct histogram_span *read_spans(struct cursor *c, struct arena *a
 
 static int64_t *read_deltas(struct cursor *c, struct arena *arena, size_t *n)
 {
-    *n = read_count(c, 1);
+    *n = read_count(c, /*each_bytes=*/1);
     int64_t *v = arena_alloc_array(arena, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = take_varint(c);
@@ -175,7 +176,7 @@ static double read_f64(struct cursor *c)
 
 static double *read_f64s(struct cursor *c, struct arena *arena, size_t *n)
 {
-    *n = read_count(c, 8);
+    *n = read_count(c, /*each_bytes=*/8);
     double *v = arena_alloc_array(arena, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = read_f64(c);
@@ -188,6 +189,7 @@ static enum counter_reset_hint read_hint(struct cursor *c)
     return h <= RESET_GAUGE ? (enum counter_reset_hint)h : RESET_UNKNOWN;
 }
 
+/* Reads a schema. A value beyond 32 bits becomes INT32_MAX, which schema_known() rejects. */
 static int32_t read_schema(struct cursor *c)
 {
     int64_t s = take_varint(c);
@@ -494,20 +496,20 @@ bool record_decode(struct record *record, struct str bytes, struct err *err)
         break;
     case RECORD_HISTOGRAMS:
     case RECORD_CUSTOM_HISTOGRAMS:
-        decode_histograms(record, &c, false);
+        decode_histograms(record, &c, /*is_float=*/false);
         break;
     case RECORD_FLOAT_HISTOGRAMS:
     case RECORD_CUSTOM_FLOAT_HISTOGRAMS:
-        decode_histograms(record, &c, true);
+        decode_histograms(record, &c, /*is_float=*/true);
         break;
     case RECORD_SAMPLES_V2:
         decode_samples_v2(record, &c);
         break;
     case RECORD_HISTOGRAMS_V2:
-        decode_histograms_v2(record, &c, false);
+        decode_histograms_v2(record, &c, /*is_float=*/false);
         break;
     case RECORD_FLOAT_HISTOGRAMS_V2:
-        decode_histograms_v2(record, &c, true);
+        decode_histograms_v2(record, &c, /*is_float=*/true);
         break;
     default:
         return true;
@@ -519,6 +521,7 @@ bool record_decode(struct record *record, struct str bytes, struct err *err)
     }
     ASSERT(cursor_left(&c) == 0); /* R1 */
 
+    /* Report the V2 and custom-bucket types as their basic types. */
     static const enum record_type plain[] = {
         [RECORD_CUSTOM_HISTOGRAMS] = RECORD_HISTOGRAMS,
         [RECORD_CUSTOM_FLOAT_HISTOGRAMS] = RECORD_FLOAT_HISTOGRAMS,

@@ -96,7 +96,7 @@ void record_deinit(struct record *record);
 void record_begin(struct buf *b, enum record_type type);
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
 
-/* Starts a record of samples, histograms or exemplars. Items are encoded relative to ref0 and
+/* Starts a record of samples, histograms or exemplars. Items are encoded relative to base_ref and
  * base_t, normally those of the first item. Each item function must get the same two values. */
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t base_ref, int64_t base_t);
 static inline void record_sample_item(struct buf *b, uint64_t base_ref, int64_t base_t,
@@ -109,7 +109,7 @@ static inline void record_sample_item(struct buf *b, uint64_t base_ref, int64_t 
     size_t n = put_uvarint(p, zigzag((int64_t)(ref - base_ref)));
     n += put_uvarint(p + n, zigzag((int64_t)((uint64_t)t - (uint64_t)base_t)));
     put_be64(p + n, v);
-    p[n + 8] = 0;
+    p[n + 8] = 0; /* A buf is always NUL-terminated. */
     b->n += n + 8;
 }
 void record_histogram_item(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref,

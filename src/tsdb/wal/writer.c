@@ -75,8 +75,9 @@ static bool first_segment(struct wal *wal, struct str dir, uint32_t *number, str
             struct fs_stat st = { 0 };
             ok = wal->fs->stat(wal->fs, WAL_SEGMENT_PATH(dir, segments.v[i]), &st, err);
             add_finished(
-                wal, (struct wal_finished){
-                         { .segment = segments.v[i], .bytes = st.size_bytes }, true, st.mtime_ms });
+                wal, (struct wal_finished){ { .segment = segments.v[i], .bytes = st.size_bytes },
+                                            /*inherited=*/true,
+                                            st.mtime_ms });
         }
     }
 
@@ -180,6 +181,7 @@ static bool rotate_segment(struct wal *wal, struct err *err)
     if (!segment_open(wal, wal->segment + 1, err))
         return false;
 
+    /* No file has this modification time, so the next check reads the segment back (verify.c). */
     add_finished(wal, (struct wal_finished){ .sum = sum, .mtime_ms = INT64_MIN });
     if (wal->unsynced_count < ARRAY_LEN(wal->unsynced))
         wal->unsynced[wal->unsynced_count++] = old;
@@ -284,6 +286,9 @@ bool wal_log(struct wal *wal, const struct wal_item *items, size_t n, struct err
         total += items[i].bytes.n + WAL_FRAGMENT_HEADER;
 
     mutex_lock(&wal->lock);
+
+    /* Reject the batch only if writes are failing, the buffer is full, and one more attempt to
+     * write it fails too. */
     bool ok = !wal->is_stalled || wal->pending.n + total <= wal->pending_max_bytes || flush(wal);
     if (ok) {
         for (size_t i = 0; i < n; i++) {
@@ -430,5 +435,5 @@ uint64_t wal_dir_bytes(struct fs *fs, struct str dir)
 {
     /* Checkpoints are one level down. The depth is limited because symbolic links can form a
      * cycle. */
-    return tree_bytes(fs, dir, 2);
+    return tree_bytes(fs, dir, /*levels=*/2);
 }

@@ -70,6 +70,7 @@ void counter_replay_columns(struct counter_replay *replay, struct columns *c, si
     size_t n = from;
 
     for (size_t i = from, end = c->n; i < end; i++) {
+        /* This is counter_replay_step() for the usual case: a later point without a reset. */
         if (LIKELY(state.began && t[i] > state.t && v[i] >= state.last)) {
             state.total += v[i] - state.last;
             state.last = v[i];

@@ -117,6 +117,9 @@ bool histogram_reader_init(struct histogram_reader *reader, uint8_t encoding, co
 
     reader->n = get_be16(p);
     reader->flag = (enum reset_flag)(p[2] & HISTOGRAM_FLAG_MASK);
+
+    /* With start timestamps, the third byte describes those, and the reset flag moves to the top
+     * two bits of the sample count. */
     if (has_st) {
         reader->flag = (enum reset_flag)(p[0] & HISTOGRAM_FLAG_MASK);
         reader->n &= CHUNK_ST_COUNT_MASK;

@@ -127,6 +127,8 @@ static double walk_value(const struct bucket_walk *walk)
     return side->columns ? f64_from_bits(side->columns[walk->bucket - 1].v) : (double)walk->sum;
 }
 
+/* Compares the counts of two buckets. Integer counts are compared as integers, because a conversion
+ * to double could round them. */
 static bool value_less(const struct bucket_walk *a, const struct bucket_walk *b)
 {
     return a->side->deltas && b->side->deltas ? a->sum < b->sum : walk_value(a) < walk_value(b);
@@ -205,8 +207,8 @@ static bool zero_count_shrinks(const struct histogram_chunk *chunk,
 static void diff_layout(const struct histogram_chunk *chunk, const struct view *view,
                         struct layout_diff *diff)
 {
-    struct side positive = chunk_side(chunk, false);
-    struct side negative = chunk_side(chunk, true);
+    struct side positive = chunk_side(chunk, /*negative=*/false);
+    struct side negative = chunk_side(chunk, /*negative=*/true);
     *diff = (struct layout_diff){ 0 };
     diff_side(&positive, &view->positive, diff);
     diff_side(&negative, &view->negative, diff);
@@ -283,6 +285,9 @@ enum reset_flag histogram_chunk_first_flag(const struct histogram_chunk *prev,
 
     if (check == APPENDABLE)
         return FLAG_NOT_RESET;
+
+    /* After a float chunk, the flag says only whether a reset was detected. After an integer chunk,
+     * it can also be unknown. */
     if (prev->is_float)
         return check == NEW_CHUNK_RESET ? FLAG_RESET : FLAG_NOT_RESET;
     return flag_of(check);
@@ -330,7 +335,7 @@ static void put_header(struct histogram_chunk *chunk)
 {
     struct bit_writer *w = &chunk->out;
     w->bits = 0;
-    bit_writer_put(w, 0, 16);
+    bit_writer_put(w, 0, 16); /* The sample count, which put_sample() updates. */
     bit_writer_put(w, chunk->flag, 8);
 
     put_threshold(w, chunk->zero_threshold);
@@ -704,8 +709,8 @@ bool histogram_chunk_append(struct histogram_chunk *chunk, const struct histogra
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
     if (diff.adds_buckets) {
-        struct side positive = chunk_side(chunk, false);
-        struct side negative = chunk_side(chunk, true);
+        struct side positive = chunk_side(chunk, /*negative=*/false);
+        struct side negative = chunk_side(chunk, /*negative=*/true);
         struct view wide = view;
         wide.positive = wider_side(&arena, &positive, &view.positive);
         wide.negative = wider_side(&arena, &negative, &view.negative);

@@ -114,7 +114,7 @@ static inline __attribute__((always_inline, flatten)) void put_sample(struct xor
 {
     if (UNLIKELY(state->n == 0)) {
         sink->p += put_uvarint(sink->p, zigzag(t));
-        put_field(sink, 0, 0, v, 64);
+        put_field(sink, /*prefix=*/0, /*prefix_bits=*/0, v, 64);
     } else {
         ASSERT(t >= state->t);
         uint64_t delta = (uint64_t)t - (uint64_t)state->t;
@@ -225,6 +225,7 @@ static inline uint64_t load64(const uint8_t *p, size_t pos)
 /* Decodes the nonzero delta of deltas at the top of word, and sets *used to its length in bits. */
 static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t word, unsigned *used)
 {
+    /* The prefixes 10, 110, 1110 and 1111 announce 14, 17, 20 and 64 bits. */
     if (!(word >> 62 & 1)) {
         *used = 16;
         return (uint64_t)bits_signed(word >> 48 & 0x3fff, 14);
@@ -247,6 +248,9 @@ static inline unsigned read_value(struct decoder *decoder, const uint8_t *p, siz
                                   uint64_t word, unsigned used)
 {
     uint64_t code = word << used;
+
+    /* The code is 0 for an unchanged value, 10 for the current window, or 11 followed by a new
+     * window: 5 bits for the leading zeros, and 6 for the width, where 0 means 64. */
     if (!(code >> 63))
         return used + 1;
 
@@ -296,6 +300,7 @@ static inline size_t decode_fast(struct decoder *decoder, const uint8_t *p, size
         if (UNLIKELY(header >= UINT64_C(3) << 61)) {
             const uint64_t lead = header >> 56 & 31;
             width = header >> 50 & 63;
+            /* A width of 0 means 64. The subtraction wraps it around, so it counts as wide. */
             if (header >> 63 || width - 1 >= NARROW_BITS)
                 break;
             decoder->lead = (unsigned)lead;
@@ -409,7 +414,7 @@ bool xor_resume(struct xor_state *position, const uint8_t *chunk, size_t size, s
 {
     ASSERT(end <= XOR_RESUME_SAMPLES_MAX);
     size_t i = position->n;
-    size_t pos = i ? position->bits : 16;
+    size_t pos = i ? position->bits : 16; /* The first sample follows the 16-bit count. */
     if (end < i || pos > size * 8)
         return false;
     struct decoder decoder = { .t = position->t,

@@ -102,6 +102,8 @@ bool xor2_decode(const uint8_t *p, size_t size, int64_t *t, double *v, struct er
     if (size < 3)
         return err_set(err, ERR_CORRUPT, "chunk ends inside a sample");
 
+    /* The header is a 16-bit sample count and one byte that says which samples have a start
+     * timestamp (see chunk.h). */
     size_t n = get_be16(p);
     unsigned first_st = p[2] & CHUNK_ST_FROM_MASK;
     struct xor2 decoder = { .bits = { .p = p, .bytes = size, .pos = 24 } };

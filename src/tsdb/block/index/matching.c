@@ -199,6 +199,7 @@ static struct postings *select_in_steps(struct postings_source *source, struct a
         terms[i] = first;
     }
 
+    /* The first step combines the cheap terms. If there are none, it takes a single term. */
     const size_t first_count =
         cheap_count ? min_size(cheap_count, TERMS_AT_ONCE_MAX) : min_size(count, 1);
     struct candidates candidates = { .arena = arena };

@@ -168,6 +168,8 @@ static bool runs_next(struct postings *p)
     const size_t i = p->u.list.i;
     if (i >= p->u.list.n)
         return false;
+
+    /* Word i is a single reference or the last one of a run, so reaching it ends the entry. */
     if (p->at == p->u.list.v[i])
         return runs_enter(p, starts_run(p, i) ? i + 2 : i + 1);
     p->at++;
@@ -294,7 +296,7 @@ bool postings_next(struct postings *p)
         if (first)
             p->u.bits.rest = p->u.bits.words[0];
         else
-            p->u.bits.rest &= p->u.bits.rest - 1;
+            p->u.bits.rest &= p->u.bits.rest - 1; /* Clear the lowest set bit. */
         return p->u.bits.i < p->u.bits.n && bits_find_next(p);
     case POSTINGS_AND:
         return postings_next(p->u.many.v[0]) && and_align(p, p->u.many.v[0]->at);
@@ -423,6 +425,8 @@ struct postings *postings_union(struct arena *arena, struct postings **lists, si
         return lists[0];
 
     uint32_t base = least & ~63u;
+
+    /* `most` can be below `base` only if a corrupt list is unsorted. */
     size_t words = most < base ? 1 : ((size_t)(most - base) >> 6) + 1;
     if (total <= UNION_ARRAY_MAX || words * 64 / UNION_SPARSE_BITS > total)
         return union_array(arena, lists, live, total, err);

@@ -127,6 +127,7 @@ bool index_symbol(const struct index_reader *reader, uint32_t symbol, struct str
 
 struct str index_symbol_after(const struct index_reader *reader, uint32_t i, struct str before)
 {
+    /* The first symbol follows the section's length and count, which take 4 bytes each. */
     struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n
                                : reader->data + reader->symbols_at + 8,
                         .end = reader->data + reader->symbols_end };
@@ -185,6 +186,7 @@ static bool open_table(struct index_reader *reader, struct err *err)
     reader->table_end = (size_t)(c.end - reader->data);
 
     for (uint32_t i = 0; i < count && read_table_entry(reader, &c, &entry); i++) {
+        /* The empty label pair stands for the list of all series. */
         if (entry.name.n == 0 && entry.value.n == 0) {
             reader->all_at = entry.list_at;
             continue;

@@ -156,6 +156,8 @@ static struct str read_run(struct postings_sorter *sorter, struct run *run, size
     return bytes;
 }
 
+/* Orders runs by their current key. With equal keys, the earlier run in the array comes first, so
+ * that the references ascend (P3). */
 static bool is_before(const struct run *a, const struct run *b)
 {
     return a->key != b->key ? a->key < b->key : a < b;

@@ -154,6 +154,8 @@ static bool check_series(const struct index_writer *writer, const uint32_t *symb
         same++;
     const bool ascends = same < 2 * labels_count &&
                          (same == writer->last_count || writer->last[same] < symbols[same]);
+
+    /* If the series section is still empty, there is no previous series to compare with. */
     return ascends || writer->series_end == writer->series_at ||
            err_set(err, ERR_CORRUPT, "index: series are out of order");
 }
