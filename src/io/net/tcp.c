@@ -7,7 +7,7 @@
  * - `closed` is called once, as the last callback. If the owner frees the connection in a callback,
  *   the memory is kept until that callback returns (`callback_depth`, `freed`).
  * - Data that TLS has already decrypted is delivered without waiting for the socket.
- * - A failure detected in a call by the owner is reported in the next loop iteration (`deferred`). */
+ * - A failure detected in a call by the owner is reported in the next iteration (`deferred`). */
 #include "io/net/tcp.h"
 
 #include "base/mem.h"

@@ -8,8 +8,8 @@
  * A child is forked twice. The intermediate process exits at once, and the kernel gives the orphan
  * to the server, which is a subreaper. The server can then signal it and wait for it without the
  * broker's help, and the child keeps running if the broker is killed. Some emulators have no
- * subreapers. The variable `subreaper` is then 0, the exit status of a child is lost, and the child must
- * notice by itself that its sockets have closed. */
+ * subreapers. The variable `subreaper` is then 0, the exit status of a child is lost, and the
+ * child must notice by itself that its sockets have closed. */
 #include "io/sandbox/broker.h"
 
 #include "base/lock.h"
