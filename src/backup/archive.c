@@ -27,7 +27,8 @@ enum {
 
 /* ---- Tar framing ---- */
 
-/* Fills a header field with octal digits and a NUL or, if they do not fit, with the marker 0x80 and big-endian bytes. */
+/* Fills a header field with octal digits and a NUL or, if they do not fit, with the marker 0x80 and
+ * big-endian bytes. */
 static void put_number(unsigned char *field, size_t width, uint64_t value)
 {
     if (value >> (3 * (width - 1)) == 0) {

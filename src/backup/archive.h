@@ -6,8 +6,8 @@
  * The checksums come last, so that a writer reads each file only once.
  *
  * The manifest and the contents of the files determine every other byte. The reader therefore does
- * not interpret tar headers. It runs a writer alongside its input and rejects any difference. Links,
- * devices, extended headers and other names cannot pass that comparison.
+ * not interpret tar headers. It runs a writer alongside its input and rejects any difference.
+ * Links, devices, extended headers and other names cannot pass that comparison.
  *
  * Both directions work on chunks, and their memory use depends only on the number of files. They
  * perform no I/O. An object must be used by one thread at a time. */
@@ -78,7 +78,8 @@ size_t backup_manifest_measure(const struct backup_manifest *manifest, enum back
 struct backup_writer {
     const struct backup_manifest *manifest;
 
-    /* The index of the file whose contents come next, or files_count once the archive is complete. */
+    /* The index of the file whose contents come next, or files_count once the archive is
+     * complete. */
     size_t file;
     uint64_t left_bytes; /* The rest of that file. It is 0 only if the archive is complete. */
     struct hash_stream *hash;
@@ -90,8 +91,8 @@ struct backup_writer {
 void backup_writer_init(struct backup_writer *writer, const struct backup_manifest *manifest,
                         struct buf *out);
 
-/* Appends the next 1 to writer->left_bytes bytes of the current file. At the end of the file, it also
- * appends everything up to the next contents, or up to the end of the archive. */
+/* Appends the next 1 to writer->left_bytes bytes of the current file. At the end of the file, it
+ * also appends everything up to the next contents, or up to the end of the archive. */
 void backup_writer_add(struct backup_writer *writer, struct str bytes, struct buf *out);
 
 /* Frees a writer, which may be zeroed or incomplete. */
@@ -105,7 +106,8 @@ struct backup_visitor {
     /* Called once, first. The manifest is valid until the reader is freed. */
     bool (*manifest)(void *arg, const struct backup_manifest *m, struct err *err);
 
-    /* Called with consecutive, non-empty chunks of each file. It is not called for an empty file. */
+    /* Called with consecutive, non-empty chunks of each file. It is not called for an empty
+     * file. */
     bool (*contents)(void *arg, const struct backup_file *file, uint64_t offset, struct str bytes,
                      struct err *err);
     void *arg;
@@ -119,8 +121,8 @@ struct backup_reader *backup_reader_new(const struct backup_visitor *visitor);
 /* Frees a reader, which may be NULL. */
 void backup_reader_free(struct backup_reader *reader);
 
-/* Processes the next bytes of the archive, in chunks of any size. Fails if the archive is invalid or
- * the visitor fails. After a failure, the reader may only be freed. */
+/* Processes the next bytes of the archive, in chunks of any size. Fails if the archive is invalid
+ * or the visitor fails. After a failure, the reader may only be freed. */
 MUST_CHECK bool backup_reader_feed(struct backup_reader *reader, struct str bytes, struct err *err);
 
 /* Returns true if the input was one complete archive, and otherwise fails with ERR_CORRUPT. */

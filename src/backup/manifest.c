@@ -1,6 +1,6 @@
 /* The manifest of a backup. It is the only part of an archive that is parsed, and the only source
- * of file names. A name must be one that a server produces, so no list of dangerous names is needed.
- * Names must ascend, which rules out duplicates. */
+ * of file names. A name must be one that a server produces, so no list of dangerous names is
+ * needed. Names must ascend, which rules out duplicates. */
 #include "backup/archive.h"
 
 #include "base/crypto/ids.h"

@@ -23,8 +23,8 @@ void backup_stream_free(struct backup_stream *stream);
 MUST_CHECK bool backup_stream_add_bytes(struct backup_stream *stream, struct str name,
                                         struct buf *bytes, struct err *err);
 
-/* Adds the TSDB blocks in dir, which must contain nothing else and must not change. The stream takes
- * ownership of the directory, even on failure. It may be called once. */
+/* Adds the TSDB blocks in dir, which must contain nothing else and must not change. The stream
+ * takes ownership of the directory, even on failure. It may be called once. */
 MUST_CHECK bool backup_stream_add_blocks(struct backup_stream *stream, struct fs *fs,
                                          struct str dir, struct err *err);
 

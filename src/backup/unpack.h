@@ -2,8 +2,9 @@
  *
  * A destination may be a mount point, which cannot be renamed. The files of each part are therefore
  * written to the directory BACKUP_STAGING_PREFIX<part> inside the destination. Once the archive has
- * been verified, the commit moves them up. Without a commit, everything that was created is removed.
- * If the process dies instead, a staging directory remains and shows that the restore is incomplete.
+ * been verified, the commit moves them up. Without a commit, everything that was created is
+ * removed. If the process dies instead, a staging directory remains and shows that the restore is
+ * incomplete.
  *
  * The functions block on the disk. An unpacker must be used by one thread at a time. */
 #ifndef TOCSIN_BACKUP_UNPACK_H
@@ -16,8 +17,8 @@
 
 struct backup_unpacker;
 
-/* Creates an unpacker, and copies the destination of each part. A part whose destination is empty is
- * skipped. Destinations may be equal or nested. */
+/* Creates an unpacker, and copies the destination of each part. A part whose destination is empty
+ * is skipped. Destinations may be equal or nested. */
 struct backup_unpacker *backup_unpacker_new(struct fs *fs, const struct str dirs[BACKUP_PARTS]);
 
 /* Frees the unpacker. Unless the commit succeeded, it removes all files and directories that the

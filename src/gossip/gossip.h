@@ -7,10 +7,11 @@
  * GOSSIP_TIMER at gossip_deadline(). The module reads no clock, and all randomness except
  * encryption nonces derives from the seed.
  *
- * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with GOSSIP_TOCSIN_PREFIX
- * is a tocsin extension. Its messages go directly to members whose metadata identifies them as
- * tocsin, and it is part of a push/pull only between such members. A key that starts with
- * GOSSIP_ALERT_PREFIX is exchanged only between nodes that share alerts (gossip_meta_sharing()).
+ * Alertmanager's keys "sil" and "nfl" go to every member. A key that starts with
+ * GOSSIP_TOCSIN_PREFIX is a tocsin extension. Its messages go directly to members whose metadata
+ * identifies them as tocsin, and it is part of a push/pull only between such members. A key that
+ * starts with GOSSIP_ALERT_PREFIX is exchanged only between nodes that share alerts
+ * (gossip_meta_sharing()).
  *
  * limits.h bounds nodes, streams, stream bytes, queues, decompressed sizes and nesting. Input that
  * exceeds a limit is dropped and counted. External input never reaches an assertion.

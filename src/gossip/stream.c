@@ -64,9 +64,9 @@ static struct stream *dial(struct gossip *gossip, enum stream_role role, struct 
     return stream;
 }
 
-/* Returns how much all streams may buffer (E3). A message is buffered before it can be authenticated,
- * so anyone who reaches the port can use this much. The largest state of an Alertmanager always fits,
- * both encoded and decoded. */
+/* Returns how much all streams may buffer (E3). A message is buffered before it can be
+ * authenticated, so anyone who reaches the port can use this much. The largest state of an
+ * Alertmanager always fits, both encoded and decoded. */
 static uint64_t buffer_limit_bytes(const struct gossip *gossip)
 {
     if (gossip->config.memory_limit_bytes == 0)

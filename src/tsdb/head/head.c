@@ -8,9 +8,9 @@
  * - H3: mint and maxt cover all in-order samples in memory. min_valid is the start of the in-order
  *   data that is not in a block. In an empty head, mint is INT64_MAX and maxt is INT64_MIN. In
  *   agent mode, samples may be older than mint until the next truncation.
- * - H4: series_bytes is the sum of series_charged_bytes() over all series and the bytes of the index.
- *   It is an estimate that depends only on the series and not on the state of their chunks, so that
- *   appending a float needs no accounting and replay arrives at the same sum.
+ * - H4: series_bytes is the sum of series_charged_bytes() over all series and the bytes of the
+ *   index. It is an estimate that depends only on the series and not on the state of their chunks,
+ *   so that appending a float needs no accounting and replay arrives at the same sum.
  *
  * The head holds at most SERIES_SEGMENTS * SERIES_PER_SEGMENT series at a time. */
 #include "tsdb/head/head_int.h"

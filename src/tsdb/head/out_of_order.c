@@ -4,9 +4,9 @@
  * samples that are written into the deleted range later. A deletion therefore flushes out-of-order
  * data to blocks and deletes it there. The head must never return a flushed sample again:
  *
- * - O1: Chunk references only increase, so one watermark identifies the flushed chunks. It is raised
- *   after the blocks are published. A querier ignores the chunks up to the watermark that it read
- *   when it was opened, and the chunks are dropped when all older queriers have closed.
+ * - O1: Chunk references only increase, so one watermark identifies the flushed chunks. It is
+ *   raised after the blocks are published. A querier ignores the chunks up to the watermark that it
+ *   read when it was opened, and the chunks are dropped when all older queriers have closed.
  * - O2: Flushed chunks stay in chunks_head for hours. The WBL records the watermark, and replay
  *   drops them again.
  * - O3: The WAL also has a copy of each sample, which replay loads as in-order if the series has

@@ -2,9 +2,9 @@
  *
  * - Q1: A querier is registered as a reader from open to close. The commits that it sees are fixed
  *   when it is opened, and no symbol or file that it may have used is freed before it closes.
- * - Q2: Postings are read and sorted under the index lock. Regular expressions run without it, because
- *   a scrape needs it to create a series. The samples of a series are copied
- *   under its stripe lock when they are requested, and are decoded without any lock.
+ * - Q2: Postings are read and sorted under the index lock. Regular expressions run without it,
+ *   because a scrape needs it to create a series. The samples of a series are copied under its
+ *   stripe lock when they are requested, and are decoded without any lock.
  * - Q3: Temporary data of a read is allocated in `scratch`, which is reset for each series. */
 #include "tsdb/head/head_int.h"
 

@@ -3,7 +3,8 @@
  * - R1: The timestamps of a series ascend, so the timestamp of a bookmark identifies its chunk.
  * - R2: Cutting a chunk does not change its bytes, so a bookmark stays valid when its chunk moves
  *   to chunks_head. A range may therefore start in the open chunk or in the last full one.
- * - R3: The stripe lock is held to copy bytes and bookmarks, but not to decode or to read a file. */
+ * - R3: The stripe lock is held to copy bytes and bookmarks, but not to decode or to read a
+ *   file. */
 #include "tsdb/head/recent_int.h"
 
 #include "base/mem.h"

@@ -1,4 +1,5 @@
-/* Batches samples during WAL replay and distributes them to worker threads (see replay_workers_io.h).
+/* Batches samples during WAL replay and distributes them to worker threads (see
+ * replay_workers_io.h).
  *
  * - T1: Each segment of series slots has a replay buffer. A full buffer becomes a batch for the
  *   worker that owns the segment, so the batches of a segment are applied in order.

@@ -9,9 +9,9 @@
  *   samples. After FULL_CHUNKS_MAX full chunks, a series accepts one more sample.
  * - C3: A full chunk is handed to the mapper immediately and freed. The mapper buffers it if the
  *   write fails.
- * - C4: commit[] and total_before[] determine how many samples are visible to a reader that predates the
- *   last two commits. An entry that is displaced while a reader still needs it moves to the
- *   stripe's overflow list.
+ * - C4: commit[] and total_before[] determine how many samples are visible to a reader that
+ *   predates the last two commits. An entry that is displaced while a reader still needs it moves
+ *   to the stripe's overflow list.
  *
  * The chunk limits are those of Prometheus (tsdb/head_append.go and tsdb/ooo_head.go). The stripe
  * lock of the series is held throughout. */

@@ -6,8 +6,8 @@
  * a shortage, because a large target with stable series is not at fault.
  *
  * - The growth is the size by which the memory policy judges a source.
- * - A series grows after its creation and must fit into a WAL replay, so the policy is applied to the
- *   estimated size of the head as well as to the measured use.
+ * - A series grows after its creation and must fit into a WAL replay, so the policy is applied to
+ *   the estimated size of the head as well as to the measured use.
  * - Growth halves every SERIES_BUDGET_HALF_LIFE_MS, unless the source was rejected in that period.
  *
  * Samples of existing series are never rejected. The caller serializes all calls. */

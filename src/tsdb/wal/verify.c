@@ -7,7 +7,8 @@
  *   corruption.
  * - C2: Each check reads the new part of the current segment, which detects truncation and
  *   replacement. The whole segment is read at intervals that average out to CHECK_BYTES per check.
- * - C3: Every check reports the same corruption again until wal_truncate() has removed the segment. */
+ * - C3: Every check reports the same corruption again until wal_truncate() has removed the
+ *   segment. */
 #include "tsdb/wal/wal_int.h"
 
 #include "base/mem.h"

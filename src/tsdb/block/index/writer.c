@@ -3,7 +3,8 @@
  * - W1: Series are aligned to 16 bytes, and a series reference is the offset divided by 16.
  *   Postings lists are aligned to 4 bytes.
  * - W2: The list of all series comes first, under the empty name and value. The other lists follow
- *   in the order of their name and value symbols, which is byte order. Label names are symbols too. */
+ *   in the order of their name and value symbols, which is byte order. Label names are symbols
+ *   too. */
 #include "tsdb/block/index/writer.h"
 
 #include "base/bytes.h"
