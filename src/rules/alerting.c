@@ -103,6 +103,7 @@ enum rule_state alerting_state(const struct rule *rule)
 
 /* ---- Converting the query result to alerts ---- */
 
+/* The alert that one element of the query result describes. `key` is the hash of its labels. */
 struct candidate {
     struct labels labels, annotations;
     uint64_t key;
@@ -111,6 +112,7 @@ struct candidate {
 
 struct labels alerting_labels(struct rule_eval *eval, const struct rule_element *element)
 {
+    /* Later parts override earlier ones, and the empty value removes the metric name. */
     const struct label no_name = { STR("__name__"), STR_EMPTY },
                        name = { STR("alertname"), eval->rule->spec.name };
     const struct labels parts[] = {
@@ -124,13 +126,13 @@ struct labels alerting_labels(struct rule_eval *eval, const struct rule_element 
 
 /* Expands the labels and annotations for each result element into out[i]. Fails if two elements
  * produce the same labels, or if the evaluation is cancelled. */
-static bool build_candidates(struct rule_eval *eval, const struct rule_elements *found,
+static bool build_candidates(struct rule_eval *eval, const struct rule_elements *elements,
                              struct candidate *out, struct err *err)
 {
     struct map64 seen = { 0 };
     bool ok = true;
-    for (size_t i = 0; ok && i < found->n; i++) {
-        const struct rule_element *element = &found->v[i];
+    for (size_t i = 0; ok && i < elements->n; i++) {
+        const struct rule_element *element = &elements->v[i];
         struct labels labels = alerting_labels(eval, element);
         out[i] = (struct candidate){
             .labels = labels,
@@ -138,6 +140,7 @@ static bool build_candidates(struct rule_eval *eval, const struct rule_elements 
             .v = element->h ? 0 : element->v,
             .key = series_key_of(&eval->scratch, eval->group->spec.seed, labels).a
         };
+        /* map64_put() returns non-NULL for a repeated key. The stored value is irrelevant. */
         ok = !map64_put(&seen, out[i].key, eval) && !rule_is_cancelled(eval->env);
     }
     map64_deinit(&seen);
@@ -308,7 +311,8 @@ static struct str generator_url(struct rule_eval *eval)
     return buf_view(&eval->scratch);
 }
 
-/* Sends the alerts that are due to the sink. The sink is called without the group's lock. */
+/* Sends the alerts that are due (A1). If the sink has a publish callback, that receives all pending
+ * and firing alerts and the due resolutions (A4). The sink is called without the group's lock. */
 static void send_due_alerts(struct rule_eval *eval)
 {
     const struct rule_env *env = eval->env;
@@ -401,18 +405,21 @@ static void write_alert(struct rule_eval *eval, struct rule_writer *writer,
                               alert->labels,
                               { alerts, ARRAY_LEN(alerts) } };
     ASSERT(eval->rule->restored); /* A3 */
-    rule_writer_add(writer, rule_labels(eval, parts, ARRAY_LEN(parts)), 1,
-                    NULL); /* Distinct alerts have distinct series, so no duplicate is possible. */
+    /* Distinct alerts have distinct series, so rule_writer_add() cannot report a duplicate. */
+    rule_writer_add(writer, rule_labels(eval, parts, ARRAY_LEN(parts)), /*v=*/1, /*h=*/NULL);
+
+    /* The value of ALERTS_FOR_STATE is the Unix time at which the alert became active. */
 
     parts[2] = (struct labels){ &since, 1 };
     rule_writer_add(writer, rule_labels(eval, parts, ARRAY_LEN(parts)),
-                    (double)rule_time_to_wire(alert->active_at).s, NULL);
+                    (double)rule_time_to_wire(alert->active_at).s, /*h=*/NULL);
 }
 
 static bool write_alerts(struct rule_eval *eval, struct err *err)
 {
     const struct rule *rule = eval->rule;
     struct rule_writer writer;
+    /* Even without alerts, the series of the previous evaluation need staleness markers. */
     if (rule->active.n == 0 && rule->written.last.n == 0)
         return true;
 
@@ -432,19 +439,20 @@ static void delete_all_alerts(struct rule_eval *eval)
     mutex_unlock(&eval->group->lock);
 }
 
-bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *found, struct err *err)
+bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *elements,
+                       struct err *err)
 {
     struct rule *rule = eval->rule;
     rule_time now = eval->tick->at;
     size_t limit = eval->group->spec.limit;
     ASSERT(rule->spec.is_alert);
 
-    struct candidate *candidates = arena_alloc_array(&eval->arena, found->n, sizeof *candidates);
-    if (!build_candidates(eval, found, candidates, err))
+    struct candidate *candidates = arena_alloc_array(&eval->arena, elements->n, sizeof *candidates);
+    if (!build_candidates(eval, elements, candidates, err))
         return false;
 
     mutex_lock(&eval->group->lock);
-    for (size_t i = 0; i < found->n; i++)
+    for (size_t i = 0; i < elements->n; i++)
         mark_found(rule, &candidates[i], now);
     size_t active = advance_alerts(rule, eval->tick);
     mutex_unlock(&eval->group->lock);

@@ -24,7 +24,7 @@
 /* Changes further in the future are ignored. */
 #define CLOCK_SKEW_MAX_MS (INT64_C(24) * 3600 * 1000)
 
-/* The rest is sent in the next round. */
+/* A response to a listing ends at about this size. The other groups follow in the next round. */
 #define SYNC_RESPONSE_BYTES_MAX (4u << 20)
 #define NAME_BYTES_MAX          1024
 #define FILE_NAME_MAX           240
@@ -119,16 +119,16 @@ static bool validate_group(const struct api_groups *groups, const struct api_gro
 {
     struct buf file = { 0 };
     api_groups_file_name(space, &file);
-    bool fits = file.n <= FILE_NAME_MAX;
+    bool file_name_fits = file.n <= FILE_NAME_MAX;
     buf_deinit(&file);
 
     if (space.n == 0 || name.n == 0)
         return err_set(err, ERR_INVALID, "a namespace and a group must have names");
     if (!utf8_valid(space) || !utf8_valid(name)) /* The names become a label value in /metrics. */
         return err_set(err, ERR_INVALID, "the names of a namespace and a group must be UTF-8");
-    if (!fits || name.n > NAME_BYTES_MAX)
+    if (!file_name_fits || name.n > NAME_BYTES_MAX)
         return err_set(err, ERR_INVALID, "the name of the %s is too long",
-                       fits ? "group" : "namespace");
+                       file_name_fits ? "group" : "namespace");
 
     if (text.n > API_GROUP_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "a group may have %u bytes", API_GROUP_BYTES_MAX);
@@ -235,6 +235,7 @@ bool api_groups_set(struct api_groups *groups, struct str space, struct str name
 
     if (!group)
         group = insert(groups, space, name);
+    /* The change must be newer than the version that it replaces, even if the clock is behind. */
     update_group(groups, group, text, now > group->at ? now : group->at + 1);
     write_group(updates, group);
     return true;
@@ -310,6 +311,7 @@ bool api_groups_receive(struct api_groups *groups, struct str bytes, wall_ms now
         valid = read_record(encoded, &record);
         if (!valid)
             break;
+        /* A record is a listing entry, a group or, if it has no namespace, a summary. */
         has_listing = has_listing || record.is_listing;
         if (record.is_listing)
             mark_known(groups, &record);

@@ -67,6 +67,8 @@ struct rule_group *rule_group_new(const struct rule_group_spec *spec, struct err
     group->spec.rules = NULL;
     group->rules = arena_alloc_array(&group->arena, spec->rules_count, sizeof *group->rules);
     group->evaluated_at = RULE_NEVER;
+    /* The restore follows the second evaluation, because the first may still lack the results
+     * of recording rules. */
     group->evaluations_until_restore = spec->restores ? 2 : 0;
 
     for (size_t i = 0; i < spec->rules_count; i++) {
@@ -183,12 +185,12 @@ bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t 
         const struct rule_remote_query query = { promql_text(expr), at_ms,
                                                  eval->group->spec.partial };
         bool succeeded = env->remote_query(env->remote_query_arg, &eval->arena, &query, out, err);
-        rule_report(eval, NULL, succeeded ? NULL : err, NULL);
+        rule_report(eval, /*what=*/NULL, succeeded ? NULL : err, NULL);
         return succeeded;
     }
 
     bool ok = promql_run(expr, &run, result, err);
-    rule_report(eval, NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
+    rule_report(eval, /*what=*/NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
     return ok && elements_of(eval, *result, out, err);
 }
 
@@ -207,28 +209,29 @@ struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, si
 
 /* Writes the result of a recording rule. Nothing is written if it exceeds the limit or has
  * duplicate label sets. */
-static bool record_result(struct rule_eval *eval, const struct rule_elements *found,
+static bool record_result(struct rule_eval *eval, const struct rule_elements *elements,
                           struct err *err)
 {
     const struct rule *rule = eval->rule;
     size_t limit = eval->group->spec.limit;
     const struct label name = { STR("__name__"), rule->spec.name };
     struct rule_writer writer;
-    eval->samples = found->n;
-    if (found->n == 0 && rule->written.last.n == 0)
+    eval->samples = elements->n;
+    /* Even without a result, the series of the previous evaluation need staleness markers. */
+    if (elements->n == 0 && rule->written.last.n == 0)
         return true;
 
     /* Check the limit first, because the storage keeps new series even after a rollback. */
-    if (limit && found->n > limit)
-        return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, found->n);
+    if (limit && elements->n > limit)
+        return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, elements->n);
 
     if (!rule_writer_begin(&writer, eval, err))
         return false;
 
-    for (size_t i = 0; i < found->n; i++) {
-        const struct labels parts[] = { found->v[i].labels, rule->spec.labels, { &name, 1 } };
-        if (rule_writer_add(&writer, rule_labels(eval, parts, ARRAY_LEN(parts)), found->v[i].v,
-                            found->v[i].h))
+    for (size_t i = 0; i < elements->n; i++) {
+        const struct labels parts[] = { elements->v[i].labels, rule->spec.labels, { &name, 1 } };
+        if (rule_writer_add(&writer, rule_labels(eval, parts, ARRAY_LEN(parts)), elements->v[i].v,
+                            elements->v[i].h))
             continue;
         append_rollback(writer.appender);
         return err_set(err, ERR_INVALID,
@@ -242,21 +245,23 @@ static bool record_result(struct rule_eval *eval, const struct rule_elements *fo
 
 /* Fails if the memory has no room for the additional alerts of a result. An alert is much
  * larger than its element of the result, because it has copies of the labels and annotations. */
-static bool alerts_fit(struct rule_eval *eval, const struct rule_elements *found, struct err *err)
+static bool alerts_fit(struct rule_eval *eval, const struct rule_elements *elements,
+                       struct err *err)
 {
     enum { ALERT_BYTES = 1024 };
     const struct promql_run *limits = &eval->env->query;
     const size_t active = eval->rule->active.n;
-    if (found->n <= active)
+    if (elements->n <= active)
         return true;
 
-    size_t bytes = found->n * ALERT_BYTES;
-    for (size_t i = 0; i < found->n; i++) {
-        for (size_t k = 0; k < found->v[i].labels.n; k++)
-            bytes += found->v[i].labels.v[k].name.n + found->v[i].labels.v[k].value.n;
+    size_t bytes = elements->n * ALERT_BYTES;
+    for (size_t i = 0; i < elements->n; i++) {
+        for (size_t k = 0; k < elements->v[i].labels.n; k++)
+            bytes += elements->v[i].labels.v[k].name.n + elements->v[i].labels.v[k].value.n;
     }
 
-    const size_t more_bytes = bytes / found->n * (found->n - active);
+    /* It is not known yet which elements are new, so each additional one has the average size. */
+    const size_t more_bytes = bytes / elements->n * (elements->n - active);
     eval->alerts_memory = (struct memory_reservation){ .policy = limits->memory,
                                                        .class = limits->memory_class,
                                                        .kept_bytes = bytes - more_bytes };
@@ -286,14 +291,14 @@ static void evaluate_rule(struct rule_eval *eval)
     struct rule *rule = eval->rule;
     struct stopwatch watch = stopwatch_start();
     struct promql_result *result = NULL;
-    struct rule_elements found;
+    struct rule_elements elements;
     struct err err = { 0 };
     arena_init_recycled(&eval->arena, ARENA_NO_LIMIT);
 
-    bool ok = rule_query(eval, rule->expr, eval->query_ms, &result, &found, &err) &&
+    bool ok = rule_query(eval, rule->expr, eval->query_ms, &result, &elements, &err) &&
               (rule->spec.is_alert
-                   ? alerts_fit(eval, &found, &err) && alerting_evaluate(eval, &found, &err)
-                   : record_result(eval, &found, &err));
+                   ? alerts_fit(eval, &elements, &err) && alerting_evaluate(eval, &elements, &err)
+                   : record_result(eval, &elements, &err));
     memory_release(&eval->alerts_memory, 0);
     ASSERT(!ok || !eval->rejected);
     rule->failed = !ok && !eval->rejected;
@@ -357,6 +362,7 @@ static void run_rule(struct group_eval *group_eval, const struct rule_env *env, 
     atomic_fetch_add(&group_eval->samples, eval.rule->failed ? 0 : eval.samples);
 }
 
+/* Runs rule i of the current batch, which starts at group_eval->first in group->order. */
 static void run_ordered(void *ctx, size_t i)
 {
     struct group_eval *group_eval = ctx;
@@ -383,6 +389,7 @@ static void run_sequentially(struct group_eval *group_eval)
     struct rule_group *group = group_eval->group;
     struct rule_env shared = *group_eval->env;
     const struct memory_policy *memory = group_eval->env->query.memory;
+    /* Under a memory limit, the cache of one group may use a 64th of it. */
     const size_t cache_bytes = memory ? memory_limit_bytes(memory) / 64 : 0;
     if (cache_bytes && cache_bytes < SELECT_CACHE_BYTES_MAX)
         group->reads.bytes_max = cache_bytes;
@@ -412,6 +419,7 @@ bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
     };
 
     group->template_steps = 0;
+    /* The countdown is above 1 only in the first evaluation after a restart. */
     if (group->evaluations_until_restore > 1)
         rule_restore_kept_alerts(group, env, tick);
 
@@ -422,6 +430,7 @@ bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
 
     for (size_t i = 0; i < group->spec.rules_count; i++)
         rules_s += group->rules[i].evaluation_s;
+    /* These are the series of rules that a reload removed. A failure is retried next time. */
     if (rule_write_stale(env, &group->stale, query_ms, &err))
         group->stale.n = 0;
 
@@ -432,6 +441,7 @@ bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
     mutex_unlock(&group->lock);
     rule_stats_record_group(group, tick, seconds, rules_s, group_eval.samples);
 
+    /* The countdown stays at 1, and the restore is repeated, until all rules are restored. */
     if (group->evaluations_until_restore > 1)
         group->evaluations_until_restore--;
     else if (group->evaluations_until_restore && rule_restore_alerts(group, env, tick))

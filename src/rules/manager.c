@@ -89,7 +89,8 @@ static int64_t interval_ns(const struct schedule *schedule)
     return schedule->group->spec.interval_ms * RULE_NS_PER_MS;
 }
 
-/* Hashes a string with the length prefix that Prometheus uses in its label encoding. */
+/* Hashes a string with the length prefix that Prometheus uses in its label encoding: one byte for a
+ * length below 255, and otherwise 255 followed by three little-endian bytes. */
 static void hash_text(struct xxh64_stream *stream, struct str s)
 {
     const unsigned char size[] = { 255, (unsigned char)s.n, (unsigned char)(s.n >> 8),
@@ -138,17 +139,22 @@ static bool start_evaluation(struct schedule *schedule, bool has_peers, rule_tim
     schedule->tick_at += intervals * interval;
     ASSERT(schedule->tick_at <= now); /* M2 */
 
-    /* After a suspension, skip evaluations until new samples can have arrived. */
+    /* Missed intervals mean that the process was suspended, unless the group's own slow evaluation
+     * explains them (`behind`). A stalled one (`stuck`) counts as a suspension (M3). Evaluations
+     * are then skipped until new samples can have arrived. */
     bool was_suspended = has_peers && intervals > 1 && (!schedule->behind || schedule->stuck);
     if (was_suspended)
         schedule->skip_until = now + RULE_NS_PER_SECOND;
     if (was_suspended || schedule->suspended_intervals)
         schedule->suspended_intervals += intervals;
 
+    /* If this evaluation is skipped, the flag stays set, so that the next one does not detect
+     * another suspension. Otherwise rule_manager_done() computes it again. */
     schedule->behind = true;
     schedule->stuck = false;
     schedule->stuck_at = now + (max_i64(interval, STALL_NS));
     schedule->working = schedule->tick_at >= schedule->skip_until;
+    /* A deliberate skip of a single evaluation is not counted as missed. */
     if (schedule->working || intervals > 1)
         rule_stats_record_scheduled(schedule->group, (size_t)intervals,
                                     (size_t)(schedule->working ? intervals - 1 : intervals));
@@ -273,6 +279,7 @@ static void remove_group(struct rule_manager *manager, struct schedule *schedule
  * two groups can have in common. */
 static void forget_metrics(struct rule_manager *manager, struct rule_group *group)
 {
+    /* Groups with the same label point to the same counters. */
     bool shared = false;
     for (size_t i = 0; i < manager->n; i++)
         shared |= manager->v[i]->group->counters.scheduled == group->counters.scheduled;
@@ -295,6 +302,8 @@ void rule_manager_apply(struct rule_manager *manager, rule_time now,
         schedules[i] = MEM_NEW(struct schedule);
         schedules[i]->group = groups[i];
         schedules[i]->tick_at = rule_tick_before(&groups[i]->spec, now);
+        /* `restores` marks the groups that are loaded at startup. They wait for the first
+         * scrapes. */
         if (manager->has_peers && groups[i]->spec.restores)
             schedules[i]->skip_until =
                 now + RULE_NS_PER_SECOND +
@@ -321,6 +330,7 @@ void rule_manager_apply(struct rule_manager *manager, rule_time now,
     manager->v = schedules;
     manager->n = n;
 
+    /* A removed group that is still being evaluated keeps its metrics until rule_manager_done(). */
     for (size_t i = old_before; i < manager->old_count; i++)
         if (!manager->old[i]->working)
             forget_metrics(manager, manager->old[i]->group);
@@ -385,11 +395,13 @@ void rule_manager_done(struct rule_manager *manager, rule_time now, struct rule_
             forget_metrics(manager, group);
         }
 
+        /* A replaced group is finished now. A removed one stays until it has written its staleness
+         * markers. */
         if (!schedule->removed || schedule->retired) {
             manager->old[i] = manager->old[--manager->old_count];
             schedule_free(schedule);
         }
         return;
     }
-    ASSERT(false);
+    ASSERT(false); /* The group did not come from rule_manager_next(). */
 }

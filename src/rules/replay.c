@@ -107,8 +107,8 @@ static bool query_steps(const struct rule_replay *replay, const struct promql_ex
 /* Replaces the window with one that starts at at_ms. Fails if the query fails at that timestamp. */
 static bool fetch_window(struct rule_replay *replay, int64_t at_ms, struct err *err)
 {
-    const int64_t later = (replay->options.end_ms - at_ms) / replay->group->spec.interval_ms;
-    size_t steps = later <= 0 ? 1 : (size_t)later + 1;
+    const int64_t steps_after = (replay->options.end_ms - at_ms) / replay->group->spec.interval_ms;
+    size_t steps = steps_after <= 0 ? 1 : (size_t)steps_after + 1;
     if (steps > replay->steps_next)
         steps = replay->steps_next;
 
@@ -148,8 +148,8 @@ static bool query_once(struct rule_replay *replay, struct arena *arena,
     size_t *starts;
     struct rule_element *elements;
     struct promql_expr *expr = promql_parse(query->query, replay->options.env.query.features, err);
-    const bool ok =
-        expr && query_steps(replay, expr, query->at_ms, 1, arena, &starts, &elements, err);
+    const bool ok = expr && query_steps(replay, expr, query->at_ms, /*steps=*/1, arena, &starts,
+                                        &elements, err);
     if (ok)
         *out = (struct rule_elements){ elements, starts[1] };
     promql_expr_free(expr);
@@ -160,6 +160,7 @@ static bool serve_query(void *arg, struct arena *arena, const struct rule_remote
                         struct rule_elements *out, struct err *err)
 {
     struct rule_replay *replay = arg;
+    /* The rule's query is recognized by the address of its text. Any other is from a template. */
     if (query->query.p != promql_text(replay->group->rules[0].expr).p)
         return query_once(replay, arena, query, out, err);
 

@@ -84,7 +84,7 @@ static bool read_states(struct rule_eval *eval, struct stored_states *out, struc
     if (!storage_querier(env->storage, &eval->arena, since_ms, now_ms, &querier, err))
         return false;
 
-    bool ok = querier_select(querier, &matchers, NULL, &set, err);
+    bool ok = querier_select(querier, &matchers, /*hints=*/NULL, &set, err);
     while (ok) {
         ok = series_set_next(set, &series, err);
         if (!ok || !series)
@@ -105,8 +105,8 @@ static bool read_states(struct rule_eval *eval, struct stored_states *out, struc
     return ok;
 }
 
-/* Queries the states of other replicas and strips this ruler's external labels and the ignored labels from them. Errors
- * and empty results are ignored. */
+/* Queries the states of other replicas, and strips this ruler's external labels and the ignored
+ * labels from them. Errors and empty results are ignored. */
 static void query_replica_states(struct rule_eval *eval, struct stored_states *out)
 {
     const struct rule_env *env = eval->env;
@@ -118,21 +118,22 @@ static void query_replica_states(struct rule_eval *eval, struct stored_states *o
 
     matchers_write(&text, &matchers);
     const struct rule_remote_query query = { buf_view(&text), eval->tick->now / RULE_NS_PER_MS,
-                                             true };
+                                             .partial = true };
     if (!env->remote_query(env->remote_query_arg, &eval->arena, &query, &found, &ignored))
         found.n = 0;
 
     for (size_t i = 0; i < found.n; i++) {
         const struct rule_element *element = &found.v[i];
-        struct label *own = arena_alloc_array(&eval->arena, element->labels.n, sizeof *own);
+        struct label *stripped =
+            arena_alloc_array(&eval->arena, element->labels.n, sizeof *stripped);
         size_t n = 0;
         for (size_t k = 0; k < element->labels.n; k++)
             if (!str_eq(labels_get(env->external_labels, element->labels.v[k].name),
                         element->labels.v[k].value) &&
                 !str_list_has(&env->restore_ignored_labels, element->labels.v[k].name))
-                own[n++] = element->labels.v[k];
+                stripped[n++] = element->labels.v[k];
         if (element->v > 0 && element->v <= now_s)
-            add_state(eval, out, (struct labels){ own, n }, element->v, eval->tick->now);
+            add_state(eval, out, (struct labels){ stripped, n }, element->v, eval->tick->now);
     }
     buf_deinit(&text);
 }
@@ -151,7 +152,7 @@ static void restore_for(const struct rule_eval *eval, const struct stored_state 
     mutex_lock(&eval->group->lock);
     if (remaining <= 0) /* The alert was firing and fires again at the next evaluation. */
         alert->active_at = state->active_at;
-    else if (remaining < grace_ns)
+    else if (remaining < grace_ns) /* It fires one grace period from now. */
         alert->active_at = now + grace_ns - for_ns;
     else
         alert->active_at = state->active_at + (now - state->last_alive);
@@ -180,6 +181,7 @@ static bool look_back_local(struct rule_eval *eval, rule_time last_alive, struct
     struct promql_run run = env->query;
     run.storage = env->storage;
     run.end_ms = last_alive / RULE_NS_PER_MS;
+    /* The length is rounded down to whole steps, so that the last step is at last_alive. */
     run.start_ms = run.end_ms - out->length_ms / out->step_ms * out->step_ms;
     run.step_ms = out->step_ms;
     run.is_range = true;
@@ -188,7 +190,7 @@ static bool look_back_local(struct rule_eval *eval, rule_time last_alive, struct
         eval->begun = env->query_begins(env->arg, eval->rule->spec.expr);
     bool ok = promql_run(eval->rule->expr, &run, &out->result, err);
     eval->query_text = eval->rule->spec.expr;
-    rule_report(eval, NULL, ok ? NULL : err, ok ? &out->result->stats : NULL);
+    rule_report(eval, /*what=*/NULL, ok ? NULL : err, ok ? &out->result->stats : NULL);
     if (!ok)
         return false;
 
@@ -203,7 +205,8 @@ static bool look_back_local(struct rule_eval *eval, rule_time last_alive, struct
     return true;
 }
 
-/* Runs function(-(expression)[length:step]) remotely. `function` includes opening parentheses. */
+/* Runs a subquery over the negated expression remotely. `function` must open two parentheses:
+ * "f(g(" gives f(g(-(expression))[length:step]). */
 static bool query_remote_window(struct rule_eval *eval, rule_time last_alive,
                                 const struct look_back *look_back, const char *function,
                                 struct rule_elements *out, struct err *err)
@@ -214,7 +217,8 @@ static bool query_remote_window(struct rule_eval *eval, rule_time last_alive,
     buf_byte(&text, ':');
     duration_write(&text, look_back->step_ms);
     buf_c(&text, "])");
-    const struct rule_remote_query query = { buf_view(&text), last_alive / RULE_NS_PER_MS, true };
+    const struct rule_remote_query query = { buf_view(&text), last_alive / RULE_NS_PER_MS,
+                                             .partial = true };
     bool ok = eval->env->remote_query(eval->env->remote_query_arg, &eval->arena, &query, out, err);
     buf_deinit(&text);
     return ok;
@@ -253,6 +257,8 @@ static void restore_firing(struct rule_eval *eval, const struct stored_state *st
 {
     int64_t interval_ns = eval->group->spec.interval_ms * RULE_NS_PER_MS,
             for_ns = eval->rule->spec.for_ms * RULE_NS_PER_MS;
+    /* keep_firing_for counts from the first evaluation without the alert, which is one interval
+     * after the last one that returned it. */
     if (eval->tick->at - (found->at + interval_ns) >=
         eval->rule->spec.keep_firing_ms * RULE_NS_PER_MS)
         return; /* Another replica may have resolved it already. */
@@ -272,6 +278,7 @@ static void restore_firing(struct rule_eval *eval, const struct stored_state *st
     mutex_unlock(&eval->group->lock);
 }
 
+/* Returns whether the alert was firing before the restart and is now absent or only pending. */
 static bool was_firing(const struct rule *rule, const struct stored_state *state)
 {
     const struct rule_alert *alert = alerting_find(rule, state->key);
@@ -318,6 +325,7 @@ static bool restore_rule(struct rule_eval *eval, struct err *err)
 {
     struct rule *rule = eval->rule;
     struct stored_states states = { 0 };
+    /* A `for` period that is shorter than the grace period starts over, as in Prometheus. */
     bool restores_for = rule->spec.for_ms >= eval->env->grace_ms;
     if (!restores_for && rule->spec.keep_firing_ms <= 0)
         return true;
@@ -362,7 +370,7 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
                          const struct rule_tick *tick)
 {
     struct stopwatch watch = stopwatch_start();
-    bool all = true;
+    bool all_restored = true;
     ASSERT(group->evaluations_until_restore == 1);
 
     for (size_t i = 0; i < group->spec.rules_count; i++) {
@@ -372,8 +380,10 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
         struct err err = { 0 };
         if (!eval.rule->spec.is_alert || eval.rule->restored)
             continue;
-        if (eval.rule->failed || rule_is_cancelled(env)) { /* A cancelled evaluation skips rules. */
-            all = false;
+        /* The alerts of a rule that failed, or that a cancellation may have skipped, are unknown.
+         * It is restored after a later evaluation. */
+        if (eval.rule->failed || rule_is_cancelled(env)) {
+            all_restored = false;
             continue;
         }
 
@@ -386,5 +396,5 @@ bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
     }
 
     rule_stats_record_restore(group, stopwatch_seconds(watch));
-    return all;
+    return all_restored;
 }

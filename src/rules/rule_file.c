@@ -30,7 +30,7 @@ static bool rule_text_is_zero(const void *value)
     return ((const struct rule_text *)value)->s.n == 0;
 }
 
-static const struct bind_scalar placed_scalar = {
+static const struct bind_scalar rule_text_scalar = {
     .size = sizeof(struct rule_text),
     .parse_node = read_rule_text,
     .emit = emit_rule_text,
@@ -40,9 +40,11 @@ static const struct bind_scalar placed_scalar = {
 #define RULE(kind_, field_, ...) kind_(struct rule_file_rule, field_, #field_, __VA_ARGS__)
 
 static const struct bind rule_fields[] = {
-    RULE(BIND_SCALAR, record, "Name of the series that a recording rule writes.", &placed_scalar),
-    RULE(BIND_SCALAR, alert, "Name of the alerts that an alerting rule generates.", &placed_scalar),
-    RULE(BIND_SCALAR, expr, "PromQL expression to evaluate.", &placed_scalar, .always = true),
+    RULE(BIND_SCALAR, record, "Name of the series that a recording rule writes.",
+         &rule_text_scalar),
+    RULE(BIND_SCALAR, alert, "Name of the alerts that an alerting rule generates.",
+         &rule_text_scalar),
+    RULE(BIND_SCALAR, expr, "PromQL expression to evaluate.", &rule_text_scalar, .always = true),
     BIND_SCALAR(struct rule_file_rule, for_ms, "for",
                 "How long the expression must return a series before its alert fires.",
                 &duration_scalar),
@@ -151,9 +153,10 @@ static void check_labels(struct check *check, const struct str_map *labels)
     for (size_t i = 0; i < labels->n; i++) {
         const struct str_pair *label = &labels->v[i];
         if (!is_label_name(check, label->key) || str_eq(label->key, STR("__name__")))
-            add_error(check, 0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
+            add_error(check, /*line=*/0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
         if (!utf8_valid(label->value))
-            add_error(check, 0, "labels", "invalid label value: %.*s", STR_ARG(label->value));
+            add_error(check, /*line=*/0, "labels", "invalid label value: %.*s",
+                      STR_ARG(label->value));
     }
 }
 
@@ -162,11 +165,13 @@ static void check_expression(struct check *check)
     const struct rule_text *expr = &check->rule->expr;
     struct err err;
     if (expr->s.n == 0) {
+        /* After a binding error, the field may be empty only because it could not be read. */
         if (!bind_failed(&check->binding, check->rule))
             add_error(check, expr->line, "expr", "field 'expr' must be set in rule");
         return;
     }
 
+    /* The limit on regular expressions applies per rule in a file, but to all of a posted group. */
     if (!check->options->is_group)
         check->effort = 0;
     if (check->effort > REGEX_EFFORT_MAX) /* An earlier rule has already reported the error. */
@@ -184,11 +189,13 @@ static void check_recording(struct check *check)
     const struct rule_file_rule *rule = check->rule;
     const struct rule_text *record = &rule->record;
     if (rule->annotations.n)
-        add_error(check, 0, "annotations", "invalid field 'annotations' in recording rule");
+        add_error(check, /*line=*/0, "annotations",
+                  "invalid field 'annotations' in recording rule");
     if (rule->for_ms)
-        add_error(check, 0, "for", "invalid field 'for' in recording rule");
+        add_error(check, /*line=*/0, "for", "invalid field 'for' in recording rule");
     if (rule->keep_firing_for_ms)
-        add_error(check, 0, "keep_firing_for", "invalid field 'keep_firing_for' in recording rule");
+        add_error(check, /*line=*/0, "keep_firing_for",
+                  "invalid field 'keep_firing_for' in recording rule");
 
     if (!(check->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
                                                 : label_name_is_utf8(record->s)))
@@ -214,7 +221,7 @@ static void check_templates(struct check *check, const struct str_map *texts, co
         if (!template_set_parse(set,
                                 arena_printf(arena, "__alert_%.*s", STR_ARG(check->rule->alert.s)),
                                 text, &err))
-            add_error(check, 0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
+            add_error(check, /*line=*/0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
         template_set_release(set);
     }
 }
@@ -226,7 +233,7 @@ static void check_rule(struct check *check)
         add_error(check, rule->record.line, "record",
                   "only one of 'record' and 'alert' must be set");
     if (!rule->record.s.n && !rule->alert.s.n && !bind_failed(&check->binding, rule))
-        add_error(check, 0, "alert", "one of 'record' or 'alert' must be set");
+        add_error(check, /*line=*/0, "alert", "one of 'record' or 'alert' must be set");
 
     check_expression(check);
     if (rule->record.s.n)
@@ -235,7 +242,7 @@ static void check_rule(struct check *check)
     check_labels(check, &rule->labels);
     for (size_t i = 0; i < rule->annotations.n; i++)
         if (!is_label_name(check, rule->annotations.v[i].key))
-            add_error(check, 0, "annotations", "invalid annotation name: %.*s",
+            add_error(check, /*line=*/0, "annotations", "invalid annotation name: %.*s",
                       STR_ARG(rule->annotations.v[i].key));
 
     if (rule->alert.s.n) {
@@ -255,15 +262,15 @@ static void check_group(struct check *check, struct map *names)
     const struct rule_file_group *group = check->group;
     check->rule = NULL;
     if (group->name.n == 0 && !bind_failed(&check->binding, group))
-        add_error(check, 0, "name", "Groupname must not be empty");
+        add_error(check, /*line=*/0, "name", "Groupname must not be empty");
     if (group->name.n && map_put(names, group->name, names))
-        add_error(check, 0, "name", "%s is repeated in the same file",
+        add_error(check, /*line=*/0, "name", "%s is repeated in the same file",
                   bind_quote(group->name).text);
     check_labels(check, &group->labels);
 
     const struct str strategy = group->partial_response_strategy;
     if (strategy.n && !is_partial(group) && !str_eq_nocase(strategy, STR("abort")))
-        add_error(check, 0, "partial_response_strategy", "expected warn or abort, got %s",
+        add_error(check, /*line=*/0, "partial_response_strategy", "expected warn or abort, got %s",
                   bind_quote(strategy).text);
 
     for (size_t i = 0; i < group->rules_count; i++) {
@@ -356,21 +363,21 @@ void rule_file_write_group(const struct rule_file *file, size_t group, struct bu
 
 /* ---- Conversion for the rule engine ---- */
 
-/* Merges two sorted label maps. For equal names, `own` takes precedence. */
-static struct labels merge(struct arena *arena, const struct str_map *own,
+/* Merges two sorted label maps. For equal names, `rule` takes precedence. */
+static struct labels merge(struct arena *arena, const struct str_map *rule,
                            const struct str_map *group)
 {
-    struct label *v = arena_alloc_array(arena, own->n + group->n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, rule->n + group->n, sizeof *v);
     size_t n = 0, i = 0, k = 0;
-    while (i < own->n || k < group->n) {
+    while (i < rule->n || k < group->n) {
         int order;
-        if (i == own->n)
+        if (i == rule->n)
             order = 1;
         else if (k == group->n)
             order = -1;
         else
-            order = str_cmp(own->v[i].key, group->v[k].key);
-        const struct str_pair *p = order <= 0 ? &own->v[i] : &group->v[k];
+            order = str_cmp(rule->v[i].key, group->v[k].key);
+        const struct str_pair *p = order <= 0 ? &rule->v[i] : &group->v[k];
         v[n++] = (struct label){ p->key, p->value };
         if (order <= 0)
             i++;

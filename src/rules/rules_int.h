@@ -140,9 +140,9 @@ struct rule_eval {
     size_t labels_capacity;
     struct memory_reservation alerts_memory; /* For the alerts that the evaluation creates. */
     size_t samples;
-    size_t begun;          /* The result of query_begins() for the running query. */
-    struct str query_text; /* The running query, from the rule or from a template. */
-    uint64_t own_steps;    /* The remaining allowance of the running template expansion. */
+    size_t begun;             /* The result of query_begins() for the running query. */
+    struct str query_text;    /* The running query, from the rule or from a template. */
+    uint64_t allowance_steps; /* The remaining allowance of the running template expansion. */
 
     /* The storage rejected a sample. The rule is unhealthy, but its evaluation does not count as
      * failed. */
@@ -174,8 +174,8 @@ struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, si
 struct rule_writer {
     struct rule_eval *eval;
     struct appender *appender;
-    size_t late, old, duplicate, capped; /* The number of rejected samples, by reason. */
-    struct err rejection;                /* The most recent rejection. */
+    size_t out_of_order, too_old, duplicate, capped; /* Rejected samples, by reason. */
+    struct err rejection;                            /* The most recent rejection. */
 };
 
 /* Opens an appender for the rule. No sample is stored unless rule_writer_end() commits. */
@@ -200,7 +200,7 @@ MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct writte
 /* Updates the alerts of a rule from its query result, sends those that are due, and writes ALERTS
  * and ALERTS_FOR_STATE. Fails on duplicate label sets, an exceeded limit, cancellation or a storage
  * error. */
-MUST_CHECK bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *found,
+MUST_CHECK bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *elements,
                                   struct err *err);
 
 /* Moves the alerts and the restore state to a rule that has no alerts yet. */

@@ -19,7 +19,7 @@ struct rule_select_entry {
     struct matchers matchers;
     struct querier *querier; /* Owns the label strings until the evaluation ends. */
     struct cached_series *first;
-    bool dropped;
+    bool invalidated;
 };
 struct cached_set {
     struct series_set base;
@@ -61,8 +61,8 @@ static bool cached_series_chunks(struct series *series, int64_t mint, int64_t ma
     return err_set(err, ERR_UNAVAILABLE, "cached rule selections do not provide chunks");
 }
 
-static const struct series_ops kept_ops = { .read = cached_series_read,
-                                            .chunks = cached_series_chunks };
+static const struct series_ops cached_series_ops = { .read = cached_series_read,
+                                                     .chunks = cached_series_chunks };
 
 static bool cached_set_next(struct series_set *base, struct series **series, struct err *err)
 {
@@ -72,13 +72,13 @@ static bool cached_set_next(struct series_set *base, struct series **series, str
     set->next = set->next ? set->next->next : NULL;
     return true;
 }
-static const struct series_set_ops kept_set_ops = { .next = cached_set_next };
+static const struct series_set_ops cached_set_ops = { .next = cached_set_next };
 
 static void open_entry(struct querier *querier, const struct rule_select_entry *entry,
                        struct series_set **out)
 {
     struct cached_set *set = ARENA_NEW(querier->arena, struct cached_set);
-    *set = (struct cached_set){ .base = { .ops = &kept_set_ops }, .next = entry->first };
+    *set = (struct cached_set){ .base = { .ops = &cached_set_ops }, .next = entry->first };
     *out = &set->base;
 }
 
@@ -136,8 +136,9 @@ static bool fill_entry(struct rule_select_cache *cache, struct shared_querier *q
             labels[i] = series->labels.v[i];
         struct cached_series *kept =
             arena_alloc(&cache->arena, sizeof *kept + samples.n * sizeof *kept->v);
-        *kept = (struct cached_series){ .base = { &kept_ops, { labels, series->labels.n } },
-                                        .n = samples.n };
+        *kept =
+            (struct cached_series){ .base = { &cached_series_ops, { labels, series->labels.n } },
+                                    .n = samples.n };
         for (size_t i = 0; i < samples.n; i++)
             kept->v[i] = (struct cached_sample){ samples.t[i], samples.v[i] };
         *end = kept;
@@ -157,6 +158,7 @@ static uint64_t key_of(struct rule_select_cache *cache, const struct querier *qu
     const struct selector_range range = selected_range(querier, hints);
     buf_reset(&cache->scratch);
     buf_i64(&cache->scratch, cache->at_ms - range.mint);
+    /* A selection of only the newest samples must not share an entry with a complete one. */
     buf_byte(&cache->scratch, hints && hints->newest ? 'n' : ' ');
     buf_i64(&cache->scratch, cache->at_ms - range.maxt);
     matchers_write(&cache->scratch, matchers);
@@ -184,7 +186,7 @@ static bool shared_select(struct querier *base, const struct matchers *matchers,
     map64_put(&cache->now, key, (void *)(uintptr_t)(count_of(&cache->now, key) + 1));
 
     for (const struct rule_select_entry *entry = cache->first; entry; entry = entry->next) {
-        if (entry->key != key || entry->dropped || !matchers_eq(&entry->matchers, matchers))
+        if (entry->key != key || entry->invalidated || !matchers_eq(&entry->matchers, matchers))
             continue;
         cache->served++;
         open_entry(base, entry, out);
@@ -288,7 +290,7 @@ void rule_select_cache_invalidate(struct rule_select_cache *cache, struct str na
         for (size_t i = 0; selects && i < entry->matchers.n; i++)
             if (str_eq(entry->matchers.v[i].name, STR("__name__")))
                 selects = matcher_matches_value(&entry->matchers.v[i], name);
-        entry->dropped = entry->dropped || selects;
+        entry->invalidated = entry->invalidated || selects;
     }
 }
 

@@ -41,7 +41,7 @@ struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct label
         end = append_terminated(append_terminated(end, labels.v[i].name), labels.v[i].value);
 
     XXH128_hash_t h = XXH3_128bits_withSeed(scratch->p, bytes, seed);
-    scratch->p[0] = 0; /* The buffer is still empty. */
+    scratch->p[0] = 0; /* Restore the terminator; the buffer's length is still 0. */
     return (struct series_key){ h.low64, h.high64 };
 }
 
@@ -68,6 +68,7 @@ static void map_add(struct map64 *m, struct series_key key, size_t index)
 /* Returns the index of a key in the list, or SIZE_MAX if it is absent. */
 static size_t map_find(const struct map64 *m, const struct written_list *l, struct series_key key)
 {
+    /* The map stores index + 1, so an absent key wraps around to SIZE_MAX. */
     size_t index = (size_t)(uintptr_t)map64_get(m, key.a) - 1;
     return index < l->n && key_eq(l->v[index].key, key) ? index : SIZE_MAX;
 }
@@ -105,6 +106,8 @@ void series_cache_begin(struct written_series *cache)
 struct written *series_cache_add(struct written_series *cache, struct series_key key)
 {
     struct written entry = { .key = key };
+    /* Find the series in the previous evaluation: at the predicted index if that entry is still
+     * unused, and otherwise in the maps. SIZE_MAX means that it was not found. */
     size_t index = cache->expected < cache->last.n &&
                            key_eq(cache->last.v[cache->expected].key, key) &&
                            !cache->again[cache->expected]

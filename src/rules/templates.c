@@ -9,14 +9,14 @@
  * which caches its parsed templates.
  *
  * Each expansion is subject to the limits in template.h. In an API group, it also has an allowance
- * of OWN_STEPS, which ordinary templates do not exhaust regardless of the number of alerts. Further
- * steps count against TEMPLATE_STEPS_MAX for the whole evaluation of the group. */
+ * of ALLOWANCE_STEPS, which ordinary templates do not exhaust regardless of the number of alerts.
+ * Further steps count against TEMPLATE_STEPS_MAX for the whole evaluation of the group. */
 #include "rules/rules_int.h"
 
 #include "base/minmax.h"
 
-#define OWN_STEPS   4096
-#define QUERY_STEPS 1024 /* The cost of one query, in steps. */
+#define ALLOWANCE_STEPS 4096
+#define QUERY_STEPS     1024 /* The cost of one query, in steps. */
 
 /* ---- The data that a template sees as "." ---- */
 
@@ -93,16 +93,17 @@ static bool charge_steps(void *arg, uint64_t steps, struct err *err)
     if (rule_is_cancelled(eval->env))
         return err_set(err, ERR_CANCELLED, "rendering canceled");
 
-    uint64_t own = min_u64(steps, eval->own_steps), shared = steps - own;
-    eval->own_steps -= own;
-    if (shared == 0 || !eval->group->spec.of_api)
+    uint64_t from_allowance = min_u64(steps, eval->allowance_steps),
+             from_group = steps - from_allowance;
+    eval->allowance_steps -= from_allowance;
+    if (from_group == 0 || !eval->group->spec.of_api)
         return true;
 
     /* A timeout exhausts the budget, because even a few steps can be slow. */
     if (eval->env->query.stop && *eval->env->query.stop == PROMQL_TIMED_OUT)
-        shared = TEMPLATE_STEPS_MAX;
-    const uint64_t used_before = atomic_fetch_add(&eval->group->template_steps, shared);
-    return used_before + shared < TEMPLATE_STEPS_MAX ||
+        from_group = TEMPLATE_STEPS_MAX;
+    const uint64_t used_before = atomic_fetch_add(&eval->group->template_steps, from_group);
+    return used_before + from_group < TEMPLATE_STEPS_MAX ||
            err_set(err, ERR_LIMIT, "the templates of the group exceed their combined step limit");
 }
 
@@ -198,7 +199,7 @@ static struct str render(struct rule_eval *eval, const struct alert_data *data, 
 
     struct buf out = { 0 };
     struct err err = { 0 };
-    eval->own_steps = OWN_STEPS;
+    eval->allowance_steps = ALLOWANCE_STEPS;
     bool ok = template_render_text(eval->rule->renderer, &run, text, &out, &err);
     arena_deinit(&values);
 

@@ -17,7 +17,8 @@ bool rule_writer_begin(struct rule_writer *writer, struct rule_eval *eval, struc
     *writer = (struct rule_writer){ .eval = eval };
     series_cache_begin(&eval->rule->written);
 
-    /* The hash survives a reload, so a rule that creates too many series stays known as such. */
+    /* The storage tracks which sources create too many series. This ID depends only on the name and
+     * the expression, so a reload does not reset that. */
     struct append_options options = in_order;
     options.source = str_hash(eval->rule->spec.name, str_hash(promql_text(eval->rule->expr), 0));
     return storage_appender(eval->env->storage, &options, &writer->appender, err);
@@ -32,9 +33,10 @@ bool rule_writer_add(struct rule_writer *writer, struct labels labels, double v,
     if (!series)
         return false;
 
-    const bool known = series->ref != 0;
+    const bool was_written = series->ref != 0;
     enum append_status status =
-        h ? append_histogram(writer->appender, &series->ref, &labels, eval->query_ms, NULL, h)
+        h ? append_histogram(writer->appender, &series->ref, &labels, eval->query_ms, /*h=*/NULL,
+                             /*fh=*/h)
           : append_sample(writer->appender, &series->ref, &labels, eval->query_ms, v);
     if (LIKELY(status == APPEND_OK))
         return true;
@@ -42,9 +44,9 @@ bool rule_writer_add(struct rule_writer *writer, struct labels labels, double v,
     series->rejected = true;
     writer->rejection = writer->appender->detail;
     if (status == APPEND_OUT_OF_ORDER)
-        writer->late++;
+        writer->out_of_order++;
     if (status == APPEND_TOO_OLD)
-        writer->old++;
+        writer->too_old++;
     if (status == APPEND_DUPLICATE)
         writer->duplicate++;
     if (status == APPEND_SERIES_CAPPED)
@@ -54,8 +56,9 @@ bool rule_writer_add(struct rule_writer *writer, struct labels labels, double v,
         rule_report(eval, "Rule evaluation result discarded", &writer->rejection, NULL);
 
     /* Without a staleness marker, queries would keep returning the previous value. */
-    if (status == APPEND_BAD_HISTOGRAM && known)
-        (void)append_sample(writer->appender, &series->ref, NULL, eval->query_ms, stale_nan());
+    if (status == APPEND_BAD_HISTOGRAM && was_written)
+        (void)append_sample(writer->appender, &series->ref, /*labels=*/NULL, eval->query_ms,
+                            stale_nan());
     return true;
 }
 
@@ -64,10 +67,10 @@ static void report_rejected(const struct rule_writer *writer)
     if (writer->capped)
         rule_report(writer->eval, "Dropped new series of a rule because of the memory budget",
                     &writer->rejection, NULL);
-    if (writer->late)
+    if (writer->out_of_order)
         rule_report(writer->eval, "Error on ingesting out-of-order result from rule evaluation",
                     &writer->rejection, NULL);
-    if (writer->old)
+    if (writer->too_old)
         rule_report(writer->eval, "Error on ingesting too old result from rule evaluation",
                     &writer->rejection, NULL);
     if (writer->duplicate)
@@ -85,7 +88,7 @@ bool rule_writer_end(struct rule_writer *writer, struct err *err)
     size_t cursor = 0;
     for (struct written *series; (series = series_cache_next_missing(written, &cursor)) != NULL;)
         /* A rejection is ignored, because it means that another rule now writes the series. */
-        (void)append_sample(writer->appender, &series->ref, NULL, writer->eval->query_ms,
+        (void)append_sample(writer->appender, &series->ref, /*labels=*/NULL, writer->eval->query_ms,
                             stale_nan());
 
     if (!append_commit(writer->appender, err))
@@ -112,7 +115,7 @@ bool rule_write_stale(const struct rule_env *env, const struct written_list *ser
         series_ref ref = series->v[i].ref;
 
         /* A rejection is ignored, because it means that another rule now writes the series. */
-        (void)append_sample(a, &ref, NULL, t_ms, stale_nan());
+        (void)append_sample(a, &ref, /*labels=*/NULL, t_ms, stale_nan());
     }
     return append_commit(a, err);
 }

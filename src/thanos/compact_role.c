@@ -361,7 +361,7 @@ static int run(const struct command_line *command_line)
 {
     struct compact_role role = { .options = command_line->values };
     struct err err = { 0 };
-    role_context_init(&role.context, command_line, NULL);
+    role_context_init(&role.context, command_line, /*reload=*/NULL);
     const int code = configure(&role, &err) ? run_components(&role) : role_report_failure(&err);
 
     compactor_free(role.compactor);

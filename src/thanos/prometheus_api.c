@@ -289,7 +289,7 @@ static bool list_series(struct querier *querier, const struct matchers *matchers
     list->base.ops = &listed_ops;
     *set = &list->base;
 
-    if (!fetch_list(querier, STR("series"), matchers, 0, &reader, err))
+    if (!fetch_list(querier, STR("series"), matchers, /*limit=*/0, &reader, err))
         return false;
     jr_array(&reader);
     while (jr_element(&reader)) {

@@ -191,12 +191,13 @@ static void resolve_names(struct queriers *queriers, struct peer *peer)
 {
     struct arena a;
     resolver_refresh(&peer->grpc_names, &peer->config->grpc.addresses, queriers->options.dns_ms);
+    /* The interval is checked here, so that the discovery files are not read for every query. */
     if (peer->names.looked_up.ms &&
         clock_mono().ms - peer->names.looked_up.ms < queriers->options.dns_ms)
         return;
     arena_init(&a, ARENA_NO_LIMIT);
     struct str_list all = addresses_of(peer, &a);
-    resolver_refresh(&peer->names, &all, 0);
+    resolver_refresh(&peer->names, &all, /*every_ms=*/0);
     arena_deinit(&a);
 }
 
@@ -221,7 +222,7 @@ static struct query_target *current_targets(struct queriers *queriers, struct ar
     struct query_target *targets = arena_alloc_array(a, count, sizeof *targets);
     for (size_t i = 0; i < queriers->options.peers.n; i++) {
         add_targets(a, &queriers->peers[i].names, &queriers->peers[i], targets, n);
-        add_targets(a, &queriers->peers[i].grpc_names, NULL, targets, n);
+        add_targets(a, &queriers->peers[i].grpc_names, /*peer=*/NULL, targets, n);
     }
     mutex_unlock(&queriers->lock);
     return targets;
@@ -233,10 +234,12 @@ bool queriers_query(void *arg, struct arena *a, const struct rule_remote_query *
     struct queriers *queriers = arg;
     size_t targets_count, first = atomic_fetch_add(&queriers->next_index, 1);
     const struct query_target *targets = current_targets(queriers, a, &targets_count);
+    /* This error remains only if there is no target. Each failed attempt overwrites it. */
     err_set(err, ERR_UNAVAILABLE, "no address is known");
 
     for (size_t i = 0; i < targets_count; i++) {
         const struct query_target *target = &targets[(first + i) % targets_count];
+        /* Only an HTTP querier has a peer, which supplies its client settings. */
         if (target->peer ? query_http(queriers, target->peer, target->address, query, a, out, err)
                          : query_grpc(queriers, target->address, query, a, out, err))
             return true;

@@ -13,8 +13,8 @@
 
 /* ---- requests ---- */
 
-/* Copy the fields that QueryRequest and QueryRangeRequest share between such a message m and a
- * struct query_request request. Lists are allocated in the arena a. */
+/* These macros copy the fields that QueryRequest and QueryRangeRequest share between such a message
+ * m and a struct query_request q. Lists are allocated in the arena a. */
 #define READ_COMMON_FIELDS(a, m)                                                                   \
     ((struct query_request){                                                                       \
         .query = proto_to_str((m)->query),                                                         \
@@ -123,7 +123,7 @@ static Thanos__TimeSeries *series_message(struct arena *a, const struct promql_s
     message->n_histograms = series->hn;
     for (size_t i = 0; i < series->hn; i++) {
         struct buf encoded = { 0 };
-        histogram_message_write(&encoded, series->ht[i], NULL, series->h[i]);
+        histogram_message_write(&encoded, series->ht[i], /*h=*/NULL, series->h[i]);
         message->histograms[i] = proto_from_str(arena_str_take(a, &encoded));
     }
     return message;
@@ -139,19 +139,19 @@ void query_result_send(const struct promql_result *result, size_t batch,
     Thanos__QueryResponse response;
     struct buf encoded = { 0 };
     struct arena a;
-    bool wanted = true;
+    bool is_connected = true;
     thanos__query_response__init(&response);
     arena_init(&a, ARENA_NO_LIMIT);
 
-    for (size_t i = 0; wanted && i < result->warnings.n; i++) {
+    for (size_t i = 0; is_connected && i < result->warnings.n; i++) {
         buf_reset(&encoded);
         response.result_case = THANOS__QUERY_RESPONSE__RESULT_WARNING;
         response.warning = proto_from_str(result->warnings.v[i]);
         proto_encode(&encoded, &response.base);
-        wanted = send(arg, buf_view(&encoded));
+        is_connected = send(arg, buf_view(&encoded));
     }
 
-    for (size_t i = 0; wanted && i < series_count;) {
+    for (size_t i = 0; is_connected && i < series_count;) {
         buf_reset(&encoded);
         arena_reset(&a);
         if (batch <= 1) {
@@ -167,7 +167,7 @@ void query_result_send(const struct promql_result *result, size_t batch,
             response.batch = m;
         }
         proto_encode(&encoded, &response.base);
-        wanted = send(arg, buf_view(&encoded));
+        is_connected = send(arg, buf_view(&encoded));
     }
 
     arena_deinit(&a);
@@ -199,7 +199,7 @@ static bool add_series(struct arena *a, struct arena *scratch, const Thanos__Tim
     ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
     struct rule_element *element = &out->v[out->n++];
     *element = (struct rule_element){
-        .labels = labels_copy(a, proto_to_labels(scratch, &labels, NULL)),
+        .labels = labels_copy(a, proto_to_labels(scratch, &labels, /*without=*/NULL)),
         .v = message->n_samples ? message->samples[message->n_samples - 1]->value : 0
     };
     return message->n_histograms == 0 ||

@@ -124,6 +124,8 @@ bool query_params_read(const struct http_params *params, const struct query_defa
 
 int64_t query_params_lookback(int64_t lookback_ms, int64_t resolution_ms)
 {
+    /* resolution_ms is an upper bound. If it exceeds the lookback, the lookback grows to 5m, or to
+     * 1h if that is still too short. */
     int64_t lookback_5m_ms = max_i64(lookback_ms, FIVE_MINUTES_MS);
     if (resolution_ms > lookback_5m_ms)
         return max_i64(lookback_ms, ONE_HOUR_MS);

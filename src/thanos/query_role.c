@@ -292,6 +292,7 @@ static struct fanout_interrupt interrupt_of(const _Atomic int *stop)
     return (struct fanout_interrupt){ stop ? check_stop : NULL, stop };
 }
 
+/* Gives the job of an HTTP request a storage that applies its Thanos parameters and its tenant. */
 static bool choose_view(void *arg, struct api_call *call, struct err *err)
 {
     struct query_role *role = arg;
@@ -303,6 +304,7 @@ static bool choose_view(void *arg, struct api_call *call, struct err *err)
     if (role->options->enforce_tenancy)
         view_options.tenant = tenant_of(role->options, call->req);
     view_options.interrupt = interrupt_of(&job->stop);
+    /* The job releases these matchers, which is necessary even after a failure. */
     job->view_sets = view_options.store_match;
     job->view_sets_count = view_options.store_match_count;
 
@@ -489,6 +491,8 @@ static const struct config *no_config(void *arg)
 
 /* ---- StoreAPI for higher-level queriers ---- */
 
+/* Implements store_source.open with one part for all endpoints. The STORE_RAW bit keeps
+ * `aggregates` from being 0, so that the chunks are forwarded as the caller requested them. */
 static bool open_parts(void *arg, struct arena *a, const struct store_request *request,
                        struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
@@ -542,6 +546,7 @@ static void describe_store(void *arg, struct arena *a, struct store_info *out)
         out->mint = min_i64(out->mint, store->mint);
         out->maxt = max_i64(out->maxt, store->maxt);
     }
+    /* The selector labels are announced even if no store has a label set. */
     if (out->spans_count == 0 && role->selector_labels.n)
         out->spans[out->spans_count++] =
             (struct store_span){ role->selector_labels, out->mint, out->maxt };
@@ -631,11 +636,16 @@ static bool add_endpoints(struct query_role *role, struct endpoints_options *end
     const struct {
         struct str_list given;
         bool strict, group;
-    } kinds[] = { { options->endpoints, false, false },    { options->stores, false, false },
-                  { options->rules, false, false },        { options->targets, false, false },
-                  { options->metadata, false, false },     { options->exemplars, false, false },
-                  { options->groups, false, true },        { options->strict, true, false },
-                  { options->strict_stores, true, false }, { options->strict_groups, true, true } };
+    } kinds[] = { { options->endpoints, .strict = false },
+                  { options->stores, .strict = false },
+                  { options->rules, .strict = false },
+                  { options->targets, .strict = false },
+                  { options->metadata, .strict = false },
+                  { options->exemplars, .strict = false },
+                  { options->groups, .group = true },
+                  { options->strict, .strict = true },
+                  { options->strict_stores, .strict = true },
+                  { options->strict_groups, .strict = true, .group = true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
             if (!sd_files_add_endpoint(role->context.arena, kinds[k].given.v[i], kinds[k].strict,
@@ -830,7 +840,7 @@ static int run(const struct command_line *command_line)
     struct query_role *role = MEM_NEW(struct query_role);
     struct err err = { 0 };
     role->options = command_line->values;
-    role_context_init(&role->context, command_line, NULL);
+    role_context_init(&role->context, command_line, /*reload=*/NULL);
     const int code = configure(role, &err) ? run_components(role) : role_report_failure(&err);
 
     role_selector_release(&role->selector);

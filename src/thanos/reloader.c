@@ -89,9 +89,9 @@ static bool walk(struct reloader *reloader, struct str path, int depth, visit_fi
 static bool walk_all(struct reloader *reloader, visit_file *visit, struct buf *out, struct err *err)
 {
     bool ok = reloader->options.config_file.n == 0 ||
-              walk(reloader, reloader->options.config_file, 0, visit, out, err);
+              walk(reloader, reloader->options.config_file, /*depth=*/0, visit, out, err);
     for (size_t i = 0; ok && i < reloader->options.rule_dirs.n; i++)
-        ok = walk(reloader, reloader->options.rule_dirs.v[i], 0, visit, out, err);
+        ok = walk(reloader, reloader->options.rule_dirs.v[i], /*depth=*/0, visit, out, err);
     return ok;
 }
 

@@ -65,7 +65,7 @@ bool role_is_ready(const struct role_context *context)
 static bool become_ready(void *context, struct err *err)
 {
     (void)err;
-    role_set_ready(context, true);
+    role_set_ready(context, /*ready=*/true);
     return true;
 }
 

@@ -34,7 +34,7 @@ static void serve_probe(struct http_exchange *exchange, bool ok)
 static void serve_healthy(const struct role_http *http, struct http_exchange *exchange)
 {
     (void)http;
-    serve_probe(exchange, true);
+    serve_probe(exchange, /*ok=*/true);
 }
 
 static void serve_ready(const struct role_http *http, struct http_exchange *exchange)
@@ -49,34 +49,35 @@ static void serve_not_found(const struct role_http *http, struct http_exchange *
 }
 
 /* As in Thanos, these paths accept every method and lie outside the route prefix. */
-static const struct own_route {
+static const struct builtin_route {
     struct str path;
     void (*serve)(const struct role_http *h, struct http_exchange *x);
     unsigned roles; /* The client needs one of these access roles. */
     enum request_class class;
-} own_routes[] = {
+} builtin_routes[] = {
     { STR_INIT("/metrics"), serve_metrics, ACCESS_READ, CLASS_READ },
     { STR_INIT("/-/healthy"), serve_healthy, ACCESS_PROBE, CLASS_CRITICAL },
     { STR_INIT("/-/ready"), serve_ready, ACCESS_PROBE, CLASS_CRITICAL },
 };
-static const struct own_route no_route = { .serve = serve_not_found,
-                                           .roles = ACCESS_ALL_ROLES,
-                                           .class = CLASS_READ };
+static const struct builtin_route no_route = { .serve = serve_not_found,
+                                               .roles = ACCESS_ALL_ROLES,
+                                               .class = CLASS_READ };
 
 /* Returns the route of a request, or NULL if it belongs to the router. */
-static const struct own_route *find_own_route(const struct role_http *http,
-                                              const struct http_exchange *exchange)
+static const struct builtin_route *find_builtin_route(const struct role_http *http,
+                                                      const struct http_exchange *exchange)
 {
-    for (size_t i = 0; i < ARRAY_LEN(own_routes); i++)
-        if (str_eq(exchange->request.path, own_routes[i].path))
-            return &own_routes[i];
+    for (size_t i = 0; i < ARRAY_LEN(builtin_routes); i++)
+        if (str_eq(exchange->request.path, builtin_routes[i].path))
+            return &builtin_routes[i];
     return http->router ? NULL : &no_route;
 }
 
+/* Returns the class of a request, or CLASS_NONE after writing a response that rejects it. */
 static enum request_class admit(void *arg, struct http_exchange *exchange)
 {
     const struct role_http *http = arg;
-    const struct own_route *route = find_own_route(http, exchange);
+    const struct builtin_route *route = find_builtin_route(http, exchange);
     if (!route)
         return web_access_admit(http->router, exchange);
     if (access_permits(&exchange->access, route->roles))
@@ -88,7 +89,7 @@ static enum request_class admit(void *arg, struct http_exchange *exchange)
 static void handle(void *arg, struct http_exchange *exchange)
 {
     const struct role_http *http = arg;
-    const struct own_route *route = find_own_route(http, exchange);
+    const struct builtin_route *route = find_builtin_route(http, exchange);
     if (!route) {
         web_access_serve(http->router, exchange);
         return;
@@ -161,7 +162,8 @@ static const struct metric_desc request_metrics[] = {
                     "handler,method,code", duration_bounds),
 };
 
-/* Records a request to the API under the handler name that Thanos gives to its route. */
+/* Records a request to the API under the handler name that Thanos gives to its route. The labels
+ * are the route, the method and the status code. */
 static void observe_request(void *arg, const struct str labels[3], double seconds)
 {
     static const struct {

@@ -424,6 +424,8 @@ static bool build_config(struct rule_role *role, struct err *err)
     return role->config != NULL;
 }
 
+/* Supplies the configuration for a reload. It comes from the flags and never changes, but applying
+ * it again reads the rule files. */
 static bool retain_config(void *arg, struct config **config, struct err *err)
 {
     struct rule_role *role = arg;
@@ -458,8 +460,8 @@ static bool open_bucket(struct rule_role *role, struct err *err)
     } else if (options->bucket.config.n == 0 && options->bucket.config_file.n == 0) {
         log_info("No object storage bucket is configured, block uploads are disabled");
     } else {
-        if (!role_bucket_open(&role->bucket, &options->bucket, role->context.registry, "rule", 1,
-                              err))
+        if (!role_bucket_open(&role->bucket, &options->bucket, role->context.registry, "rule",
+                              /*concurrency=*/1, err))
             return false;
         const struct shipper_options shipper = { .fs = fs_posix(),
                                                  .dir = options->data_dir,

@@ -149,6 +149,7 @@ static bool parse_alertmanager_url(struct arena *a, struct str url, int64_t time
     if (parsed.scheme.n == 0 || parsed.host.n == 0)
         return err_set(err, ERR_INVALID, "the URL has no %s", parsed.scheme.n ? "host" : "scheme");
 
+    /* A lookup prefix moves from the scheme to the address: "dns+http://am" gives "dns+am:9093". */
     size_t plus = str_find_byte(parsed.scheme, '+');
     struct str scheme = parsed.scheme, host = parsed.host;
     if (plus != STR_NPOS) {
@@ -179,7 +180,7 @@ bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct la
         if (!label_name_is_utf8(labels[i].name))
             return err_set(err, ERR_INVALID, "parse labels: unsupported format for label %.*s",
                            STR_ARG(flag));
-        bool ok = go_unquote(&value, str_from(flag, equals + 1), true);
+        bool ok = go_unquote(&value, str_from(flag, equals + 1), /*raw=*/true);
         labels[i].value = arena_str_take(a, &value);
         if (!ok)
             return err_set(err, ERR_INVALID,
@@ -344,6 +345,7 @@ static struct yaml_node *new_dns_entry(struct arena *a, struct str address, int6
     int64_t number;
     if (colon != STR_NPOS && num_parse_i64(str_from(name, colon + 1), 10, &number)) {
         port = new_string(a, arena_printf(a, "%lld", (long long)number));
+        /* Turn the string node into an integer node. */
         yaml_resolve(port->text, port);
     }
 

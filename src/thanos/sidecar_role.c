@@ -157,7 +157,7 @@ struct sidecar {
 
     /* These fields belong to the monitor thread. */
     bool flags_valid, start_posted;
-    mono_ms next_fetch;    /* When the identity is fetched again. */
+    mono_ms next_fetch;    /* When `labels` and `mint` are fetched again. */
     struct err last_error; /* The error that was logged last. */
 };
 
@@ -188,7 +188,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *r
     struct store_part *part = ARENA_NEW(a, struct store_part);
     (void)warnings;
     (void)err;
-    part->external = copy_identity(sidecar, a, NULL);
+    part->external = copy_identity(sidecar, a, /*mint=*/NULL);
     part->querier =
         prometheus_api_querier(sidecar->api, a, max_i64(request->mint, mint), request->maxt);
     *parts = part;
@@ -221,7 +221,7 @@ static bool get_prometheus_api(void *arg, struct arena *a, struct str path, stru
                                struct labels *external, struct err *err)
 {
     struct sidecar *sidecar = arg;
-    *external = copy_identity(sidecar, a, NULL);
+    *external = copy_identity(sidecar, a, /*mint=*/NULL);
     return prometheus_api_get(sidecar->api, a, path, data, err);
 }
 
@@ -240,7 +240,7 @@ static void start_store_api(void *arg)
     }
 
     atomic_store(&sidecar->serving, true);
-    role_set_ready(&sidecar->context, true);
+    role_set_ready(&sidecar->context, /*ready=*/true);
 }
 
 /* ---- Prometheus ---- */
@@ -317,8 +317,8 @@ static bool fetch_identity(struct sidecar *sidecar, struct arena *a, struct err 
     return true;
 }
 
-/* Fetches the identity if it is due or the last check failed, and otherwise makes a cheaper
- * request. */
+/* Fetches the external labels and the oldest timestamp if they are due or the last check failed.
+ * Otherwise, it makes only the cheaper health check. */
 static bool check_prometheus(struct sidecar *sidecar, struct arena *a, struct err *err)
 {
     if (sidecar->last_error.code == ERR_NONE && mono_before(clock_mono(), sidecar->next_fetch))
@@ -345,14 +345,14 @@ static int64_t poll_prometheus(void *arg)
         gauge_set(&sidecar->stats.last_heartbeat, (double)clock_wall_ms() / 1000);
         sidecar->last_error = (struct err){ 0 };
         if (atomic_load(&sidecar->serving))
-            role_set_ready(&sidecar->context, true);
+            role_set_ready(&sidecar->context, /*ready=*/true);
         else if (!sidecar->start_posted)
             loop_post(runtime_loop(sidecar->context.runtime), &sidecar->start_call);
         sidecar->start_posted = true;
         return interval_ms;
     }
 
-    role_set_ready(&sidecar->context, false);
+    role_set_ready(&sidecar->context, /*ready=*/false);
 
     /* A repeated error is logged only once. */
     if (err.code != ERR_CANCELLED && !str_eq(err_text(&sidecar->last_error), err_text(&err)))
@@ -396,7 +396,7 @@ static void stop_reloader(void *reloader)
 
 static bool external_labels(void *arg, struct arena *a, struct labels *out)
 {
-    *out = copy_identity(arg, a, NULL);
+    *out = copy_identity(arg, a, /*mint=*/NULL);
     return out->n > 0;
 }
 
@@ -437,7 +437,7 @@ static bool open_bucket(struct sidecar *sidecar, struct err *err)
     }
 
     if (!role_bucket_open(&sidecar->bucket, &options->bucket, sidecar->context.registry, "sidecar",
-                          1, err))
+                          /*concurrency=*/1, err))
         return false;
     const struct shipper_options shipper = { .fs = fs_posix(),
                                              .dir = options->tsdb_path,
@@ -530,7 +530,7 @@ static int run(const struct command_line *command_line)
     struct err err = { 0 };
     sidecar.start_call = (struct loop_call){ .run = start_store_api, .arg = &sidecar };
     mutex_init(&sidecar.lock);
-    role_context_init(&sidecar.context, command_line, NULL);
+    role_context_init(&sidecar.context, command_line, /*reload=*/NULL);
     sidecar.http_client = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
     const int code =
         configure(&sidecar, &err) ? run_components(&sidecar) : role_report_failure(&err);

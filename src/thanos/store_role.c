@@ -161,7 +161,7 @@ static int64_t sync_blocks(void *arg)
         return PERIODIC_SUSPEND;
 
     if (ok)
-        role_set_ready(&role->context, true);
+        role_set_ready(&role->context, /*ready=*/true);
     else
         log_error("Failed to refresh the list of blocks in the bucket, retrying", LOG_ERR(&err));
     return role_is_ready(&role->context) ? role->options->sync_ns / 1000000 : RETRY_MS;
@@ -229,6 +229,7 @@ static bool configure(struct store_role *role, struct err *err)
 {
     const struct store_flags *options = role->options;
     struct role_grpc_options grpc = options->grpc;
+    /* The older --store.grpc.* flags apply if the --store.limits.* flags are not set. */
     grpc.series_max = grpc.series_max ? grpc.series_max : options->touched_max;
     grpc.samples_max = grpc.samples_max ? grpc.samples_max : options->old_samples_max;
     role->grpc = (struct role_grpc){ .context = &role->context,
@@ -263,7 +264,7 @@ static int run(const struct command_line *command_line)
 {
     struct store_role role = { .options = command_line->values };
     struct err err = { 0 };
-    role_context_init(&role.context, command_line, NULL);
+    role_context_init(&role.context, command_line, /*reload=*/NULL);
     const int code = configure(&role, &err) ? run_components(&role) : role_report_failure(&err);
 
     role_selector_release(&role.selector);

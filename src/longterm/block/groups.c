@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+/* Returns the labels without the replica labels. A block must have an external label, so if none is
+ * left, the first replica label gets the value "deduped". */
 static struct labels labels_without(struct arena *arena, struct labels labels,
                                     const struct str_list *without)
 {
@@ -38,6 +40,7 @@ static struct block_group *find_or_add_group(struct block_groups *groups, struct
 {
     const struct block_group *found = block_groups_find(groups, labels, resolution_ms);
     if (found)
+        /* This is `found` without its const qualifier. */
         return &groups->v[found - groups->v];
 
     MEM_RESERVE(groups->v, groups->capacity, groups->n + 1);
@@ -125,6 +128,7 @@ const struct bucket_block *block_group_covers(const struct block_group *group,
         if (other == block || (other->marked[MARK_DELETION] && !block->marked[MARK_DELETION]) ||
             other->meta.sources_count < count)
             continue;
+        /* The ULID decides between equal sources, so two blocks never cover each other. */
         bool is_preferred =
             other->meta.sources_count > count || ulid_cmp(&other->ulid, &block->ulid) < 0;
         if (is_preferred && has_all_sources(&other->meta, &block->meta))

@@ -25,6 +25,8 @@ struct listing {
     size_t n, capacity;
 };
 
+/* Finds or adds the entry of a block. The objects of one block are listed consecutively, so only
+ * the last entry can match. */
 static struct listed_block *listed_block_for(struct listing *listing, const struct ulid *ulid)
 {
     if (listing->n > 0 && ulid_eq(&listing->v[listing->n - 1].ulid, ulid))
@@ -112,6 +114,7 @@ static void decode_mark(struct bucket_block *block, int mark, struct str json)
     json_reader_init(&reader, json, &arena);
     jr_object(&reader);
     while (jr_member(&reader, &key)) {
+        /* The key is deletion_time, no_compact_time or no_downsample_time. */
         if (str_ends(key, STR("_time")))
             jr_i64(&reader, &time_s);
         else if (str_eq(key, STR("details")))
@@ -138,8 +141,8 @@ static void read_one(void *job, size_t i)
     const char *file = pending->mark == READ_META ? NAME_META : block_mark_names[pending->mark];
     size_t limit = pending->mark == READ_META ? META_BYTES_MAX : MARK_BYTES_MAX;
 
-    if (bucket_get(pending->bucket, PATH("%s/%s", pending->block->ulid.text, file), 0, limit, &json,
-                   &pending->err)) {
+    if (bucket_get(pending->bucket, PATH("%s/%s", pending->block->ulid.text, file), /*offset=*/0,
+                   limit, &json, &pending->err)) {
         if (pending->mark == READ_META)
             decode_meta(pending->block, buf_view(&json));
         else
@@ -208,6 +211,7 @@ static void update_block(struct bucket_block *block, const struct listed_block *
     for (int i = 0; i < BLOCK_MARKS; i++) {
         if (listed->marked[i] && !block->marked[i])
             queue_read(marks, bucket, block, i);
+        /* Forget a mark that was removed. A new mark is set only when it has been read. */
         block->marked[i] &= listed->marked[i];
     }
 }
@@ -247,7 +251,7 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *bucket, bucket
     struct listing listing = { 0 };
     struct read_list metas = { 0 }, marks = { 0 };
 
-    bool ok = bucket_list(bucket, STR_EMPTY, true, on_object, &listing, err) ||
+    bool ok = bucket_list(bucket, STR_EMPTY, /*recursive=*/true, on_object, &listing, err) ||
               err_wrap(err, "list blocks");
     if (ok) {
         mem_sort(listing.v, listing.n, sizeof *listing.v,

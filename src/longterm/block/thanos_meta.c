@@ -73,6 +73,7 @@ static bool read_members(const json_t *root, struct arena *arena, struct thanos_
         !js_read_i64(stats, "chunk_max_size", &thanos->chunk_max_bytes, err) ||
         !js_member(root, "upload_time", JSON_STRING, &uploaded, err))
         return false;
+    /* An absent version reads as 0 and means version 1. */
     if (version != 0 && version != 1)
         return err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version);
     if (uploaded && !rfc3339_parse(js_text(uploaded), &thanos->uploaded, &offset_s))
@@ -108,7 +109,7 @@ bool thanos_meta_read(const struct block_meta *meta, struct arena *arena,
 static void write_string(struct buf *out, struct str s)
 {
     buf_byte(out, '"');
-    json_escape(out, s, true);
+    json_escape(out, s, /*html=*/true);
     buf_byte(out, '"');
 }
 
@@ -191,7 +192,7 @@ void thanos_meta_write(struct block_meta *meta, const struct thanos_meta *thanos
     if (thanos->extensions.n)
         buf_printf(&out, ",\n\t\t\"extensions\": %.*s", STR_ARG(thanos->extensions));
     buf_c(&out, ",\n\t\t\"upload_time\": \"");
-    rfc3339_write_nano(&out, thanos->uploaded, 0);
+    rfc3339_write_nano(&out, thanos->uploaded, /*offset_s=*/0);
     buf_c(&out, "\"\n\t}");
 
     block_meta_set_extra(meta, STR("thanos"), buf_view(&out));

@@ -123,23 +123,23 @@ bool bucket_block_upload(struct bucket *bucket, struct fs *fs, struct str dir,
     upload.thanos.files_count = 0;
     arena_init(&upload.arena, ARENA_NO_LIMIT);
 
-    bool labelled =
+    bool has_labels =
         thanos->labels.n > 0 ||
         err_set(err, ERR_INVALID, "empty external labels are not allowed for Thanos block");
-    bool sent =
-        labelled && upload_chunks(&upload, err) && upload_file(&upload, STR(NAME_INDEX), err);
+    bool data_uploaded =
+        has_labels && upload_chunks(&upload, err) && upload_file(&upload, STR(NAME_INDEX), err);
     add_file(&upload, STR(NAME_META));
     upload.thanos.uploaded = wire_time_from_ms(now);
 
     /* meta.json may exist even if its upload reports a failure. The block is then complete, so it
      * is not removed. */
-    bool ok = sent && (bucket_block_put_meta(bucket, &meta, &upload.thanos, err) ||
-                       err_wrap(err, "upload meta.json"));
+    bool ok = data_uploaded && (bucket_block_put_meta(bucket, &meta, &upload.thanos, err) ||
+                                err_wrap(err, "upload meta.json"));
     if (!ok)
         err_wrap(err, "block %s", meta.ulid.text);
 
     /* If this removal fails, the compactor later removes the partial block. */
-    if (labelled && !sent)
+    if (has_labels && !data_uploaded)
         (void)!bucket_remove_dir(bucket, ulid_str(&meta.ulid), &ignored);
 
     arena_deinit(&upload.arena);
@@ -169,6 +169,7 @@ static bool is_file_of_block(struct str name)
 static bool fetch_object(void *arg, const struct bucket_object *object, struct err *err)
 {
     struct download *download = arg;
+    /* Remove the leading "<ULID>/". */
     struct str name = str_from(object->name, ULID_TEXT + 1);
     return !is_file_of_block(name) ||
            bucket_get_file(download->bucket, object->name, download->fs,
@@ -193,9 +194,10 @@ bool bucket_block_download(struct bucket *bucket, const struct ulid *ulid, struc
 
     /* meta.json is fetched first, because the block does not exist without it. */
     bool ok =
-        bucket_get(bucket, PATH("%s/" NAME_META, ulid->text), 0, META_BYTES_MAX, &meta, err) &&
+        bucket_get(bucket, PATH("%s/" NAME_META, ulid->text), /*offset=*/0, META_BYTES_MAX, &meta,
+                   err) &&
         fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(dir)), err) &&
-        bucket_list(bucket, ulid_str(ulid), true, fetch_object, &download, err) &&
+        bucket_list(bucket, ulid_str(ulid), /*recursive=*/true, fetch_object, &download, err) &&
         write_file(fs, PATH("%.*s/" NAME_META, STR_ARG(dir)), buf_view(&meta), err);
     buf_deinit(&meta);
     return ok || err_wrap(err, "block %s", ulid->text);
@@ -208,6 +210,7 @@ struct removal {
     struct str deletion_mark;
 };
 
+/* Removes a listed object unless it is the deletion mark, which must be removed last (O2). */
 static bool remove_object(void *arg, const struct bucket_object *object, struct err *err)
 {
     struct removal *removal = arg;
@@ -220,9 +223,10 @@ bool bucket_block_remove(struct bucket *bucket, const struct ulid *ulid, struct 
     struct removal removal = { .bucket = bucket,
                                .deletion_mark =
                                    PATH("%s/%s", ulid->text, block_mark_names[MARK_DELETION]) };
-    bool ok = bucket_remove(bucket, PATH("%s/" NAME_META, ulid->text), err) &&
-              bucket_list(bucket, ulid_str(ulid), true, remove_object, &removal, err) &&
-              bucket_remove(bucket, removal.deletion_mark, err);
+    bool ok =
+        bucket_remove(bucket, PATH("%s/" NAME_META, ulid->text), err) &&
+        bucket_list(bucket, ulid_str(ulid), /*recursive=*/true, remove_object, &removal, err) &&
+        bucket_remove(bucket, removal.deletion_mark, err);
     return ok || err_wrap(err, "remove block %s", ulid->text);
 }
 

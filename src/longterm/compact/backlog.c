@@ -63,6 +63,7 @@ static void count_compactions(const struct compactor *compactor, const struct bl
     struct backlog backlog;
     backlog_init(&backlog, group);
 
+    /* backlog.outputs has room for two placeholders per block of the group. */
     for (size_t i = 0; i < ROUNDS_MAX && backlog.outputs_count < 2 * group->n; i++) {
         struct plan plan = plan_next(backlog.v, backlog.n, &options);
         bool is_done = plan.kind == PLAN_NOTHING ||

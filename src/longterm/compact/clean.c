@@ -64,8 +64,8 @@ static bool mark_if_expired(struct compactor *compactor, const struct block_grou
     duration_write(&text, retention_ms(compactor, block));
     log_info("Marking block for deletion because it is older than the retention period",
              LOG_CSTR("block", block->ulid.text));
-    bool ok =
-        compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "", buf_view(&text), err);
+    bool ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, /*reason=*/"",
+                                   buf_view(&text), err);
     buf_deinit(&text);
     return ok;
 }
@@ -77,7 +77,7 @@ bool compactor_apply_retention(struct compactor *compactor, struct err *err)
         const struct block_group *group = &compactor->groups.v[i];
 
         /* A quarantined group has not been compacted and downsampled yet. */
-        if (quarantine_contains(compactor, group, NULL))
+        if (quarantine_contains(compactor, group, /*block=*/NULL))
             continue;
         for (size_t k = 0; k < group->n; k++)
             if (is_stopped(compactor, err) ||
@@ -98,6 +98,7 @@ static bool is_deletion_due(const struct compactor *compactor, const struct buck
 
 static bool is_abandoned(const struct bucket_block *block, wall_ms now)
 {
+    /* If the bucket reports no modification times, the creation time in the ULID is used. */
     wall_ms touched = block->modified_ms ? block->modified_ms : ulid_time(&block->ulid);
     return block->state == BLOCK_PARTIAL && !block->marked[MARK_DELETION] &&
            now - touched > PARTIAL_AGE_MS;

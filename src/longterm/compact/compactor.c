@@ -151,6 +151,7 @@ static bool run_jobs(struct compactor *compactor, struct jobs *jobs, bool *more,
 
 /* ---- a round ---- */
 
+/* Runs passes with one compaction job per group, until a pass changes no group. */
 static bool compact_all(struct compactor *compactor, struct err *err)
 {
     for (bool again = true; again;) {
@@ -161,8 +162,8 @@ static bool compact_all(struct compactor *compactor, struct err *err)
 
         for (size_t i = 0; i < compactor->groups.n; i++) {
             const struct block_group *group = &compactor->groups.v[i];
-            const struct job job = compactor_job_for(compactor, group, NULL);
-            if (!quarantine_contains(compactor, group, NULL))
+            const struct job job = compactor_job_for(compactor, group, /*block=*/NULL);
+            if (!quarantine_contains(compactor, group, /*block=*/NULL))
                 add_job(&jobs, &job);
         }
 
@@ -195,7 +196,8 @@ static bool downsample_all(struct compactor *compactor, int64_t from_ms, struct 
 
     for (size_t i = 0; i < compactor->groups.n; i++) {
         const struct block_group *group = &compactor->groups.v[i];
-        if (group->resolution_ms == from_ms && !quarantine_contains(compactor, group, NULL))
+        if (group->resolution_ms == from_ms &&
+            !quarantine_contains(compactor, group, /*block=*/NULL))
             add_downsamples(compactor, group, &jobs);
     }
     return run_jobs(compactor, &jobs, &more, err);

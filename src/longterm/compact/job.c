@@ -28,6 +28,8 @@ struct work {
     struct block **blocks; /* The inputs, once they are downloaded and opened. */
 };
 
+/* Creates the empty working directory <dir>/<kind>/<block or group>. The caller must call
+ * work_end() even after a failure. */
 static bool work_begin(struct work *work, const char *kind, struct err *err)
 {
     struct fs *fs = work->compactor->options.fs;
@@ -110,14 +112,15 @@ static bool upload_output(struct work *work, const struct block_meta *meta, stru
 
 /* ---- compaction ---- */
 
+/* Marks the inputs for deletion, or only those without samples, and sets *count to their number. */
 static bool mark_sources(struct work *work, bool only_empty, size_t *count, struct err *err)
 {
     *count = 0;
     for (size_t i = 0; i < work->inputs_count; i++) {
         if (only_empty && work->inputs[i]->meta.stats.samples > 0)
             continue;
-        if (!compactor_mark_block(work->compactor, &work->inputs[i]->ulid, MARK_DELETION, "",
-                                  STR(MARK_DETAILS_SOURCE), err))
+        if (!compactor_mark_block(work->compactor, &work->inputs[i]->ulid, MARK_DELETION,
+                                  /*reason=*/"", STR(MARK_DETAILS_SOURCE), err))
             return false;
         ++*count;
     }
@@ -152,18 +155,19 @@ static bool compact_inputs(struct work *work, bool vertical, struct err *err)
     if (ok)
         compact_meta(work->blocks, work->inputs_count, &ulid, &meta);
 
-    /* Include the sources of blocks that are implicitly their own source. */
+    /* The downloaded meta.json of an input may list no sources. bucket_blocks_sync() has made such
+     * a block its own source, which the output must list too. */
     for (size_t i = 0; ok && i < work->inputs_count; i++)
         for (size_t k = 0; k < work->inputs[i]->meta.sources_count; k++)
             block_meta_add_source(&meta, &work->inputs[i]->meta.sources[k]);
 
     ok = ok && write_output(work, &meta, &options, &written, err);
     if (ok && written)
-        ok = upload_output(work, &meta, work->group->labels, work->group->resolution_ms, STR_EMPTY,
-                           err);
+        ok = upload_output(work, &meta, work->group->labels, work->group->resolution_ms,
+                           /*rewrites=*/STR_EMPTY, err);
 
     /* G1: without an output, only the empty inputs may be deleted. */
-    ok = ok && mark_sources(work, !written, &marked, err);
+    ok = ok && mark_sources(work, /*only_empty=*/!written, &marked, err);
     if (ok && !written && marked == 0) {
         work->job->corrupt = true;
         ok = err_set(err, ERR_CORRUPT, "compacting non-empty blocks produced no samples");
@@ -263,6 +267,8 @@ void compactor_job_compact(struct job *job)
                                           .index_bytes_max = compactor->options.index_bytes_max };
     const wall_ms until = compactor->options.now() + TIME_SLICE_MS;
     struct plan plan = plan_next(group->v, group->n, &options);
+    /* The backlog is a copy of the group in which finished compactions are replaced by
+     * placeholders. It allows planning the next one without listing the bucket. */
     struct backlog backlog;
     backlog_init(&backlog, group);
 
@@ -303,7 +309,8 @@ static bool downsample_input(struct work *work, int64_t to_ms, struct err *err)
 
     bool ok = work_begin(work, "downsample", err) && download_inputs(work, err) &&
               write_output(work, &meta, &options, &written, err) &&
-              (!written || upload_output(work, &meta, work->group->labels, to_ms, STR_EMPTY, err));
+              (!written ||
+               upload_output(work, &meta, work->group->labels, to_ms, /*rewrites=*/STR_EMPTY, err));
 
     if (ok && written)
         log_info("Created downsampled copy of block", LOG_CSTR("from", work->inputs[0]->ulid.text),
@@ -357,7 +364,7 @@ void compactor_job_replace(struct job *job, block_change *change, void *arg, str
     if (job->ok && written)
         job->ok = upload_output(&work, &meta, block->thanos.labels, block->thanos.resolution_ms,
                                 rewrites, &job->err);
-    job->ok = job->ok && compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "",
+    job->ok = job->ok && compactor_mark_block(compactor, &block->ulid, MARK_DELETION, /*reason=*/"",
                                               written ? STR(MARK_DETAILS_SOURCE)
                                                       : STR("nothing is left of it"),
                                               &job->err);

@@ -129,6 +129,7 @@ bool plan_downsample(const struct bucket_block *block, const struct block_group 
             continue;
 
         *to_ms = step->to_ms;
+        /* The first comparison keeps the addition from overflowing. */
         const bool long_enough = meta->mint <= INT64_MAX - step->duration_min_ms &&
                                  meta->maxt >= meta->mint + step->duration_min_ms;
         return long_enough && !block->marked[MARK_NO_DOWNSAMPLE] &&

@@ -45,6 +45,7 @@ bool quarantine_contains(struct compactor *compactor, const struct block_group *
         return false;
 
     entry->seen = true;
+    /* A temporary failure lasts for the round. Any other ends when the blocks have changed. */
     if (entry->for_this_round || entry->blocks_hash == hash_blocks(group, block))
         return true;
     remove_entry(compactor, entry);

@@ -16,6 +16,7 @@
 
 /* ---- rules already applied ---- */
 
+/* Returns whether the `rewrites` array of a meta.json records the rule with this text (W2). */
 static bool was_applied(struct str rewrites, struct str text)
 {
     json_t *list = js_parse(rewrites, &(struct err){ 0 });
@@ -113,6 +114,7 @@ static struct str rewrites_with(struct arena *arena, const struct bucket_block *
     jw_array_end(&writer);
     jw_object_end(&writer);
 
+    /* The earlier entries are the text between the brackets of the old array. */
     struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
     return arena_printf(arena, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "",
                         arena_str_take(arena, &out).p);
@@ -196,7 +198,7 @@ static bool rewrite_block(struct compactor *compactor, const struct block_group 
     bool has_match = false;
 
     if (due->whole) {
-        job.ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "",
+        job.ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, /*reason=*/"",
                                       STR("block exceeding the retention of its series"), &job.err);
     } else {
         job.ok = check_index(compactor, block, due, &has_match, &job.err);
@@ -238,7 +240,8 @@ bool compactor_rewrite_all(struct compactor *compactor, struct err *err)
         return false;
     for (size_t i = 0; i < compactor->groups.n; i++) {
         const struct block_group *group = &compactor->groups.v[i];
-        if (!quarantine_contains(compactor, group, NULL) && !rewrite_group(compactor, group, err))
+        if (!quarantine_contains(compactor, group, /*block=*/NULL) &&
+            !rewrite_group(compactor, group, err))
             return false;
     }
     return true;

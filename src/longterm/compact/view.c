@@ -46,7 +46,7 @@ static bool drop_redundant(struct compactor *compactor, struct block_group *grou
             log_info("Marking block for deletion because another block contains its data",
                      LOG_CSTR("block", block->ulid.text));
             counter_add(&compactor->stats.garbage, 1);
-            ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "",
+            ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, /*reason=*/"",
                                       STR(MARK_DETAILS_OUTDATED), err);
         }
     }

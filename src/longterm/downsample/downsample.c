@@ -90,7 +90,8 @@ static bool decode_run(struct downsampler *downsampler, const struct run *run, s
     samples->n = 0;
     for (size_t i = 0; i < run->count; i++) {
         const size_t first = samples->n;
-        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, NULL, arena, samples, err))
+        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, /*deleted=*/NULL, arena, samples,
+                        err))
             return false;
 
         size_t kept = first;
@@ -99,7 +100,7 @@ static bool decode_run(struct downsampler *downsampler, const struct run *run, s
                 samples->v[kept++] = samples->v[k];
         samples->n = kept;
 
-        /* The samples within a chunk are in order. */
+        /* The samples within a chunk are in order, so only the border between chunks is checked. */
         if (first > 0 && kept > first &&
             !check_order(samples->v[first - 1].t, samples->v[first].t, err))
             return false;
@@ -138,6 +139,7 @@ static bool downsample_raw(struct downsampler *downsampler, const struct run *ru
         n > 0 ? n / batches_count(downsampler, samples[0].t, samples[n - 1].t, n) + 1 : 0;
     for (size_t first = 0, end; ok && first < n; first = end) {
         end = first + min_size(batch_size, n - first);
+        /* Extend the batch to the end of its last window, so that no window spans two chunks. */
         const int64_t last_window = window_end(samples[end - 1].t, downsampler->to_ms);
         while (end < n && samples[end].t <= last_window)
             end++;
@@ -212,6 +214,7 @@ bool downsample_series(void *arg, const struct chunk_list *in, struct chunk_list
                        struct err *err)
 {
     struct downsampler *downsampler = arg;
+    /* A resolution of 0 means raw input. Any other input consists of aggregate chunks. */
     if (downsampler->from_ms) {
         MEM_RESERVE(downsampler->parsed, downsampler->parsed_capacity, in->n);
         for (size_t i = 0; i < in->n; i++)

@@ -70,6 +70,7 @@ struct chunk_builder {
     int64_t mint, maxt;
 };
 
+/* Appends the values of aggregate `from` of the windows to part `to` of the chunk. */
 static void write_windows(struct chunk_builder *builder, enum aggregate to,
                           const struct float_windows *windows, enum aggregate from)
 {
@@ -180,15 +181,15 @@ bool downsample_aggregated_floats(struct downsampler *downsampler, const struct 
     struct chunk_builder builder = builder_start(downsampler);
     struct counter_replay replay = { 0 };
     for (enum aggregate aggregate = AGGR_COUNT; aggregate < AGGREGATES; aggregate++) {
-        const bool is_new = !repeats_previous(chunks, n, aggregate);
-        if (is_new && !read_part(downsampler, chunks, n, aggregate, err))
+        const bool needs_decoding = !repeats_previous(chunks, n, aggregate);
+        if (needs_decoding && !read_part(downsampler, chunks, n, aggregate, err))
             return false;
         if (aggregate == AGGR_COUNTER)
-            counter_replay_columns(&replay, columns, 0);
+            counter_replay_columns(&replay, columns, /*from=*/0);
         if (columns->n == 0)
             continue;
 
-        if (is_new)
+        if (needs_decoding)
             make_windows(downsampler);
         if (aggregate == AGGR_COUNTER)
             write_counter(&builder, downsampler, replay.last);

@@ -20,6 +20,8 @@ struct chunk_builder {
     int64_t mint, maxt;
 };
 
+/* Appends a histogram. `first` is the reset flag for the chunk's header, and is used only if the
+ * chunk is empty. Returns false if the histogram would need a new chunk. */
 static bool add_to_chunk(struct histogram_chunk *c, int64_t t, const struct float_histogram *h,
                          enum reset_flag first)
 {
@@ -200,6 +202,7 @@ static bool write_totals(struct chunk_builder *builder, struct windows windows, 
         const struct float_histogram carried = total;
         arena_reset(&arenas[current]);
         float_histogram_copy(&arenas[current], &carried, &total);
+        /* Sample 0 is the initial total, so the changes begin at sample 1. */
         ok = add_changes(&arenas[current], &total, windows.v, windows.from > 0 ? windows.from : 1,
                          windows.to, schema);
 
@@ -271,7 +274,8 @@ static bool read_part(struct downsampler *downsampler, const struct aggr_chunk *
         const struct encoded_chunk chunk = { .encoding = chunks[i].parts[aggregate].encoding,
                                              .bytes = chunks[i].parts[aggregate].bytes };
         if (chunk.encoding != CHUNK_NONE &&
-            !raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, arena, &downsampler->samples, err))
+            !raw_decode(&chunk, INT64_MIN, INT64_MAX, /*deleted=*/NULL, arena,
+                        &downsampler->samples, err))
             return false;
     }
 
@@ -309,6 +313,7 @@ static bool check_chunks_compatible(struct downsampler *downsampler, const struc
     return true;
 }
 
+/* Appends one chunk that is computed from n compatible chunks of a finer resolution. */
 static bool join_aggregates(struct downsampler *downsampler, const struct aggr_chunk *chunks,
                             size_t n, struct arena *arena, struct chunk_list *out, struct err *err)
 {

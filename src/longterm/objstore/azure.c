@@ -121,12 +121,13 @@ bool azure_target_from_config(struct arena *arena, const struct azure_config *co
     out->account = connection_setting(connection, "AccountName", config->storage_account);
     buf_str(&url, service_url(arena, config, out->account));
     buf_byte(&url, '/');
-    http_uri_encode(&url, config->container, true);
+    http_uri_encode(&url, config->container, /*path=*/true);
     out->url = arena_str_take(arena, &url);
     const bool decoded =
         base64_decode(connection_setting(connection, "AccountKey", config->storage_account_key),
                       BASE64_STD, &key);
     out->key = arena_str_take(arena, &key);
+    /* An account key takes precedence over a shared access signature (SAS). */
     out->sas =
         out->key.n
             ? STR_EMPTY
@@ -172,6 +173,7 @@ static bool sign_request(struct arena *arena, const struct azure_target *target,
 {
     struct buf text = { 0 };
     uint8_t mac[SHA256_BYTES];
+    /* Each standard header has one line. All are empty except Content-Length and Content-MD5. */
     buf_printf(&text, "%s\n\n\n", op->method);
     if (op->body.n)
         buf_printf(&text, "%zu", op->body.n);
@@ -196,7 +198,7 @@ bool azure_request(struct arena *arena, const struct azure_target *target, struc
     const struct str md5 = op->body.n ? rest_body_md5(arena, op) : STR_EMPTY;
     struct buf url = { 0 };
     buf_printf(&url, "%.*s%s", STR_ARG(target->url), op->name.n ? "/" : "");
-    http_uri_encode(&url, op->name, true);
+    http_uri_encode(&url, op->name, /*path=*/true);
     if (op->query.n)
         buf_printf(&url, "?%.*s", STR_ARG(op->query));
     if (target->sas.n)

@@ -215,7 +215,7 @@ static bool remove_one(void *arg, const struct bucket_object *object, struct err
 
 bool bucket_remove_dir(struct bucket *bucket, struct str dir, struct err *err)
 {
-    return bucket_list(bucket, dir, true, remove_one, bucket, err);
+    return bucket_list(bucket, dir, /*recursive=*/true, remove_one, bucket, err);
 }
 
 void bucket_stop(struct bucket *bucket)

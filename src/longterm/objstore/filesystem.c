@@ -133,50 +133,51 @@ static bool make_dir(struct fs *fs, struct str path, struct err *err)
     struct str parent = parent_of(path);
     if (path.n == 0 || fs_exists(fs, path))
         return true;
-    struct str above = parent;
+    struct str dir_to_sync = parent;
     if (parent.n == 0)
-        above = path.p[0] == '/' ? STR("/") : STR(".");
-    return make_dir(fs, parent, err) && fs->mkdir(fs, path, err) && fs->sync_dir(fs, above, err);
+        dir_to_sync = path.p[0] == '/' ? STR("/") : STR(".");
+    return make_dir(fs, parent, err) && fs->mkdir(fs, path, err) &&
+           fs->sync_dir(fs, dir_to_sync, err);
 }
 
-/* Opens the temporary file for an object and stores its path in *part. */
-static bool begin_write(struct dir_bucket *local, struct str name, struct buf *part,
+/* Opens the temporary file for an object and stores its path in *temp_path. */
+static bool begin_write(struct dir_bucket *local, struct str name, struct buf *temp_path,
                         struct fs_file **file, struct err *err)
 {
-    path_of(local, part, name);
-    if (!make_dir(local->fs, parent_of(buf_view(part)), err))
+    path_of(local, temp_path, name);
+    if (!make_dir(local->fs, parent_of(buf_view(temp_path)), err))
         return false;
-    buf_c(part, SUFFIX_PART);
-    return local->fs->open(local->fs, buf_view(part), FS_WRITE | FS_CREATE | FS_TRUNCATE, file,
+    buf_c(temp_path, SUFFIX_PART);
+    return local->fs->open(local->fs, buf_view(temp_path), FS_WRITE | FS_CREATE | FS_TRUNCATE, file,
                            err);
 }
 
 /* Closes the temporary file. If `ok` is set, syncs it and renames it into place; otherwise
  * removes it. */
-static bool finish_write(struct dir_bucket *local, struct str part, struct fs_file *file, bool ok,
-                         struct err *err)
+static bool finish_write(struct dir_bucket *local, struct str temp_path, struct fs_file *file,
+                         bool ok, struct err *err)
 {
     struct err ignored;
     ok = ok && local->fs->sync(local->fs, file, err);
     local->fs->close(local->fs, file);
-    struct str path = str_sub(part, 0, part.n - strlen(SUFFIX_PART));
-    if (ok && local->fs->rename(local->fs, part, path, err))
+    struct str path = str_sub(temp_path, 0, temp_path.n - strlen(SUFFIX_PART));
+    if (ok && local->fs->rename(local->fs, temp_path, path, err))
         return local->fs->sync_dir(local->fs, parent_of(path), err);
-    (void)!local->fs->remove(local->fs, part, &ignored);
+    (void)!local->fs->remove(local->fs, temp_path, &ignored);
     return false;
 }
 
 static bool dir_put(struct bucket *bucket, struct str name, struct str bytes, struct err *err)
 {
     struct dir_bucket *local = dir_bucket_of(bucket);
-    struct buf part = { 0 };
+    struct buf temp_path = { 0 };
     struct fs_file *file;
-    bool ok = begin_write(local, name, &part, &file, err);
+    bool ok = begin_write(local, name, &temp_path, &file, err);
     if (ok) {
         const bool written = local->fs->write(local->fs, file, 0, bytes.p, bytes.n, err);
-        ok = finish_write(local, buf_view(&part), file, written, err);
+        ok = finish_write(local, buf_view(&temp_path), file, written, err);
     }
-    buf_deinit(&part);
+    buf_deinit(&temp_path);
     return ok;
 }
 
@@ -184,17 +185,17 @@ static bool dir_put_file(struct bucket *bucket, struct str name, struct fs *fs, 
                          struct err *err)
 {
     struct dir_bucket *local = dir_bucket_of(bucket);
-    struct buf part = { 0 };
+    struct buf temp_path = { 0 };
     struct fs_file *source, *file;
     if (!fs->open(fs, path, FS_READ, &source, err))
         return false;
-    bool ok = begin_write(local, name, &part, &file, err);
+    bool ok = begin_write(local, name, &temp_path, &file, err);
     if (ok) {
         const bool written = copy_file(bucket, fs, source, local->fs, file, err);
-        ok = finish_write(local, buf_view(&part), file, written, err);
+        ok = finish_write(local, buf_view(&temp_path), file, written, err);
     }
     fs->close(fs, source);
-    buf_deinit(&part);
+    buf_deinit(&temp_path);
     return ok;
 }
 
@@ -230,7 +231,7 @@ static bool visit_entry(struct dir_bucket *local, struct str name, struct buf *p
         /* Skip an entry that was removed during the listing. */
         return why.code == ERR_NOT_FOUND || err_copy(err, &why);
     if (st.is_dir && recursive)
-        return local->base.ops->list(&local->base, name, true, visit, arg, err);
+        return local->base.ops->list(&local->base, name, /*recursive=*/true, visit, arg, err);
 
     struct buf text = { 0 };
     buf_printf(&text, "%.*s%s", STR_ARG(name), st.is_dir ? "/" : "");

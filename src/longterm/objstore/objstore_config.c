@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "longterm/objstore/sending_int.h"
 
+/* The top level of the file. `config` is bound later, when the type is known. */
 struct top {
     struct str type, prefix;
     const struct yaml_node *config;
@@ -52,6 +53,7 @@ bool objstore_expand(struct str text, struct str (*environment)(const char *name
         char name[256];
         while (end < text.n && is_name_char(text.p[end]))
             end++;
+        /* Anything but a complete $(NAME) is copied unchanged. */
         if (!str_starts(str_from(text, i), STR("$(")) || end == start || end == text.n ||
             text.p[end] != ')' || end - start >= sizeof name) {
             buf_byte(out, text.p[i]);

@@ -65,7 +65,7 @@ struct str rest_body_md5(struct arena *arena, const struct rest_operation *op)
 void rest_parameter(struct buf *query, const char *name, struct str value)
 {
     buf_printf(query, "%s%s=", query->n ? "&" : "", name);
-    http_uri_encode(query, value, false);
+    http_uri_encode(query, value, /*path=*/false);
 }
 
 struct str rest_date(struct arena *arena, struct wire_time t)
@@ -90,6 +90,7 @@ bool rest_response_error(struct arena *arena, int status, struct str body, struc
 
     /* Azure appends the request ID and time on further lines. */
     message = str_sub(message, 0, str_find_byte(message, '\n'));
+    /* A missing bucket is a real error, whereas callers expect objects to be missing. */
     if (status == 404 && !str_eq(code, STR("NoSuchBucket")) &&
         !str_eq(code, STR("ContainerNotFound")))
         return err_set(err, ERR_NOT_FOUND, "The specified key does not exist.");

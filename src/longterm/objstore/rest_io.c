@@ -25,7 +25,7 @@
 #define RANGE_BYTES ((uint64_t)16 << 20)
 
 /* The amount of already processed upload data that may stay resident. */
-#define TRAIL_BYTES          ((size_t)256 << 10)
+#define RESIDENT_BYTES_MAX   ((size_t)256 << 10)
 #define ERROR_BODY_BYTES     8192
 #define SLOWEST_BYTES_PER_MS 50 /* The minimum transfer rate. A slower transfer times out. */
 
@@ -54,14 +54,14 @@ struct transfer {
 
 /* ---- bodies in files ---- */
 
-/* Releases the mapped pages of the first done_bytes of the body, in steps of TRAIL_BYTES and at
- * the end. */
+/* Releases the mapped pages of the first done_bytes of the body, in steps of RESIDENT_BYTES_MAX and
+ * at the end. */
 static void release_pages(void *arg, size_t done_bytes)
 {
     struct transfer *transfer = arg;
     const struct str body = transfer->op.body;
     if (!transfer->fs->forget || done_bytes == transfer->done_bytes || done_bytes > body.n ||
-        (done_bytes < body.n && done_bytes - transfer->done_bytes < TRAIL_BYTES))
+        (done_bytes < body.n && done_bytes - transfer->done_bytes < RESIDENT_BYTES_MAX))
         return;
     transfer->fs->forget(transfer->fs, transfer->source_map,
                          (size_t)(body.p - (const char *)transfer->source_map->p), done_bytes);
@@ -75,8 +75,9 @@ static void hash_body(struct transfer *transfer)
     struct buf hex = { 0 };
     uint8_t sum[SHA256_BYTES];
 
-    for (size_t offset = 0; offset < transfer->op.body.n; offset += TRAIL_BYTES) {
-        const struct str slice = str_sub(str_from(transfer->op.body, offset), 0, TRAIL_BYTES);
+    for (size_t offset = 0; offset < transfer->op.body.n; offset += RESIDENT_BYTES_MAX) {
+        const struct str slice =
+            str_sub(str_from(transfer->op.body, offset), 0, RESIDENT_BYTES_MAX);
         hash_add(md5, slice);
         hash_add(sha256, slice);
         release_pages(transfer, offset + slice.n);
@@ -107,6 +108,7 @@ static bool write_chunk(void *arg, struct str bytes)
 static void on_response(void *arg, const struct http_result *result)
 {
     struct transfer *transfer = arg;
+    /* write_chunk() has aborted the transfer. Keep its error instead of the HTTP client's. */
     if (transfer->disk_failed)
         return;
 
@@ -194,7 +196,8 @@ static bool send_round(struct rest_bucket *rest, struct transfer *transfers, siz
            err_set(err, ERR_CANCELLED, "stopped");
 }
 
-/* Returns the most severe error of the requests, or NULL if all succeeded. */
+/* Returns the first permanent error of the requests, or else a retryable one (ERR_UNAVAILABLE), or
+ * NULL if all succeeded. */
 static const struct err *worst_error(const struct transfer *transfers, size_t n)
 {
     const struct err *worst = NULL;
@@ -226,7 +229,7 @@ static bool send_with_retries(struct rest_bucket *rest, struct transfer *transfe
             return err_copy(err, why);
         if (!http_blocking_pause(rest->blocking, pause_ms, &rest->base.stopped))
             return err_set(err, ERR_CANCELLED, "stopped");
-        pause_ms = backoff_delay_ms(&backoff, retries + 1, NULL);
+        pause_ms = backoff_delay_ms(&backoff, retries + 1, /*rng=*/NULL);
     }
 }
 
@@ -326,6 +329,7 @@ static bool rest_get_file(struct bucket *bucket, struct str name, struct fs *fs,
         transfer.target_file = into;
         ok = send_with_retries(rest, &transfer, 1, err);
         offset += transfer.done_bytes;
+        /* A server that ignores the Range header sends the whole object, which is accepted. */
         if (ok && transfer.done_bytes != transfer.expected_bytes && offset != object.size_bytes)
             ok = err_set(err, ERR_IO, "received %llu bytes, expected %llu",
                          (unsigned long long)transfer.done_bytes,
@@ -469,6 +473,8 @@ static bool rest_put_file(struct bucket *bucket, struct str name, struct fs *fs,
             .fs = fs,
             .source_map = &map
         };
+        /* A part size of 0 disables multipart uploads. Otherwise it grows until few enough parts
+         * are needed. */
         while (part_bytes && bytes.n / part_bytes >= PARTS_MAX)
             part_bytes *= 2;
         ok = part_bytes && bytes.n >= part_bytes ? put_in_parts(bucket, &whole, part_bytes, err)

@@ -174,6 +174,8 @@ static bool is_host_label(struct str s)
     return s.n >= 3 && s.n <= 63;
 }
 
+/* Returns whether the bucket name belongs in the host name instead of the path. With lookup type
+ * "auto", it does only for the providers that are known to support that. */
 static bool is_virtual_hosted(const struct s3_config *config)
 {
     static const char *const hosts[] = { ".amazonaws.com", ".amazonaws.com.cn",
@@ -204,11 +206,11 @@ static void write_url(struct buf *out, const struct s3_target *target, struct st
     buf_byte(out, '/');
 
     if (!hosted) {
-        http_uri_encode(out, config->bucket, false);
+        http_uri_encode(out, config->bucket, /*path=*/false);
         buf_byte(out, '/');
     }
 
-    http_uri_encode(out, name, true);
+    http_uri_encode(out, name, /*path=*/true);
     if (query.n)
         buf_printf(out, "?%.*s", STR_ARG(query));
 }
@@ -224,6 +226,7 @@ struct str s3_region_in(struct arena *arena, struct str xml)
         found = xml_text(top, "Region");
     if (found.n == 0)
         return STR("us-east-1");
+    /* "EU" is the legacy name of that region. */
     return str_eq(found, STR("EU")) ? STR("eu-west-1") : found;
 }
 
@@ -243,6 +246,8 @@ static struct str kms_context(struct arena *arena, const struct str_map *map)
     return s;
 }
 
+/* Adds the headers for server-side encryption. A customer key (SSE-C) accompanies every read and
+ * write. The other types are named only when an object is created. */
 static void add_encryption(struct arena *arena, const struct s3_target *target, enum rest_kind kind,
                            struct rest_request *request)
 {
@@ -330,19 +335,21 @@ struct str s3_list_query(struct arena *arena, const struct s3_config *config, st
     return arena_str_take(arena, &b);
 }
 
-static bool decode_name(struct arena *arena, bool encoded, struct str text, struct str *name,
+static bool decode_name(struct arena *arena, bool is_url_encoded, struct str text, struct str *name,
                         struct err *err)
 {
     struct buf b = { 0 };
     *name = text;
-    if (!encoded)
+    if (!is_url_encoded)
         return true;
     bool ok = http_query_unescape(&b, text, err);
     *name = arena_str_take(arena, &b);
     return ok;
 }
 
-static bool visit_object(struct arena *arena, bool encoded, struct str dir,
+/* Visits a <Contents> or <CommonPrefixes> element, unless it is the listed directory itself or a
+ * directory marker, which is an object whose name ends with '/'. */
+static bool visit_object(struct arena *arena, bool is_url_encoded, struct str dir,
                          const struct xml_node *node, bucket_visit *visit, void *arg,
                          struct err *err)
 {
@@ -350,8 +357,8 @@ static bool visit_object(struct arena *arena, bool encoded, struct str dir,
     struct wire_time t;
     int32_t offset;
     bool is_prefix = str_eq(node->name, STR("CommonPrefixes"));
-    if (!decode_name(arena, encoded, xml_text(node, is_prefix ? "Prefix" : "Key"), &object.name,
-                     err))
+    if (!decode_name(arena, is_url_encoded, xml_text(node, is_prefix ? "Prefix" : "Key"),
+                     &object.name, err))
         return false;
     if (object.name.n == 0 || str_eq(object.name, dir) ||
         (!is_prefix && str_ends(object.name, STR("/"))))
@@ -398,7 +405,7 @@ bool s3_list_page(struct arena *arena, const struct s3_config *config, struct st
     if (!str_eq(top->name, STR("ListBucketResult")))
         return err_set(err, ERR_INVALID, "unexpected element <%.*s> in the list response",
                        STR_ARG(top->name));
-    bool encoded = str_eq(xml_text(top, "EncodingType"), STR("url"));
+    bool is_url_encoded = str_eq(xml_text(top, "EncodingType"), STR("url"));
     bool v1 = str_eq(config->list_objects_version, STR("v1"));
     struct page page = { next_element(top->first, "Contents"),
                          next_element(top->first, "CommonPrefixes") };
@@ -406,7 +413,7 @@ bool s3_list_page(struct arena *arena, const struct s3_config *config, struct st
 
     while ((node = next_entry(&page)) != NULL) {
         last = xml_text(node, str_eq(node->name, STR("Contents")) ? "Key" : "Prefix");
-        if (!visit_object(arena, encoded, dir, node, visit, arg, err))
+        if (!visit_object(arena, is_url_encoded, dir, node, visit, arg, err))
             return false;
     }
 
@@ -421,7 +428,7 @@ bool s3_list_page(struct arena *arena, const struct s3_config *config, struct st
 
     /* NextMarker is present only if the request had a delimiter. */
     struct str marker = xml_text(top, "NextMarker");
-    return decode_name(arena, encoded, marker.n ? marker : last, after, err);
+    return decode_name(arena, is_url_encoded, marker.n ? marker : last, after, err);
 }
 
 /* ---- Multipart uploads ---- */

@@ -211,6 +211,7 @@ struct bucket *gcs_bucket_new(const struct gcs_config *config, struct str emulat
         (struct google_identity){ .scope =
                                       STR("https://www.googleapis.com/auth/devstorage.read_write"),
                                   .credentials = config->service_account };
+    /* An emulator gets a token only if a service account is configured explicitly. */
     if (!emulator.n || config->service_account.n)
         s3->rest.bearer = bucket_credentials_new(
             (struct credential_source){ .google = &s3->google }, s3->rest.blocking, fs);

@@ -88,6 +88,7 @@ static void record_probe(struct arena *arena, struct endpoint *endpoint,
     struct str *healthy = arena_alloc_array(arena, endpoint->targets.n, sizeof *healthy);
     size_t healthy_count = 0;
     struct err err;
+    /* This error remains only if there was no call. A failed call overwrites it. */
     err_set(&err, ERR_UNAVAILABLE, "the name has no addresses");
 
     for (size_t i = 0; i < endpoint->targets.n; i++) {
@@ -98,6 +99,7 @@ static void record_probe(struct arena *arena, struct endpoint *endpoint,
             endpoint->info = copy_info(arena, &info);
         healthy[healthy_count++] = endpoint->targets.v[i];
     }
+    /* A strict endpoint is queried even if all probes failed, so it then keeps all addresses. */
     if (healthy_count || !endpoint->strict)
         endpoint->targets = (struct str_list){ healthy, healthy_count };
 
@@ -163,6 +165,7 @@ static struct endpoints_view *list_endpoints(const struct endpoints *set)
             addresses[count++] = arena_str(&view->arena, set->resolver.results[k].address);
         }
 
+        /* A group is one endpoint with all addresses. Otherwise each address is an endpoint. */
         if (spec->group.n)
             add_endpoint(view, &capacity, spec, set->configured.tls[i], spec->group,
                          (struct str_list){ addresses, count });
@@ -215,6 +218,7 @@ static bool probe_all(struct endpoints *set)
             endpoint->selected = selector_filter_spans(
                 &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
         all_respond &= endpoint->error.n == 0;
+        /* An address from the `find` callback may not be a store at all, so it is not awaited. */
         endpoint->awaited =
             !endpoint->known && !set->options.find &&
             endpoint->last_probe - endpoint->first_probe < set->options.unhealthy_ms;
@@ -306,8 +310,8 @@ static bool read_configured(const struct endpoints *set, struct configured *out,
     *complete = sd_files_read_targets(options->files.fs, &out->arena, &options->files.patterns,
                                       &targets, err);
     for (size_t i = 0; i < targets.n; i++)
-        *complete &=
-            sd_files_add_endpoint(&out->arena, targets.v[i], false, false, &out->specs, err);
+        *complete &= sd_files_add_endpoint(&out->arena, targets.v[i], /*is_strict=*/false,
+                                           /*is_group=*/false, &out->specs, err);
 
     return sd_files_read_endpoints(&options->files, &options->tls, &out->arena, &out->specs,
                                    notices, err) &&
@@ -320,7 +324,7 @@ static bool reload_configured(struct endpoints *set)
     struct configured fresh;
     struct err err = { 0 };
     bool complete;
-    const bool ok = read_configured(set, &fresh, &complete, NULL, &err) && complete;
+    const bool ok = read_configured(set, &fresh, &complete, /*notices=*/NULL, &err) && complete;
     if (!ok && !set->files_are_broken)
         log_warn("Failed to read StoreAPI endpoint discovery file, keeping the previous addresses",
                  LOG_ERR(&err));
@@ -366,6 +370,7 @@ static void refresh_addresses(struct endpoints *set)
     struct str *addresses = mem_alloc_array(specs->n, sizeof *addresses);
     for (size_t i = 0; i < specs->n; i++)
         addresses[i] = specs->v[i].address;
+    /* An interval of 0 resolves changed addresses at once. */
     resolver_refresh(&set->resolver, &(struct str_list){ addresses, specs->n },
                      changed ? 0 : set->options.dns_ms);
     mem_free(addresses);

@@ -12,7 +12,8 @@ struct view_exemplar {
 void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *data,
                         const struct matchers *matchers)
 {
-    if (!matchers_match(matchers, proto_to_labels(all->arena, data->series_labels, NULL)))
+    if (!matchers_match(matchers,
+                        proto_to_labels(all->arena, data->series_labels, /*without=*/NULL)))
         return;
 
     const struct labels series =
@@ -20,8 +21,8 @@ void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *
     MEM_RESERVE(all->v, all->capacity, all->n + data->n_exemplars);
     for (size_t i = 0; i < data->n_exemplars; i++) {
         const Thanos__Exemplar *message = data->exemplars[i];
-        const struct exemplar exemplar = { .labels =
-                                               proto_to_labels(all->arena, message->labels, NULL),
+        const struct exemplar exemplar = { .labels = proto_to_labels(all->arena, message->labels,
+                                                                     /*without=*/NULL),
                                            .value = message->value,
                                            .t = message->timestamp_ms,
                                            .has_t = true };

@@ -38,6 +38,7 @@ static bool choose_target(const struct fanout *fanout, const struct endpoint *en
 {
     call->authority = endpoint->authority;
     call->tls = endpoint->tls;
+    /* An unhealthy endpoint may have no addresses. Its call fails with the error of the probe. */
     err_set(&call->err, ERR_UNAVAILABLE, "%.*s", STR_ARG(endpoint->error));
 
     for (size_t i = 0; i < endpoint->targets.n; i++) {

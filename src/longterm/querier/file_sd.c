@@ -149,6 +149,7 @@ bool sd_files_add_endpoint(struct arena *arena, struct str address, bool is_stri
         is_group = true;
     }
 
+    /* A plus sign ends a lookup prefix such as "dns+" or "dnssrv+". */
     const size_t plus = str_find_byte(address, '+');
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "an endpoint has no address");
@@ -161,6 +162,7 @@ bool sd_files_add_endpoint(struct arena *arena, struct str address, bool is_stri
                        STR_ARG(address));
 
     struct endpoint_spec spec = { .address = arena_str(arena, address), .strict = is_strict };
+    /* A group is always resolved, by default with "dns+". Its name omits the prefix. */
     if (is_group && plus == STR_NPOS) {
         spec.group = spec.address;
         spec.address = arena_printf(arena, "dns+%.*s", STR_ARG(address));

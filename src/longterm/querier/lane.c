@@ -18,6 +18,7 @@ unsigned view_aggregates(enum view_aggregate aggregate)
 {
     if (aggregate == VIEW_AGGREGATE_AVERAGE)
         return view_aggregates(VIEW_AGGREGATE_COUNT) | view_aggregates(VIEW_AGGREGATE_SUM);
+    /* Bit 0 requests the raw samples, and the aggregates follow it. */
     return 1u << (1 + aggregate_of[aggregate]);
 }
 

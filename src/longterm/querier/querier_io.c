@@ -110,6 +110,7 @@ static bool should_query(const struct view_querier *querier, const struct endpoi
                          const struct matchers *matchers, int64_t mint, int64_t maxt)
 {
     const struct matchers *external = querier->storage->options.external;
+    /* An endpoint that announces no label sets may have any series. */
     bool may_match = endpoint->info.spans_count == 0;
     if (!matches_store_filter(&querier->storage->options, endpoint->address))
         return false;
@@ -178,6 +179,7 @@ static bool call_stores(struct view_querier *querier, enum store_method method,
     querier->responses = out;
 
     const bool had_matchers = request->matchers.n > 0;
+    /* If the matchers exclude this querier's --selector-label, the result is empty. */
     if (!selector_labels_match(querier->base.arena, querier->storage->view->selector_labels,
                                &request->matchers))
         return true;
@@ -357,6 +359,8 @@ static bool on_series(void *arg, const struct store_series *series, struct err *
         return err_set(err, ERR_LIMIT, "too many series: the query exceeds its memory limit");
 
     struct part part = { .labels = series->labels, .message = series->message };
+    /* The series still has its replica labels if the store cannot remove them, or if deduplication
+     * by interval did not ask it to. */
     if (options->dedup && (!collector->endpoint->info.strips_replicas ||
                            collector->querier->storage->view->by_interval)) {
         part.labels = remove_labels(arena, series->labels, &options->replica_labels);
@@ -481,12 +485,14 @@ static bool view_select(struct querier *base, const struct matchers *matchers,
         request.hints = *hints;
     if (options->only_samples)
         request.hints.function = STR_EMPTY;
+    /* The hints have no time range if both bounds are 0. */
     if (request.hints.mint || request.hints.maxt) {
         request.mint = max_i64(request.hints.mint, request.mint);
         request.maxt = min_i64(request.hints.maxt, request.maxt);
     }
 
     request.limit = request.hints.limit;
+    /* The pseudo-function "series" marks a request that needs only labels. */
     request.skip_chunks = str_eq(request.hints.function, STR("series"));
     /* Deduplication by interval needs the replica labels to tell the replicas apart. */
     if (querier->storage->view->by_interval && !request.skip_chunks)
@@ -513,7 +519,8 @@ static bool view_select(struct querier *base, const struct matchers *matchers,
 static bool query_label_strings(struct view_querier *querier, enum store_method method,
                                 struct store_request *request, struct strs *out, struct err *err)
 {
-    /* Users are also shown the replica labels. */
+    /* Users see the replica labels among the names and values. They are removed only for a
+     * higher-level querier (`aggregates` is set) and for reads from replicas (`external`). */
     if (!querier->storage->options.aggregates && !querier->storage->options.external)
         request->without = (struct strs){ 0 };
     size_t count = 0;
@@ -578,6 +585,7 @@ static Thanos__ExemplarsRequest exemplars_request(const struct view_querier *que
                                                   const struct matchers *matchers)
 {
     struct buf query = { 0 };
+    /* This matcher keeps the selector valid even if all others are omitted. */
     buf_c(&query, "{__name__!=\"\"");
     for (size_t i = 0; i < matchers->n; i++) {
         if (is_external(querier->endpoints, matchers->v[i].name))

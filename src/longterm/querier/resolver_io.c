@@ -10,7 +10,7 @@
 #define LOOKUP_TIMEOUT_MS 30000
 
 /* The results of the refresh that is in progress. They replace those in `resolver` at its end. */
-struct found {
+struct refresh {
     struct resolver *resolver;
     struct arena *arena;
     struct str origin; /* The address that is being resolved. */
@@ -20,26 +20,28 @@ struct found {
     size_t results_count, results_capacity;
 };
 
-static void add_result(struct found *found, struct str address)
+static void add_result(struct refresh *refresh, struct str address)
 {
-    for (size_t i = 0; i < found->results_count; i++)
-        if (str_eq(found->results[i].address, address) &&
-            str_eq(found->results[i].origin, found->origin))
+    for (size_t i = 0; i < refresh->results_count; i++)
+        if (str_eq(refresh->results[i].address, address) &&
+            str_eq(refresh->results[i].origin, refresh->origin))
             return;
 
-    address = arena_str(found->arena, address);
-    ARENA_RESERVE(found->arena, found->results, found->results_capacity, found->results_count + 1);
-    found->results[found->results_count++] = (struct resolved_address){ found->origin, address };
-    if (str_among(found->distinct, found->distinct_count, address))
+    address = arena_str(refresh->arena, address);
+    ARENA_RESERVE(refresh->arena, refresh->results, refresh->results_capacity,
+                  refresh->results_count + 1);
+    refresh->results[refresh->results_count++] =
+        (struct resolved_address){ refresh->origin, address };
+    if (str_among(refresh->distinct, refresh->distinct_count, address))
         return;
-    ARENA_RESERVE(found->arena, found->distinct, found->distinct_capacity,
-                  found->distinct_count + 1);
-    found->distinct[found->distinct_count++] = address;
+    ARENA_RESERVE(refresh->arena, refresh->distinct, refresh->distinct_capacity,
+                  refresh->distinct_count + 1);
+    refresh->distinct[refresh->distinct_count++] = address;
 }
 
 /* The result of one lookup, in the arena of the refresh. A failed lookup has no records. */
 struct lookup {
-    struct found *found;
+    struct refresh *refresh;
     struct dns_record *records;
     size_t count;
 };
@@ -49,13 +51,13 @@ static void on_records(void *arg, const struct dns_record *records, size_t count
 {
     (void)err;
     struct lookup *lookup = arg;
-    lookup->records = arena_alloc_array(lookup->found->arena, count, sizeof *lookup->records);
+    lookup->records = arena_alloc_array(lookup->refresh->arena, count, sizeof *lookup->records);
     for (lookup->count = 0; lookup->count < count; lookup->count++) {
         lookup->records[lookup->count] = records[lookup->count];
         lookup->records[lookup->count].name =
-            arena_str(lookup->found->arena, records[lookup->count].name);
+            arena_str(lookup->refresh->arena, records[lookup->count].name);
     }
-    loop_stop(lookup->found->resolver->loop);
+    loop_stop(lookup->refresh->resolver->loop);
 }
 
 static void on_addresses(void *arg, const struct addr *addrs, size_t count, const struct err *err)
@@ -75,25 +77,25 @@ static struct dns *dns_of(struct resolver *resolver)
     return resolver->dns;
 }
 
-static void add_host_port(struct found *found, struct str host, struct str port)
+static void add_host_port(struct refresh *refresh, struct str host, struct str port)
 {
     struct buf text = { 0 };
     host_port_join(&text, host, port);
-    add_result(found, buf_view(&text));
+    add_result(refresh, buf_view(&text));
     buf_deinit(&text);
 }
 
-static bool add_addresses(struct found *found, struct str host, struct str port)
+static bool add_addresses(struct refresh *refresh, struct str host, struct str port)
 {
-    struct lookup lookup = { .found = found };
-    dns_resolve(dns_of(found->resolver), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
-                on_addresses, &lookup);
-    loop_run(found->resolver->loop);
+    struct lookup lookup = { .refresh = refresh };
+    dns_resolve(dns_of(refresh->resolver), host, /*port=*/0,
+                mono_add(clock_mono(), LOOKUP_TIMEOUT_MS), on_addresses, &lookup);
+    loop_run(refresh->resolver->loop);
 
     for (size_t i = 0; i < lookup.count; i++) {
         struct buf ip = { 0 };
         ip_write(&ip, &lookup.records[i].ip);
-        add_host_port(found, buf_view(&ip), port);
+        add_host_port(refresh, buf_view(&ip), port);
         buf_deinit(&ip);
     }
     return lookup.count > 0;
@@ -101,33 +103,33 @@ static bool add_addresses(struct found *found, struct str host, struct str port)
 
 /* Adds the targets of the SRV records of a name. A target that cannot be resolved is added by
  * its name. Returns false if there are no records. */
-static bool add_services(struct found *found, struct str name, bool resolve_targets)
+static bool add_services(struct refresh *refresh, struct str name, bool resolve_targets)
 {
-    struct lookup lookup = { .found = found };
-    dns_query(dns_of(found->resolver), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+    struct lookup lookup = { .refresh = refresh };
+    dns_query(dns_of(refresh->resolver), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
               on_records, &lookup);
-    loop_run(found->resolver->loop);
+    loop_run(refresh->resolver->loop);
 
     for (const struct dns_record *record = lookup.records; record < lookup.records + lookup.count;
          record++) {
-        struct str port = arena_printf(found->arena, "%u", record->port);
-        if (!resolve_targets || !add_addresses(found, record->name, port))
-            add_host_port(found, record->name, port);
+        struct str port = arena_printf(refresh->arena, "%u", record->port);
+        if (!resolve_targets || !add_addresses(refresh, record->name, port))
+            add_host_port(refresh, record->name, port);
     }
     return lookup.count > 0;
 }
 
 /* Adds the results for one address, by the kind of lookup that its prefix names. Returns false
  * if the lookup found nothing. */
-static bool resolve(const struct resolver *resolver, struct found *found, struct str address)
+static bool resolve(const struct resolver *resolver, struct refresh *refresh, struct str address)
 {
     static const struct {
         struct str scheme;
-        bool service, addresses;
-    } schemes[] = { { STR_INIT("dnssrvnoa+"), true, false },
-                    { STR_INIT("dnssrv+"), true, true },
-                    { STR_INIT("dnsdualstack+"), false, true },
-                    { STR_INIT("dns+"), false, true } };
+        bool is_srv, resolves_hosts;
+    } schemes[] = { { STR_INIT("dnssrvnoa+"), .is_srv = true },
+                    { STR_INIT("dnssrv+"), .is_srv = true, .resolves_hosts = true },
+                    { STR_INIT("dnsdualstack+"), .resolves_hosts = true },
+                    { STR_INIT("dns+"), .resolves_hosts = true } };
 
     for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
         if (!str_starts(address, schemes[i].scheme))
@@ -136,26 +138,26 @@ static bool resolve(const struct resolver *resolver, struct found *found, struct
         size_t colon = str_rfind_byte(name, ':');
         if (resolver->lookups)
             counter_add_shared(resolver->lookups, 1);
-        if (schemes[i].service)
-            return add_services(found, name, schemes[i].addresses);
+        if (schemes[i].is_srv)
+            return add_services(refresh, name, schemes[i].resolves_hosts);
         return colon != STR_NPOS &&
-               add_addresses(found, str_trim_set(str_sub(name, 0, colon), STR("[]")),
+               add_addresses(refresh, str_trim_set(str_sub(name, 0, colon), STR("[]")),
                              str_from(name, colon + 1));
     }
 
-    add_result(found, address);
+    add_result(refresh, address);
     return true;
 }
 
-static void keep_previous_results(const struct resolver *resolver, struct found *found)
+static void keep_previous_results(const struct resolver *resolver, struct refresh *refresh)
 {
     log_warn("Failed to resolve address, keeping the previous results",
-             LOG_STR("address", found->origin));
+             LOG_STR("address", refresh->origin));
     if (resolver->failures)
         counter_add_shared(resolver->failures, 1);
     for (size_t i = 0; i < resolver->results_count; i++)
-        if (str_eq(resolver->results[i].origin, found->origin))
-            add_result(found, resolver->results[i].address);
+        if (str_eq(resolver->results[i].origin, refresh->origin))
+            add_result(refresh, resolver->results[i].address);
 }
 
 void resolver_refresh(struct resolver *resolver, const struct str_list *addresses, int64_t every_ms)
@@ -165,16 +167,16 @@ void resolver_refresh(struct resolver *resolver, const struct str_list *addresse
         return;
 
     arena_init(&fresh, ARENA_NO_LIMIT);
-    struct found found = { .resolver = resolver, .arena = &fresh };
+    struct refresh refresh = { .resolver = resolver, .arena = &fresh };
     for (size_t i = 0; i < addresses->n; i++) {
-        found.origin = arena_str(&fresh, addresses->v[i]);
-        if (!resolve(resolver, &found, found.origin))
-            keep_previous_results(resolver, &found);
+        refresh.origin = arena_str(&fresh, addresses->v[i]);
+        if (!resolve(resolver, &refresh, refresh.origin))
+            keep_previous_results(resolver, &refresh);
     }
 
-    resolver->found = (struct str_list){ found.distinct, found.distinct_count };
-    resolver->results = found.results;
-    resolver->results_count = found.results_count;
+    resolver->found = (struct str_list){ refresh.distinct, refresh.distinct_count };
+    resolver->results = refresh.results;
+    resolver->results_count = refresh.results_count;
     arena_deinit(&resolver->arena);
     resolver->arena = fresh;
     resolver->looked_up = clock_mono();

@@ -48,6 +48,7 @@ static struct rule_entry rule_of(struct arena *arena, Thanos__Rule *message,
     return (struct rule_entry){ .message = message };
 }
 
+/* Returns whether a filter list accepts s. An empty list accepts everything. */
 static bool is_listed(const struct str_list *l, struct str s)
 {
     return l->n == 0 || str_list_has(l, s);
@@ -157,7 +158,8 @@ static void write_alerts(const struct group_entry *group, struct json_writer *wr
 {
     for (const struct rule_entry *rule = group->rules; rule < group->rules + group->n; rule++)
         for (size_t i = 0; rule->is_alert && i < rule->message->alerting->n_alerts; i++)
-            metadata_api_write_json(writer, &rule->message->alerting->alerts[i]->base, NULL);
+            metadata_api_write_json(writer, &rule->message->alerting->alerts[i]->base,
+                                    /*without=*/NULL);
 }
 
 void view_rules_write(struct arena *arena, ProtobufCMessage *const *groups, size_t n,
@@ -170,6 +172,7 @@ void view_rules_write(struct arena *arena, ProtobufCMessage *const *groups, size
     size_t count = 0;
     for (size_t i = 0; i < n; i++) {
         merged[count] = filter_group(arena, (const Thanos__RuleGroup *)groups[i], filter);
+        /* A group without rules is listed only if the request has no filter. */
         if ((merged[count].n || !has_filter) && is_listed(&filter->groups, merged[count].name) &&
             is_listed(&filter->files, merged[count].file))
             count++;

@@ -9,7 +9,7 @@ static struct str values_pattern(struct arena *arena, const struct store_info *i
     struct str *values = arena_alloc_array(arena, info->spans_count, sizeof *values);
     for (size_t i = 0; i < info->spans_count; i++)
         values[i] = labels_get(info->spans[i].labels, name);
-    const size_t count = str_sort_unique(values, info->spans_count, 0);
+    const size_t count = str_sort_unique(values, info->spans_count, /*limit=*/0);
 
     struct buf pattern = { 0 };
     for (size_t i = 0; i < count; i++) {
@@ -35,7 +35,7 @@ static struct matchers matchers_of_spans(struct arena *arena, const struct store
         for (size_t k = 0; k < labels.n; k++)
             names[count++] = labels.v[k].name;
     }
-    count = str_sort_unique(names, count, 0);
+    count = str_sort_unique(names, count, /*limit=*/0);
 
     struct matcher *v = arena_alloc_array(arena, count, sizeof *v);
     for (size_t i = 0; i < count; i++)

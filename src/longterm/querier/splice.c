@@ -81,6 +81,7 @@ static struct position candidate_of(struct replica *replica, struct position las
             replica->next++;
 
     struct position p = { replica, replica->next };
+    /* Another replica's samples within half an interval of `last` are copies of that scrape. */
     if (last.replica && last.replica != replica && p.index < samples->n) {
         const uint64_t copies_ms = (interval_ms ? interval_ms : interval_at(p)) / 2;
         while (p.index < samples->n && distance_ms(time_at(last), time_at(p)) <= copies_ms)
@@ -155,6 +156,7 @@ static double counter_value(struct counter_state *counter, struct position next)
             counter->offset += previous - seen;
             previous = seen;
         }
+        /* A counter reset ends the adjustment. */
         if (value < previous)
             counter->offset = 0;
     }

@@ -47,6 +47,8 @@ static int compare_identity(const struct target_entry *a, const struct target_en
     return order ? order : labels_cmp_prometheus(a->labels, b->labels);
 }
 
+/* Orders the copies of a target so that the one to keep is first: by health (down, up, unknown),
+ * and then by the time of the scrape. */
 static int compare_targets(const void *x, const void *y)
 {
     const struct target_entry *a = x, *b = y;
@@ -137,7 +139,7 @@ void view_metadata_write(struct arena *arena, ProtobufCMessage *const *messages,
         jw_key_array(writer, entries[i].metric);
         for (end = i; end < count && str_eq(entries[end].metric, entries[i].metric); end++)
             if (end == i || compare_metas(&entries[end], &entries[end - 1]) != 0)
-                metadata_api_write_json(writer, &entries[end].message->base, NULL);
+                metadata_api_write_json(writer, &entries[end].message->base, /*without=*/NULL);
         jw_array_end(writer);
     }
     jw_object_end(writer);

@@ -140,8 +140,10 @@ enum ha_result ha_tracker_check(struct ha_tracker *tracker, struct str cluster, 
 
     bool is_elected = !is_new && str_eq(buf_view(&election->replica), replica);
     *elected = buf_view(&election->replica);
+    /* The last-seen time is recent enough, so there is nothing to broadcast (H2). */
     if (is_elected && now - election->last_seen < tracker->config.update_ms)
         return HA_ACCEPT;
+    /* Another replica may take over only after the failover timeout and the grace period (H4). */
     if (!is_elected && !is_new && now - election->last_seen < tracker->config.failover_ms)
         return HA_REJECT;
     if (!is_elected && !is_new && now - election->resumed < tracker->config.update_ms)

@@ -100,6 +100,8 @@ static bool read_lists(struct str message, struct list lists[FIELDS])
     return ok && !pb.failed;
 }
 
+/* Reads the repeated fields in two passes. The first counts the items, and the second stores
+ * them. */
 static bool collect_lists(struct arena *arena, struct str message, struct list lists[FIELDS],
                           struct err *err)
 {
@@ -207,7 +209,8 @@ void histogram_message_reduce(struct arena *arena, struct histogram_message *his
     if (schema <= HISTOGRAM_SCHEMA_MAX || schema > HISTOGRAM_SCHEMA_STORED_MAX)
         return;
 
-    /* The validation accepts only supported schemas. */
+    /* Only a valid histogram can be reduced, but the validation rejects this schema. It therefore
+     * runs with the highest supported one, which an invalid histogram keeps. */
     histogram->h.schema = HISTOGRAM_SCHEMA_MAX;
     histogram->fh.schema = HISTOGRAM_SCHEMA_MAX;
     if (histogram->is_float ? !float_histogram_check(&histogram->fh, &ignored)

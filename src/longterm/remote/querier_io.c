@@ -160,6 +160,7 @@ static bool remote_select(struct querier *base, const struct matchers *matchers,
     int64_t mint = hints && hints->mint > base->mint ? hints->mint : base->mint;
     int64_t maxt = hints && hints->maxt && hints->maxt < base->maxt ? hints->maxt : base->maxt;
 
+    /* The result is empty if the endpoint is not queried. */
     *set = ARENA_NEW(base->arena, struct series_set);
     (*set)->ops = &empty_set_ops;
     if (mint > maxt || !read_selector_prepare(base->arena, querier->options.config,

@@ -381,6 +381,7 @@ bool otlp_config_finish(struct otlp_config *config, enum name_validation names, 
 {
     struct str text = config->translation_text;
     size_t i = 0;
+    /* An empty text selects the first strategy, which is the default. */
     while (text.n && i < ARRAY_LEN(translations) && !str_eq(translations[i], text))
         i++;
     if (i == ARRAY_LEN(translations))

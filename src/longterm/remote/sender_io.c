@@ -13,10 +13,10 @@
 #include "longterm/remote/send/queue_manager_int.h"
 #include "tsdb/block/file.h"
 
-/* Commits are coalesced for this fraction of batch_send_deadline, since samples may wait that long
- * anyway. */
-#define GATHER_PART   10
-#define GATHER_MS_MAX 500
+/* Commits are coalesced for batch_send_deadline divided by this number. The delay is small compared
+ * with the time that a sample may wait for its batch. */
+#define GATHER_DEADLINE_DIVISOR 10
+#define GATHER_MS_MAX           500
 
 /* An entry without a name is named after this many digits of its hash. */
 #define DEFAULT_NAME_DIGITS 6
@@ -36,10 +36,13 @@ void remote_sender_committed(struct remote_sender *sender, uint64_t floats, uint
     while (maxt > newest && !atomic_compare_exchange_weak(&sender->newest_t, &newest, maxt))
         continue;
 
+    /* The sender is inactive while it has no endpoints. */
     if (!atomic_load_explicit(&sender->active, memory_order_relaxed))
         return;
     atomic_fetch_add_explicit(&sender->committed_items, floats + histograms + exemplars,
                               memory_order_relaxed);
+    /* Wake the sender only once until on_gather_timer() has run. The plain load spares most commits
+     * a write to the shared flag. */
     if (!atomic_load_explicit(&sender->woken, memory_order_relaxed) &&
         !atomic_exchange(&sender->woken, true))
         loop_post(sender->options.loop, &sender->wake);
@@ -50,7 +53,8 @@ static void on_wake(void *arg)
     struct remote_sender *sender = arg;
     int64_t wait_ms = GATHER_MS_MAX;
     for (size_t i = 0; i < sender->queues_count; i++) {
-        int64_t part = sender->queues[i]->config->queue.batch_send_deadline_ms / GATHER_PART;
+        int64_t part =
+            sender->queues[i]->config->queue.batch_send_deadline_ms / GATHER_DEADLINE_DIVISOR;
         wait_ms = min_i64(part, wait_ms);
     }
     loop_timer_in(sender->options.loop, &sender->gather, wait_ms);
@@ -185,12 +189,12 @@ struct entry {
 };
 
 /* The criteria for matching an entry to an existing queue manager, the most reliable first. */
-enum match_criterion { SAME_TEXT, SAME_FILE, SAME_URL, MATCH_CRITERIA };
+enum match_criterion { SAME_CONFIG, SAME_FILE, SAME_URL, MATCH_CRITERIA };
 
 static bool is_predecessor(const struct queue_manager *manager, const struct entry *entry,
                            enum match_criterion criterion)
 {
-    if (criterion == SAME_TEXT)
+    if (criterion == SAME_CONFIG)
         return str_eq(manager->hash, buf_view(&entry->hash));
     if (criterion == SAME_FILE)
         return str_eq(manager->file.path, buf_view(&entry->path));
@@ -222,6 +226,7 @@ static void remove_unused_files(struct remote_sender *sender, const struct entry
 
     rest = buf_view(&names);
     while (listed && file_names_next(&rest, &name)) {
+        /* A file belongs to an entry if its name starts with the entry's MD5 in hexadecimal. */
         bool used = false;
         for (size_t i = 0; i < n; i++)
             used =
@@ -239,7 +244,7 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
 {
     struct queue_manager **queues = mem_alloc_array(n, sizeof(struct queue_manager *));
     struct entry *entries = mem_alloc_array(n, sizeof *entries);
-    struct progress *before = mem_alloc_array(n, sizeof *before);
+    struct progress *resume_from = mem_alloc_array(n, sizeof *resume_from);
     struct err err = { 0 };
 
     if (n && !fs_mkdir_all(sender->options.fs, sender->options.dir, &err))
@@ -254,17 +259,18 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
         for (size_t i = 0; i < n; i++)
             match_predecessor(sender, &entries[i], criterion);
 
-    /* All queue managers that end must save their progress before a file passes to another entry.
-     */
+    /* Find the position at which each entry starts. The first configuration reads it from the file.
+     * Later, an unchanged entry keeps its queue manager, and a changed one takes over the progress.
+     * All managers that end save their files before one passes to another entry. */
     for (size_t i = 0; i < n; i++) {
         struct queue_manager *manager = entries[i].predecessor;
         if (!sender->applied) {
-            progress_read(sender->options.fs, buf_view(&entries[i].path), &before[i]);
+            progress_read(sender->options.fs, buf_view(&entries[i].path), &resume_from[i]);
         } else if (manager && str_eq(manager->hash, buf_view(&entries[i].hash)) &&
                    labels_eq(manager->series.external, external)) {
             queues[i] = manager;
         } else if (manager) {
-            before[i] = queue_manager_progress(manager);
+            resume_from[i] = queue_manager_progress(manager);
             queue_manager_free(manager);
         }
     }
@@ -281,7 +287,9 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
             queues[i] = queue_manager_new(sender, &configs[i], external, owner,
                                           configs[i].name.n ? configs[i].name
                                                             : str_sub(hash, 0, DEFAULT_NAME_DIGITS),
-                                          hash, path, &before[i]);
+                                          hash, path, &resume_from[i]);
+        /* The path of an unnamed entry depends on the entries before it, so it can change even for
+         * a queue manager that was kept. */
         if (!str_eq(queues[i]->file.path, path)) {
             progress_close(&queues[i]->file);
             progress_open(&queues[i]->file, sender->options.fs, path);
@@ -293,10 +301,10 @@ void remote_sender_apply(struct remote_sender *sender, const struct remote_write
     for (size_t i = 0; i < n; i++) {
         buf_deinit(&entries[i].hash);
         buf_deinit(&entries[i].path);
-        progress_deinit(&before[i]);
+        progress_deinit(&resume_from[i]);
     }
     mem_free(entries);
-    mem_free(before);
+    mem_free(resume_from);
     mem_free(sender->queues);
 
     sender->queues = queues;

@@ -15,7 +15,7 @@
 
 #define FILE_NAME      "thanos.shipper.json"
 #define FILE_BYTES_MAX ((size_t)16 << 20)
-#define STAGE          "thanos/upload"
+#define STAGING_DIR    "thanos/upload"
 
 struct done_entry { /* Lists of these entries are sorted by ULID. */
     struct ulid ulid;
@@ -251,6 +251,8 @@ static void prune_done(struct shipper *shipper, const struct local_blocks *local
 /* How a compacted local block relates to the blocks in the bucket. */
 enum bucket_relation { DISJOINT, CONTAINED, OVERLAPPING };
 
+/* Returns whether a block of the bucket has raw samples and these external labels, so that it would
+ * be compacted together with the uploaded blocks. */
 static bool is_same_stream(const struct bucket_block *block, struct labels external)
 {
     return block->state == BLOCK_COMPLETE && block->thanos.resolution_ms == RESOLUTION_RAW &&
@@ -260,7 +262,7 @@ static bool is_same_stream(const struct bucket_block *block, struct labels exter
 static enum bucket_relation find_relation(const struct bucket_blocks *remote,
                                           const struct block_meta *meta, struct labels external)
 {
-    size_t found = 0;
+    size_t sources_in_bucket = 0;
     bool overlaps = false;
     for (size_t i = 0; i < remote->n; i++)
         overlaps |= is_same_stream(remote->v[i], external) &&
@@ -271,14 +273,16 @@ static enum bucket_relation find_relation(const struct bucket_blocks *remote,
             /* The source may also be in a deduplicated or downsampled block. */
             if (remote->v[i]->state == BLOCK_COMPLETE &&
                 block_meta_has_source(&remote->v[i]->meta, &meta->sources[k])) {
-                found++;
+                sources_in_bucket++;
                 break;
             }
-    if (found == meta->sources_count)
+    if (sources_in_bucket == meta->sources_count)
         return CONTAINED;
     return overlaps ? OVERLAPPING : DISJOINT;
 }
 
+/* NEVER: the block is empty, is excluded by the options, or has all its sources in the bucket.
+ * STUCK: it has new samples, but overlaps blocks in the bucket. */
 enum upload_decision { SHIP, NEVER, STUCK, ALREADY_THERE };
 
 /* Decides what to do with a local block. A block that was made from others is first compared
@@ -297,7 +301,8 @@ static bool decide_upload(struct shipper *shipper, const struct block_meta *meta
     if (!ok || exists || !made_of_others || shipper->options.allow_out_of_order)
         return ok;
 
-    if (!bucket_blocks_sync(&shipper->remote, shipper->options.bucket, NULL, NULL, err))
+    if (!bucket_blocks_sync(&shipper->remote, shipper->options.bucket, /*parallel=*/NULL,
+                            /*parallel_arg=*/NULL, err))
         return false;
     enum bucket_relation relation = find_relation(&shipper->remote, meta, external);
     if (relation == CONTAINED) {
@@ -336,12 +341,13 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
 }
 
 /* Merges two label sets. The configured external labels override those of the block. */
-static struct labels join_labels(struct arena *arena, struct labels own, struct labels external)
+static struct labels join_labels(struct arena *arena, struct labels of_block,
+                                 struct labels external)
 {
-    struct label *v = arena_alloc_array(arena, own.n + external.n, sizeof *v);
-    for (size_t i = 0; i < own.n + external.n; i++)
-        v[i] = i < own.n ? own.v[i] : external.v[i - own.n];
-    return labels_normalize(v, own.n + external.n);
+    struct label *v = arena_alloc_array(arena, of_block.n + external.n, sizeof *v);
+    for (size_t i = 0; i < of_block.n + external.n; i++)
+        v[i] = i < of_block.n ? of_block.v[i] : external.v[i - of_block.n];
+    return labels_normalize(v, of_block.n + external.n);
 }
 
 /* Uploads a local block with the external labels added. */
@@ -355,7 +361,7 @@ static bool upload_block(struct shipper *shipper, const struct block_meta *meta,
     bool present;
     arena_init(&arena, ARENA_NO_LIMIT);
     struct str from = PATH("%.*s/%s", STR_ARG(shipper->options.dir), meta->ulid.text);
-    struct str to = PATH("%.*s/" STAGE "/%s", STR_ARG(shipper->options.dir), meta->ulid.text);
+    struct str to = PATH("%.*s/" STAGING_DIR "/%s", STR_ARG(shipper->options.dir), meta->ulid.text);
 
     bool ok = thanos_meta_read(meta, &arena, &thanos, &present, err);
     if (ok) {
@@ -385,6 +391,7 @@ static bool process_block(struct shipper *shipper, const struct block_meta *meta
     if (!decide_upload(shipper, meta, external, &decision, err))
         return false;
     if (decision == SHIP && !upload_block(shipper, meta, external, now, err)) {
+        /* It is not an error if the block was deleted during the upload (SH2). */
         if (is_gone(shipper, &meta->ulid))
             return true;
         counter_add(&shipper->stats.upload_failures, 1);

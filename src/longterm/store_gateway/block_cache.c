@@ -68,6 +68,7 @@ static __attribute__((noinline)) bool download_range(struct cached_block *cached
                                                      uint64_t offset, uint64_t n, struct err *err)
 {
     struct fetched_file *file = &cached->files[index];
+    /* This is offset + n, limited to the size of the file without overflowing. */
     uint64_t end =
         n < file->size_bytes && offset < file->size_bytes - n ? offset + n : file->size_bytes;
     const uint64_t end_page = (end + FETCH_PAGE_BYTES - 1) / FETCH_PAGE_BYTES;
@@ -120,17 +121,19 @@ static bool on_chunk_file(void *arg, const struct bucket_object *object, struct 
     return true;
 }
 
+/* Creates a sparse file for each chunk file in the bucket, and downloads its first page, which has
+ * the header. */
 static bool make_chunk_files(struct cached_block *cached, struct err *err)
 {
     bool ok =
         fs_mkdir_all(cached->fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(buf_view(&cached->dir))), err) &&
-        bucket_list(cached->bucket, PATH("%s/" NAME_CHUNKS, cached->ulid.text), false,
+        bucket_list(cached->bucket, PATH("%s/" NAME_CHUNKS, cached->ulid.text), /*recursive=*/false,
                     on_chunk_file, cached, err);
     for (size_t i = 0; ok && i < cached->files_count; i++) {
         struct fs_file *file = NULL;
         ok = open_chunk_file(cached, i, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err) &&
              cached->fs->truncate(cached->fs, file, cached->files[i].size_bytes, err) &&
-             ensure_range(cached, i, 0, 1, err);
+             ensure_range(cached, i, /*offset=*/0, /*n=*/1, err);
         if (file)
             cached->fs->close(cached->fs, file);
     }
@@ -178,7 +181,7 @@ struct cached_block *cached_block_open(struct bucket *bucket, struct fs *fs, str
         return cached;
     }
 
-    cached_block_close(cached, true);
+    cached_block_close(cached, /*remove=*/true);
     return NULL;
 }
 

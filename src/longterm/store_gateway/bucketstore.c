@@ -78,6 +78,7 @@ struct bucket_store {
 
 /* ---- blocks ---- */
 
+/* Deletes a path such as "/chunks" in the cache directory of a block, or with "" all of it. */
 static void remove_below(const struct bucket_store *store, const struct ulid *ulid,
                          const char *name)
 {
@@ -104,7 +105,7 @@ static void free_entry(struct block_entry *entry)
 {
     if (!entry->store->closing)
         drop_leftover(entry);
-    cached_block_close(entry->fetched, !entry->store->closing);
+    cached_block_close(entry->fetched, /*remove=*/!entry->store->closing);
     mutex_deinit(&entry->lock);
     mem_free(entry);
 }
@@ -125,6 +126,7 @@ static void release_entry(struct block_entry *entry)
         return;
     }
 
+    /* A query still reads the block, so free_retired() frees it after a later sync. */
     mutex_lock(&store->lock);
     entry->next = store->retired;
     store->retired = entry;
@@ -177,7 +179,7 @@ static struct block_entry *retain_entry(struct bucket_store *store, const struct
 /* Closes and deletes the cached block. The caller holds its lock, and there are no readers. */
 static void drop_fetched(struct block_entry *entry)
 {
-    cached_block_close(entry->fetched, true);
+    cached_block_close(entry->fetched, /*remove=*/true);
     entry->fetched = NULL;
     atomic_store(&entry->last_use, 0);
 }
@@ -188,6 +190,7 @@ static struct block *open_entry(struct bucket_store *store, struct block_entry *
 {
     struct block *block = NULL;
     mutex_lock(&entry->lock);
+    /* Download a corrupt block again, but at most once between two syncs. */
     if (entry->fetched && atomic_load(&entry->fetched->block->corrupt) && !has_readers(entry) &&
         !atomic_exchange(&entry->fetched_again, true))
         drop_fetched(entry);
@@ -374,6 +377,7 @@ bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err)
     store->view = fresh;
     mutex_unlock(&store->lock);
 
+    /* Both are the previous view: the store's reference, and the one acquired above. */
     release_view(was);
     release_view(old);
     free_retired(store);
@@ -431,6 +435,7 @@ static void open_one(void *job, size_t i)
 static void open_all(struct needed_blocks *needed)
 {
     const struct bucket_store_options *options = &needed->store->options;
+    /* A block whose last_use is 0 is not open. */
     size_t unopened = 0;
     for (size_t i = 0; i < needed->n; i++)
         if (atomic_load(&needed->v[i].entry->last_use) == 0)

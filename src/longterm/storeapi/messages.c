@@ -40,6 +40,8 @@ struct common_fields {
     bool abort;
 };
 
+/* These macros copy the fields from and to a message m. `start` and `end` are the names of its time
+ * fields. A nonzero partial_response_strategy is ABORT. */
 #define COMMON_FIELDS(m, start, end)                                                               \
     ((struct common_fields){ .matchers = (m)->matchers,                                            \
                              .matchers_count = (m)->n_matchers,                                    \
@@ -266,6 +268,8 @@ static size_t field_header_bytes(uint64_t v)
     return 1 + uvarint_len(v);
 }
 
+/* Returns the encoded size of a Chunk message. An encoding is one less on the wire, so XOR is 0
+ * there and is omitted as the default. */
 static size_t part_bytes(const struct aggr_part *part)
 {
     return (part->encoding != CHUNK_XOR ? field_header_bytes(part->encoding - 1u) : 0) +
@@ -439,6 +443,7 @@ static int compare_chunks(const void *x, const void *y)
 
 void store_chunks_order(struct store_chunks *all)
 {
+    /* The list usually is in order and has no duplicates, which saves the sort. */
     size_t ordered = 1, kept = 1;
 
     while (ordered < all->n && store_chunk_cmp(&all->v[ordered - 1], &all->v[ordered]) < 0)
@@ -546,6 +551,7 @@ void store_info_write(struct buf *out, const struct store_info *info)
 
     response.componenttype = proto_from_str(info->component);
     response.store = info->has_store ? store_info_of(&arena, info) : NULL;
+    /* An API is announced by the presence of an empty message. */
     response.rules = info->has_rules ? &served : NULL;
     response.metric_metadata = info->has_metadata ? &served : NULL;
     response.targets = info->has_targets ? &served : NULL;
@@ -581,7 +587,8 @@ bool store_info_read(struct arena *arena, struct str message, struct store_info 
         .has_status = response->status != NULL,
     };
     for (size_t i = 0; i < response->n_label_sets; i++)
-        out->spans[i] = (struct store_span){ proto_to_labels(arena, response->label_sets[i], NULL),
-                                             out->mint, out->maxt };
+        out->spans[i] =
+            (struct store_span){ proto_to_labels(arena, response->label_sets[i], /*without=*/NULL),
+                                 out->mint, out->maxt };
     return true;
 }

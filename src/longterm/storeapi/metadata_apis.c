@@ -184,7 +184,7 @@ static const struct schema_field alerting_rule_fields[] = {
     FIELD("name", Thanos__AlertingRule, name, TEXT),
     FIELD("query", Thanos__AlertingRule, query, TEXT),
     FIELD("duration", Thanos__AlertingRule, duration, NUMBER),
-    FIELD("labels", Thanos__AlertingRule, labels, OWN_LABELS),
+    FIELD("labels", Thanos__AlertingRule, labels, EXTENDED_LABELS),
     FIELD("annotations", Thanos__AlertingRule, annotations, LABELS),
     REPEATED("alerts", Thanos__AlertingRule, alerts, thanos__alert__descriptor),
     FIELD("health", Thanos__AlertingRule, health, TEXT),
@@ -196,7 +196,7 @@ static const struct schema_field alerting_rule_fields[] = {
 static const struct schema_field recording_rule_fields[] = {
     FIELD("name", Thanos__RecordingRule, name, TEXT),
     FIELD("query", Thanos__RecordingRule, query, TEXT),
-    FIELD("labels", Thanos__RecordingRule, labels, OWN_LABELS),
+    FIELD("labels", Thanos__RecordingRule, labels, EXTENDED_LABELS),
     FIELD("health", Thanos__RecordingRule, health, TEXT),
     FIELD("lastError", Thanos__RecordingRule, last_error, TEXT, .is_optional = true),
     FIELD("evaluationTime", Thanos__RecordingRule, evaluation_time, NUMBER),
@@ -214,8 +214,8 @@ static const struct schema_field rule_group_fields[] = {
     REPEATED("rules", Thanos__RuleGroup, rules, thanos__rule__descriptor),
 };
 static const struct schema_field active_target_fields[] = {
-    FIELD("discoveredLabels", Thanos__ActiveTarget, discovered_labels, OWN_LABELS),
-    FIELD("labels", Thanos__ActiveTarget, labels, OWN_LABELS),
+    FIELD("discoveredLabels", Thanos__ActiveTarget, discovered_labels, EXTENDED_LABELS),
+    FIELD("labels", Thanos__ActiveTarget, labels, EXTENDED_LABELS),
     FIELD("scrapePool", Thanos__ActiveTarget, scrape_pool, TEXT),
     FIELD("scrapeUrl", Thanos__ActiveTarget, scrape_url, TEXT),
     FIELD("globalUrl", Thanos__ActiveTarget, global_url, TEXT),
@@ -225,7 +225,7 @@ static const struct schema_field active_target_fields[] = {
     FIELD("health", Thanos__ActiveTarget, health, WORD, .words = healths),
 };
 static const struct schema_field dropped_target_fields[] = {
-    FIELD("discoveredLabels", Thanos__DroppedTarget, discovered_labels, OWN_LABELS),
+    FIELD("discoveredLabels", Thanos__DroppedTarget, discovered_labels, EXTENDED_LABELS),
 };
 static const struct schema_field target_discovery_fields[] = {
     REPEATED("activeTargets", Thanos__TargetDiscovery, active_targets,
@@ -244,7 +244,7 @@ static const struct schema_field exemplar_fields[] = {
     FIELD("timestamp", Thanos__Exemplar, timestamp_ms, SECONDS),
 };
 static const struct schema_field exemplar_data_fields[] = {
-    FIELD("seriesLabels", Thanos__ExemplarData, series_labels, OWN_LABELS),
+    FIELD("seriesLabels", Thanos__ExemplarData, series_labels, EXTENDED_LABELS),
     REPEATED("exemplars", Thanos__ExemplarData, exemplars, thanos__exemplar__descriptor),
 };
 static const struct schema_field head_statistics_fields[] = {
@@ -338,6 +338,7 @@ static double read_number(struct json_reader *reader)
 
 static int64_t read_seconds_as_ms(struct json_reader *reader)
 {
+    /* Adding 0.5 rounds a positive time. The bounds are those of int64_t, and also reject NaN. */
     const double ms = read_number(reader) * 1000 + 0.5;
     if (ms > -0x1p63 && ms < 0x1p63)
         return (int64_t)ms;
@@ -410,9 +411,9 @@ static void read_field(struct converter *converter, const struct schema_field *f
         *(Thanos__Timestamp **)member = read_time(converter);
         break;
     case LABELS:
-    case OWN_LABELS:
+    case EXTENDED_LABELS:
         labels_read_json(&converter->reader, &converter->arena, &labels);
-        *(Thanos__ZLabelSet **)member = field->kind == OWN_LABELS
+        *(Thanos__ZLabelSet **)member = field->kind == EXTENDED_LABELS
                                             ? with_external_labels(converter, labels)
                                             : proto_from_labels(&converter->arena, labels);
         break;
@@ -459,7 +460,7 @@ static void *read_object(struct converter *converter, const ProtobufCMessageDesc
     /* Older Prometheus versions omit empty label sets. */
     for (const struct schema_field *field = schema->fields; field < end; field++) {
         Thanos__ZLabelSet **set = (void *)(message + field->offset);
-        if (field->kind == OWN_LABELS && !*set)
+        if (field->kind == EXTENDED_LABELS && !*set)
             *set = proto_from_labels(&converter->arena, converter->external);
     }
     return message;

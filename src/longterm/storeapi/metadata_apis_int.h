@@ -6,16 +6,16 @@
 #include "longterm/storeapi/metadata_apis.h"
 
 enum schema_field_kind {
-    TEXT,       /* ProtobufCBinaryData */
-    INTEGER,    /* int64_t */
-    NUMBER,     /* double */
-    SECONDS,    /* int64_t milliseconds, which are seconds in JSON. */
-    TIME,       /* A Timestamp, which is RFC 3339 in JSON. */
-    LABELS,     /* A ZLabelSet. */
-    OWN_LABELS, /* A ZLabelSet to which the external labels are added. */
-    WORD,       /* An enum whose value is an index into `words`. */
-    OBJECT,     /* A message. */
-    OBJECTS,    /* A repeated message. */
+    TEXT,            /* ProtobufCBinaryData */
+    INTEGER,         /* int64_t */
+    NUMBER,          /* double */
+    SECONDS,         /* int64_t milliseconds, which are seconds in JSON. */
+    TIME,            /* A Timestamp, which is RFC 3339 in JSON. */
+    LABELS,          /* A ZLabelSet. */
+    EXTENDED_LABELS, /* A ZLabelSet to which the external labels are added. */
+    WORD,            /* An enum whose value is an index into `words`. */
+    OBJECT,          /* A message. */
+    OBJECTS,         /* A repeated message. */
 };
 
 struct schema_field {

@@ -44,10 +44,10 @@ static void write_field(struct json_writer *writer, const struct schema_field *f
         jw_time(writer, key, proto_to_time(*(Thanos__Timestamp *const *)member));
         break;
     case LABELS:
-    case OWN_LABELS:
+    case EXTENDED_LABELS:
         jw_key(writer, key);
         write_labels(writer, *(Thanos__ZLabelSet *const *)member,
-                     field->kind == OWN_LABELS ? without : NULL);
+                     field->kind == EXTENDED_LABELS ? without : NULL);
         break;
     case WORD:
         jw_kv(writer, key, word_of(field->words, *(const int *)member));
@@ -83,6 +83,7 @@ static void write_rule(struct json_writer *writer, const Thanos__Rule *rule,
         write_fields(writer, &rule->alerting->base, without);
         jw_kv(writer, STR("type"), STR("alerting"));
     } else {
+        /* A rule of neither kind is written as an empty recording rule. */
         write_fields(writer, rule->kind_case ? &rule->recording->base : &empty.base, without);
         jw_kv(writer, STR("type"), STR("recording"));
     }

@@ -41,6 +41,8 @@ void *proto_decode(struct arena *arena, const ProtobufCMessageDescriptor *type, 
     size_t budget = (arena->limit_bytes - arena->used_bytes) / 2;
     if (memory_max < budget)
         budget = memory_max;
+    /* Lower the budget to what a message of this size may occupy. The comparison is split in two to
+     * avoid an overflow. */
     if (bytes.n < budget / MEMORY_PER_BYTE &&
         MEMORY_BASE_BYTES < budget - bytes.n * MEMORY_PER_BYTE)
         budget = MEMORY_BASE_BYTES + bytes.n * MEMORY_PER_BYTE;

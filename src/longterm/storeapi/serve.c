@@ -74,15 +74,16 @@ struct store_call {
     size_t memory_max;
 };
 
-/* Stores in *own the matchers that are not on external labels. Returns false if the external labels
- * do not match. */
+/* Stores in *series_matchers the matchers that are not on external labels. Returns false if the
+ * external labels do not match. */
 static bool matchers_of_part(struct arena *arena, const struct matchers *matchers,
-                             struct labels external, struct matchers *own)
+                             struct labels external, struct matchers *series_matchers)
 {
-    *own = (struct matchers){ arena_alloc_array(arena, matchers->n, sizeof *own->v), 0 };
+    *series_matchers =
+        (struct matchers){ arena_alloc_array(arena, matchers->n, sizeof *series_matchers->v), 0 };
     for (size_t i = 0; i < matchers->n; i++) {
         if (!labels_has(external, matchers->v[i].name))
-            own->v[own->n++] = matchers->v[i];
+            series_matchers->v[series_matchers->n++] = matchers->v[i];
         else if (!matcher_matches_value(&matchers->v[i], labels_get(external, matchers->v[i].name)))
             return false;
     }
@@ -93,21 +94,21 @@ static bool matchers_of_part(struct arena *arena, const struct matchers *matcher
 
 /* Merges the labels of a series with the external labels, which take precedence, and removes the
  * replica labels. */
-static struct labels final_labels(struct arena *arena, struct labels own, struct labels external,
+static struct labels final_labels(struct arena *arena, struct labels stored, struct labels external,
                                   const struct strs *without)
 {
-    struct label *merged = arena_alloc_array(arena, own.n + external.n, sizeof *merged);
+    struct label *merged = arena_alloc_array(arena, stored.n + external.n, sizeof *merged);
     size_t n = 0, i = 0, k = 0;
-    while (i < own.n || k < external.n) {
+    while (i < stored.n || k < external.n) {
         int order;
-        if (i == own.n)
+        if (i == stored.n)
             order = 1;
         else if (k == external.n)
             order = -1;
         else
-            order = str_cmp(own.v[i].name, external.v[k].name);
+            order = str_cmp(stored.v[i].name, external.v[k].name);
 
-        const struct label *label = order < 0 ? &own.v[i] : &external.v[k];
+        const struct label *label = order < 0 ? &stored.v[i] : &external.v[k];
         if (order <= 0)
             i++;
         if (order >= 0)
@@ -172,6 +173,7 @@ static struct row *add_series(struct store_call *call, struct row *before, struc
     return row;
 }
 
+/* Returns the number of series to send. A leaf ignores the limit of the request. */
 static size_t response_rows(const struct store_call *call)
 {
     return call->request.limit && !call->source->is_leaf && call->request.limit < call->rows_count
@@ -188,7 +190,7 @@ static bool has_too_many_series(const struct store_call *call)
  * request. */
 static bool gather_part(struct store_call *call, const struct store_part *part, struct err *err)
 {
-    struct matchers own;
+    struct matchers series_matchers;
     struct series_set *set;
     struct series *series = NULL;
     struct row *row = NULL;
@@ -197,13 +199,14 @@ static bool gather_part(struct store_call *call, const struct store_part *part, 
                                         .function =
                                             call->request.skip_chunks ? STR("series") : STR_EMPTY };
 
-    if (!matchers_of_part(&call->arena, &call->request.matchers, part->external, &own))
+    if (!matchers_of_part(&call->arena, &call->request.matchers, part->external, &series_matchers))
         return true;
-    if (own.n == 0)
+    /* Matchers on external labels alone select nothing. For a leaf, they are an error. */
+    if (series_matchers.n == 0)
         return !call->source->is_leaf ||
                err_set(err, ERR_INVALID, "no matchers specified (excluding external labels)");
 
-    if (!querier_select(part->querier, &own, &hints, &set, err))
+    if (!querier_select(part->querier, &series_matchers, &hints, &set, err))
         return false;
     while (series_set_next(set, &series, err)) {
         if (!series)
@@ -269,6 +272,8 @@ static bool encode_chunk(void *arg, const struct encoded_chunk *encoded, struct 
     return true;
 }
 
+/* Encodes the chunks of n consecutive rows (a tile) into call->tile. It reads the first series of
+ * every row, then the second and so on, because those mostly lie next to each other in one part. */
 static bool read_tile(struct store_call *call, struct row *const *rows, size_t n, struct err *err)
 {
     size_t parts_max = 0;
@@ -323,6 +328,7 @@ static bool write_series(struct store_call *call, const struct row *row,
     if (call->request.batch > 1 && call->batched == 0)
         call->batch_mark = pb_begin(&call->frame, STORE_RESPONSE_BATCH);
     size_t mark = store_series_begin(&call->frame, row->labels);
+    /* Only chunks from several parts are sorted. Those of a single part keep their order. */
     if (row->n > 1 && chunks->out_of_order)
         write_in_order(call, buf_view(&chunks->bytes));
     else
@@ -339,7 +345,7 @@ static bool write_series(struct store_call *call, const struct row *row,
 static bool write_rows(struct store_call *call, struct err *err)
 {
     for (size_t first = 0, tile_rows = 1; first < response_rows(call);) {
-        size_t bytes = 1;
+        size_t bytes = 1; /* It must not be 0 in the division below. */
         tile_rows = min_size(tile_rows, TILE_ROWS);
         tile_rows = min_size(tile_rows, response_rows(call) - first);
         if (!call->request.skip_chunks && !read_tile(call, call->rows + first, tile_rows, err))
@@ -409,14 +415,16 @@ static void add_text(struct texts *texts, struct str s)
 }
 
 static bool names_of_part(struct store_call *call, const struct store_part *part,
-                          const struct matchers *own, struct texts *out, struct err *err)
+                          const struct matchers *series_matchers, struct texts *out,
+                          struct err *err)
 {
     struct strs names;
-    if (!querier_label_names(part->querier, own, 0, &names, err))
+    if (!querier_label_names(part->querier, series_matchers, /*limit=*/0, &names, err))
         return false;
     for (size_t i = 0; i < names.n; i++)
         if (!str_among(call->request.without.v, call->request.without.n, names.v[i]))
             add_text(out, names.v[i]);
+    /* The external labels count only if the part has a matching series. */
     for (size_t i = 0; names.n && i < part->external.n; i++)
         if (!str_among(call->request.without.v, call->request.without.n, part->external.v[i].name))
             add_text(out, part->external.v[i].name);
@@ -424,7 +432,8 @@ static bool names_of_part(struct store_call *call, const struct store_part *part
 }
 
 static bool values_of_part(struct store_call *call, const struct store_part *part,
-                           const struct matchers *own, struct texts *out, struct err *err)
+                           const struct matchers *series_matchers, struct texts *out,
+                           struct err *err)
 {
     struct strs found;
     bool external = labels_has(part->external, call->request.label);
@@ -432,8 +441,8 @@ static bool values_of_part(struct store_call *call, const struct store_part *par
         return true;
 
     if (!external) {
-        if (!querier_label_values(part->querier, call->request.label, own, call->request.limit,
-                                  &found, err))
+        if (!querier_label_values(part->querier, call->request.label, series_matchers,
+                                  call->request.limit, &found, err))
             return false;
         for (size_t i = 0; i < found.n; i++)
             add_text(out, found.v[i]);
@@ -441,38 +450,40 @@ static bool values_of_part(struct store_call *call, const struct store_part *par
     }
 
     /* The value of an external label counts only if the part has a matching series. */
-    if (!querier_label_names(part->querier, own, 1, &found, err))
+    if (!querier_label_names(part->querier, series_matchers, /*limit=*/1, &found, err))
         return false;
     if (found.n)
         add_text(out, labels_get(part->external, call->request.label));
     return true;
 }
 
-static bool gather_texts(struct store_call *call, bool names, struct texts *texts, struct err *err)
+static bool gather_texts(struct store_call *call, bool wants_names, struct texts *texts,
+                         struct err *err)
 {
     for (size_t i = 0; i < call->parts_count; i++) {
         const struct store_part *part = &call->parts[i];
-        struct matchers own;
-        if (!matchers_of_part(&call->arena, &call->request.matchers, part->external, &own))
+        struct matchers series_matchers;
+        if (!matchers_of_part(&call->arena, &call->request.matchers, part->external,
+                              &series_matchers))
             continue;
-        const bool ok = names ? names_of_part(call, part, &own, texts, err)
-                              : values_of_part(call, part, &own, texts, err);
+        const bool ok = wants_names ? names_of_part(call, part, &series_matchers, texts, err)
+                                    : values_of_part(call, part, &series_matchers, texts, err);
         if (!ok)
             return false;
     }
     return true;
 }
 
-static bool serve_texts(struct store_call *call, bool names, struct err *err)
+static bool serve_texts(struct store_call *call, bool wants_names, struct err *err)
 {
     struct texts texts = { 0 };
     bool ok = true;
-    if (!names && call->request.label.n == 0 && call->source->is_leaf)
+    if (!wants_names && call->request.label.n == 0 && call->source->is_leaf)
         return err_set(err, ERR_INVALID, "label name parameter cannot be empty");
-    if (!names && call->request.label.n == 0)
+    if (!wants_names && call->request.label.n == 0)
         add_text(&texts, STR_EMPTY); /* A Thanos store gateway responds the same way. */
     else
-        ok = gather_texts(call, names, &texts, err);
+        ok = gather_texts(call, wants_names, &texts, err);
 
     if (ok) {
         const struct strs unique = { texts.v,

@@ -58,6 +58,7 @@ static bool alertmanager_check(struct binding *b, void *object, struct err *err)
             err, ERR_INVALID,
             "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
 
+    /* Static addresses are checked only without relabeling, which could still rewrite them. */
     return (config->relabel_count || target_address_check_static(&config->discovery, err)) &&
            relabel_rules_check_null(config->relabel, config->relabel_count,
                                     "empty or null Alertmanager target relabeling rule", err) &&

@@ -247,6 +247,7 @@ static void endpoint_send(struct endpoint *endpoint)
         return;
     }
 
+    /* A leaving endpoint keeps its configuration, because its section may be gone or changed. */
     if (!endpoint->leaving)
         endpoint_configure(endpoint);
     buf_reset(&endpoint->body);
@@ -390,12 +391,14 @@ void notifier_io_send(struct notifier_io *notifier, const struct alert_spec *ale
     arena_init_recycled(&arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < notifier->sections_count; i++) {
         const struct alertmanager_config *config = notifier->sections[i].config;
+        /* The section has had no discovery update yet, so it has no endpoints. */
         if (!config)
             continue;
 
         struct alert_spec *relabeled = arena_alloc_array(&arena, n, sizeof *relabeled);
-        size_t kept = notifier_relabel(config->alert_relabel, config->alert_relabel_count,
-                                       (struct labels){ 0 }, &arena, alerts, n, relabeled);
+        size_t kept =
+            notifier_relabel(config->alert_relabel, config->alert_relabel_count,
+                             /*external=*/(struct labels){ 0 }, &arena, alerts, n, relabeled);
         struct notifier_alert **texts =
             arena_alloc_array(&arena, kept, sizeof(struct notifier_alert *));
         for (size_t k = 0; k < kept; k++)

@@ -47,10 +47,10 @@ static bool read_query(struct arena *arena, struct str message, size_t *matchers
     return !pb.failed || fail_malformed(err);
 }
 
-/* Reads accepted_response_types. Sets *named if the field lists any type, and *known if one is
- * supported. */
-static void read_response_types(struct read_request *request, struct pb_field *field, bool *named,
-                                bool *known)
+/* Reads accepted_response_types and selects the first supported type. Sets *lists_types if the
+ * field lists any type, and *has_supported if one is supported. */
+static void read_response_types(struct read_request *request, struct pb_field *field,
+                                bool *lists_types, bool *has_supported)
 {
     bool ignored;
     uint64_t kind = field->value;
@@ -58,10 +58,10 @@ static void read_response_types(struct read_request *request, struct pb_field *f
     /* The field is either one varint or a packed list of them. */
     bool more = field->type == PB_VARINT || pb_packed_varint(&field->bytes, &kind, &ignored);
     while (more) {
-        *named = true;
-        if (!*known && (kind == READ_TYPE_SAMPLES || kind == READ_TYPE_STREAMED_CHUNKS)) {
+        *lists_types = true;
+        if (!*has_supported && (kind == READ_TYPE_SAMPLES || kind == READ_TYPE_STREAMED_CHUNKS)) {
             request->streamed = kind == READ_TYPE_STREAMED_CHUNKS;
-            *known = true;
+            *has_supported = true;
         }
         more = field->type == PB_LEN && pb_packed_varint(&field->bytes, &kind, &ignored);
     }
@@ -72,7 +72,7 @@ bool read_request_parse(struct arena *arena, struct str message, struct read_req
 {
     struct pb_reader pb;
     struct pb_field field;
-    bool named = false, known = false, ok = true;
+    bool lists_types = false, has_supported = false, ok = true;
     size_t queries = pb_count(message, READ_REQUEST_QUERIES), matchers = 0, effort = 0;
     *out = (struct read_request){ 0 };
     if (queries > QUERIES_MAX)
@@ -84,12 +84,12 @@ bool read_request_parse(struct arena *arena, struct str message, struct read_req
         if (field.number == READ_REQUEST_QUERIES && field.type == PB_LEN)
             ok = read_query(arena, field.bytes, &matchers, &effort, &out->queries[out->n++], err);
         else if (field.number == READ_REQUEST_RESPONSE_TYPES)
-            read_response_types(out, &field, &named, &known);
+            read_response_types(out, &field, &lists_types, &has_supported);
     }
 
     if (ok && pb.failed)
         ok = fail_malformed(err);
-    if (ok && named && !known)
+    if (ok && lists_types && !has_supported)
         ok = err_set(err, ERR_INVALID,
                      "server does not support any of the requested response types");
     if (!ok)

@@ -136,7 +136,7 @@ static bool decode_chunk(void *arg, const struct encoded_chunk *chunk, struct er
         return false;
 
     /* Other implementations may send overlapping chunks. */
-    columns_join_runs(decoding->out, 0, 0, n, hn);
+    columns_join_runs(decoding->out, /*first_run=*/0, /*first_h_run=*/0, n, hn);
     return true;
 }
 
@@ -276,6 +276,7 @@ static bool add_series(struct arena *arena, struct series_list *list, struct str
             return fail_malformed(err);
 
         ARENA_RESERVE(arena, list->v, list->capacity, list->n + 1);
+        /* A long series is streamed as consecutive frames that repeat its labels. */
         if (chunks && list->frame && labels_eq(list->frame->base.labels, series->base.labels))
             list->frame->next_frame = series;
         else
@@ -313,7 +314,7 @@ bool read_response_samples(struct arena *arena, struct str body,
 
     pb_reader_init(&pb, body);
     while (pb_next_bytes(&pb, READ_RESPONSE_RESULTS, &result))
-        if (!add_series(arena, &list, result, false, selector, err))
+        if (!add_series(arena, &list, result, /*chunks=*/false, selector, err))
             return false;
 
     if (pb.failed)
@@ -352,7 +353,7 @@ bool read_response_frames(struct arena *arena, struct str body,
     struct str message;
     while (body.n)
         if (!read_frame(&body, frame_bytes_max, &message, err) ||
-            !add_series(arena, &list, message, true, selector, err))
+            !add_series(arena, &list, message, /*chunks=*/true, selector, err))
             return false;
     *out = build_set(arena, list.v, list.n);
     return true;

@@ -36,7 +36,7 @@ static bool open_query(const struct read_query *query, const struct read_source 
     struct matchers *matchers = ARENA_NEW(arena, struct matchers);
     *matchers = without_external(arena, &query->matchers, from->external);
     return storage_querier(from->storage, arena, query->start, query->end, querier, err) &&
-           querier_select(*querier, matchers, NULL, set, err);
+           querier_select(*querier, matchers, /*hints=*/NULL, set, err);
 }
 
 /* ---- samples ---- */
@@ -57,7 +57,7 @@ static void write_series(struct buf *out, struct labels labels, const struct col
         write_sample(out, samples->t[i], samples->v[i]);
     for (size_t i = 0; i < samples->hn; i++) {
         size_t histogram_mark = pb_begin(out, V1_SERIES_HISTOGRAMS);
-        histogram_message_write(out, samples->ht[i], NULL, samples->h[i]);
+        histogram_message_write(out, samples->ht[i], /*h=*/NULL, samples->h[i]);
         pb_end(out, histogram_mark);
     }
     pb_end(out, at);

@@ -48,6 +48,8 @@ bool in_batch_begin(struct in_batch *batch, const struct receiver_options *optio
 void in_batch_end(struct in_batch *batch, struct arena *arena, struct write_response *out)
 {
     struct err err = { 0 };
+    /* A partial batch is committed despite invalid items (4xx). After a 5xx, the sender repeats the
+     * whole request. */
     bool keep = batch->status == 0 || (batch->partial && batch->status < 500);
     batch->committed = keep && append_commit(batch->appender, &err);
     if (!keep)
@@ -68,6 +70,7 @@ void in_batch_end(struct in_batch *batch, struct arena *arena, struct write_resp
 bool in_batch_problem(struct in_batch *batch, int status, const char *fmt, ...)
 {
     va_list ap;
+    /* A temporary error costs nothing, so that it cannot become a permanent "too large". */
     if (!in_batch_spend(batch, status < 500 ? COST_PROBLEM : 0))
         return false;
     if (status > batch->status)
@@ -160,7 +163,7 @@ enum append_status in_batch_sample(struct in_batch *batch, series_ref *ref,
     if (!in_batch_spend(batch, COST_ITEM) || !check_not_in_future(batch, t))
         return APPEND_OUT_OF_BOUNDS;
     if (batch->options->start_zeros)
-        append_start(batch->appender, ref, labels, start, t, NULL, NULL);
+        append_start(batch->appender, ref, labels, start, t, /*h=*/NULL, /*fh=*/NULL);
     enum append_status status = append_sample(batch->appender, ref, labels, t, v);
     if (status == APPEND_OK)
         batch->written[WRITE_SAMPLES]++;

@@ -476,6 +476,7 @@ static bool begin_series(struct ingest *ingest, struct str suffix)
 
     if (name.n == 0)
         return reject(ingest, "invalid metric name or labels");
+    /* A full set ignores further labels, so it may be incomplete. */
     if (ingest->labels.n == OTLP_LABELS_MAX)
         return reject(ingest, "more than %d labels in one series", OTLP_LABELS_MAX);
     for (size_t i = 1; i < ingest->labels.n && !otlp_escapes(ingest->config->translation); i++)
@@ -491,6 +492,7 @@ static bool finish_append(struct ingest *ingest, enum append_status status)
 {
     if (status != APPEND_OK) {
         ingest->ref = 0;
+        /* The request continues only if the storage had no room for a new series. */
         return in_batch_rejected(&ingest->batch, status, current_labels(ingest)) &&
                status == APPEND_SERIES_CAPPED;
     }
@@ -558,7 +560,7 @@ static bool append_value(struct ingest *ingest, double number, const struct int_
 
 static bool store_float(struct ingest *ingest, struct str suffix, double value)
 {
-    return begin_series(ingest, suffix) && append_value(ingest, value, NULL);
+    return begin_series(ingest, suffix) && append_value(ingest, value, /*h=*/NULL);
 }
 
 /* Sets the label le or quantile. */
@@ -612,6 +614,7 @@ static bool read_exemplar(struct ingest *ingest, struct str encoded, struct exem
         .t = milliseconds(&message, SLOT_TIME),
         .has_t = true,
     };
+    /* The IDs follow the attributes in the list, so starting there omits the attributes. */
     size_t first = runes > EXEMPLAR_RUNES_MAX ? attributes_count : 0;
     if (first < list.n)
         out->labels = labels_normalize(list.v + first, list.n - first);
@@ -640,6 +643,7 @@ static bool read_exemplars(struct ingest *ingest, struct str point, uint32_t num
  * exemplar that the storage rejects is dropped silently. */
 static bool store_exemplars(struct ingest *ingest, double bound)
 {
+    /* The comparison is negated so that an exemplar with the value NaN is stored too. */
     for (; ingest->point.exemplars_count > 0 && !(ingest->point.exemplars->value > bound);
          ingest->point.exemplars_count--) {
         const struct exemplar *exemplar = ingest->point.exemplars++;
@@ -673,7 +677,7 @@ static bool store_native(struct ingest *ingest, const struct message *point, str
         h.positive = (struct int_side){ 0 };
         h.negative = (struct int_side){ 0 };
     }
-    return begin_series(ingest, STR_EMPTY) && append_value(ingest, 0, &h) &&
+    return begin_series(ingest, STR_EMPTY) && append_value(ingest, /*number=*/0, &h) &&
            store_exemplars(ingest, HUGE_VAL);
 }
 
@@ -713,13 +717,15 @@ static bool store_histogram(struct ingest *ingest, const struct message *point)
             values[i] = f64_from_bits(bounds.v[i]);
         const struct int_histogram h = {
             .schema = HISTOGRAM_SCHEMA_CUSTOM,
-            .positive = otlp_buckets(arena, counts.v, counts.n, 0, 0, false),
+            .positive = otlp_buckets(arena, counts.v, counts.n, /*offset=*/0, /*down=*/0,
+                                     /*exponential=*/false),
             .custom_values = bounds.n > 0 ? values : NULL,
             .custom_values_count = bounds.n,
         };
         return store_native(ingest, point, h);
     }
 
+    /* The sum is optional. The slot of an absent field has the field number 0. */
     const bool has_sum = point->slots[SLOT_SUM].number != 0;
     bool ok = (!has_sum || store_sum(ingest, point)) && store_count(ingest, point);
     uint64_t cumulative = 0;
@@ -730,6 +736,7 @@ static bool store_histogram(struct ingest *ingest, const struct message *point)
     return ok && store_bucket(ingest, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
 }
 
+/* Reads the positive or negative buckets of a point, and halves their resolution `down` times. */
 static bool read_side(struct ingest *ingest, struct str encoded, int32_t down,
                       struct int_side *side)
 {
@@ -740,7 +747,8 @@ static bool read_side(struct ingest *ingest, struct str encoded, int32_t down,
         return false;
 
     int32_t offset = (int32_t)pb_s64(&message.slots[SLOT_OFFSET]);
-    *side = otlp_buckets(&ingest->batch.scratch, counts.v, counts.n, offset, down, true);
+    *side = otlp_buckets(&ingest->batch.scratch, counts.v, counts.n, offset, down,
+                         /*exponential=*/true);
     return true;
 }
 
@@ -813,9 +821,9 @@ static bool ingest_point(struct ingest *ingest, const struct metric_format *form
         (format->exemplars_field && !read_exemplars(ingest, encoded, format->exemplars_field)))
         return false;
 
-    otlp_labels_merge(&ingest->labels, &ingest->resource.promoted, false);
-    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, true);
-    otlp_labels_merge(&ingest->labels, &ingest->scope, true);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.promoted, /*replace=*/false);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, /*replace=*/true);
+    otlp_labels_merge(&ingest->labels, &ingest->scope, /*replace=*/true);
     add_type_and_unit(ingest);
 
     ingest->point.start_ms = milliseconds(&point, SLOT_START);
@@ -873,6 +881,7 @@ static bool ingest_metric(struct ingest *ingest, struct str encoded)
         return false;
 
     struct str name = metric.slots[SLOT_NAME].bytes;
+    /* The field number of the body identifies the kind of metric. */
     const struct metric_format *format = &metric_formats[metric.slots[SLOT_BODY].number];
     if (!format->store)
         return reject(ingest,
@@ -1011,6 +1020,7 @@ static bool append_info_samples(struct ingest *ingest)
         (ingest->resource.last_ms - ingest->resource.first_ms - 1) / INFO_INTERVALS_MAX + 1;
     step_ms = max_i64(step_ms, least_step_ms);
 
+    /* A sample is identified by the hash of its labels and, in key[1], its timestamp. */
     uint64_t key[2] = { labels_nflog_hash(current_labels(ingest)) };
     const struct str key_bytes = str_of((const char *)key, sizeof key);
     ingest->point.start_ms = 0;
@@ -1026,7 +1036,7 @@ static bool append_info_samples(struct ingest *ingest)
         if (map_get(&ingest->info_samples, key_bytes))
             continue;
         map_put(&ingest->info_samples, arena_str(ingest->arena, key_bytes), ingest);
-        if (!append_value(ingest, 1, NULL))
+        if (!append_value(ingest, /*number=*/1, /*h=*/NULL))
             return false;
     }
     return true;
@@ -1054,7 +1064,7 @@ static bool store_target_info(struct ingest *ingest, struct attributes *attribut
     ingest->metric.described = false;
     if (!set_labels(ingest, attributes))
         return false;
-    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, true);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, /*replace=*/true);
 
     if (otlp_labels_get(&ingest->labels, STR("job")).n == 0 &&
         otlp_labels_get(&ingest->labels, STR("instance")).n == 0)
@@ -1089,7 +1099,8 @@ void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *
                              .config = settings->config,
                              .arena = arena,
                              .totals = { .totals = receiver_totals_of(receiver), .now = now } };
-    if (!in_batch_begin(&ingest.batch, receiver_options_of(receiver), now, false, arena, out))
+    if (!in_batch_begin(&ingest.batch, receiver_options_of(receiver), now, /*partial=*/false, arena,
+                        out))
         return;
 
     /* The sets are not cleared, so that a small request touches little of their memory. */
@@ -1100,6 +1111,7 @@ void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *
         sets[i]->v = space + i * OTLP_LABELS_MAX;
     arena_init(&ingest.resource.arena, ARENA_NO_LIMIT);
 
+    /* An error rolls back everything, even if a rejected new series had made the batch partial. */
     if (!visit_each(&ingest, message, REQUEST_RESOURCES, ingest_resource))
         ingest.batch.partial = false;
     in_batch_end(&ingest.batch, arena, out);

@@ -31,6 +31,7 @@ struct int_side otlp_buckets(struct arena *arena, const uint64_t *counts, size_t
             spans[spans_count++].offset = (int32_t)(index - end);
             end = index;
         }
+        /* This is 0 if the index falls into the last bucket, and more than 1 if a gap is filled. */
         uint32_t added = (uint32_t)(index + 1 - end);
         spans[spans_count - 1].length += added;
         buckets_count += added;

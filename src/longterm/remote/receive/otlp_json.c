@@ -98,6 +98,7 @@ static uint64_t read_integer(struct json_reader *reader)
     else
         jr_number(reader, &text);
 
+    /* The index of a name is its enum value. Any other text gives ARRAY_LEN(names). */
     uint64_t v = str_index(names, ARRAY_LEN(names), text);
     if (num_parse_i64(text, 10, &signed_value))
         return (uint64_t)signed_value;

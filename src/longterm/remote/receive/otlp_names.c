@@ -73,11 +73,12 @@ bool otlp_label_name(struct buf *out, const struct otlp_config *config, struct s
     /* The double underscores around a reserved name such as __meta__ are never collapsed. */
     bool preserve = config->label_name_preserve_multiple_underscores;
     size_t start = out->n;
-    size_t frame = name.n >= 4 && str_starts(name, STR("__")) && str_ends(name, STR("__")) ? 2 : 0;
-    buf_fill(out, '_', frame);
-    escape(out, str_sub(name, frame, name.n - 2 * frame),
+    size_t outer_underscores =
+        name.n >= 4 && str_starts(name, STR("__")) && str_ends(name, STR("__")) ? 2 : 0;
+    buf_fill(out, '_', outer_underscores);
+    escape(out, str_sub(name, outer_underscores, name.n - 2 * outer_underscores),
            (struct escaping){ .underscore_allowed = preserve, .collapse = !preserve });
-    buf_fill(out, '_', frame);
+    buf_fill(out, '_', outer_underscores);
 
     struct str escaped = str_from(buf_view(out), start), prefix = STR_EMPTY;
     if (ascii_is_digit(escaped.p[0]))
@@ -92,6 +93,7 @@ bool otlp_label_name(struct buf *out, const struct otlp_config *config, struct s
         buf_truncate(out, start);
         return false;
     }
+    /* Insert the prefix before the name. Appending it first only makes room. */
     if (prefix.n > 0) {
         buf_str(out, prefix);
         memmove(out->p + start + prefix.n, out->p + start, escaped.n);
@@ -190,11 +192,12 @@ static void write_escaped_per(struct buf *out, struct str word)
 {
     buf_c(out, "per_");
     escape(out, skip_disallowed(word, word_rule), word_rule);
-    drop_last_underscore(out, 0);
+    drop_last_underscore(out, /*start=*/0);
 }
 
 void otlp_unit_name(struct buf *out, struct str unit)
 {
+    /* The kind affects only the type suffix, which is not used here. */
     const struct suffixes suffixes = suffixes_of(unit, OTLP_SUM);
     size_t start = out->n;
 
@@ -264,7 +267,7 @@ static void write_words(struct buf *out, struct str name, struct escaping rule,
         escape(out, unit, word_rule);
     }
     if (has_per) {
-        drop_last_underscore(out, 0);
+        drop_last_underscore(out, /*start=*/0);
         buf_byte(out, '_');
         write_escaped_per(out, suffixes->per);
     }

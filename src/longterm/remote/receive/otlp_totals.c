@@ -67,6 +67,7 @@ static struct total *total_new(struct str key, const struct interval_value *valu
 
     struct total *total = mem_realloc_array(NULL, 1, bytes);
     char *cursor = (char *)total->data;
+    /* The accounted size includes an estimate for the entry in the map. */
     total->bytes = bytes + 2 * sizeof(struct map_slot);
     total->changed_at = now;
     total->value = *value;
@@ -157,7 +158,8 @@ static int64_t side_width(const struct float_side *side)
     return width;
 }
 
-/* A histogram can have larger buckets than its count suggests, if their sum wraps around. */
+/* Returns whether all buckets can be converted back to integers exactly. Checking the count of the
+ * histogram is not enough, because the sum of huge buckets can wrap around. */
 static bool side_is_exact(const struct float_side *side)
 {
     for (size_t i = 0; i < side->buckets_count; i++)
@@ -238,7 +240,8 @@ static void discard_pending(struct totals_transaction *transaction)
 }
 
 /* Sets the end of the new total, and returns whether it is in a later millisecond than the last
- * sample. A delta that another stream has overtaken gets the next one, unless that is in the
+ * sample of the series, so that it can be stored. If another stream has already used that
+ * millisecond or a later one, the end moves to the next free millisecond, unless that is in the
  * future. */
 static bool choose_end(const struct interval_value *total, struct interval_value *value,
                        wall_ms now)
@@ -265,6 +268,8 @@ enum totals_result otlp_totals_add(struct totals_transaction *transaction, struc
 
     const struct str key = series_key(scratch, series);
     const struct str key_of_stream = stream_key(scratch, key, value->stream);
+    /* `old` is the total of the series. `stream` holds only the interval that the deltas of this
+     * stream have covered, by which repeated and late deltas are detected. */
     const struct total *old = find_total(transaction, key);
     const struct total *stream = find_total(transaction, key_of_stream);
     if (stream &&

@@ -62,6 +62,7 @@ static void write_map(struct json_writer *writer, struct str list, int depth)
     mem_sort(entries, n, sizeof *entries, by_key);
     jw_object(writer);
     for (size_t i = 0; i < n; i++) {
+        /* A repeated key is written only once. */
         if (i + 1 < n && str_eq(entries[i].key, entries[i + 1].key))
             continue;
         jw_key(writer, entries[i].key);

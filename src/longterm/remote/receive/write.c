@@ -24,11 +24,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define EXEMPLAR_LABELS_MAX 128
-#define REFS_TEXT_BYTES_MAX 200 /* An error message shortens a longer list of references. */
-#define GROUP_MAX           64
-#define SPARES_MAX          8
-#define SPARE_BYTES         (4u << 20)
+#define EXEMPLAR_LABELS_MAX    128
+#define REFS_TEXT_BYTES_MAX    200 /* An error message shortens a longer list of references. */
+#define GROUP_SERIES_MAX       64
+#define SPARE_BUFFERS_MAX      8
+#define SPARE_BUFFER_BYTES_MAX (4u << 20)
 
 struct receiver {
     struct receiver_options options;
@@ -42,20 +42,21 @@ struct receiver {
 
     /* Protects `spares`. Lock rank 1; no other lock is acquired while it is held. */
     struct mutex spares_lock;
-    struct buf spares[SPARES_MAX];
+    struct buf spares[SPARE_BUFFERS_MAX];
     size_t spares_count;
     struct receive_stats {
         struct counter samples, histograms, exemplars, invalid;
     } stats;
 };
 
+/* A TimeSeries of the request. Its parts have been located but not decoded. */
 struct in_series {
-    struct receive_cache_item *known;
+    struct receive_cache_item *cached;
     struct str labels; /* Label fields in 1.0, or packed symbol references in 2.0. */
     struct str rest;   /* The other fields. Label fields among them are skipped. */
     struct str metadata;
-    size_t values, exemplars;
-    bool is_plain; /* The series has nothing but the one sample in t and v. */
+    size_t values, exemplars; /* Counts. The values are the floats and histograms. */
+    bool is_single_sample;    /* The series has nothing but the one sample in t and v. */
     int64_t t;
     double v;
 };
@@ -70,12 +71,13 @@ struct request {
     struct str *symbols;
     uint64_t *hashes; /* The hash of each symbol. */
     size_t symbols_count;
-    bool has_families;
+    bool has_families;        /* Version 1.0: the request has metadata of metric families. */
     struct str dropped_label; /* The name of the replica label to remove, or empty. */
 
-    /* `group` and `known` have GROUP_MAX elements each, of which group_count are in use. */
+    /* `group` and `cached` have GROUP_SERIES_MAX elements each. The first group_count are in
+     * use. */
     struct in_series *group;
-    struct receive_cache_item *known;
+    struct receive_cache_item *cached;
     size_t group_count;
     struct buf key; /* Scratch space for hash_refs(). */
 };
@@ -227,6 +229,7 @@ static bool refs_are_bad(const struct request *request, struct str packed, struc
         return true;
     }
 
+    /* The references alternate between names and values. A pair is checked at its value. */
     for (size_t i = 0; next_ref(&packed, &ref); i++) {
         if (i % 2 && (name >= request->symbols_count || ref >= request->symbols_count)) {
             buf_printf(why,
@@ -352,6 +355,7 @@ static bool read_labels(struct request *request, const struct in_series *series,
         return true;
     }
 
+    /* Version 1.0 skips an invalid series without an error. Version 2.0 also reports it. */
     counter_add_shared(&request->receiver->stats.invalid, series->values);
     if (request->version == WRITE_V2) {
         struct str text = in_batch_format_labels(&request->batch, *out);
@@ -391,7 +395,7 @@ static bool append_float(struct series_context *context, int64_t start, int64_t 
                          double value)
 {
     struct in_batch *batch = &context->request->batch;
-    struct receive_cache_item *cached = context->series->known;
+    struct receive_cache_item *cached = context->series->cached;
     enum append_status status = in_batch_sample(
         batch, &cached->ref, context->labels.n ? &context->labels : NULL, start, timestamp, value);
 
@@ -444,7 +448,7 @@ static bool ingest_histogram(struct series_context *context, struct str message)
         return in_batch_problem(batch, 400, "%s", err.text);
     }
 
-    struct receive_cache_item *cached = context->series->known;
+    struct receive_cache_item *cached = context->series->cached;
     const series_ref before = cached->ref;
     enum append_status status =
         in_batch_histogram(batch, &cached->ref, &context->labels, &histogram);
@@ -522,7 +526,7 @@ static bool ingest_exemplar(struct series_context *context, struct str message)
     enum append_status status =
         exemplar.t > request->batch.latest
             ? APPEND_OUT_OF_BOUNDS
-            : append_exemplar(request->batch.appender, context->series->known->ref, &exemplar);
+            : append_exemplar(request->batch.appender, context->series->cached->ref, &exemplar);
     if (status == APPEND_OK)
         request->batch.written[WRITE_EXEMPLARS]++;
     return request->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER ||
@@ -535,10 +539,11 @@ static bool find_series_without_samples(struct series_context *context)
 {
     if (!need_labels(context))
         return false;
-    context->series->known->ref = append_find(context->request->batch.appender, &context->labels);
+    context->series->cached->ref = append_find(context->request->batch.appender, &context->labels);
+    /* Only version 2.0 reports an error, unless the series exists and has exemplars to store. */
     if (context->request->version == WRITE_V1 ||
-        (context->series->exemplars && context->series->known->ref))
-        return context->series->known->ref != 0;
+        (context->series->exemplars && context->series->cached->ref))
+        return context->series->cached->ref != 0;
     struct str text = in_batch_format_labels(&context->request->batch, context->labels);
     (void)in_batch_problem(
         &context->request->batch, 400,
@@ -549,10 +554,10 @@ static bool find_series_without_samples(struct series_context *context)
 static void store_metadata(struct series_context *context)
 {
     const struct series_metadata metadata = metadata_of(context->request, context->series);
-    if (context->series->known->ref && context->series->metadata.n &&
+    if (context->series->cached->ref && context->series->metadata.n &&
         in_batch_spend(&context->request->batch, metadata.help.n + metadata.unit.n) &&
         utf8_valid(metadata.help) && utf8_valid(metadata.unit))
-        append_metadata(context->request->batch.appender, context->series->known->ref, &metadata);
+        append_metadata(context->request->batch.appender, context->series->cached->ref, &metadata);
 }
 
 /* Appends the samples, histograms, metadata and exemplars of one series. */
@@ -564,11 +569,11 @@ static void ingest_series(struct request *request, struct in_series *series)
     struct pb_reader pb;
     struct pb_field field;
 
-    series->known->is_new = series->known->ref == 0;
-    if (series->known->is_new && !need_labels(&context))
+    series->cached->is_new = series->cached->ref == 0;
+    if (series->cached->is_new && !need_labels(&context))
         return;
-    if (series->is_plain) {
-        (void)append_float(&context, 0, series->t, series->v);
+    if (series->is_single_sample) {
+        (void)append_float(&context, /*start=*/0, series->t, series->v);
         return;
     }
     if (series->values == 0 && !find_series_without_samples(&context))
@@ -583,16 +588,18 @@ static void ingest_series(struct request *request, struct in_series *series)
         if (field.number == histograms && !ingest_histogram(&context, field.bytes))
             return;
     }
-    if (series->known->ref == 0) /* The values were rejected before storage looked up the series. */
-        series->known->ref = append_find(request->batch.appender, &context.labels);
+    if (series->cached->ref ==
+        0) /* The values were rejected before storage looked up the series. */
+        series->cached->ref = append_find(request->batch.appender, &context.labels);
 
-    if (series->known->is_new && request->version == WRITE_V2)
+    /* The cache key includes the metadata (W2), so a change of it makes the series new. */
+    if (series->cached->is_new && request->version == WRITE_V2)
         store_metadata(&context);
     if (series->exemplars == 0)
         return;
 
     pb_reader_init(&pb, series->rest);
-    while (series->known->ref && pb_next(&pb, &field))
+    while (series->cached->ref && pb_next(&pb, &field))
         if (field.type == PB_LEN && field.number == exemplars &&
             !ingest_exemplar(&context, field.bytes))
             return;
@@ -605,7 +612,7 @@ static void hash_key(const struct request *request, struct in_series *series, st
     /* The same encoded labels denote another series if the replica label is removed. */
     uint64_t seed = request->receiver->options.seed ^
                     (request->dropped_label.n ? str_hash(request->dropped_label, 0) : 0);
-    series->known->key = (struct receive_cache_key){ str_hash(what, seed), str_hash(what, ~seed) };
+    series->cached->key = (struct receive_cache_key){ str_hash(what, seed), str_hash(what, ~seed) };
 }
 
 /* Reports invalid label or metadata references. The caller skips the series. */
@@ -613,7 +620,7 @@ static void report_invalid_refs(struct request *request, const struct in_series 
                                 struct metadata_refs metadata)
 {
     struct buf refs = { 0 }, why = { 0 };
-    bool help = metadata.help >= request->symbols_count;
+    bool is_help_invalid = metadata.help >= request->symbols_count;
     write_refs(&refs, series->labels);
 
     if (refs_are_bad(request, series->labels, &why)) {
@@ -624,8 +631,9 @@ static void report_invalid_refs(struct request *request, const struct in_series 
         (void)in_batch_problem(&request->batch, 400,
                                "parsing metadata for series %.*s: metadata %s %" PRIu64
                                " outside of symbols table (size %zu)",
-                               STR_ARG(buf_view(&refs)), help ? "help_ref" : "unit_ref",
-                               help ? metadata.help : metadata.unit, request->symbols_count);
+                               STR_ARG(buf_view(&refs)), is_help_invalid ? "help_ref" : "unit_ref",
+                               is_help_invalid ? metadata.help : metadata.unit,
+                               request->symbols_count);
     }
     buf_deinit(&refs);
     buf_deinit(&why);
@@ -638,18 +646,18 @@ static bool hash_refs(struct request *request, struct in_series *series)
     const struct metadata_refs metadata = read_metadata(series->metadata);
     struct str packed = series->labels;
     uint64_t ref;
-    bool failed = false, known = true;
+    bool failed = false, in_range = true;
     size_t n = 0;
 
     buf_reset(&request->key);
-    while (known && pb_packed_varint(&packed, &ref, &failed)) {
+    while (in_range && pb_packed_varint(&packed, &ref, &failed)) {
         n++;
-        known = ref < request->symbols_count;
-        if (known)
+        in_range = ref < request->symbols_count;
+        if (in_range)
             buf_append(&request->key, &request->hashes[ref], sizeof *request->hashes);
     }
 
-    if (!known || failed || n % 2 ||
+    if (!in_range || failed || n % 2 ||
         (series->metadata.n &&
          (metadata.help >= request->symbols_count || metadata.unit >= request->symbols_count))) {
         report_invalid_refs(request, series, metadata);
@@ -681,7 +689,7 @@ static size_t short_labels(struct str message)
 
 /* The fast path: returns true if series->rest is exactly one Sample in the usual encoding, which
  * is the value (omitted if 0) and then the timestamp. */
-static bool read_plain(struct in_series *series)
+static bool read_single_sample(struct in_series *series)
 {
     const uint8_t *bytes = (const uint8_t *)series->rest.p;
     size_t n = series->rest.n, at = 2;
@@ -722,8 +730,8 @@ static bool scan_series(struct request *request, struct str message, struct in_s
     series->metadata = STR_EMPTY;
     series->values = 0;
     series->exemplars = 0;
-    series->is_plain = read_plain(series);
-    if (series->is_plain)
+    series->is_single_sample = read_single_sample(series);
+    if (series->is_single_sample)
         return true;
 
     pb_reader_init(&pb, series->rest);
@@ -761,19 +769,19 @@ static bool scan_series(struct request *request, struct str message, struct in_s
  * new ones. */
 static void ingest_group(struct request *request)
 {
-    receive_cache_find(&request->receiver->cache, request->known, request->group_count,
+    receive_cache_find(&request->receiver->cache, request->cached, request->group_count,
                        request->now);
     for (size_t i = 0;
          i < request->group_count && (request->batch.status == 0 || request->batch.partial); i++)
         ingest_series(request, &request->group[i]);
-    receive_cache_insert(&request->receiver->cache, request->known, request->group_count);
+    receive_cache_insert(&request->receiver->cache, request->cached, request->group_count);
     request->group_count = 0;
 }
 
 static void add_series(struct request *request, struct str message)
 {
     struct in_series *series = &request->group[request->group_count];
-    series->known = &request->known[request->group_count];
+    series->cached = &request->cached[request->group_count];
     if (!in_batch_spend(&request->batch, COST_ITEM) || !scan_series(request, message, series))
         return;
     if (request->version == WRITE_V1)
@@ -781,7 +789,7 @@ static void add_series(struct request *request, struct str message)
     else if (!hash_refs(request, series))
         return;
     request->group_count++;
-    if (request->group_count == GROUP_MAX)
+    if (request->group_count == GROUP_SERIES_MAX)
         ingest_group(request);
 }
 
@@ -835,8 +843,8 @@ static void fill_gap(struct request *current, struct str cluster, struct str rep
         replay.arena = &arena;
 
         if (snappy_decode(buffered->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
-            in_batch_begin(&replay.batch, &replay.receiver->options, replay.now, true, &arena,
-                           &out)) {
+            in_batch_begin(&replay.batch, &replay.receiver->options, replay.now, /*partial=*/true,
+                           &arena, &out)) {
             replay.batch.appender->options.discard_out_of_order = true;
             prepare_request(&replay, buf_view(&message));
             write_all(&replay, buf_view(&message), &out);
@@ -926,6 +934,8 @@ static bool is_elected(struct request *request, struct str message, struct write
 
     out->status = rejection.status;
     out->text = arena_str(request->arena, err_text(&rejection.text));
+    /* Status 202 means that another replica is elected. The response counts all items as written,
+     * so that the sender continues. */
     if (rejection.status == 202)
         count_all(request, message, out);
     if (rejection.status == 202 && options->failover_buffer_ms)
@@ -958,8 +968,8 @@ static void prepare_request(struct request *request, struct str message)
 
     /* The array is not zeroed, because most requests never use it. */
     request->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *request->labels);
-    request->group = arena_alloc_array(request->arena, GROUP_MAX, sizeof *request->group);
-    request->known = arena_alloc_array(request->arena, GROUP_MAX, sizeof *request->known);
+    request->group = arena_alloc_array(request->arena, GROUP_SERIES_MAX, sizeof *request->group);
+    request->cached = arena_alloc_array(request->arena, GROUP_SERIES_MAX, sizeof *request->cached);
     if (request->version == WRITE_V2)
         read_symbols(request, message);
 }
@@ -994,7 +1004,8 @@ void receiver_write(struct receiver *receiver, enum write_version version, struc
         .receiver = receiver, .version = version, .arena = arena, .now = now
     };
     struct write_response nothing;
-    if (!in_batch_begin(&request.batch, &receiver->options, now, version == WRITE_V2, arena, out))
+    if (!in_batch_begin(&request.batch, &receiver->options, now, /*partial=*/version == WRITE_V2,
+                        arena, out))
         return;
 
     prepare_request(&request, message);
@@ -1025,7 +1036,7 @@ void receiver_release_buffer(struct receiver *receiver, struct buf *b)
 {
     buf_reset(b);
     mutex_lock(&receiver->spares_lock);
-    if (receiver->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
+    if (receiver->spares_count < SPARE_BUFFERS_MAX && b->capacity <= SPARE_BUFFER_BYTES_MAX) {
         receiver->spares[receiver->spares_count++] = *b;
         *b = (struct buf){ 0 };
     }

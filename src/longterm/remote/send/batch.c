@@ -11,7 +11,7 @@
 #define KEEP_BYTES (1u << 20)
 
 /* The prefetch distance. Series that were created together are adjacent in memory. */
-#define AHEAD_BYTES 1024
+#define PREFETCH_BYTES 1024
 
 struct out_batch *out_batch_new(void)
 {
@@ -48,7 +48,7 @@ size_t out_batch_floats(struct out_batch *batch, struct series_table *table,
         struct out_series *series = series_table_get(table, samples[i].ref, &dropped);
         if (!series || series->has_deferred || samples[i].t != t)
             break;
-        __builtin_prefetch((const void *)((uintptr_t)series + AHEAD_BYTES), 1);
+        __builtin_prefetch((const void *)((uintptr_t)series + PREFETCH_BYTES), 1);
         repeats |= series->batch == number;
         series->batch = number;
         items[i] =
@@ -84,7 +84,7 @@ void out_exemplar_write(struct buf *b, const struct exemplar *exemplar)
 void out_batch_exemplar(struct out_batch *batch, struct out_series *series, struct str encoded)
 {
     ASSERT(series->batch == batch->number); /* An exemplar must accompany a sample of its series. */
-    struct out_item *item = out_batch_add(batch, series, 0, OUT_EXEMPLAR);
+    struct out_item *item = out_batch_add(batch, series, /*t=*/0, OUT_EXEMPLAR);
     item->u.bytes.at = u32_from_size(batch->bytes.n);
     item->u.bytes.n = u32_from_size(encoded.n);
     buf_str(&batch->bytes, encoded);

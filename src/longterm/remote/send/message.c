@@ -19,12 +19,13 @@
 #include "longterm/remote/prompb_int.h"
 #include "longterm/remote/send/packer_int.h"
 
-#define KEEP_BYTES (4u << 20)
-#define AHEAD      8 /* The prefetch distance, in items. */
+/* A scratch buffer that has grown beyond this size is freed after its message. */
+#define KEEP_BYTES     (4u << 20)
+#define PREFETCH_ITEMS 8 /* The prefetch distance, in items. */
 
-/* A message that exceeds 1/PACKED_PART of its uncompressed size is compressed again with the
- * general snappy encoder, which searches for matches. */
-#define PACKED_PART 4
+/* A message with a lower compression ratio is compressed again with the general snappy encoder,
+ * which searches for matches. */
+#define COMPRESSION_RATIO_MIN 4
 
 enum { /* Protobuf tags that fit in one byte. */
        TAG_SAMPLE = PROMPB_SERIES_SAMPLES << 3 | PB_LEN,
@@ -48,6 +49,7 @@ void message_writer_deinit(struct message_writer *writer)
 static void chain_items(const struct message_request *request, struct message_result *result)
 {
     struct out_item *items = request->batch->v;
+    /* The items are modified here, so a retry must not skip this pass. */
     request->batch->repeats = true;
     *result = (struct message_result){ .highest = INT64_MIN, .lowest = INT64_MAX };
 
@@ -133,11 +135,14 @@ static inline size_t sample_bytes(const struct time_field *time)
 static inline char *put_sample_head(char *p, const struct time_field *time)
 {
     p[0] = TAG_SAMPLE;
+    /* The length excludes the tag and the length byte itself. */
     p[1] = (char)(sample_bytes(time) - 2);
     p[2] = TAG_VALUE;
     return p + SAMPLE_HEAD_BYTES;
 }
 
+/* Writes the value and the timestamp. All of time->bytes is copied, because a fixed size is faster;
+ * the returned address excludes the surplus. */
 static inline char *put_sample_rest(char *p, double v, const struct time_field *time)
 {
     memcpy(p, &v, sizeof v);
@@ -161,6 +166,8 @@ static inline struct written_label *written_label_of(struct message_writer *writ
     return &writer->of_label[label];
 }
 
+/* Chains and counts the items, and advances the stamp, which invalidates what writer->of_label has
+ * recorded about the previous message. */
 static void begin_message(struct message_writer *writer, const struct message_request *request,
                           struct message_result *result)
 {
@@ -192,7 +199,9 @@ static void compress_message(struct message_writer *writer, struct buf *out)
 
 /* ---- version 1.0 ---- */
 
-/* A message is a sequence of parts. Parts with the same key have the same bytes. */
+/* A message is a sequence of parts, such as a label or the header of a TimeSeries. Parts with the
+ * same key have the same bytes, so a later one can be a snappy copy of an earlier one. The "open
+ * copy" is the latest such copy, which grows while the parts continue to match. */
 struct message_part {
     uint32_t key; /* The sym of a label, or one of the KEY_ constants combined with a length. */
     uint32_t n;
@@ -207,7 +216,7 @@ struct message_part {
 
 /* The bytes of a Sample before its value. */
 #define KEY_SAMPLE UINT32_C(0xc0000000)
-#define HEADS      256
+#define HEAD_SLOTS 256
 #define KEY_NONE   0 /* Matches no other part, and so ends any copy that reaches it. */
 
 struct packing {
@@ -223,8 +232,8 @@ struct packing {
      * responses repeat their label sets for each metric. */
     size_t stride;
 
-    /* A hash table with HEADS slots, keyed by length: the first part of the last TimeSeries of that
-     * length. */
+    /* A hash table of size HEAD_SLOTS, keyed by length: the first part of the last TimeSeries of
+     * that length. */
     uint32_t *heads;
 
     /* The remaining fields describe the previous float. This is the part after it, or 0 if there
@@ -272,6 +281,7 @@ static inline char *pack_literal(struct packing *packing, uint32_t key, size_t n
  * and returns false. */
 static inline bool find_label(struct message_writer *writer, struct packing *packing, sym label)
 {
+    /* Try the distance that suited the previous series first, and then the table of labels. */
     if (packing->parts[packing->count - packing->stride].key == label) {
         packing->source = packing->count - packing->stride;
     } else {
@@ -329,6 +339,7 @@ static inline void pack_float(struct packing *packing, double value, const struc
 {
     const uint32_t key = KEY_SAMPLE | (uint32_t)time->n;
     const uint64_t bits = f64_bits(value), previous_xor = bits ^ packing->bits;
+    /* A Sample adds two parts: its head, and its value together with the timestamp. */
     const size_t after_float = packing->count + 2;
 
     if (!extend_copy(packing, key))
@@ -338,6 +349,8 @@ static inline void pack_float(struct packing *packing, double value, const struc
          * source of that copy. Its high bytes start a copy of the previous float. The bytes in
          * between are a literal. */
         size_t high_bytes = previous_xor ? (size_t)__builtin_clzll(previous_xor) / 8 : sizeof bits;
+        /* The `at` of a value part holds the value's bits. Without an open copy, the 1 makes no low
+         * byte match. */
         uint64_t source_xor = packing->source ? bits ^ packing->parts[packing->source].at : 1;
         size_t low_bytes = source_xor ? (size_t)__builtin_ctzll(source_xor) / 8 : sizeof bits;
         add_part(packing, KEY_NONE, 0);
@@ -382,15 +395,17 @@ static char *put_field_head(char *p, unsigned number, size_t n)
  * length. */
 static inline void pack_series_header(struct packing *packing, size_t n)
 {
+    /* A length that would reach into the type bits of the key is always written as a literal. */
     const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE;
-    const uint32_t last = packing->heads[n % HEADS];
-    packing->heads[n % HEADS] = (uint32_t)packing->count;
+    const uint32_t last = packing->heads[n % HEAD_SLOTS];
+    packing->heads[n % HEAD_SLOTS] = (uint32_t)packing->count;
     if (key == KEY_NONE || packing->parts[last].key != key)
         put_field_head(pack_literal(packing, key, field_bytes(n) - n), V1_REQUEST_SERIES, n);
     else if (!extend_copy(packing, key))
         copy_from(packing, last);
 }
 
+/* Reserves space for further parts, and output for `bytes` more uncompressed bytes. */
 static inline void make_room(struct message_writer *writer, struct packing *packing,
                              struct buf *out, size_t parts, size_t bytes)
 {
@@ -471,16 +486,17 @@ __attribute__((flatten)) void message_write_v1(struct message_writer *writer,
     begin_message(writer, request, result);
     buf_reset(out);
     buf_fill(out, 0, LENGTH_BYTES);
-    uint32_t heads[HEADS] = { 0 };
+    uint32_t heads[HEAD_SLOTS] = { 0 };
     struct packing packing = {
         .packer.p = out->p + out->n, .parts = writer->parts, .heads = heads, .stride = 1
     };
-    make_room(writer, &packing, out, 1, 0);
+    /* Part 0 is a sentinel that matches nothing, so that a source of 0 means no open copy. */
+    make_room(writer, &packing, out, /*parts=*/1, /*bytes=*/0);
     add_part(&packing, KEY_NONE, 0);
 
     for (size_t i = 0; i < batch->n; i++) {
-        if (i + AHEAD < batch->n)
-            __builtin_prefetch(batch->v[i + AHEAD].series->labels);
+        if (i + PREFETCH_ITEMS < batch->n)
+            __builtin_prefetch(batch->v[i + PREFETCH_ITEMS].series->labels);
         if (!batch->v[i].follows)
             pack_series(writer, &packing, batch, &batch->v[i], &time, out);
     }
@@ -488,7 +504,7 @@ __attribute__((flatten)) void message_write_v1(struct message_writer *writer,
     ASSERT(packing.count <= writer->parts_capacity);
     packer_close(&packing.packer);
     put_length(out, packing.packer.p, packing.packer.at);
-    if (out->n > packing.packer.at / PACKED_PART &&
+    if (out->n > packing.packer.at / COMPRESSION_RATIO_MIN &&
         snappy_decode(buf_view(out), packing.packer.at, &writer->plain, &ignored))
         compress_message(writer, out);
 }

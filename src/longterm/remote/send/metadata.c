@@ -89,6 +89,7 @@ void family_table_describe(struct family_table *table, struct out_series *series
         return;
 
     const struct family *family = find_family(table, out_series_name(table->texts, series));
+    /* The constant has all 14 bits set, and serves here only as the mask of the bit field. */
     series->metadata_generation = table->generation & OUT_METADATA_FROM_WAL;
     table->missed |= !family;
     if (!family)

@@ -113,6 +113,7 @@ void metadata_start(struct queue_manager *manager)
 
 void metadata_configure(struct queue_manager *manager)
 {
+    /* The first configuration is applied before metadata_start() has set up the request. */
     if (manager->metadata.post.loop)
         post_set_auth(&manager->metadata.post, manager->auth);
 }

@@ -21,10 +21,13 @@
 /* The limit for a response body, which is used only in error messages. */
 #define RESPONSE_BYTES_MAX 1024
 #define KEEPALIVE_BODY_MAX (1u << 20)
-#define HEADERS_OWN        6
+/* The headers that this file may add: three of the protocol, Retry-Attempt, and User-Agent and
+ * Content-Length on the keep-alive connection. */
+#define HEADERS_OWN 6
 
 /* ---- responses ---- */
 
+/* The first three headers are in the order of post_result.written. */
 enum { HEADER_RETRY_AFTER = 3, RESPONSE_HEADERS };
 static const struct str response_headers[RESPONSE_HEADERS] = {
     STR_INIT("X-Prometheus-Remote-Write-Samples-Written"),
@@ -77,7 +80,7 @@ static void handle_response(void *arg, const struct http_result *result)
     post->on_attempt(post->arg, stopwatch_seconds(post->watch));
     post->connected = result->arrived;
     if (!result->arrived) {
-        schedule_retry(post, &result->err, 0);
+        schedule_retry(post, &result->err, /*retry_after_ms=*/0);
         return;
     }
 
@@ -120,6 +123,7 @@ static void client_done(void *arg, const struct http_result *result)
 {
     struct post *post = arg;
     struct http_result adjusted = *result;
+    /* The HTTP client reports no address (port 0) if it has followed a redirect. */
     post->redirected = result->arrived && (!post->reached.port || result->status / 100 == 3);
     if (post->redirected || !post->call.last_on_connection)
         post->reached.port = 0;
@@ -202,6 +206,8 @@ static bool send_by_keepalive(struct post *post, struct http_header *headers)
     if (may_reuse && !post->keepalive && post->reached.port &&
         fd_limit_has_room(1, FILES_SHARE_KEPT))
         post->keepalive = keepalive_client_new(post->loop, &post->reached, &events, post);
+    /* An address is used for one connection only. Without a connection, the general client sends
+     * this request and, if it is eligible, reports an address for the next one (PO3). */
     post->reached.port = 0;
 
     if (!post->keepalive) {
@@ -281,7 +287,7 @@ static void on_auth_ready(void *arg, const struct err *err)
     ASSERT(post->in_flight && post->waiting); /* PO1 */
     post->waiting = false;
     if (err)
-        schedule_retry(post, err, 0);
+        schedule_retry(post, err, /*retry_after_ms=*/0);
     else
         send_attempt(post);
 }
@@ -291,7 +297,7 @@ static void begin_attempt(struct post *post)
 {
     post->waiting = true;
     if (!post->auth || remote_auth_ready(post->auth, &post->wait))
-        on_auth_ready(post, NULL);
+        on_auth_ready(post, /*err=*/NULL);
 }
 
 void post_set_auth(struct post *post, struct remote_auth *auth)

@@ -13,7 +13,8 @@
 #define ITERATION_RECORDS_MAX 256
 #define ITERATION_ITEMS_MAX   50000
 #define TAIL_RETRY_MS         5000
-#define HORIZON_MS            (20 * 60 * 1000)
+/* How far the sample timestamps of one shard may run ahead of those of another (FE5). */
+#define HORIZON_MS (20 * 60 * 1000)
 
 /* ---- items ---- */
 
@@ -116,6 +117,8 @@ static bool enqueue_float(struct queue_manager *manager, const struct tail_sampl
 static void enqueue_following_floats(struct queue_manager *manager)
 {
     struct out_batch *batch = manager->shards[0]->last;
+    /* The fast path checks neither the age nor the position of a sample. It also requires that the
+     * current sample was the last one added to the batch. */
     if (manager->shards_count > 1 || manager->reader.resuming ||
         manager->config->queue.sample_age_limit_ms || !batch ||
         tail_position_cmp(batch->end.record, manager->reader.record.at) != 0 ||
@@ -183,6 +186,7 @@ static void enqueue_exemplar(struct queue_manager *manager, const struct tail_ex
 static bool enqueue_record(struct queue_manager *manager)
 {
     const struct tail_batch *record = &manager->reader.record;
+    /* A record that is resumed in the middle has had its series and metadata applied already. */
     if (manager->reader.item == 0) {
         for (size_t i = 0; i < record->series_count; i++)
             series_table_put(&manager->series, &record->series[i], record->segment);
@@ -281,6 +285,7 @@ void queue_manager_pump(struct queue_manager *manager)
 {
     struct err err = { 0 };
     if (!manager->reader.tail) {
+        /* The timer will open the WAL. After an error, its delay must not be cut short. */
         if (timer_is_armed(&manager->reader.timer.entry))
             return;
         if (!manager->sender->options.open_tail(manager->sender->options.arg,
@@ -296,7 +301,7 @@ void queue_manager_pump(struct queue_manager *manager)
             shards_send_due(manager); /* The queued batches must be sent before resharding. */
             return;
         }
-        shards_make(manager, manager->shards_next, NULL);
+        shards_make(manager, manager->shards_next, /*before=*/NULL);
         queue_manager_save(manager);
     }
 
@@ -351,6 +356,8 @@ void queue_manager_tick(struct queue_manager *manager)
     if (wanted >= 0)
         gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS_WANTED], wanted);
 
+    /* Reshard only if a request has ended recently and none is being retried, because more shards
+     * do not help a failing endpoint. */
     bool healthy = mono_before(now, mono_add(manager->resharding.sent_at, SHARDING_INTERVAL_MS)) &&
                    !mono_before(now, manager->resharding.not_before);
     if (healthy && !manager->reader.resuming && n != manager->shards_count &&
@@ -401,6 +408,7 @@ static void restore_progress(struct queue_manager *manager, struct progress *bef
 {
     size_t n = shards_allowed(manager->config->queue.min_shards);
     manager->reader.position = manager->sender->options.log_end(manager->sender->options.arg);
+    /* Only positions from a file, which the first configuration reads, can be beyond the WAL. */
     for (size_t i = 0; !manager->sender->applied && i < before->shards; i++) {
         clamp_position(&before->v[i].done, manager->reader.position);
         clamp_position(&before->v[i].in_flight_end, manager->reader.position);
@@ -515,6 +523,7 @@ bool queue_manager_is_drained(const struct queue_manager *manager)
             return false;
         if (!shard->sending && shard->first)
             return false;
+        /* A request that is still in flight here is failing, and is not waited for. */
         is_held_up |= shard->sending != NULL;
     }
     return is_held_up || !manager->reader.tail ||

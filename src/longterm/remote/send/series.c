@@ -55,6 +55,7 @@ sym out_metadata_intern(struct symtab *texts, const struct series_metadata *meta
     struct buf text = { 0 };
     if (metadata->type == SERIES_UNKNOWN && metadata->help.n == 0 && metadata->unit.n == 0)
         return 0;
+    /* The type byte is followed by the unit and the help, encoded like a label's name and value. */
     buf_byte(&text, (char)metadata->type);
     out_label_write(&text, metadata->unit, metadata->help);
     sym interned = symtab_intern(texts, buf_view(&text));
@@ -114,6 +115,7 @@ static void out_series_free(struct symtab *texts, struct out_series *series)
 
 /* ---- the table ---- */
 
+/* Returns the slot value for a series that relabeling has dropped (SE1). */
 static void *drop_mark(uint32_t segment)
 {
     return (void *)((uintptr_t)segment << 1 | 1);
@@ -157,7 +159,9 @@ void series_table_put(struct series_table *table, const struct tail_series *reco
         return;
     }
 
-    if (series) { /* SE3 */
+    /* The reference now denotes other labels, but batches may still point to the old series. Move
+     * it to a page whose key no reference can have (SE3). */
+    if (series) {
         void **spare_slot =
             get_slot(table, UINT64_MAX / SERIES_PAGE + 1 + table->displaced / SERIES_PAGE,
                      table->displaced % SERIES_PAGE);

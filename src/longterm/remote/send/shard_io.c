@@ -56,9 +56,11 @@ struct out_batch *shard_batch_for(struct shard *shard, struct item_position posi
         is_boundary(shard, batch, position)) {
         size_t batches_max =
             (size_t)manager->config->queue.capacity / max_samples_per_send(manager);
+        /* The queue holds up to batches_max complete batches and one that is being filled. */
         if (shard->batches > (batches_max ? batches_max : 1))
             return NULL;
 
+        /* `spare` is the list of empty batches that earlier requests have left for reuse. */
         batch = manager->spare ? manager->spare : out_batch_new();
         manager->spare = batch->next;
         ASSERT(batch->n == 0);
@@ -167,6 +169,7 @@ static bool write_message(struct shard *shard)
 {
     struct queue_manager *manager = shard->manager;
     int64_t limit = manager->config->queue.sample_age_limit_ms;
+    /* A retry encodes the batch again, and must count only the items that have expired since. */
     struct out_counts before = shard->message.too_old;
     const struct message_request request = { .batch = shard->sending,
                                              .families =
@@ -247,6 +250,8 @@ static void fall_back(struct shard *shard, const struct post_result *result)
     post_start(&shard->post);
 }
 
+/* Counts the items that the endpoint did not store. If the response has no written counts, its
+ * status applies to all items. */
 static void count_failures(struct shard *shard, const struct post_result *result)
 {
     _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2,
@@ -327,6 +332,7 @@ static void on_retryable_error(void *arg, const struct err *why, int64_t pause_m
     }
 }
 
+/* Encodes the batch again if some of its samples have become too old. Returns false if all have. */
 static bool prepare_retry(void *arg)
 {
     struct shard *shard = arg;

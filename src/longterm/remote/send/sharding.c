@@ -5,9 +5,9 @@
 
 #include <math.h>
 
-#define WEIGHT    0.2
-#define CATCH_UP  0.05 /* The fraction of the backlog to send per second. */
-#define TOLERANCE 0.3
+#define NEWEST_RATE_WEIGHT 0.2
+#define CATCH_UP           0.05 /* The fraction of the backlog to send per second. */
+#define TOLERANCE          0.3
 
 /* The shard count is not reduced while the lag exceeds this many seconds. */
 #define FEWER_BEHIND_S 10
@@ -16,7 +16,7 @@ void moving_rate_update(struct moving_rate *r)
 {
     double now = r->events * 1000 / SHARDING_INTERVAL_MS;
     if (r->begun)
-        r->rate += WEIGHT * (now - r->rate);
+        r->rate += NEWEST_RATE_WEIGHT * (now - r->rate);
     else if (r->events > 0)
         r->rate = now;
     r->begun = r->begun || r->events > 0;
