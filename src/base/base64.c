@@ -60,8 +60,9 @@ static size_t skip_line_breaks(struct str in, size_t at)
     return at;
 }
 
-/* Validates the input from `at` on, after a final group of `count` characters. Returns the offset
- * of the error, or STR_NPOS. */
+/* Validates the input from `at` on, after a final group of `count` characters. With padding, two
+ * characters need "==" and three need "=". A single character is never valid. Returns the offset
+ * that Go reports for the error, or STR_NPOS. */
 static size_t check_end(struct str in, size_t at, size_t count, bool padded)
 {
     if (at == in.n)
@@ -92,6 +93,7 @@ size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *o
         }
 
         const char bytes[] = { (char)(bits >> 16), (char)(bits >> 8), (char)bits };
+        /* Two, three and four characters hold one, two and three bytes. */
         buf_append(out, bytes, count ? count - 1 : 0);
         if (count < 4)
             return check_end(in, at, count, is_padded(shape));

@@ -285,7 +285,7 @@ static void write_two_digits(char *p, unsigned v)
 void rfc3339_write_ms(struct buf *b, struct wire_time t)
 {
     struct civil civil;
-    civil_from_unix(t.s, t.ns, 0, &civil);
+    civil_from_unix(t.s, t.ns, /*offset_s=*/0, &civil);
     const unsigned ms = (unsigned)t.ns / 1000000;
     if (UNLIKELY(civil.year < 0 || civil.year > 9999)) {
         write_date_time(b, &civil);

@@ -136,7 +136,7 @@ bool fs_remove_tree(struct fs *fs, struct str path, struct err *err)
         return true;
     struct buf current = { 0 };
     buf_str(&current, path);
-    bool ok = remove_tree(fs, &current, 0, err);
+    bool ok = remove_tree(fs, &current, /*depth=*/0, err);
     buf_deinit(&current);
     return ok;
 }

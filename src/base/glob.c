@@ -54,6 +54,7 @@ static bool translate_component(struct str rest, struct buf *out)
         } else if (is_operator) {
             buf_byte(out, c);
             rest = str_from(rest, 1);
+            /* A hyphen is an operator only inside a set, which therefore stays open. */
             in_set = c == '[' || c == '-';
         } else if (translate_literal(&rest, out)) {
             continue;

@@ -57,6 +57,7 @@ static struct term split_term(struct str *rest)
 
         if (!ascii_is_digit(c))
             part = &term.unit;
+        /* Extend the current part by this byte. */
         *part = str_of(rest->p - part->n, part->n + 1);
     }
     return term;

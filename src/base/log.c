@@ -67,7 +67,7 @@ void log_as_go_kit(void)
     atomic_store(&log_go_kit, true);
 }
 
-static const struct str level_flags[] = {
+static const struct str lowercase_levels[] = {
     [LOG_DEBUG] = STR_INIT("debug"),
     [LOG_INFO] = STR_INIT("info"),
     [LOG_WARN] = STR_INIT("warn"),
@@ -87,8 +87,8 @@ static const char priorities[] = {
 
 bool log_level_parse(struct str s, enum log_level *level)
 {
-    for (size_t i = 0; i < ARRAY_LEN(level_flags); i++) {
-        if (str_eq_nocase(s, level_flags[i])) {
+    for (size_t i = 0; i < ARRAY_LEN(lowercase_levels); i++) {
+        if (str_eq_nocase(s, lowercase_levels[i])) {
             *level = (enum log_level)i;
             return true;
         }
@@ -138,6 +138,7 @@ static bool needs_quoting(struct str s)
     for (size_t at = 0; at < s.n;) {
         char c = s.p[at];
         if ((uint8_t)c < 0x80) {
+            /* Unlike in JSON, a backslash needs no quoting. */
             if (c != '\\' && (c == ' ' || c == '=' || !is_safe_in_json(c)))
                 return true;
             at++;
@@ -222,7 +223,7 @@ static int64_t duration_ns(int64_t ms)
 static void write_float(struct buf *out, enum log_format format, double v)
 {
     if (format == LOG_LOGFMT)
-        num_write_f64(out, v, 'g', -1);
+        num_write_f64(out, v, 'g', /*precision=*/-1);
     else if (isfinite(v))
         num_write_json_f64(out, v);
     else if (isnan(v))
@@ -258,7 +259,7 @@ static void write_value(struct buf *out, enum log_format format, const struct lo
     case LOG_KIND_TIME:
         buf_c(out, quote);
         if (format == LOG_JSON || atomic_load(&log_go_kit))
-            rfc3339_write_nano(out, field->u.t, 0);
+            rfc3339_write_nano(out, field->u.t, /*offset_s=*/0);
         else
             rfc3339_write_ms(out, field->u.t);
         buf_c(out, quote);
@@ -380,13 +381,14 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
         write_field(&out, format, &LOG_TIME(go_kit ? "ts" : "time", now()));
     if (go_kit)
         write_source(&out, format, "caller", file, line);
-    write_field(&out, format, &LOG_STR("level", (go_kit ? level_flags : level_names)[level]));
+    write_field(&out, format, &LOG_STR("level", (go_kit ? lowercase_levels : level_names)[level]));
     if (!go_kit)
         write_source(&out, format, "source", file, line);
     write_field(&out, format, &LOG_CSTR("msg", msg));
     for (size_t i = 0; i < fields_count; i++)
         write_field(&out, format, &fields[i]);
 
+    /* Lift the limit, so that the end of the line can use the reserved bytes. */
     out.limit_bytes = 0;
     ASSERT(out.n + 2 < out.capacity);
     if (format == LOG_JSON)

@@ -64,7 +64,7 @@ void *map_get(const struct map *m, struct str key)
 {
     if (m->count == 0)
         return NULL;
-    return m->slots[map_find_slot(m, key, str_hash(key, 0))].value;
+    return m->slots[map_find_slot(m, key, str_hash(key, /*seed=*/0))].value;
 }
 
 void *map_put(struct map *m, struct str key, void *value)
@@ -73,7 +73,7 @@ void *map_put(struct map *m, struct str key, void *value)
     if (is_full(m->count, m->capacity))
         map_rehash(m);
 
-    uint64_t hash = str_hash(key, 0);
+    uint64_t hash = str_hash(key, /*seed=*/0);
     struct map_slot *slot = &m->slots[map_find_slot(m, key, hash)];
     void *previous = slot->value;
     if (!previous)
@@ -88,7 +88,7 @@ void *map_remove(struct map *m, struct str key)
         return NULL;
 
     size_t mask = m->capacity - 1;
-    size_t hole = map_find_slot(m, key, str_hash(key, 0));
+    size_t hole = map_find_slot(m, key, str_hash(key, /*seed=*/0));
     void *value = m->slots[hole].value;
     if (!value)
         return NULL;

@@ -95,6 +95,8 @@ enum memory_verdict memory_decide(enum memory_class class, uint64_t size_bytes, 
 
 /* ---- Measuring. The caller holds the lock. ---- */
 
+/* The base is the memory in use outside of reservations and peak_bytes. Returns its lower bound,
+ * which applies if both of those are fully allocated. */
 static uint64_t lowest_base(const struct memory_policy *policy)
 {
     return subtract_or_zero(policy->measured_bytes, policy->reserved_bytes + policy->peak_bytes);
@@ -204,7 +206,8 @@ struct memory_usage memory_get_usage(struct memory_policy *policy)
         return (struct memory_usage){ 0 };
 
     mutex_lock(&policy->lock);
-    const struct memory_usage usage = usage_of(policy, policy->probe.now(policy->probe.arg), 0);
+    const struct memory_usage usage =
+        usage_of(policy, policy->probe.now(policy->probe.arg), /*own_bytes=*/0);
     mutex_unlock(&policy->lock);
     return usage;
 }
@@ -213,7 +216,8 @@ enum memory_verdict memory_check(struct memory_policy *policy, enum memory_class
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
     mutex_lock(&policy->lock);
-    const enum memory_verdict verdict = decide(policy, class, size_bytes, more_bytes, 0);
+    const enum memory_verdict verdict =
+        decide(policy, class, size_bytes, more_bytes, /*own_bytes=*/0);
     mutex_unlock(&policy->lock);
     return verdict;
 }
@@ -222,7 +226,8 @@ enum memory_verdict memory_admit(struct memory_policy *policy, enum memory_class
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
     mutex_lock(&policy->lock);
-    const enum memory_verdict verdict = decide(policy, class, size_bytes, more_bytes, 0);
+    const enum memory_verdict verdict =
+        decide(policy, class, size_bytes, more_bytes, /*own_bytes=*/0);
     if (verdict == MEMORY_GRANT) {
         policy->base_bytes += more_bytes;
         policy->measured_bytes += more_bytes;
@@ -268,7 +273,7 @@ static enum memory_verdict decide_growth(const struct memory_reservation *reserv
     const enum memory_verdict verdict =
         decide(policy, class, size, bytes - reservation->bytes, reservation->bytes);
 
-    /* Otherwise a stream of queries could keep taking the memory that a rule is waiting for. */
+    /* While other work waits, large queries wait too, so that they cannot starve a rule. */
     const mono_ms now = policy->probe.now(policy->probe.arg);
     if (verdict == MEMORY_WAIT && reservation->class != MEMORY_QUERIES)
         policy->queries_yield_until = mono_add(now, YIELD_MS);
@@ -321,9 +326,10 @@ static size_t next_attempt_bytes(const struct memory_reservation *reservation, s
 {
     const struct memory_usage usage = memory_get_usage(reservation->policy);
     const uint64_t threshold = memory_threshold_bytes(reservation->class, usage.limit_bytes);
-    const uint64_t alone_bytes =
+    /* The size that would fit after all other transient memory has been released. */
+    const uint64_t attainable_bytes =
         size_within(subtract_or_zero(threshold, usage.used_bytes - usage.transient_bytes));
-    const uint64_t spare_bytes = subtract_or_zero(alone_bytes, needed_bytes) / 2;
+    const uint64_t spare_bytes = subtract_or_zero(attainable_bytes, needed_bytes) / 2;
     return needed_bytes + (size_t)min_u64(spare_bytes, needed_bytes);
 }
 
@@ -335,6 +341,7 @@ bool memory_wait(struct memory_reservation *reservation, int64_t *wait_ms, const
         reservation->policy->probe.sleep_ms(reservation->policy->probe.arg, WAIT_POLL_MS);
         *wait_ms -= WAIT_POLL_MS;
 
+        /* If the size with room to grow can never fit, the refused size itself still may. */
         if (memory_reserve(reservation, next_attempt_bytes(reservation, needed_bytes)) ||
             (reservation->refusal == MEMORY_NEVER && memory_reserve(reservation, needed_bytes))) {
             reservation->refused_bytes = 0;

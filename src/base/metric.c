@@ -82,6 +82,7 @@ static void sketch_add(struct quantile_sketch *sketch, double v);
 void histogram_observe(struct histogram *h, double v)
 {
     size_t i = 0;
+    /* The bounds of a summary are quantiles, so it counts all observations in bucket 0. */
     if (h->sketch) {
         sketch_add(h->sketch, v);
     } else {
@@ -114,7 +115,7 @@ struct quantile_sketch {
 
 static void summary_init(struct histogram *h, const double *quantiles, size_t n)
 {
-    histogram_init(h, NULL, 0);
+    histogram_init(h, /*bounds=*/NULL, /*bounds_count=*/0);
     if (n == 0)
         return;
     h->bounds = quantiles;

@@ -14,5 +14,5 @@ void metric_global_register(struct metric_global *m)
 void metric_registry_add_globals(struct metric_registry *registry)
 {
     for (const struct metric_global *m = global_metrics; m; m = m->next)
-        metric_registry_add(registry, &m->desc, 1, m->variable, NULL, NULL);
+        metric_registry_add(registry, &m->desc, 1, m->variable, /*collect=*/NULL, /*arg=*/NULL);
 }

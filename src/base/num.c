@@ -138,6 +138,7 @@ bool num_parse_f64(struct str s, double *v, bool *range)
 
     if (LIKELY(finite)) {
         bool decimal = num_from_chars(body.p, body.n, &magnitude, &in_range);
+        /* strtod() handles hexadecimal floats, and decimals that overflow or underflow. */
         if (UNLIKELY(!decimal || !in_range)) {
             const bool is_number = decimal || is_hex_float(body);
             if (!is_number || !parse_by_libc(body, &magnitude))

@@ -182,6 +182,7 @@ static char *put_zeros(char *p, size_t n)
 static inline char *put_fixed(char *p, const struct digits *d)
 {
     if (d->exponent < 0) {
+        /* Write "0.00..." as a run of zeros, and replace the second one with the point. */
         char *end = put_zeros(p, (size_t)(1 - d->exponent));
         p[1] = '.';
         return mempcpy(end, d->text, d->count);

@@ -107,6 +107,7 @@ bool utf8_valid(struct str s)
             return true;
         size_t size;
         utf8_decode(s, &size);
+        /* The byte is not ASCII, so a size of 1 means that it is invalid. */
         if (size == 1)
             return false;
         s = str_from(s, size);

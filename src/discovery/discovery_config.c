@@ -89,6 +89,7 @@ void discovery_list_kinds(void (*visit)(void *arg, struct str name), void *arg)
 {
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         struct str key = str_c(fields[i].key);
+        /* Remove the suffix. Only static_configs lacks the "_sd". */
         key.n -= str_ends(key, STR("_sd_configs")) ? strlen("_sd_configs") : strlen("_configs");
         visit(arg, key);
     }
@@ -96,7 +97,7 @@ void discovery_list_kinds(void (*visit)(void *arg, struct str name), void *arg)
 
 static bool reject_null(const char *key, uint32_t line, struct err *err)
 {
-    return err_set_at(err, ERR_INVALID, line, 0, "empty or null section in %s", key);
+    return err_set_at(err, ERR_INVALID, line, /*column=*/0, "empty or null section in %s", key);
 }
 
 bool discovery_configs_check(const struct discovery_configs *configs, struct err *err)

@@ -188,6 +188,7 @@ static void zookeeper_node_changed(void *arg, struct str path, struct str data)
     apply_effects(transfer->provider);
 }
 
+/* An empty path tells the mechanism that all existing nodes have been reported. */
 static void zookeeper_synced(void *arg)
 {
     zookeeper_node_changed(arg, STR_EMPTY, STR_EMPTY);
@@ -283,12 +284,13 @@ static void start_transfer(struct provider *provider, struct sd_request *request
         break;
     }
 
+    /* Only a directory watch gets here, because only it can fail while it starts. */
     if (err.code == ERR_NONE)
         return;
     request->response.err = err;
 
     /* Report the failure from a timer, so that the mechanism is not re-entered. */
-    loop_timer_in(runner->discovery->options.loop, &transfer->start_failure, 0);
+    loop_timer_in(runner->discovery->options.loop, &transfer->start_failure, /*delay_ms=*/0);
 }
 
 static void free_cancelled_requests(struct provider *provider)
@@ -407,7 +409,7 @@ struct discovery *discovery_new(const struct discovery_options *options)
     discovery->options = *options;
     discovery->update_timer = (struct loop_timer){ .fire = send_updates, .arg = discovery };
     if (!options->stats) {
-        discovery->own_stats = discovery_stats_new(NULL);
+        discovery->own_stats = discovery_stats_new(/*registry=*/NULL);
         discovery->options.stats = discovery->own_stats;
     }
     if (gethostname(discovery->host, sizeof discovery->host - 1) != 0)

@@ -95,7 +95,8 @@ static bool copy_value(struct scanner *scanner, struct buf *out)
     return true;
 }
 
-/* Returns the entry for a member name, or NULL if the member is not wanted. */
+/* Returns the entry for a member name, or NULL if the member is not wanted. A name with an escape
+ * sequence could spell any wanted name, so its whole value is kept. */
 static const struct json_member *find_member(const struct json_member *members, struct str name)
 {
     static const struct json_member whole = { 0 };

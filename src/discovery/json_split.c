@@ -79,6 +79,8 @@ bool json_split_feed(struct json_split *split, struct str chunk,
         case '{':
         case '[':
             split->depth++;
+            /* An array in the top-level object is split if its key is "items". The key can span
+             * chunks, so it is read from the end of `rest`. */
             if (split->mode == SPLIT_ITEMS && !split->split_depth && split->depth == ITEMS_DEPTH &&
                 c == '[') {
                 buf_append(to, chunk.p + consumed, i - 1 - consumed);

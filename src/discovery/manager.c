@@ -216,6 +216,7 @@ void manager_apply(struct manager *manager, mono_ms now, const struct discovery_
         make_statics(consumer);
         consumer->update_pending = true;
         consumer->pace_ms = 0;
+        /* A new consumer has no targets to lose, so it does not wait for its providers (M3). */
         consumer->hold_until = consumer->updated_once ? mono_add(now, manager->settle_ms) : now;
     }
 
@@ -250,6 +251,8 @@ void manager_deinit(struct manager *manager)
 
 /* ---- Sending updates ---- */
 
+/* Returns when the consumer's pending update may be sent: after the rate limit, and not before
+ * hold_until while one of its providers has no result yet (M3). */
 static mono_ms update_due_at(const struct consumer *consumer)
 {
     if (!consumer->update_pending)

@@ -166,6 +166,7 @@ bool mechanism_yaml_eq(const struct yaml_node *a, const struct yaml_node *b)
             eq = mechanism_yaml_eq(a->items[i], b->items[i]);
             continue;
         }
+        /* Keys are usually in the same order, which avoids the search. */
         const struct yaml_node *other = mechanism_yaml_eq(a->pairs[i].key, b->pairs[i].key)
                                             ? b->pairs[i].value
                                             : yaml_get(b, a->pairs[i].key->text);

@@ -6,10 +6,10 @@
 #include "base/num.h"
 #include "base/url/url.h"
 
-#define HEADERS_MAX       8
-#define EXPLANATION_BYTES 300
+#define HEADERS_MAX          8
+#define ERROR_BODY_BYTES_MAX 300
 
-struct fetched {
+struct list_progress {
     const struct list_format *form;
     json_t *items;         /* The items so far, as an array that the refresh owns. */
     size_t response_index; /* Index of this list's response in the round. */
@@ -20,7 +20,7 @@ struct fetched {
 struct pagination {
     struct http_header headers[HEADERS_MAX];
     size_t headers_count;
-    struct fetched *lists;
+    struct list_progress *lists;
     size_t lists_count;
     bool in_progress;
     struct list_query *added; /* The queries that the last step added. */
@@ -58,7 +58,7 @@ json_t *pagination_all_items(struct refresh *refresh, const struct list_format *
 
 /* Queues the request for one page. `next` is a URL, or the token for form->send_request. */
 static bool request_page(struct refresh *refresh, const struct list_query *query,
-                         struct fetched *list, struct str next, size_t *request_count,
+                         struct list_progress *list, struct str next, size_t *request_count,
                          struct err *err)
 {
     const struct pagination *pagination = refresh->pagination;
@@ -94,7 +94,7 @@ static struct str with_original_host(struct refresh *refresh, struct str first, 
 
 /* Returns the URL or token of the next page, or an empty string after the last page. */
 static struct str next_page(struct refresh *refresh, const struct list_query *query,
-                            struct fetched *list, const json_t *document, size_t page_items)
+                            struct list_progress *list, const json_t *document, size_t page_items)
 {
     const struct list_format *form = query->form;
     list->page++;
@@ -124,6 +124,7 @@ static struct str next_page(struct refresh *refresh, const struct list_query *qu
                          sd_response_header(&refresh->completed[list->response_index]->response,
                                             str_c(form->header)));
 
+    /* A provider that builds its own requests gets the token itself instead of a URL. */
     if (text.n == 0 || form->send_request)
         return text;
     return form->parameter ? refresh_url_with(refresh, query->url, form->parameter, text)
@@ -134,7 +135,7 @@ static struct str next_page(struct refresh *refresh, const struct list_query *qu
  * Always returns false. */
 static bool append_body_to_error(const struct sd_response *response, struct err *err)
 {
-    struct str body = str_sub(str_trim(buf_view(&response->body)), 0, EXPLANATION_BYTES);
+    struct str body = str_sub(str_trim(buf_view(&response->body)), 0, ERROR_BODY_BYTES_MAX);
     struct err status = *err;
     if (response->status == 200 || !response->arrived || body.n == 0)
         return false;
@@ -149,7 +150,7 @@ static const json_t *xml_as_json(struct refresh *refresh, size_t i, struct err *
 
 /* Collects the items of one page and requests the next page, if there is one. */
 static bool handle_page(struct refresh *refresh, const struct list_query *query,
-                        struct fetched *list, size_t *request_count, struct err *err)
+                        struct list_progress *list, size_t *request_count, struct err *err)
 {
     if (query->may_be_missing && refresh->completed[list->response_index]->response.status == 404)
         return true;
@@ -181,9 +182,9 @@ enum refresh_next pagination_fetch(struct refresh *refresh, const struct list_qu
         pagination->lists_count = n;
         pagination->lists = arena_alloc_array(refresh->arena, n, sizeof *pagination->lists);
         for (size_t i = 0; i < n; i++) {
-            pagination->lists[i] = (struct fetched){ .form = queries[i].form,
-                                                     .items = refresh_own(refresh, json_array()),
-                                                     .page = 1 };
+            pagination->lists[i] = (struct list_progress){
+                .form = queries[i].form, .items = refresh_own(refresh, json_array()), .page = 1
+            };
             if (!request_page(refresh, &queries[i], &pagination->lists[i],
                               queries[i].form->send_request ? STR_EMPTY : queries[i].url,
                               &request_count, err))

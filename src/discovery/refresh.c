@@ -82,7 +82,7 @@ static void reset_refresh(struct refresher *refresher)
 static void publish(struct refresher *refresher)
 {
     struct mechanism *mechanism = &refresher->mechanism;
-    struct map sources = { 0 };
+    struct map sources = { 0 }; /* A set: the values only have to be non-NULL. */
     for (size_t i = 0; i < refresher->groups_count; i++)
         map_put(&sources, refresher->groups[i]->source, refresher);
 
@@ -127,6 +127,8 @@ static void finish_refresh(struct refresher *refresher, bool ok)
     reset_refresh(refresher);
     int64_t interval =
         mechanism->config->refresh_ms > 0 ? mechanism->config->refresh_ms : REFRESH_MS_DEFAULT;
+    /* The interval counts from the previous due time, which is 0 after the first refresh. If this
+     * refresh took longer than the interval, the next one starts at once. */
     refresher->due = mono_add(refresher->due.ms ? refresher->due : mechanism->now, interval);
     refresher->due = mono_max(refresher->due, mechanism->now);
     mechanism->wake = refresher->due;
@@ -163,7 +165,7 @@ static void run_rounds(struct refresher *refresher)
         if (refresher->requests_count > REFRESH_REQUESTS_MAX) {
             err_set(&refresh->err, ERR_LIMIT, "more than %d requests are needed",
                     REFRESH_REQUESTS_MAX);
-            finish_refresh(refresher, false);
+            finish_refresh(refresher, /*ok=*/false);
             return;
         }
 

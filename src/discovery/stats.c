@@ -81,7 +81,8 @@ struct discovery_stats *discovery_stats_new(struct metric_registry *registry)
     struct discovery_stats *stats = MEM_NEW(struct discovery_stats);
     metric_stats_init(descs, ARRAY_LEN(descs), stats);
     if (registry)
-        metric_registry_add(registry, descs, ARRAY_LEN(descs), stats, NULL, NULL);
+        metric_registry_add(registry, descs, ARRAY_LEN(descs), stats, /*collect=*/NULL,
+                            /*arg=*/NULL);
     return stats;
 }
 

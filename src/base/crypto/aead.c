@@ -67,6 +67,7 @@ void aead_free(struct aead *aead)
     mem_free(aead);
 }
 
+/* Returns a pointer that is not NULL, even for an empty slice. */
 static const void *bytes_of(struct str s)
 {
     return s.n ? s.p : "";

@@ -46,6 +46,7 @@ bool bcrypt_check(struct str hash, struct str password)
 
     struct crypt_data *work = MEM_NEW(struct crypt_data);
     const char *computed = crypt_r(phrase, setting, work);
+    /* crypt_r() reports a failure with NULL or with a string that starts with '*'. */
     bool same = computed && computed[0] != '*' && crypto_equal(str_c(computed), hash);
 
     crypto_wipe(work, sizeof *work);

@@ -12,6 +12,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+/* Returns a pointer that is not NULL, even for an empty slice. */
 static const void *bytes_of(struct str s)
 {
     return s.n ? s.p : "";

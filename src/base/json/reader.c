@@ -238,7 +238,8 @@ bool jr_array(struct json_reader *r)
     return enter_container(r, JR_ARRAY);
 }
 
-/* Advances to the next entry of the open container. Returns false at its end or on error. */
+/* Advances to the next entry of the open container. Returns false at its end or on error. `after`
+ * completes the error message for a missing comma. */
 static bool next_entry(struct json_reader *r, char close, const char *after)
 {
     if (r->failed)
@@ -323,7 +324,7 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
         if (c >= 0x80) {
             size_t size;
             utf8_decode(str_of(p + at, n - at), &size);
-            if (size == 1)
+            if (size == 1) /* Invalid UTF-8. */
                 *plain = false;
             at += size;
             continue;
@@ -411,6 +412,7 @@ static bool unescape(struct json_reader *r, struct str body, struct str *s)
         return false;
     }
 
+    /* The buffer borrows the arena memory, which is large enough that it never has to grow. */
     struct buf b = { .p = out, .capacity = capacity, .limit_bytes = capacity };
     for (size_t at = 0; at < body.n;) {
         size_t from = at;
@@ -573,7 +575,7 @@ bool jr_f64(struct json_reader *r, double *v)
     struct str text;
     if (!jr_number(r, &text))
         return false;
-    return num_parse_f64(text, v, NULL) ||
+    return num_parse_f64(text, v, /*range=*/NULL) ||
            jr_fail(r, "number %.*s is out of range", STR_ARG(str_sub(text, 0, 64)));
 }
 
@@ -687,10 +689,10 @@ static bool finish(struct json_reader *r, bool whole_text, struct err *err)
 
 bool jr_finish(struct json_reader *r, struct err *err)
 {
-    return finish(r, true, err);
+    return finish(r, /*whole_text=*/true, err);
 }
 
 bool jr_finish_first(struct json_reader *r, struct err *err)
 {
-    return finish(r, false, err);
+    return finish(r, /*whole_text=*/false, err);
 }

@@ -36,6 +36,8 @@ static void repair_unicode(struct buf *out, struct str text)
     utf8_append_valid(out, text);
     text = buf_view(out);
     for (size_t at = 0; at < text.n; at++) {
+        /* Skip a pair of a high (D800-DBFF) and a low (DC00-DFFF) surrogate, and replace any other
+         * surrogate. Skipping the byte after a backslash keeps \\u from looking like an escape. */
         if (is_surrogate(text, at, "89abAB") && is_surrogate(text, at + ESCAPE_BYTES, "cdefCDEF"))
             at += 2 * ESCAPE_BYTES - 1;
         else if (is_surrogate(text, at, "89abcdefABCDEF"))
@@ -58,6 +60,8 @@ json_t *js_parse(struct str text, struct err *err)
     }
 
     json_t *document = json_loadb(text.n ? text.p : "", text.n, flags, &error);
+    /* Retry with repaired Unicode and then, if an integer overflowed, with all numbers as
+     * floats. */
     if (!document && text.n > 0) {
         struct buf valid = { 0 };
         repair_unicode(&valid, text);
@@ -228,7 +232,7 @@ struct str js_any(struct arena *arena, const json_t *value)
     if (!json_is_number(value))
         return js_text(value);
     struct buf b = { 0 };
-    num_write_f64(&b, json_number_value(value), 'g', -1);
+    num_write_f64(&b, json_number_value(value), 'g', /*precision=*/-1);
     return arena_str_take(arena, &b);
 }
 

@@ -180,6 +180,7 @@ static char *copy_str(char *p, struct str s)
 void jw_kv(struct json_writer *w, struct str key, struct str value)
 {
     struct buf *out = w->out;
+    /* The direct copy below would bypass the limit of a buffer. */
     if (out->limit_bytes || plain_run(key, w->html) < key.n ||
         plain_run(value, w->html) < value.n) {
         jw_key(w, key);
@@ -242,7 +243,7 @@ void jw_time(struct json_writer *w, struct str key, struct wire_time t)
 {
     jw_key(w, key);
     buf_byte(w->out, '"');
-    rfc3339_write_nano(w->out, t, 0);
+    rfc3339_write_nano(w->out, t, /*offset_s=*/0);
     buf_byte(w->out, '"');
     w->need_comma = true;
 }

@@ -31,7 +31,7 @@ static const uint64_t COUNT_MAX = UINT64_C(1) << 32; /* Keeps all sums and produ
 /* A part of a pattern. */
 struct fragment {
     uint64_t size;   /* Instructions. */
-    uint64_t states; /* States that are not free. */
+    uint64_t states; /* Automaton states, except those directly after a literal. */
     uint64_t steps;  /* The cost if the fragment is entered at a single offset. */
     uint64_t length; /* The shortest match, at most VALUE_BYTES. */
     uint64_t slack;  /* How much longer a match can be, at most VALUE_BYTES. */
@@ -44,6 +44,8 @@ struct group {
     bool has_alternatives;
 };
 
+/* Returns the fragment "ab". Each byte by which a match of a can be longer is one more offset at
+ * which the states of b can be active. */
 static struct fragment concatenate(struct fragment a, struct fragment b)
 {
     return (struct fragment){
@@ -68,6 +70,8 @@ static struct fragment alternate(struct fragment a, struct fragment b)
     };
 }
 
+/* Returns the fragment "item{min,max}". The item is compiled max times, or min times with a loop if
+ * there is no upper bound. */
 static struct fragment repeat(struct fragment item, uint64_t min, uint64_t max)
 {
     const uint64_t copies = max_u64(max == UNBOUNDED ? min : max, 1);
@@ -145,7 +149,7 @@ static bool read_quantifier(struct str *rest, uint64_t *min, uint64_t *max)
     return true;
 }
 
-/* Skips an escape after its backslash, and returns its size. */
+/* Skips an escape after its backslash, and returns its size in instructions. */
 static uint64_t read_escape(struct str *rest)
 {
     const char letter = rest->n ? rest->p[0] : '\\';
@@ -161,7 +165,7 @@ static uint64_t read_escape(struct str *rest)
     return ascii_is_alnum(letter) ? CLASS_SIZE : 1;
 }
 
-/* Skips a class after its opening bracket, and returns its size. */
+/* Skips a class after its opening bracket, and returns its size in instructions. */
 static uint64_t read_class(struct str *rest)
 {
     uint64_t size = skip(rest, "^") ? CLASS_SIZE : 0;
@@ -258,8 +262,10 @@ struct regex_cost regex_cost(struct str pattern)
     mem_free(outer);
 
     const uint64_t size = min_u64(whole.size, COUNT_MAX);
-    const uint64_t unexplained = size - min_u64(size, FREE_SIZE_PER_BYTE * pattern.n);
+    /* Only instructions beyond FREE_SIZE_PER_BYTE for each byte of the text count as compile
+     * cost. */
+    const uint64_t excess_size = size - min_u64(size, FREE_SIZE_PER_BYTE * pattern.n);
     return (struct regex_cost){ .match_steps = min_u64(whole.steps, COUNT_MAX),
-                                .compile_steps = unexplained * COMPILE_STEPS_PER_INSTRUCTION,
+                                .compile_steps = excess_size * COMPILE_STEPS_PER_INSTRUCTION,
                                 .instructions = size };
 }

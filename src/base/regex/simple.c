@@ -58,6 +58,7 @@ static bool set_is_bounded(const struct parser *parser, size_t literals, size_t 
  * result would exceed a limit. */
 static bool set_multiply(struct parser *parser, struct set *left, const struct set *right)
 {
+    /* The left set holds only the empty string. */
     if (left->n == 1 && left->bytes == 0) {
         *left = *right;
         return true;
@@ -215,7 +216,7 @@ static bool parse_set(struct parser *parser, struct simple_regex *out)
     if (!parse_alternatives(parser, &set) || parser->pos != parser->text.n)
         return false;
 
-    const size_t unique = str_sort_unique(set.v, set.n, 0);
+    const size_t unique = str_sort_unique(set.v, set.n, /*limit=*/0);
     out->kind = SIMPLE_SET;
     out->literals = set.v;
     out->literals_count = unique;
@@ -239,6 +240,7 @@ static enum simple_gap parse_gap(struct parser *parser)
     return any ? GAP_ANY : GAP_SOME;
 }
 
+/* Parses a pattern that is a literal with an optional gap (.* or .+) on each side. */
 static bool parse_affix(struct parser *parser, struct simple_regex *out)
 {
     out->lead = parse_gap(parser);

@@ -262,6 +262,7 @@ static void translate_quoted(struct translation *t)
     copy(t, length == STR_NPOS ? t->rest.n : length + 4);
     if (length == STR_NPOS)
         buf_c(t->out, "\\E");
+    /* After an empty \Q\E, a repetition still applies to the element before it. */
     if (length != 0)
         t->operand_optional = 0;
 }
@@ -287,7 +288,7 @@ static uint64_t read_count(const struct translation *t, size_t *i)
 static bool translate_repetition(struct translation *t)
 {
     uint64_t required = peek(t, 0) == '?' ? 0 : 1, copies = 1;
-    size_t last = 0;
+    size_t last = 0; /* The offset of the operator's last byte. */
     if (peek(t, 0) == '{' && ascii_is_digit(peek(t, 1))) {
         last = 1;
         required = read_count(t, &last);
@@ -325,6 +326,7 @@ static bool translate_group_start(struct translation *t)
         return false;
     }
 
+    /* RE2 needs (?P<name> in place of (?<name>. */
     bool short_name = peek(t, 2) == '<' && peek(t, skip_set(t, 3, LETTERS DIGITS "_")) == '>';
     copy(t, 2);
     if (short_name)

@@ -88,6 +88,7 @@ static bool is_digits(struct str s)
 /* A colon in the first segment would make a relative path look like a scheme. */
 static bool first_segment_has_colon(struct str path)
 {
+    /* A missing byte yields STR_NPOS, which is larger than any offset. */
     return str_find_byte(path, ':') < str_find_byte(path, '/');
 }
 
@@ -291,6 +292,7 @@ static bool decode_components(struct arena *arena, const struct components *comp
     };
 
     struct str path = components->path;
+    /* Without "//", the URL is either "scheme:/path" or opaque, as in "mailto:x". */
     if (components->scheme.p && !components->authority.p) {
         url->omit_host = str_starts(path, STR("/"));
         if (!url->omit_host) {

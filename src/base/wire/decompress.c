@@ -214,6 +214,7 @@ enum decompress_state decompressor_step(struct decompressor *decompressor, size_
 {
     for (size_t work_bytes = 0; work_bytes < slice_bytes;) {
         size_t left = decompressor->limit_bytes - decompressor->written;
+        /* One extra byte shows whether the output exceeds the limit or ends exactly at it. */
         size_t room = left < STEP_BYTES ? left + 1 : STEP_BYTES;
         buf_reserve(out, room);
         char *to = out->p + out->n;

@@ -20,7 +20,7 @@ enum {
 void gzip_encode(struct str in, int level, struct buf *out)
 {
     struct deflater *deflater = deflater_new(DEFLATE_GZIP, level);
-    deflater_write(deflater, in, true, out);
+    deflater_write(deflater, in, /*last=*/true, out);
     deflater_free(deflater);
 }
 
@@ -35,7 +35,7 @@ bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err 
 
 struct deflater {
     z_stream zlib;
-    struct isal_zstream *isal; /* If it is not NULL, it is used instead of z. */
+    struct isal_zstream *isal; /* If it is not NULL, it is used instead of zlib. */
 };
 
 #ifdef __x86_64__

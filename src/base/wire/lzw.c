@@ -222,6 +222,8 @@ static enum lzw_result decode_slice(struct lzw_decoder *decoder, struct str in, 
             out->p[out->n] = (char)code;
         out->n += length;
         decoder->budget_bytes -= length;
+        /* With a full dictionary, the position stops at a spare slot of text_at. The slot before it
+         * marks the end of the last entry and must not be overwritten. */
         if (position <= POSITION_MAX + 1)
             decoder->position++;
     }

@@ -107,12 +107,12 @@ static size_t read_container_header(struct msgpack_reader *r, uint8_t fix, uint8
 
 size_t msgpack_map(struct msgpack_reader *r)
 {
-    return read_container_header(r, FIXMAP, MAP16, 2);
+    return read_container_header(r, FIXMAP, MAP16, /*bytes_each=*/2);
 }
 
 size_t msgpack_array(struct msgpack_reader *r)
 {
-    return read_container_header(r, FIXARRAY, ARRAY16, 1);
+    return read_container_header(r, FIXARRAY, ARRAY16, /*bytes_each=*/1);
 }
 
 /* Returns true if type is a string or binary format with a length field, and sets its size. */
@@ -218,6 +218,7 @@ bool msgpack_bool(struct msgpack_reader *r, bool *v)
     uint8_t type;
     if (!read_type(r, &type))
         return false;
+    /* The integers 0 and 1 are accepted too. */
     if (type != TRUE_ && type != FALSE_ && type > 1)
         return fail(r);
     *v = type == TRUE_ || type == 1;
@@ -241,7 +242,7 @@ static bool scalar_bytes(struct msgpack_reader *r, uint8_t type, uint64_t *n)
     else if (type >= EXT8 && type <= EXT32) {
         if (!read_be(r, (size_t)1 << (type - EXT8), n))
             return false;
-        *n += 1;
+        *n += 1; /* An extension has a type byte before its data. */
     } else if (type == FLOAT32 || type == FLOAT64)
         *n = type == FLOAT32 ? 4 : 8;
     else if (type >= UINT8 && type <= UINT64)

@@ -52,6 +52,7 @@ static inline bool pb_next(struct pb_reader *r, struct pb_field *field)
 {
     const uint8_t *p = (const uint8_t *)r->rest.p;
     size_t n = r->rest.n;
+    /* A one-byte tag has a field number from 1 to 15 above the three bits of the wire type. */
     if (n >= 2 && p[0] >= 8 && p[0] < 0x80) {
         field->number = p[0] >> 3;
         field->type = (enum pb_type)(p[0] & 7);

@@ -191,8 +191,8 @@ static enum bind_result read_go_ns(struct binding *binding, const struct yaml_no
 {
     if (is_number(node))
         return read_i64(binding, node, out);
-    if (node->kind == YAML_STRING &&
-        go_duration_read(node->text, false, out, &(struct str){ 0 }) == GO_DURATION_OK)
+    if (node->kind == YAML_STRING && go_duration_read(node->text, /*long_units=*/false, out,
+                                                      &(struct str){ 0 }) == GO_DURATION_OK)
         return BIND_OK;
     return bind_fail(binding, node, "expected a duration such as 30s or 1h30m");
 }
@@ -503,6 +503,7 @@ static enum bind_result read_pointer(struct binding *binding, const struct bind 
                                      const struct yaml_node *node, void *object)
 {
     void *target = bind_pointer_of(field, object);
+    /* An object that already exists, for example from a merge (<<), receives the further keys. */
     if (target)
         return read_into(binding, field->type, node, target);
     target = arena_alloc(binding->arena, field->type->size);
@@ -542,6 +543,7 @@ static enum bind_result read_map(struct binding *binding, const struct bind *fie
         enter(binding, &(struct bind_step){ .key = walk.key });
         if (map_walk_accept(binding, &walk) &&
             bind_read_object(binding, field->type, walk.value, entry) == BIND_OK) {
+            /* The key is the first member of an entry. */
             memcpy(entry, &walk.key, sizeof walk.key);
             count++;
         }
@@ -565,7 +567,7 @@ static enum bind_result read_field(struct binding *binding, const struct bind *f
     if (field->kind == BIND_KIND_OBJECT)
         return read_into(binding, field->type, node, destination);
 
-    /* Lists replace a merged value instead of extending it. */
+    /* Fields with an element count (lists, and maps of objects) replace a merged value. */
     if (field->replaces || field->count_offset || bind_is_null(node))
         set_zero(field, object);
     if (bind_is_null(node))
@@ -708,7 +710,8 @@ struct seen {
     struct map64 merged; /* A set of (merge group, ordinal). */
 };
 
-/* Marks a field as set by a merge group, and returns whether that group had already set it. */
+/* Marks a field as set by a merge group, and returns whether that group had already set it. Group 0
+ * has the keys written in the mapping itself, and each mapping merged with << is another group. */
 static bool seen_before(struct seen *seen, size_t ordinal, uint32_t group)
 {
     ASSERT(ordinal < FIELDS_MAX);
@@ -735,8 +738,8 @@ static void read_pair(struct binding *binding, const struct bind_type *type,
     } else {
         seen->times[ordinal]++;
         if (field->inactive)
-            notice_add(binding->notices, NOTICE_INACTIVE, pair->key->line, NULL, 0, "%s: %s",
-                       field->key, field->inactive);
+            notice_add(binding->notices, NOTICE_INACTIVE, pair->key->line, /*fields=*/NULL,
+                       /*fields_count=*/0, "%s: %s", field->key, field->inactive);
         read_field(binding, field, pair->value, object);
     }
 }

@@ -93,6 +93,7 @@ enum bind_result bind_type_error(struct binding *binding, const struct yaml_node
 
 enum bind_result bind_mark_failed(struct binding *binding, const void *object)
 {
+    /* Beyond the limit, bind_failed() is true for every object and needs no record. */
     if (binding->errors.total <= BIND_ERRORS_MAX) {
         struct bind_failure *failure = ARENA_NEW(binding->arena, struct bind_failure);
         *failure = (struct bind_failure){ object, binding->failures };
@@ -142,7 +143,8 @@ bool bind_errors_check(const struct bind_errors *errors, struct err *err)
 
     struct buf text = { 0 };
     bind_errors_write(errors, ERR_TEXT_MAX - CONTEXT_BYTES, &text);
-    err_set_at(err, ERR_INVALID, errors->first_line, 0, "%.*s", STR_ARG(buf_view(&text)));
+    err_set_at(err, ERR_INVALID, errors->first_line, /*column=*/0, "%.*s",
+               STR_ARG(buf_view(&text)));
     buf_deinit(&text);
     return false;
 }

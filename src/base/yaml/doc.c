@@ -179,11 +179,11 @@ static bool compose_alias(struct composer *composer, const yaml_event_t *event,
     struct composed *anchored = map_get(&composer->anchors, name);
     uint32_t line = (uint32_t)event->start_mark.line + 1;
     if (!anchored)
-        return err_set_at(composer->err, ERR_INVALID, line, 0, "unknown anchor '%.*s' referenced",
-                          STR_ARG(name));
+        return err_set_at(composer->err, ERR_INVALID, line, /*column=*/0,
+                          "unknown anchor '%.*s' referenced", STR_ARG(name));
 
     if (anchored->open)
-        return err_set_at(composer->err, ERR_INVALID, line, 0,
+        return err_set_at(composer->err, ERR_INVALID, line, /*column=*/0,
                           "anchor '%.*s' value contains itself", STR_ARG(name));
     *out = anchored;
     return charge_alias(composer, anchored->size);
@@ -257,7 +257,9 @@ static bool mark_escapes(struct str text, struct buf *out)
     return true;
 }
 
-/* Removes the ESCAPE_MARKs from a scalar in place, which is possible because it only shrinks. */
+/* Removes the ESCAPE_MARKs from a scalar in place, which is possible because it only shrinks. A
+ * mark that replaced the backslash of \' becomes a backslash again, except in double quotes, where
+ * \' stands for the quote alone. A mark before a slash was only inserted, and is dropped. */
 static struct str unmark_escapes(const yaml_event_t *event)
 {
     char *bytes = (char *)event->data.scalar.value;
@@ -327,7 +329,7 @@ static bool compose_sequence(struct composer *composer, const yaml_event_t *star
             return false;
         if (!child)
             break;
-        push_item(composer, NULL, child, 0);
+        push_item(composer, /*key=*/NULL, child, /*group=*/0);
         sequence->size += child->size;
     }
 
@@ -387,8 +389,8 @@ static bool merge(struct composer *composer, struct composed *mapping,
     return ok;
 }
 
-/* Removes each merged item from `base` on whose key is also set by the mapping itself or by a later
- * item. */
+/* Removes each merged item from `base` on whose key is also set by the mapping itself (group 0) or
+ * by a later item. */
 static void drop_overridden(struct composer *composer, size_t base)
 {
     struct map winners = { 0 };
@@ -426,7 +428,7 @@ static bool compose_pair(struct composer *composer, struct composed *mapping, bo
         return false;
     if (is_merge_key(&key->node, plain))
         return merge(composer, mapping, &value->node);
-    push_item(composer, key, value, 0);
+    push_item(composer, key, value, /*group=*/0);
     mapping->size += key->size + value->size;
     return true;
 }
@@ -449,6 +451,7 @@ static bool compose_mapping(struct composer *composer, const yaml_event_t *start
     for (bool end = false; !end;)
         if (!compose_pair(composer, mapping, &end))
             return false;
+    /* next_group has advanced only if the mapping contains a merge. */
     if (composer->own_keys_win && composer->next_group > 1)
         drop_overridden(composer, base);
     composer->next_group = outer_group;
@@ -469,7 +472,7 @@ static bool compose_mapping(struct composer *composer, const yaml_event_t *start
     return true;
 }
 
-/* Builds the node that starts with the event event. The caller deletes the event. */
+/* Builds the node that starts with `event`. The caller deletes the event. */
 static bool compose(struct composer *composer, yaml_event_t *event, struct composed **out)
 {
     if (event->type == YAML_ALIAS_EVENT)
@@ -479,8 +482,8 @@ static bool compose(struct composer *composer, yaml_event_t *event, struct compo
 
     ASSERT(event->type == YAML_SEQUENCE_START_EVENT || event->type == YAML_MAPPING_START_EVENT);
     if (composer->depth >= YAML_DEPTH_MAX)
-        return err_set_at(composer->err, ERR_LIMIT, (uint32_t)event->start_mark.line + 1, 0,
-                          "exceeded max depth of %d", YAML_DEPTH_MAX);
+        return err_set_at(composer->err, ERR_LIMIT, (uint32_t)event->start_mark.line + 1,
+                          /*column=*/0, "exceeded max depth of %d", YAML_DEPTH_MAX);
 
     composer->depth++;
     bool ok = event->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(composer, event, out)
@@ -495,8 +498,8 @@ static bool check_version(struct composer *composer, const yaml_event_t *start)
     const yaml_version_directive_t *version = start->data.document_start.version_directive;
     if (!version || (version->major == 1 && version->minor == 1))
         return true;
-    return err_set_at(composer->err, ERR_INVALID, (uint32_t)start->start_mark.line + 1, 0,
-                      "expected %%YAML 1.1");
+    return err_set_at(composer->err, ERR_INVALID, (uint32_t)start->start_mark.line + 1,
+                      /*column=*/0, "expected %%YAML 1.1");
 }
 
 /* Reads the stream start, the document start, the root node and the document end. */
@@ -583,12 +586,12 @@ static bool add_position(struct err *err)
 
 bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)
 {
-    return parse(doc, text, false, err) || add_position(err);
+    return parse(doc, text, /*own_keys_win=*/false, err) || add_position(err);
 }
 
 bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err)
 {
-    return parse(doc, text, true, err) || add_position(err);
+    return parse(doc, text, /*own_keys_win=*/true, err) || add_position(err);
 }
 
 void yaml_doc_deinit(struct yaml_doc *doc)

@@ -50,7 +50,8 @@ struct yaml_emitter *yaml_emitter_new(struct buf *out)
     yaml_emitter_set_unicode(&emitter->lib, 1);
 
     emit(emitter, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
-    emit(emitter, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
+    emit(emitter, &event,
+         yaml_document_start_event_initialize(&event, NULL, NULL, NULL, /*implicit=*/1));
     return emitter;
 }
 
@@ -66,7 +67,7 @@ void yaml_emit_finish(struct yaml_emitter *emitter)
 {
     yaml_event_t event;
     ASSERT(emitter->depth == 0);
-    emit(emitter, &event, yaml_document_end_event_initialize(&event, 1));
+    emit(emitter, &event, yaml_document_end_event_initialize(&event, /*implicit=*/1));
     emitter->lib.open_ended =
         0; /* Suppress the "..." marker after a scalar that ends in blank lines. */
     emit(emitter, &event, yaml_stream_end_event_initialize(&event));
@@ -77,7 +78,8 @@ void yaml_emit_map(struct yaml_emitter *emitter)
     yaml_event_t event;
     emitter->depth++;
     emit(emitter, &event,
-         yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+         yaml_mapping_start_event_initialize(&event, /*anchor=*/NULL, /*tag=*/NULL, /*implicit=*/1,
+                                             YAML_BLOCK_MAPPING_STYLE));
 }
 
 void yaml_emit_map_end(struct yaml_emitter *emitter)
@@ -93,8 +95,9 @@ void yaml_emit_list(struct yaml_emitter *emitter, bool flow)
     yaml_event_t event;
     emitter->depth++;
     emit(emitter, &event,
-         yaml_sequence_start_event_initialize(
-             &event, NULL, NULL, 1, flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
+         yaml_sequence_start_event_initialize(&event, /*anchor=*/NULL, /*tag=*/NULL, /*implicit=*/1,
+                                              flow ? YAML_FLOW_SEQUENCE_STYLE
+                                                   : YAML_BLOCK_SEQUENCE_STYLE));
 }
 
 void yaml_emit_list_end(struct yaml_emitter *emitter)
@@ -172,17 +175,18 @@ void yaml_emit_str(struct yaml_emitter *emitter, struct str text)
 
     struct yaml_node resolved = { 0 };
     yaml_resolve(text, &resolved);
+    /* A string needs quotes if its plain form would be read as another type, such as "true". */
     yaml_scalar_style_t style = YAML_DOUBLE_QUOTED_SCALAR_STYLE;
     if (str_find_byte(text, '\n') != STR_NPOS)
         style = YAML_LITERAL_SCALAR_STYLE;
     else if (resolved.kind == YAML_STRING && !is_base60(text))
         style = YAML_PLAIN_SCALAR_STYLE;
-    emit_scalar(emitter, text, NULL, style);
+    emit_scalar(emitter, text, /*tag=*/NULL, style);
 }
 
 static void emit_plain(struct yaml_emitter *emitter, struct str text)
 {
-    emit_scalar(emitter, text, NULL, YAML_PLAIN_SCALAR_STYLE);
+    emit_scalar(emitter, text, /*tag=*/NULL, YAML_PLAIN_SCALAR_STYLE);
 }
 
 void yaml_emit_i64(struct yaml_emitter *emitter, int64_t value)
@@ -335,7 +339,7 @@ void yaml_emit_tree(struct yaml_emitter *emitter, const struct yaml_node *node)
         yaml_emit_str(emitter, node->text);
         return;
     case YAML_SEQUENCE:
-        yaml_emit_list(emitter, false);
+        yaml_emit_list(emitter, /*flow=*/false);
         for (size_t i = 0; i < node->n; i++)
             yaml_emit_tree(emitter, node->items[i]);
         yaml_emit_list_end(emitter);

@@ -135,16 +135,16 @@ static void resolve_number(struct str text, struct yaml_node *out)
     int64_t i;
     uint64_t u;
     double f;
-    if (num_parse_i64(number, 0, &i)) {
+    if (num_parse_i64(number, /*base=*/0, &i)) {
         out->kind = YAML_INT;
         out->i = i;
         out->f = (double)i;
-    } else if (num_parse_u64(number, 0, &u)) {
+    } else if (num_parse_u64(number, /*base=*/0, &u)) {
         out->kind = YAML_INT;
         out->is_u64 = true;
         out->u = u;
         out->f = (double)u;
-    } else if (decimal && num_parse_f64(number, &f, NULL)) {
+    } else if (decimal && num_parse_f64(number, &f, /*range=*/NULL)) {
         out->kind = YAML_FLOAT;
         out->f = f;
     }
@@ -152,6 +152,7 @@ static void resolve_number(struct str text, struct yaml_node *out)
 
 void yaml_resolve(struct str text, struct yaml_node *out)
 {
+    /* An empty scalar is null, like "~". */
     const struct word *word = find_word(text.n > 0 ? text : STR("~"));
 
     if (word)

@@ -189,6 +189,7 @@ int main(int argc, char **argv)
     } else if (!check_mode_flags(&line, options.agent.enabled)) {
         code = EXIT_WRONG_MODE;
     } else {
+        /* path_given makes the server open the TSDB, so the name `prometheus` implies it. */
         options.tsdb.path_given =
             command_line_given(&line, STR("storage.tsdb.path")) || (alias && alias->opens_tsdb);
         options.alerting.storage_path_on_command_line =

@@ -37,6 +37,7 @@ const struct role *role_find(struct arena *arena, int argc, char **argv)
                                  .values = ARENA_NEW(arena, struct shared_options) };
     if (command_line_parse(&line, &program, argc, argv, &ignored) && line.nothing_named)
         return NULL;
+    /* line.path[0] is the program, and line.path[1] is the subcommand that was named. */
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
         if (line.path[1] == &subcommands[i])
             return roles[i];

@@ -85,7 +85,7 @@ struct str alerts_label_value(struct labels labels, struct str name)
 static void print_simple(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
 {
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 4);
+    ctl_table_init(&table, ctl->arena, /*columns=*/4);
     static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
                                            STR_INIT("Summary"), STR_INIT("State") };
 
@@ -177,7 +177,7 @@ static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts
     enum { LABELS_COLUMN = 4 };
 
     struct ctl_table table;
-    size_t *distinct = arena_alloc_array(ctl->arena, n, sizeof *distinct);
+    size_t *needed_widths = arena_alloc_array(ctl->arena, n, sizeof *needed_widths);
     ctl_table_init(&table, ctl->arena,
                    layout == LAYOUT_WIDE ? ARRAY_LEN(headings) : LABELS_COLUMN + 1);
     for (size_t i = 0; i < table.columns; i++)
@@ -188,15 +188,16 @@ static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts
         ctl_table_cell(&table, utf8_prefix(alerts[i].fingerprint, FINGERPRINT_SHOWN));
         ctl_table_cell(&table, alerts[i].state);
         ctl_table_date(ctl, &table, &alerts[i].starts_at);
-        distinct[i] = labels_cell(&table, alerts, n, &alerts[i], layout);
+        needed_widths[i] = labels_cell(&table, alerts, n, &alerts[i], layout);
         if (layout == LAYOUT_WIDE)
             ctl_table_cell(&table, alerts_label_value(alerts[i].annotations, STR("summary")));
     }
 
     bool fits =
         ctl_table_fit(&table, layout == LAYOUT_WIDE ? LABELS_COLUMN : 0, ctl_terminal_columns(ctl));
+    /* Check that truncation has spared the distinguishing labels. Row 0 has the headings. */
     for (size_t i = 0; fits && i < n; i++)
-        fits = utf8_count(table.cells[(i + 1) * table.columns + LABELS_COLUMN]) >= distinct[i];
+        fits = utf8_count(table.cells[(i + 1) * table.columns + LABELS_COLUMN]) >= needed_widths[i];
     if (fits || layout == LAYOUT_NARROW)
         ctl_table_write(&table, &ctl->out);
     else
@@ -206,7 +207,7 @@ static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts
 static void print_extended(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
 {
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 6);
+    ctl_table_init(&table, ctl->arena, /*columns=*/6);
     static const struct str headings[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
                                            STR_INIT("Starts At"),     STR_INIT("Ends At"),
                                            STR_INIT("Generator URL"), STR_INIT("State") };

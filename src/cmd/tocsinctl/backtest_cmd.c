@@ -46,13 +46,14 @@ static bool request(struct ctl *ctl, const char *method, struct str server, stru
         return false;
 
     const json_t *data = js_at(envelope, "data");
-    const struct str data_text = ctl_json_member_text(ctl->arena, response.body, "data", STR_EMPTY);
+    const struct str data_text =
+        ctl_json_member_text(ctl->arena, response.body, "data", /*fallback=*/STR_EMPTY);
     *status = (struct status){
         .id = js_copy(ctl->arena, data, "id"),
         .state = js_copy(ctl->arena, data, "state"),
         .error = js_copy(ctl->arena, data, "error"),
         .progress = json_number_value(js_at(data, "progress")),
-        .report = ctl_json_member_text(ctl->arena, data_text, "report", STR_EMPTY),
+        .report = ctl_json_member_text(ctl->arena, data_text, "report", /*fallback=*/STR_EMPTY),
     };
     json_decref(envelope);
     return true;
@@ -164,7 +165,7 @@ static bool print_table(struct ctl *ctl, const json_t *rows, struct str headings
             return false;
 
     buf_byte(&ctl->out, '\n');
-    ctl_table_write_plain(&table, 2, 0, columns - 1, &ctl->out);
+    ctl_table_write_plain(&table, /*gap=*/2, /*width_min=*/0, columns - 1, &ctl->out);
     return true;
 }
 
@@ -176,15 +177,16 @@ static bool print_tables(struct ctl *ctl, const json_t *report)
 
     buf_printf(&ctl->out, "From %.*s to %.*s\n", STR_ARG(js_str(report, "start")),
                STR_ARG(js_str(report, "end")));
-    if (!print_table(ctl, js_at(report, "alerts"), STR("Alert,Configuration,Fired,Timeline"), 4,
-                     add_comparison) ||
+    if (!print_table(ctl, js_at(report, "alerts"), STR("Alert,Configuration,Fired,Timeline"),
+                     /*columns=*/4, add_comparison) ||
         !print_table(ctl, js_at(report, "receivers"),
-                     STR("Receiver,Configuration,Notifications,Timeline"), 4, add_comparison))
+                     STR("Receiver,Configuration,Notifications,Timeline"), /*columns=*/4,
+                     add_comparison))
         return false;
     return !lists_notifications ||
            print_table(ctl, js_at(report, "notifications"),
-                       STR("Time,Configuration,Receiver,Integration,Firing,Resolved,Group"), 7,
-                       add_notification);
+                       STR("Time,Configuration,Receiver,Integration,Firing,Resolved,Group"),
+                       /*columns=*/7, add_notification);
 }
 
 static bool print_report(struct ctl *ctl, struct str text)
@@ -210,8 +212,9 @@ int ctl_backtest(struct ctl *ctl)
 {
     struct buf buffer = { 0 };
     struct str server = STR_EMPTY;
-    bool ok = ctl_default_server(ctl, &server, NULL, "required flag --url not provided") &&
-              build_form(ctl, &buffer);
+    bool ok =
+        ctl_default_server(ctl, &server, /*fallback=*/NULL, "required flag --url not provided") &&
+        build_form(ctl, &buffer);
     const struct str form = arena_str_take(ctl->arena, &buffer);
 
     /* The first signal cancels the backtest, and the second one ends the program. */

@@ -32,6 +32,7 @@ enum {
     TSDB_SNAPSHOT_TIMEOUT_MS = 60 * 60 * 1000,
 };
 
+/* Limit on the archive of the Alertmanager component, which is held in memory. */
 #define HELD_BYTES_MAX ((uint64_t)1 << 30)
 
 /* ---- Interruption ---- */
@@ -248,6 +249,7 @@ static bool write_contents(struct backup *backup, struct str bytes, struct err *
 static bool merge_manifest(void *arg, const struct backup_manifest *manifest, struct err *err)
 {
     struct backup *backup = arg;
+    /* The first archive supplies the time and the version. */
     if (!backup->manifest.tocsin_version.p) {
         backup->manifest.created_at = manifest->created_at;
         backup->manifest.tocsin_version = arena_str(backup->ctl->arena, manifest->tocsin_version);
@@ -311,8 +313,8 @@ static bool fetch_archives(struct backup *backup)
 {
     struct ctl *ctl = backup->ctl;
     struct str body;
-    if (!ctl_api_ok(ctl, "GET", STR("/tocsin/session"), STR_EMPTY, "/tocsin/session", "getSession",
-                    &body))
+    if (!ctl_api_ok(ctl, "GET", STR("/tocsin/session"), /*body=*/STR_EMPTY, "/tocsin/session",
+                    "getSession", &body))
         return false;
     json_t *session = ctl_json_parse(body, &ctl->err);
     if (!session)
@@ -326,13 +328,14 @@ static bool fetch_archives(struct backup *backup)
         return err_set(&ctl->err, ERR_INVALID, "--tsdb: the server has no TSDB");
 
     backup->is_last_archive = !has_metrics;
-    if (has_alerts && !fetch_archive(backup, STR("/api/v2/tocsin/backup"), 0))
+    if (has_alerts && !fetch_archive(backup, STR("/api/v2/tocsin/backup"), /*first_byte_ms=*/0))
         return false;
 
     backup->is_last_archive = true;
     if (!ctl->flags.backup.tsdb)
-        return !has_metrics || fetch_archive(backup, STR("/api/v1/admin/backup"), 0);
-    ctl_progress(ctl, "Waiting for a snapshot of the TSDB", 0);
+        return !has_metrics ||
+               fetch_archive(backup, STR("/api/v1/admin/backup"), /*first_byte_ms=*/0);
+    ctl_progress(ctl, "Waiting for a snapshot of the TSDB", /*part=*/0);
     return fetch_archive(backup, STR("/api/v1/admin/backup?tsdb=true"), TSDB_SNAPSHOT_TIMEOUT_MS);
 }
 
@@ -357,7 +360,7 @@ int ctl_backup(struct ctl *ctl)
         return ctl_fail(ctl);
 
     struct buf for_stderr = { 0 }; /* The summary must not follow an archive on standard output. */
-    write_summary(ctl, &backup.manifest, "Saved", NULL,
+    write_summary(ctl, &backup.manifest, "Saved", /*notes=*/NULL,
                   backup.output.temporary ? &ctl->out : &for_stderr);
     (void)ctl_write(stderr, buf_view(&for_stderr));
     buf_deinit(&for_stderr);
@@ -375,7 +378,8 @@ struct restore {
     struct progress progress;
 };
 
-/* Sets the destination of each part from the flags. */
+/* Sets the destination of each part from the flags. --storage.path and --storage.tsdb.path default
+ * to each other. */
 static bool choose_destinations(struct ctl *ctl, struct restore *restore)
 {
     restore->dirs[BACKUP_PART_ALERTING] =
@@ -408,6 +412,7 @@ static bool choose_destinations(struct ctl *ctl, struct restore *restore)
 static bool check_space(struct ctl *ctl, struct str dir, uint64_t needed_bytes, struct err *err)
 {
     struct disk_space space;
+    /* The directory may not exist yet, so measure its nearest existing ancestor. */
     struct str existing = dir;
     while (!disk_space_measure(existing, &space)) {
         if (str_eq(existing, fs_dir_of(existing)))
@@ -485,7 +490,7 @@ static void write_restore_summary(struct ctl *ctl, const struct restore *restore
                           ? STR(", skipped")
                           : arena_printf(ctl->arena, ", in %.*s", STR_ARG(restore->dirs[part]));
     if (ctl->flags.backup.verify_only)
-        write_summary(ctl, restore->manifest, "Verified", NULL, &ctl->out);
+        write_summary(ctl, restore->manifest, "Verified", /*notes=*/NULL, &ctl->out);
     else
         write_summary(ctl, restore->manifest, "Restored", notes, &ctl->out);
 }

@@ -54,7 +54,7 @@ static struct str marks_text(struct arena *arena, const struct bucket_block *blo
 static struct str time_text(struct arena *arena, int64_t ms)
 {
     struct buf text = { 0 };
-    rfc3339_write_nano(&text, wire_time_from_ms(ms), 0);
+    rfc3339_write_nano(&text, wire_time_from_ms(ms), /*offset_s=*/0);
     return arena_str_take(arena, &text);
 }
 
@@ -148,7 +148,8 @@ int ctl_bucket_ls(struct ctl *ctl)
     if (!store)
         return ctl_fail(ctl);
 
-    bool ok = bucket_blocks_sync(&blocks, objstore_bucket(store), NULL, NULL, &ctl->err);
+    bool ok = bucket_blocks_sync(&blocks, objstore_bucket(store), /*parallel=*/NULL,
+                                 /*parallel_arg=*/NULL, &ctl->err);
     if (ok && str_eq(ctl->flags.output, STR("json")))
         print_json(ctl, &blocks);
     else if (ok)

@@ -24,10 +24,10 @@
 #define API_RESPONSE_BYTES_MAX ((size_t)256 << 20)
 
 /* With several servers, one that does not return its status within this time is skipped. */
-#define STATUS_MS 3000
+#define STATUS_TIMEOUT_MS 3000
 
 #define TIMEOUT_DEFAULT_MS   30000
-#define OWN_HEADERS_MAX      3 /* Accept, Content-Type and Authorization. */
+#define BUILTIN_HEADERS_MAX  3 /* Accept, Content-Type and Authorization. */
 #define DOWNLOAD_CHECK_MS    100
 #define ERROR_BODY_BYTES_MAX ((size_t)512)
 
@@ -176,7 +176,7 @@ static struct pending *prepare_request(struct ctl *ctl, const char *method, stru
     struct ctl_client *client = ctl->client;
     struct pending *pending = ARENA_NEW(ctl->arena, struct pending);
     struct http_header *headers =
-        arena_alloc_array(ctl->arena, OWN_HEADERS_MAX + client->headers.n, sizeof *headers);
+        arena_alloc_array(ctl->arena, BUILTIN_HEADERS_MAX + client->headers.n, sizeof *headers);
 
     size_t headers_count = 0;
     headers[headers_count++] = (struct http_header){ STR("Accept"), STR("application/json") };
@@ -239,7 +239,8 @@ static struct str minor_version(struct str version)
 static bool get_status(struct ctl *ctl, struct ctl_response *response)
 {
     struct err saved_err = ctl->err;
-    bool ok = await_response(ctl, ctl_api_begin(ctl, "GET", STR("/status"), STR_EMPTY), response) &&
+    bool ok = await_response(ctl, ctl_api_begin(ctl, "GET", STR("/status"), /*body=*/STR_EMPTY),
+                             response) &&
               response->status == 200;
     ctl->err = saved_err;
     return ok;
@@ -253,7 +254,7 @@ static bool choose_server(struct ctl *ctl, struct ctl_response *response)
     if (client->servers_count == 1)
         return get_status(ctl, response);
     for (size_t i = 0; i < client->servers_count; i++) {
-        ctl_client_limit_deadline(ctl, STATUS_MS);
+        ctl_client_limit_deadline(ctl, STATUS_TIMEOUT_MS);
         client->current = client->servers[i];
         bool ok = get_status(ctl, response);
         ctl_client_reset_deadline(ctl);
@@ -275,15 +276,16 @@ static void check_version(struct ctl *ctl, struct ctl_response response)
     json_decref(status);
 
     const struct str prefix = STR("tocsin-");
-    struct str own = STR(VERSION_OF_ALERTMANAGER);
+    struct str client_version = STR(VERSION_OF_ALERTMANAGER);
     bool is_tocsin = str_starts(revision, prefix);
     if (is_tocsin) {
         version = str_from(revision, prefix.n);
-        own = STR(TOCSIN_VERSION);
+        client_version = STR(TOCSIN_VERSION);
     }
-    if (version.n && !str_eq(minor_version(version), minor_version(own)))
+    if (version.n && !str_eq(minor_version(version), minor_version(client_version)))
         fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
-                ctl->name, STR_ARG(own), is_tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
+                ctl->name, STR_ARG(client_version), is_tocsin ? "tocsin" : "alertmanager",
+                STR_ARG(version));
 }
 
 bool ctl_no_server(struct ctl *ctl, const char *message)
@@ -315,6 +317,7 @@ bool ctl_connect(struct ctl *ctl)
         (ctl->flags.http_config_file.n && !load_http_config(ctl, client)))
         return false;
 
+    /* The status is requested only to choose among several servers or to check the version. */
     struct ctl_response status;
     if ((ctl->flags.version_check || client->servers_count > 1) && choose_server(ctl, &status) &&
         ctl->flags.version_check)
@@ -379,7 +382,10 @@ bool ctl_download(struct ctl *ctl, const struct ctl_download *download)
     const struct str url = arena_printf(ctl->arena, "%.*s%.*s", STR_ARG(client->current.base),
                                         STR_ARG(download->path));
 
-    struct http_call *call = &prepare_request(ctl, "POST", url, STR_EMPTY, STR_EMPTY)->call;
+    struct http_call *call =
+        &prepare_request(ctl, "POST", url, /*body=*/STR_EMPTY, /*content_type=*/STR_EMPTY)->call;
+    /* There is no limit on the whole transfer. Each chunk renews client->deadline instead, and the
+     * timer wakes the loop below to check that deadline and the cancellation flag. */
     call->timeout_ms = 0;
     call->on_body_chunk = transfer_receive;
     call->done = transfer_done;
@@ -497,7 +503,7 @@ bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path, struct str
 
 json_t *ctl_status(struct ctl *ctl, struct str *body)
 {
-    if (!ctl_api_ok(ctl, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body))
+    if (!ctl_api_ok(ctl, "GET", STR("/status"), /*body=*/STR_EMPTY, "/status", "getStatus", body))
         return NULL;
     return ctl_json_parse(*body, &ctl->err);
 }

@@ -48,8 +48,8 @@ static json_t *get_details(struct ctl *ctl)
     const struct err saved_err = ctl->err;
     struct str body;
     json_t *details = NULL;
-    if (ctl_api_ok(ctl, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster",
-                   &body))
+    if (ctl_api_ok(ctl, "GET", STR("/tocsin/cluster"), /*body=*/STR_EMPTY, "/tocsin/cluster",
+                   "getCluster", &body))
         details = ctl_json_parse(body, &ctl->err);
     ctl->err = saved_err;
     return details;
@@ -90,9 +90,9 @@ static void print_members(struct ctl *ctl, const json_t *peers, const json_t *re
     }
     mem_sort(members, count, sizeof *members, by_address);
 
-    /* The header has no trailing tab, so it is part of the first cell instead of a row. */
+    /* As a row, the header would be padded after "Name", so it is put into the first cell. */
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 1);
+    ctl_table_init(&table, ctl->arena, /*columns=*/1);
     for (size_t i = 0; i < count; i++)
         ctl_table_cell(&table, arena_printf(ctl->arena, "%s%.*s\t%.*s", i ? "" : "Address\tName\n",
                                             STR_ARG(members[i].address), STR_ARG(members[i].name)));

@@ -43,7 +43,7 @@ static const struct flag global_flags[] = {
 #define TIME_SYNTAX "an RFC 3339 timestamp such as 2030-01-31T18:00:00Z"
 
 static const struct command_arg matcher_args[] = {
-    ARG(matchers, "matcher", true, "Label matcher that selects alerts."),
+    ARG(matchers, "matcher", /*repeated=*/true, "Label matcher that selects alerts."),
 };
 
 #define AUTHOR                                                                                     \
@@ -87,7 +87,7 @@ static const struct flag alert_add_flags[] = {
              "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
 };
 static const struct command_arg alert_add_args[] = {
-    ARG(matchers, "label", true, "Label of the alert, as name=value."),
+    ARG(matchers, "label", /*repeated=*/true, "Label of the alert, as name=value."),
 };
 static const struct flag alert_watch_flags[] = { RECEIVER, POLLING };
 static const struct flag alert_ack_flags[] = {
@@ -216,7 +216,7 @@ static const struct flag silence_add_flags[] = {
              "List the alerts that the silence would mute, without creating it."),
 };
 static const struct command_arg silence_expire_args[] = {
-    ARG(ids, "id", true, "ID of a silence to end."),
+    ARG(ids, "id", /*repeated=*/true, "ID of a silence to end."),
 };
 static const struct flag silence_import_flags[] = {
     CTL_FLAG(BOOL, silence.force, "force", 'f', "false",
@@ -224,7 +224,8 @@ static const struct flag silence_import_flags[] = {
     CTL_FLAG(I64, silence.workers, "worker", 'w', "8", "Number of requests to keep in flight."),
 };
 static const struct command_arg silence_import_args[] = {
-    ARG(input_file, "file", false, "JSON array of silences. The default is standard input."),
+    ARG(input_file, "file", /*repeated=*/false,
+        "JSON array of silences. The default is standard input."),
 };
 static const struct flag silence_query_flags[] = {
     CTL_FLAG(BOOL, silence.expired, "expired", 0, "false", "List only silences that have ended."),
@@ -239,7 +240,7 @@ static const struct flag silence_query_flags[] = {
     IDS_ONLY,
 };
 static const struct command_arg silence_query_args[] = {
-    ARG(matchers, "matcher", true, "Label matcher that selects silences."),
+    ARG(matchers, "matcher", /*repeated=*/true, "Label matcher that selects silences."),
 };
 static const struct flag silence_update_flags[] = {
     CTL_FLAG(STR, comment, "comment", 'c', NULL, "New comment."),
@@ -250,7 +251,7 @@ static const struct flag silence_update_flags[] = {
     IDS_ONLY,
 };
 static const struct command_arg silence_update_args[] = {
-    ARG(ids, "id", true, "ID of a silence to change."),
+    ARG(ids, "id", /*repeated=*/true, "ID of a silence to change."),
 };
 
 static const struct command silence_commands[] = {
@@ -346,7 +347,7 @@ static const struct flag routes_test_flags[] = {
              "Also draw the branches of the routing tree that match."),
 };
 static const struct command_arg routes_test_args[] = {
-    ARG(matchers, "label", true, "Label of the imaginary alert, as name=value."),
+    ARG(matchers, "label", /*repeated=*/true, "Label of the imaginary alert, as name=value."),
 };
 static const struct command routes_commands[] = {
     {
@@ -371,7 +372,7 @@ static const struct command routes_commands[] = {
 };
 
 static const struct command_arg diff_args[] = {
-    ARG(input_file, "new-file", false, "Configuration file that you plan to load.",
+    ARG(input_file, "new-file", /*repeated=*/false, "Configuration file that you plan to load.",
         .required = true),
 };
 static const struct command config_commands[] = {
@@ -407,7 +408,7 @@ static const struct command config_commands[] = {
 };
 
 static const struct command_arg check_config_args[] = {
-    ARG(files, "file", true, "Configuration file. The default is standard input.",
+    ARG(files, "file", /*repeated=*/true, "Configuration file. The default is standard input.",
         .existing = true),
 };
 
@@ -451,9 +452,9 @@ static const struct flag receiver_test_flags[] = {
              .placeholder = "NAME=VALUE"),
 };
 static const struct command_arg receiver_test_args[] = {
-    ARG(receiver, "receiver", false, "Name of a receiver in the server's configuration.",
-        .required = true),
-    ARG(matchers, "label", true, "Label of the alert, as name=value."),
+    ARG(receiver, "receiver", /*repeated=*/false,
+        "Name of a receiver in the server's configuration.", .required = true),
+    ARG(matchers, "label", /*repeated=*/true, "Label of the alert, as name=value."),
 };
 static const struct command receiver_commands[] = {
     {
@@ -483,7 +484,8 @@ static const struct flag backtest_flags[] = {
              "Also replay the loaded groups that the rule file does not replace."),
 };
 static const struct command_arg backtest_args[] = {
-    ARG(input_file, "rule-file", false, "Proposed rules. The default is all loaded rules."),
+    ARG(input_file, "rule-file", /*repeated=*/false,
+        "Proposed rules. The default is all loaded rules."),
 };
 
 /* ---- listen ---- */
@@ -493,7 +495,8 @@ static const struct flag listen_flags[] = {
              "Exit after this many notifications. With 0, run until interrupted."),
 };
 static const struct command_arg listen_args[] = {
-    ARG(listen.address, "address", false, "Address to listen on. The default is 127.0.0.1:5001."),
+    ARG(listen.address, "address", /*repeated=*/false,
+        "Address to listen on. The default is 127.0.0.1:5001."),
 };
 
 /* ---- bucket ---- */
@@ -514,7 +517,7 @@ static const struct flag bucket_mark_flags[] = {
     CTL_FLAG(BOOL, bucket.unmark, "remove", 0, "false", "Remove the mark instead of adding it."),
 };
 static const struct command_arg bucket_mark_args[] = {
-    ARG(ids, "blocks", true, "ULIDs of the blocks.", .required = true),
+    ARG(ids, "blocks", /*repeated=*/true, "ULIDs of the blocks.", .required = true),
 };
 static const struct command bucket_commands[] = {
     {
@@ -548,7 +551,7 @@ static const struct flag token_create_flags[] = {
              .placeholder = "ROLE"),
 };
 static const struct command_arg token_create_args[] = {
-    ARG(token.name, "name", false, "Name of the client in silences and audit records.",
+    ARG(token.name, "name", /*repeated=*/false, "Name of the client in silences and audit records.",
         .required = true),
 };
 static const struct command token_commands[] = {
@@ -576,7 +579,7 @@ static const struct flag backup_flags[] = {
     NO_PROGRESS,
 };
 static const struct command_arg backup_args[] = {
-    ARG(backup.file, "file", false, "Archive to write, or - for standard output.",
+    ARG(backup.file, "file", /*repeated=*/false, "Archive to write, or - for standard output.",
         .required = true),
 };
 static const struct flag restore_flags[] = {
@@ -596,7 +599,8 @@ static const struct flag restore_flags[] = {
     NO_PROGRESS,
 };
 static const struct command_arg restore_args[] = {
-    ARG(backup.file, "file", false, "Archive to read, or - for standard input.", .required = true),
+    ARG(backup.file, "file", /*repeated=*/false, "Archive to read, or - for standard input.",
+        .required = true),
 };
 
 /* ---- top level ---- */

@@ -4,6 +4,7 @@
 
 #include "cmd/tocsinctl/ctl.h"
 
+/* letter_ is the short option, or 0 for none. fallback_ is the default as text, or NULL. */
 #define CTL_FLAG(kind_, field, name_, letter_, fallback_, help_, ...)                              \
     { .name = (name_),                                                                             \
       .letter = (letter_),                                                                         \

@@ -144,7 +144,7 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
     json_decref(status);
     return load_text(ctl, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
-                     NULL, &ctl->err);
+                     /*notices=*/NULL, &ctl->err);
 }
 
 /* Loads --config.file if it is given, and the server's configuration otherwise. */
@@ -157,12 +157,14 @@ static struct config *load_file_or_running(struct ctl *ctl)
     }
 
     if (ctl->flags.config_file.n) {
+        /* amtool also warns about a URL from a defaults file. tocsinctl warns only if the command
+         * line has both flags. */
         if (ctl->persona == CTL_AMTOOL ? ctl->flags.urls.n > 0
                                        : command_line_given(ctl->line, STR("url")))
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
         return ctl_load_config_file(
-            ctl, (struct config_options){ .path = ctl->flags.config_file, .fs = fs_posix() }, NULL,
-            &ctl->err);
+            ctl, (struct config_options){ .path = ctl->flags.config_file, .fs = fs_posix() },
+            /*notices=*/NULL, &ctl->err);
     }
 
     ctl->no_blank_line = false;
@@ -198,8 +200,8 @@ static bool parse_labels(struct ctl *ctl, struct labels *out)
     struct label *pairs = arena_alloc_array(ctl->arena, ctl->flags.matchers.n, sizeof *pairs);
     for (size_t i = 0; i < ctl->flags.matchers.n; i++) {
         struct matcher m;
-        if (!matcher_parse(ctl->arena, ctl->matcher_mode, ctl->flags.matchers.v[i], &m, NULL,
-                           &ctl->err))
+        if (!matcher_parse(ctl->arena, ctl->matcher_mode, ctl->flags.matchers.v[i], &m,
+                           /*notice=*/NULL, &ctl->err))
             return err_wrap(&ctl->err, "Failed to parse labels");
         pairs[i] = (struct label){ m.name, m.value };
         bool equal = m.op == MATCH_EQ;

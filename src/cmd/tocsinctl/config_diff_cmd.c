@@ -98,11 +98,12 @@ static bool compare(struct ctl *ctl, struct side sides[SIDES], const struct show
         sides[i].count = route_tree_match(sides[i].tree, labels, sides[i].matched,
                                           route_tree_count(sides[i].tree));
 
-    struct str current = side_text(ctl, &sides[RUNNING], false),
-               proposed = side_text(ctl, &sides[PROPOSED], false);
+    struct str current = side_text(ctl, &sides[RUNNING], /*settings=*/false),
+               proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/false);
+    /* With the same receivers, compare again including the grouping and timing. */
     if (str_eq(current, proposed)) {
-        current = side_text(ctl, &sides[RUNNING], true);
-        proposed = side_text(ctl, &sides[PROPOSED], true);
+        current = side_text(ctl, &sides[RUNNING], /*settings=*/true);
+        proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/true);
         if (str_eq(current, proposed))
             return false;
     }
@@ -144,7 +145,7 @@ static void print_table(struct ctl *ctl, const struct difference *differences, s
                         size_t alerts)
 {
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 3);
+    ctl_table_init(&table, ctl->arena, /*columns=*/3);
     ctl_table_cell(&table, STR("Alert"));
     ctl_table_cell(&table, STR("Current"));
     ctl_table_cell(&table, STR("New"));
@@ -168,7 +169,7 @@ static bool diff(struct ctl *ctl, struct side sides[SIDES], size_t *different)
     size_t n;
     if (!ctl_api_ok(ctl, "GET",
                     STR("/alerts?active=true&inhibited=true&silenced=true&unprocessed=true"),
-                    STR_EMPTY, "/alerts", "getAlerts", &body) ||
+                    /*body=*/STR_EMPTY, "/alerts", "getAlerts", &body) ||
         !alerts_read(ctl, body, &alerts, &n))
         return false;
 
@@ -193,7 +194,7 @@ int ctl_config_diff(struct ctl *ctl)
                         ctl_load_config_file(ctl,
                                              (struct config_options){ .path = ctl->flags.input_file,
                                                                       .fs = fs_posix() },
-                                             NULL, &ctl->err)) &&
+                                             /*notices=*/NULL, &ctl->err)) &&
               open_side(ctl, &sides[RUNNING], ctl_load_running_config(ctl)) &&
               diff(ctl, sides, &different);
 

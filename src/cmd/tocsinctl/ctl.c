@@ -201,7 +201,7 @@ struct str_list ctl_matcher_texts(struct ctl *ctl)
     if (texts.n == 0)
         return texts;
 
-    if (matcher_parse(ctl->arena, ctl->matcher_mode, texts.v[0], &m, NULL, &ignored)) {
+    if (matcher_parse(ctl->arena, ctl->matcher_mode, texts.v[0], &m, /*notice=*/NULL, &ignored)) {
         matcher_deinit(&m);
         return texts;
     }
@@ -332,6 +332,7 @@ static bool read_promql_feature(struct ctl *ctl, struct str name)
 {
     unsigned feature = promql_feature(name);
     ctl->promql_features |= feature;
+    /* promql-duration-expr is a valid name that has no feature bit. */
     if (feature || str_eq(name, STR("promql-duration-expr")))
         return true;
     if (ctl->persona == CTL_PROMTOOL)
@@ -424,9 +425,9 @@ static bool handle_completion(struct ctl *ctl, int argc, char **argv)
     if (strcmp(argv[1], "--completion-bash") == 0)
         command_line_complete(ctl->program, argc - 2, argv + 2, &ctl->out);
     else if (strcmp(argv[1], "--completion-script-bash") == 0)
-        command_line_completion_script(ctl->name, false, &ctl->out);
+        command_line_completion_script(ctl->name, /*zsh=*/false, &ctl->out);
     else if (strcmp(argv[1], "--completion-script-zsh") == 0)
-        command_line_completion_script(ctl->name, true, &ctl->out);
+        command_line_completion_script(ctl->name, /*zsh=*/true, &ctl->out);
     else
         return false;
     return true;
@@ -444,6 +445,7 @@ static void note_implied_command(struct ctl *ctl)
         if (word.p[i] < 'a' || word.p[i] > 'z')
             return;
 
+    /* The path ends with the default subcommand, so its parent is what the user typed. */
     const char *group = line->path[line->depth - 2]->name;
     ctl_warn(ctl, arena_printf(ctl->arena,
                                "\"%.*s\" is not a command and is read as alertname=%.*s; see "
@@ -511,13 +513,14 @@ static struct command without_extensions(struct arena *arena, const struct comma
 /* Returns amtool's command table with promtool's commands appended. */
 static struct command combined_program(struct arena *arena)
 {
-    size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
+    size_t amtool_count = amtool_program.commands_count,
+           promtool_count = promtool_program.commands_count;
     struct command program = amtool_program,
-                   *all = arena_alloc_array(arena, own + more, sizeof *all);
-    memcpy(all, amtool_program.commands, own * sizeof *all);
-    memcpy(all + own, promtool_program.commands, more * sizeof *all);
+                   *all = arena_alloc_array(arena, amtool_count + promtool_count, sizeof *all);
+    memcpy(all, amtool_program.commands, amtool_count * sizeof *all);
+    memcpy(all + amtool_count, promtool_program.commands, promtool_count * sizeof *all);
     program.commands = all;
-    program.commands_count = own + more;
+    program.commands_count = amtool_count + promtool_count;
     return program;
 }
 

@@ -25,7 +25,7 @@ static struct str request_path(struct ctl *ctl)
 static bool print_events(struct ctl *ctl, const json_t *events)
 {
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 3);
+    ctl_table_init(&table, ctl->arena, /*columns=*/3);
     ctl_table_cell(&table, STR("Time"));
     ctl_table_cell(&table, STR("Replica"));
     ctl_table_cell(&table, STR("Event"));
@@ -42,7 +42,7 @@ static bool print_events(struct ctl *ctl, const json_t *events)
         ctl_table_cell(&table, replica.n ? ctl_one_line(ctl->arena, replica) : STR("-"));
         ctl_table_cell(&table, ctl_one_line(ctl->arena, js_str(event, "text")));
     }
-    ctl_table_write_plain(&table, 2, 0, 2, &ctl->out);
+    ctl_table_write_plain(&table, /*gap=*/2, /*width_min=*/0, /*padded_columns=*/2, &ctl->out);
     return true;
 }
 
@@ -51,7 +51,8 @@ int ctl_alert_history(struct ctl *ctl)
     struct str body;
     if (ctl->flags.within_ns <= 0 || ctl->flags.limit <= 0)
         return ctl_failf(ctl, "--since and --limit must be greater than 0");
-    if (!ctl_api_ok(ctl, "GET", request_path(ctl), STR_EMPTY, "/tocsin/events", "getEvents", &body))
+    if (!ctl_api_ok(ctl, "GET", request_path(ctl), /*body=*/STR_EMPTY, "/tocsin/events",
+                    "getEvents", &body))
         return ctl_fail(ctl);
 
     json_t *response = ctl_json_parse(body, &ctl->err);

@@ -5,6 +5,7 @@
 json_t *ctl_json_parse(struct str text, struct err *err)
 {
     json_t *object = js_parse_object(text, err);
+    /* js_parse_object() also accepts the JSON value null. After an error, object is NULL. */
     if (!json_is_null(object))
         return object;
     err_set(err, ERR_INVALID, "invalid JSON: expected an object");

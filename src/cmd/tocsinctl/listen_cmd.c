@@ -143,7 +143,7 @@ int ctl_listen(struct ctl *ctl)
     bool ok = server && http_server_start(server, &ctl->err);
     if (ok) {
         fprintf(stderr, "%s: listening for notifications on http://%.*s/\n", ctl->name,
-                STR_ARG(http_server_address(server, 0)));
+                STR_ARG(http_server_address(server, /*listener=*/0)));
         struct pollfd ends[] = {
             { .fd = listener.ended[0], .events = POLLIN }, { .fd = STDOUT_FILENO }
         }; /* This entry detects that stdout was closed. */

@@ -94,6 +94,7 @@ static void write_report(struct buf *out, const char *kind, const struct summary
     if (buckets->count == 0)
         return;
 
+    /* The last line, "total", is omitted if it has the same range as "max populated". */
     bool redundant = populated->min == buckets->min && populated->max == buckets->max;
     buf_printf(out, "\n%s histogram series (%zu in total):\n", kind, buckets->count);
     for (size_t i = 0; i < (redundant ? FIGURE_BUCKETS : FIGURES); i++) {
@@ -115,7 +116,8 @@ static void read_values(struct json_reader *reader, struct arena *arena,
         jr_array(reader);
         if (jr_element(reader))
             jr_f64(reader, &seconds);
-        if (jr_element(reader) && jr_str(reader, &text) && !num_parse_f64(text, &value, NULL))
+        if (jr_element(reader) && jr_str(reader, &text) &&
+            !num_parse_f64(text, &value, /*range=*/NULL))
             value = 0;
         while (jr_element(reader))
             jr_skip(reader);
@@ -190,7 +192,8 @@ static void add_bucket(struct analysis *analysis, struct labels labels,
     struct buf key = { 0 };
     size_t n = 0;
 
-    if (le.n == 0 || !str_ends(name, STR("_bucket")) || !num_parse_f64(le, &series->le, NULL))
+    if (le.n == 0 || !str_ends(name, STR("_bucket")) ||
+        !num_parse_f64(le, &series->le, /*range=*/NULL))
         return;
 
     for (size_t i = 0; i < labels.n; i++)
@@ -335,7 +338,7 @@ int promtool_query_analyze(struct ctl *ctl)
     struct analysis analysis = { .ctl = ctl };
     wall_ms end = clock_wall_ms();
 
-    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, NULL,
+    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
                             "required flag(s) '--server' not provided"))
         return ctl_fail(ctl);
     if (!str_eq(ctl->flags.promtool.metric_type, STR("histogram")))

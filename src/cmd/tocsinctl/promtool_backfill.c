@@ -41,18 +41,19 @@ static void write_sample(struct buf *out, struct labels labels, double value, wa
     }
 
     buf_c(out, "} ");
-    num_write_f64(out, value, 'g', -1);
+    num_write_f64(out, value, 'g', /*precision=*/-1);
     buf_printf(out, " %lld.%03d\n", (long long)(t / 1000), (int)(t % 1000));
 }
 
 /* Returns the labels of a result series with the rule's labels and name applied. */
-static struct labels recorded_labels(struct arena *arena, struct labels found,
+static struct labels recorded_labels(struct arena *arena, struct labels result_labels,
                                      const struct rule_spec *rule)
 {
-    struct label *pairs = arena_alloc_array(arena, found.n + rule->labels.n + 1, sizeof *pairs);
+    struct label *pairs =
+        arena_alloc_array(arena, result_labels.n + rule->labels.n + 1, sizeof *pairs);
     size_t n = 0;
-    for (size_t i = 0; i < found.n; i++)
-        pairs[n++] = found.v[i];
+    for (size_t i = 0; i < result_labels.n; i++)
+        pairs[n++] = result_labels.v[i];
     for (size_t i = 0; i < rule->labels.n; i++)
         pairs[n++] = rule->labels.v[i];
     pairs[n++] = (struct label){ STR("__name__"), rule->name };
@@ -118,6 +119,8 @@ static bool evaluate_group(struct backfill *backfill, const struct rule_group_sp
         const struct rule_spec *rule = &group->rules[i];
         if (rule->is_alert)
             continue;
+        /* A second rule with this name could append older samples to the same series, which the
+         * importer rejects. It therefore starts a new block. */
         if ((map_get(&backfill->names, rule->name) && !write_block(backfill)) ||
             !evaluate_rule(backfill->ctl, rule, query, &backfill->text))
             return false;
@@ -209,7 +212,8 @@ static bool read_span(struct backfill *backfill)
 int promtool_create_rule_blocks(struct ctl *ctl)
 {
     struct backfill backfill = { .ctl = ctl };
-    bool ok = ctl_default_server(ctl, &ctl->flags.promtool.server, PROMTOOL_DEFAULT_URL, NULL) &&
+    bool ok = ctl_default_server(ctl, &ctl->flags.promtool.server, PROMTOOL_DEFAULT_URL,
+                                 /*missing=*/NULL) &&
               read_span(&backfill) && load_rules(&backfill) && backfill_range(&backfill);
     for (size_t i = 0; i < backfill.files_count; i++)
         rule_file_deinit(&backfill.files[i]);

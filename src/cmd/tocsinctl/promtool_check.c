@@ -42,6 +42,8 @@ struct promtool_lint promtool_read_lint(struct ctl *ctl, bool for_config)
     struct str rest = ctl->flags.promtool.lint, option;
     while (rest.n && str_split(&rest, ',', &option)) {
         bool all = str_eq(option, STR("all"));
+        /* For `check config`, "none" overrides all other options. For `check rules`, it does
+         * not. */
         if (str_eq(option, STR("none")) && !for_config)
             continue;
         if (str_eq(option, STR("none")))
@@ -147,7 +149,7 @@ static struct config_report inspect_config(struct ctl *ctl, struct str path, int
                                                 ctl->flags.promtool.syntax_only ? NULL : fs_posix(),
                                             .tsdb_path_given = true,
                                             .errors = &errors };
-    struct config *config = ctl_load_config_file(ctl, options, NULL, &report.error);
+    struct config *config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &report.error);
     report.load_errors = arena_str_take(ctl->arena, &errors);
     if (!config)
         return report;
@@ -197,7 +199,7 @@ static void print_config_report(struct ctl *ctl, struct str path,
 
 int promtool_check_config(struct ctl *ctl)
 {
-    struct promtool_lint lint = promtool_read_lint(ctl, true);
+    struct promtool_lint lint = promtool_read_lint(ctl, /*for_config=*/true);
     struct promtool_outcome outcome = { .failed = false };
     int64_t lookback_ms = ctl->flags.promtool.syntax_only ? 0 : lint.lookback_ms;
 
@@ -265,8 +267,9 @@ static int check_server(struct ctl *ctl, const char *path)
     struct str server = STR_EMPTY;
     ctl->flags.timeout_ns = INT64_C(10000000000);
 
-    if (!ctl_default_server(ctl, &server, PROMTOOL_DEFAULT_URL, NULL) ||
-        !ctl_http(ctl, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
+    if (!ctl_default_server(ctl, &server, PROMTOOL_DEFAULT_URL, /*missing=*/NULL) ||
+        !ctl_http(ctl, "GET", server, str_c(path), /*body=*/STR_EMPTY, /*content_type=*/STR_EMPTY,
+                  &response))
         return ctl_fail(ctl);
     if (response.status != 200)
         return ctl_failf(ctl, "check failed: URL=%.*s, status=%d",

@@ -38,9 +38,9 @@ static const struct flag check_sd_flags[] = {
     CTL_FLAG(GO_DURATION, promtool.wait_ns, "timeout", 0, "30s", "How long to collect targets."),
 };
 static const struct command_arg check_sd_args[] = {
-    ARG(config_file, "config-file", false, "File that defines the scrape job.", .required = true,
-        .existing = true),
-    ARG(promtool.job, "job", false, "Its job_name.", .required = true),
+    ARG(config_file, "config-file", /*repeated=*/false, "File that defines the scrape job.",
+        .required = true, .existing = true),
+    ARG(promtool.job, "job", /*repeated=*/false, "Its job_name.", .required = true),
 };
 static const struct flag check_config_flags[] = {
     CTL_FLAG(BOOL, promtool.syntax_only, "syntax-only", 0, "false",
@@ -52,18 +52,18 @@ static const struct flag check_config_flags[] = {
     IGNORE_UNKNOWN,
 };
 static const struct command_arg check_config_args[] = {
-    ARG(files, "config-files", true, "Files in the format of prometheus.yml.", .required = true,
-        .existing = true),
+    ARG(files, "config-files", /*repeated=*/true, "Files in the format of prometheus.yml.",
+        .required = true, .existing = true),
 };
 static const struct command_arg check_web_config_args[] = {
-    ARG(files, "web-config-files", true, "Files for --web.config.file.", .required = true,
-        .existing = true),
+    ARG(files, "web-config-files", /*repeated=*/true, "Files for --web.config.file.",
+        .required = true, .existing = true),
 };
 static const struct flag check_server_flags[] = { HTTP_CONFIG };
 static const struct flag check_rules_flags[] = { LINT("duplicate-rules"), IGNORE_UNKNOWN };
 static const struct command_arg check_rules_args[] = {
-    ARG(files, "rule-files", true, "Files of rule groups. Without one, standard input is checked.",
-        .existing = true),
+    ARG(files, "rule-files", /*repeated=*/true,
+        "Files of rule groups. Without one, standard input is checked.", .existing = true),
 };
 static const struct flag check_metrics_flags[] = {
     CTL_FLAG(BOOL, extended, "extended", 0, "false",
@@ -175,14 +175,14 @@ static const struct flag query_range_flags[] = {
 static const struct flag query_series_flags[] = { MATCH(.required = true), QUERY_SPAN, QUERY_PATH };
 static const struct flag query_labels_flags[] = { MATCH(), QUERY_SPAN, QUERY_PATH };
 static const struct command_arg query_args[] = {
-    ARG(queries, "expr", true,
+    ARG(queries, "expr", /*repeated=*/true,
         "The PromQL expression. The URL of the server may precede it, in place of --url."),
 };
 static const struct command_arg query_series_args[] = {
-    ARG(queries, "server", true, SERVER_ARG),
+    ARG(queries, "server", /*repeated=*/true, SERVER_ARG),
 };
 static const struct command_arg query_labels_args[] = {
-    ARG(queries, "name", true,
+    ARG(queries, "name", /*repeated=*/true,
         "The label name. The URL of the server may precede it, in place of --url."),
 };
 
@@ -234,7 +234,7 @@ static const struct command query_commands[] = {
 /* ---- debug ---- */
 
 static const struct command_arg debug_args[] = {
-    ARG(promtool.server, "server", false, SERVER_ARG),
+    ARG(promtool.server, "server", /*repeated=*/false, SERVER_ARG),
 };
 static const struct command debug_commands[] = {
     {
@@ -276,8 +276,9 @@ static const struct flag push_flags[] = {
     HTTP_CONFIG,
 };
 static const struct command_arg push_args[] = {
-    ARG(promtool.server, "remote-write-url", false, "URL of the receiver, unless --url gives it."),
-    ARG(files, "metric-files", true,
+    ARG(promtool.server, "remote-write-url", /*repeated=*/false,
+        "URL of the receiver, unless --url gives it."),
+    ARG(files, "metric-files", /*repeated=*/true,
         "Files in the text exposition format. Without one, standard input is sent.",
         .existing = true),
 };
@@ -296,7 +297,7 @@ static const struct command push_commands[] = {
 /* ---- promql ---- */
 
 static const struct command_arg format_args[] = {
-    ARG(queries, "query", true, "Expression to reformat.", .required = true),
+    ARG(queries, "query", /*repeated=*/true, "Expression to reformat.", .required = true),
 };
 static const struct flag set_flags[] = {
     CTL_FLAG(ENUM, promtool.match_type, "type", 't', "=",
@@ -304,11 +305,12 @@ static const struct flag set_flags[] = {
              .placeholder = "OPERATOR"),
 };
 static const struct command_arg set_args[] = {
-    ARG(queries, "query name value", true,
+    ARG(queries, "query name value", /*repeated=*/true,
         "The expression, the label name, and the value to match.", .required = true),
 };
 static const struct command_arg delete_args[] = {
-    ARG(queries, "query name", true, "The expression and the label name.", .required = true),
+    ARG(queries, "query name", /*repeated=*/true, "The expression and the label name.",
+        .required = true),
 };
 
 static const struct command matchers_commands[] = {
@@ -363,11 +365,12 @@ static const struct flag test_rules_flags[] = {
     IGNORE_UNKNOWN,
 };
 static const struct command_arg test_rules_args[] = {
-    ARG(test_files, "test-rule-file", true, "YAML file with input series and expected results.",
-        .required = true, .existing = true),
+    ARG(test_files, "test-rule-file", /*repeated=*/true,
+        "YAML file with input series and expected results.", .required = true, .existing = true),
 };
 static const struct command_arg test_promql_args[] = {
-    ARG(test_files, "test-file", true, "Script of load and eval commands.", .required = true),
+    ARG(test_files, "test-file", /*repeated=*/true, "Script of load and eval commands.",
+        .required = true),
 };
 
 static const struct command test_commands[] = {
@@ -403,7 +406,8 @@ static const struct command test_commands[] = {
         CTL_FLAG(STR, promtool.sandbox, "sandbox-dir-root", 0, NULL,                               \
                  "A dump needs no temporary files.", .inactive = true)
 
-static const struct command_arg db_args[] = { ARG(tsdb.args, "db path", true, DB_PATH_HELP) };
+static const struct command_arg db_args[] = { ARG(tsdb.args, "db path", /*repeated=*/true,
+                                                  DB_PATH_HELP) };
 static const struct flag list_flags[] = { HUMAN_READABLE };
 static const struct flag dump_flags[] = {
     DUMP_FLAGS,
@@ -420,7 +424,7 @@ static const struct flag analyze_flags[] = {
              .placeholder = "SELECTOR"),
 };
 static const struct command_arg analyze_args[] = {
-    ARG(tsdb.args, "db path, block id", true,
+    ARG(tsdb.args, "db path, block id", /*repeated=*/true,
         DB_PATH_HELP " A block's ULID may follow; the default is the newest block."),
 };
 
@@ -433,7 +437,8 @@ static const struct flag bench_flags[] = {
              "How many samples to append to each series."),
 };
 static const struct command_arg bench_args[] = {
-    ARG(tsdb.args, "file", true, "Label sets of the series, as one JSON object per line."),
+    ARG(tsdb.args, "file", /*repeated=*/true,
+        "Label sets of the series, as one JSON object per line."),
 };
 static const struct command bench_commands[] = {
     {
@@ -466,15 +471,16 @@ static const struct flag rule_blocks_flags[] = {
     HTTP_CONFIG,
 };
 static const struct command_arg rule_blocks_args[] = {
-    ARG(files, "rule-files", true, "Files of rule groups. Alerting rules in them are skipped.",
-        .required = true, .existing = true),
+    ARG(files, "rule-files", /*repeated=*/true,
+        "Files of rule groups. Alerting rules in them are skipped.", .required = true,
+        .existing = true),
 };
 static const struct flag openmetrics_flags[] = {
     CTL_FLAG(STRS, labels, "label", 0, NULL, "Add this label to every series. Repeatable.",
              .placeholder = "NAME=VALUE"),
 };
 static const struct command_arg openmetrics_args[] = {
-    ARG(tsdb.args, "input file, output directory", true,
+    ARG(tsdb.args, "input file, output directory", /*repeated=*/true,
         "OpenMetrics file in which every sample has a timestamp, then the directory for the "
         "blocks, by default data/."),
 };

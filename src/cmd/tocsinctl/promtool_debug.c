@@ -7,10 +7,10 @@
 
 #include <stdio.h>
 
-#define ARCHIVE     "debug.tar.gz"
-#define GZIP_MAGIC  "\x1f\x8b"
-#define TAR_BLOCK   512
-#define PROFILE_MAX ((size_t)256 << 20)
+#define ARCHIVE           "debug.tar.gz"
+#define GZIP_MAGIC        "\x1f\x8b"
+#define TAR_BLOCK         512
+#define PROFILE_BYTES_MAX ((size_t)256 << 20)
 
 /* Two of the profiles take 30 seconds each. */
 #define TIMEOUT_NS INT64_C(120000000000)
@@ -72,8 +72,8 @@ static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf
 
     buf_printf(&ctl->out, "collecting: %.*s%s\n",
                STR_ARG(ctl_server_url(ctl, ctl->flags.promtool.server)), endpoint->path);
-    if (!ctl_http(ctl, "GET", ctl->flags.promtool.server, str_c(endpoint->path), STR_EMPTY,
-                  STR_EMPTY, &response))
+    if (!ctl_http(ctl, "GET", ctl->flags.promtool.server, str_c(endpoint->path), /*body=*/STR_EMPTY,
+                  /*content_type=*/STR_EMPTY, &response))
         return err_wrap(&ctl->err, "error executing HTTP request");
     if (response.status != 200) {
         promtool_eprintf(ctl, "  WARNING: skipped because the server returned status %d\n",
@@ -83,7 +83,7 @@ static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf
 
     struct str bytes = response.body;
     bool compressed = endpoint->gzipped && str_starts(bytes, STR(GZIP_MAGIC));
-    bool ok = !compressed || gzip_decode(bytes, PROFILE_MAX, &plain, &ctl->err) ||
+    bool ok = !compressed || gzip_decode(bytes, PROFILE_BYTES_MAX, &plain, &ctl->err) ||
               err_wrap(&ctl->err, "error post-processing HTTP response body");
     if (ok)
         add_file(tar, endpoint->file, compressed ? buf_view(&plain) : bytes);
@@ -95,7 +95,7 @@ static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf
 static int write_archive(struct ctl *ctl, int groups)
 {
     struct buf tar = { 0 }, compressed = { 0 };
-    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, NULL,
+    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
                             "required argument 'server' not provided"))
         return ctl_fail(ctl);
 
@@ -106,7 +106,7 @@ static int write_archive(struct ctl *ctl, int groups)
 
     buf_fill(&tar, '\0', (size_t)2 * TAR_BLOCK); /* Two empty blocks end the archive. */
     if (ok) {
-        gzip_encode(buf_view(&tar), -1, &compressed);
+        gzip_encode(buf_view(&tar), /*level=*/-1, &compressed);
         ok = fs_replace_file(fs_posix(), STR(ARCHIVE), buf_view(&compressed), &ctl->err);
     }
     buf_deinit(&tar);

@@ -25,6 +25,7 @@ struct reader {
 
 /* ---- Tokens ---- */
 
+/* Returns the next character, or a newline at the end of the line. */
 static char peek(const struct reader *reader)
 {
     return reader->rest.n ? reader->rest.p[0] : '\n';
@@ -113,7 +114,7 @@ static bool read_name(struct reader *reader, enum name_of of, struct str *out)
 static bool parse_float(struct str text, double *value)
 {
     return str_find_byte(text, 'p') == STR_NPOS && str_find_byte(text, 'P') == STR_NPOS &&
-           num_parse_f64(text, value, NULL);
+           num_parse_f64(text, value, /*range=*/NULL);
 }
 
 /* ---- Families ---- */
@@ -310,6 +311,7 @@ static struct exposition_metric *metric_of(struct reader *reader, struct exposit
     if (compound)
         map_put(&reader->compounds, arena_str(reader->arena, buf_view(&reader->scratch)), metric);
 
+    /* A family joins the result list with its first sample. */
     family->metrics_count++;
     if (family->metrics_count == 1) {
         *reader->end = family;
@@ -351,6 +353,7 @@ static bool read_sample(struct reader *reader)
     struct exposition_family *family = family_of(reader, name);
     struct str bound_label = exposition_bound_label(family),
                suffix = str_from(name, family->name.n);
+    /* A sample fixes the type of its family, so that a later TYPE line is an error. */
     family->has_type = true;
     if (!extract_bound(reader, bound_label, &bound))
         return false;
@@ -400,6 +403,7 @@ bool exposition_parse(struct arena *arena, struct str text, struct exposition_fa
         line_number++;
         if (skip_blanks(&reader) == '\n')
             continue;
+        /* A line that reaches the end of the text lacks its final newline. */
         if (reader.rest.p + reader.rest.n == end)
             ok = err_set(err, ERR_INVALID, "unexpected end of input stream");
         else

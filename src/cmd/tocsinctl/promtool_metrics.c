@@ -154,6 +154,7 @@ static void lint_duplicates(struct problems *problems, const struct exposition_f
     for (const struct exposition_metric *metric = family->metrics; metric; metric = metric->next) {
         struct buf key = { 0 };
         labels_write(&key, metric->labels);
+        /* map_put() returns the previous value, which is non-NULL for a repeated key. */
         if (map_put(&seen, arena_str_take(problems->arena, &key), problems))
             add_problem(problems, family, "has two series with the same labels");
     }
@@ -229,13 +230,13 @@ static void write_cardinality(struct ctl *ctl, const struct exposition_family *f
     mem_sort(rows, n, sizeof *rows, row_cmp);
 
     struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, 3);
+    ctl_table_init(&table, ctl->arena, /*columns=*/3);
     add_row(&table, STR("Metric"), STR("Cardinality"), STR("Percentage"));
     for (size_t i = 0; i < n; i++)
         add_row(&table, rows[i].name, arena_printf(ctl->arena, "%zu", rows[i].series),
                 arena_printf(ctl->arena, "%.2f%%", (double)rows[i].series / (double)total * 100));
     add_row(&table, STR("Total"), arena_printf(ctl->arena, "%zu", total), STR("100%"));
-    ctl_table_write_plain(&table, COLUMN_GAP, 0, table.columns, &ctl->out);
+    ctl_table_write_plain(&table, COLUMN_GAP, /*width_min=*/0, table.columns, &ctl->out);
 }
 
 /* ---- Subcommand ---- */

@@ -70,7 +70,7 @@ static int print_expression(struct ctl *ctl, struct change *change)
 
 int promtool_promql_format(struct ctl *ctl)
 {
-    return print_expression(ctl, NULL);
+    return print_expression(ctl, /*change=*/NULL);
 }
 
 static int change_matchers(struct ctl *ctl, size_t arg_count, bool deletes)
@@ -95,12 +95,12 @@ static int change_matchers(struct ctl *ctl, size_t arg_count, bool deletes)
 
 int promtool_promql_set(struct ctl *ctl)
 {
-    return change_matchers(ctl, 3, false);
+    return change_matchers(ctl, /*arg_count=*/3, /*deletes=*/false);
 }
 
 int promtool_promql_delete(struct ctl *ctl)
 {
-    return change_matchers(ctl, 2, true);
+    return change_matchers(ctl, /*arg_count=*/2, /*deletes=*/true);
 }
 
 /* ---- test promql ---- */

@@ -89,7 +89,8 @@ static void write_series(struct push *push, const struct exposition_family *fami
 }
 
 /* Builds the labels of one series. Labels from the input override those from --label, except that
- * the input's job label is renamed to exported_job. */
+ * the input's job label is renamed to exported_job. `bound` is the value of the le or quantile
+ * label, or NaN for a series without one. */
 static struct labels labels_of(struct push *push, const struct exposition_family *family,
                                const struct exposition_metric *metric, const char *suffix,
                                double bound)
@@ -191,7 +192,7 @@ static bool send_exposition(struct push *push, struct str text, struct err *err)
                       &response);
         if (!ok || (response.status / 100 != 5 && response.status != 429) || retries == RETRIES_MAX)
             break;
-        (void)poll(NULL, 0, (int)backoff_delay_ms(&retry_backoff, retries, NULL));
+        (void)poll(NULL, 0, (int)backoff_delay_ms(&retry_backoff, retries, /*rng=*/NULL));
     }
     buf_deinit(&compressed);
 
@@ -248,7 +249,7 @@ static bool read_receiver(struct ctl *ctl)
         ctl->flags.files = (struct str_list){ files, ctl->flags.files.n + 1 };
         ctl->flags.promtool.server = STR_EMPTY;
     }
-    return ctl_default_server(ctl, &ctl->flags.promtool.server, NULL,
+    return ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
                               "required argument 'remote-write-url' not provided");
 }
 
@@ -286,6 +287,6 @@ int promtool_push_metrics(struct ctl *ctl)
     map_deinit(&push.symbols);
     buf_deinit(&push.message);
     buf_deinit(&push.table);
-    ctl->err = (struct err){ 0 };
+    ctl->err = (struct err){ 0 }; /* push_file() has already printed the errors. */
     return ok ? 0 : 1;
 }

@@ -32,7 +32,7 @@ bool promtool_parse_time(struct str text, wall_ms *ms, struct err *err)
     double seconds;
     struct wire_time t;
     int32_t offset;
-    if (num_parse_f64(text, &seconds, NULL) && fabs(seconds) < UNIX_SECONDS_MAX) {
+    if (num_parse_f64(text, &seconds, /*range=*/NULL) && fabs(seconds) < UNIX_SECONDS_MAX) {
         *ms = (wall_ms)llround(seconds * 1000);
         return true;
     }
@@ -77,7 +77,7 @@ static bool read_arguments(struct ctl *ctl, const char *operand, struct promtool
             query->server = args.v[0];
             args = (struct str_list){ args.v + 1, args.n - 1 };
         }
-        if (!ctl_default_server(ctl, &query->server, NULL,
+        if (!ctl_default_server(ctl, &query->server, /*fallback=*/NULL,
                                 "required argument 'server' not provided"))
             return false;
     }
@@ -102,7 +102,7 @@ static bool wants_json(const struct ctl *ctl)
 
 static void write_seconds(struct buf *out, int64_t ms)
 {
-    num_write_f64(out, (double)ms / 1000, 'f', -1);
+    num_write_f64(out, (double)ms / 1000, 'f', /*precision=*/-1);
 }
 
 static void encode_point(struct buf *out, const struct promql_series *series, size_t i,
@@ -168,8 +168,8 @@ static void encode_result(struct buf *out, const struct promql_result *result)
         const struct promql_series *series = &result->series[i];
         buf_c(out, i ? ",{\"metric\":" : "{\"metric\":");
         encode_labels(out, series->labels);
-        encode_points(out, series, false, vector);
-        encode_points(out, series, true, vector);
+        encode_points(out, series, /*histogram=*/false, vector);
+        encode_points(out, series, /*histogram=*/true, vector);
         buf_byte(out, '}');
     }
     buf_byte(out, ']');
@@ -243,7 +243,7 @@ static void form_add(struct buf *form, const char *name, struct str value)
 static void form_add_time(struct buf *form, const char *name, wall_ms t)
 {
     form_add(form, name, STR_EMPTY);
-    num_write_f64(form, (double)t / 1000, 'f', 3);
+    num_write_f64(form, (double)t / 1000, 'f', /*precision=*/3);
 }
 
 /* Parses the envelope of an API response. Fails with the server's error unless the status is
@@ -273,9 +273,10 @@ static bool parse_response(struct ctl *ctl, struct str body, struct promtool_res
     if (str_starts(data, STR("["))) {
         result->result = data;
     } else {
-        const struct str type = ctl_json_member_text(ctl->arena, data, "resultType", STR_EMPTY);
+        const struct str type =
+            ctl_json_member_text(ctl->arena, data, "resultType", /*fallback=*/STR_EMPTY);
         result->result_type = str_trim_set(type, STR("\""));
-        result->result = ctl_json_member_text(ctl->arena, data, "result", STR_EMPTY);
+        result->result = ctl_json_member_text(ctl->arena, data, "result", /*fallback=*/STR_EMPTY);
     }
     return str_eq(status, STR("success")) ||
            err_set(&ctl->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
@@ -310,9 +311,10 @@ static bool api_request(struct ctl *ctl, struct str server, const char *method, 
         return false;
     if ((!post || response.status == 403 || response.status == 405 || response.status == 501) &&
         !ctl_http(ctl, "GET", server, arena_concat(ctl->arena, with_form, ARRAY_LEN(with_form)),
-                  STR_EMPTY, STR_EMPTY, &response))
+                  /*body=*/STR_EMPTY, /*content_type=*/STR_EMPTY, &response))
         return false;
 
+    /* With status 400 or 422, the body is an API response that describes the error. */
     if (response.status / 100 == 2 || response.status == 400 || response.status == 422)
         return parse_response(ctl, response.body, result);
     return err_set(&ctl->err, ERR_UNAVAILABLE, "%s %d%s%.*s%s", status_prefix(response.status),
@@ -429,7 +431,7 @@ static bool list_series(struct ctl *ctl, const struct promtool_query *query,
         struct series *series;
         if (!promql_parse_selector(ctl->arena, ctl->flags.matchers.v[i], &matchers, &ctl->err))
             return false;
-        ok = querier_select(querier, &matchers, NULL, &set, &ctl->err);
+        ok = querier_select(querier, &matchers, /*hints=*/NULL, &set, &ctl->err);
         while (ok) {
             ok = series_set_next(set, &series, &ctl->err);
             if (!ok || !series)
@@ -445,7 +447,8 @@ static bool list_values(struct ctl *ctl, const struct promtool_query *query,
                         struct querier *querier, struct json_writer *writer)
 {
     struct strs values = { 0 };
-    bool ok = querier_label_values(querier, query->expr, NULL, 0, &values, &ctl->err);
+    bool ok = querier_label_values(querier, query->expr, /*matchers=*/NULL, /*limit=*/0, &values,
+                                   &ctl->err);
     for (size_t i = 0; ok && i < values.n; i++)
         jw_str(writer, values.v[i]);
     return ok;
@@ -485,6 +488,7 @@ static int run_list_query(struct ctl *ctl, struct promtool_query query, const ch
     struct promtool_result result;
     struct buf form = { 0 };
 
+    /* Without --start and --end, the range is practically unbounded. */
     query.start = INT64_MIN / 2;
     query.end = INT64_MAX / 2;
     if (!promtool_flag_time(ctl, ctl->flags.query.start, "start", &query.start) ||
@@ -506,7 +510,7 @@ static int run_list_query(struct ctl *ctl, struct promtool_query query, const ch
 int ctl_query_series(struct ctl *ctl)
 {
     struct promtool_query query = { 0 };
-    if (!read_arguments(ctl, NULL, &query))
+    if (!read_arguments(ctl, /*operand=*/NULL, &query))
         return ctl_fail(ctl);
     return run_list_query(ctl, query, "POST", STR("/api/v1/series"), list_series);
 }

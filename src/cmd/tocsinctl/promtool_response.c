@@ -17,7 +17,7 @@ static double read_value(struct json_reader *reader)
 {
     struct str text;
     double value = 0;
-    if (jr_str(reader, &text) && !num_parse_f64(text, &value, NULL))
+    if (jr_str(reader, &text) && !num_parse_f64(text, &value, /*range=*/NULL))
         jr_fail(reader, "expected a number");
     return value;
 }
@@ -117,11 +117,11 @@ static void write_bucket(struct buf *out, struct json_reader *reader)
     end_array(reader);
 
     buf_byte(out, rule == LOWER_CLOSED || rule == BOTH_CLOSED ? '[' : '(');
-    num_write_f64(out, values[LOWER], 'g', -1);
+    num_write_f64(out, values[LOWER], 'g', /*precision=*/-1);
     buf_byte(out, ',');
-    num_write_f64(out, values[UPPER], 'g', -1);
+    num_write_f64(out, values[UPPER], 'g', /*precision=*/-1);
     buf_c(out, rule == UPPER_CLOSED || rule == BOTH_CLOSED ? "]:" : "):");
-    num_write_f64(out, values[COUNT], 'f', -1);
+    num_write_f64(out, values[COUNT], 'f', /*precision=*/-1);
 }
 
 static void write_histogram(struct buf *out, struct json_reader *reader)
@@ -148,9 +148,9 @@ static void write_histogram(struct buf *out, struct json_reader *reader)
     }
 
     buf_c(out, "Count: ");
-    num_write_f64(out, count, 'f', 6);
+    num_write_f64(out, count, 'f', /*precision=*/6);
     buf_c(out, ", Sum: ");
-    num_write_f64(out, sum, 'f', 6);
+    num_write_f64(out, sum, 'f', /*precision=*/6);
     buf_c(out, ", Buckets: [");
     buf_str(out, buf_view(&buckets));
     buf_byte(out, ']');
@@ -163,10 +163,10 @@ static void write_point(struct buf *out, struct json_reader *reader)
     if (jr_peek(reader) == JR_OBJECT)
         write_histogram(out, reader);
     else
-        num_write_f64(out, read_value(reader), 'f', -1);
+        num_write_f64(out, read_value(reader), 'f', /*precision=*/-1);
     end_array(reader);
     buf_c(out, " @[");
-    num_write_f64(out, (double)t / 1000, 'f', -1);
+    num_write_f64(out, (double)t / 1000, 'f', /*precision=*/-1);
     buf_byte(out, ']');
 }
 
@@ -269,7 +269,7 @@ static void rewrite(struct json_writer *writer, struct json_reader *reader, bool
         jw_object_end(writer);
     } else if (type == JR_STRING && texts_are_numbers) {
         struct buf number = { 0 };
-        num_write_f64(&number, read_value(reader), 'f', -1);
+        num_write_f64(&number, read_value(reader), 'f', /*precision=*/-1);
         jw_str(writer, buf_view(&number));
         buf_deinit(&number);
     } else if (type == JR_STRING && jr_str(reader, &text)) {

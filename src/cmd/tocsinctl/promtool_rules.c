@@ -44,8 +44,8 @@ static void write_duplicates(struct buf *out, const struct named_rule *rules, si
 }
 
 /* Prints the number of rules in a valid file, or its duplicate rules if there are any and
- * `duplicates` is true. */
-static void lint(struct ctl *ctl, struct rule_file *file, bool duplicates,
+ * report_duplicates is true. */
+static void lint(struct ctl *ctl, struct rule_file *file, bool report_duplicates,
                  struct promtool_outcome *outcome)
 {
     size_t total = 0, n = 0;
@@ -54,12 +54,13 @@ static void lint(struct ctl *ctl, struct rule_file *file, bool duplicates,
 
     struct named_rule *rules = arena_alloc_array(&file->arena, total, sizeof *rules);
     for (size_t i = 0; i < file->groups_count; i++) {
-        struct rule_group_spec group = rule_file_spec(file, i, STR_EMPTY, 0, &file->arena);
+        struct rule_group_spec group =
+            rule_file_spec(file, i, STR_EMPTY, /*interval_default_ms=*/0, &file->arena);
         for (size_t k = 0; k < group.rules_count; k++)
             rules[n++] = (struct named_rule){ group.rules[k].name, group.rules[k].labels };
     }
 
-    size_t duplicate_count = duplicates ? find_duplicates(rules, n) : 0;
+    size_t duplicate_count = report_duplicates ? find_duplicates(rules, n) : 0;
     if (duplicate_count == 0) {
         buf_printf(&ctl->out, "  SUCCESS: %zu rules found\n", total);
         return;
@@ -73,7 +74,7 @@ static void lint(struct ctl *ctl, struct rule_file *file, bool duplicates,
 }
 
 /* Checks the contents of one rule file. `prefix` precedes each error message. */
-static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool duplicates,
+static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool report_duplicates,
                        struct promtool_outcome *outcome)
 {
     const struct rule_file_options options = { .features = ctl->promql_features,
@@ -85,7 +86,7 @@ static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool
     if (file.doc.has_more_documents)
         log_warn(RULE_FILE_MULTIPLE_DOCUMENTS);
     if (ok) {
-        lint(ctl, &file, duplicates, outcome);
+        lint(ctl, &file, report_duplicates, outcome);
         buf_byte(&ctl->out, '\n');
     } else {
         promtool_eprintf(ctl, "  FAILED:\n");
@@ -98,7 +99,7 @@ static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool
     rule_file_deinit(&file);
 }
 
-void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool duplicates,
+void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool report_duplicates,
                                struct promtool_outcome *outcome)
 {
     for (size_t i = 0; i < files.n; i++) {
@@ -107,7 +108,7 @@ void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool dupl
         buf_printf(&ctl->out, "Checking %.*s\n", STR_ARG(files.v[i]));
         if (ctl_read_file(ctl, files.v[i], &text, &err)) {
             check_text(ctl, text, arena_printf(ctl->arena, "%.*s: ", STR_ARG(files.v[i])),
-                       duplicates, outcome);
+                       report_duplicates, outcome);
         } else {
             promtool_eprintf(ctl, "  FAILED:\n%.*s: %s\n", STR_ARG(files.v[i]), err.text);
             outcome->failed = true;
@@ -126,9 +127,9 @@ int promtool_exit_code(const struct ctl *ctl, const struct promtool_outcome *out
 int promtool_check_rules(struct ctl *ctl)
 {
     struct promtool_outcome outcome = { .failed = false };
-    bool duplicates = promtool_read_lint(ctl, false).duplicates;
+    bool report_duplicates = promtool_read_lint(ctl, /*for_config=*/false).duplicates;
     if (ctl->flags.files.n) {
-        promtool_check_rule_files(ctl, ctl->flags.files, duplicates, &outcome);
+        promtool_check_rule_files(ctl, ctl->flags.files, report_duplicates, &outcome);
         return promtool_exit_code(ctl, &outcome);
     }
 
@@ -136,6 +137,6 @@ int promtool_check_rules(struct ctl *ctl)
     buf_c(&ctl->out, "Checking standard input\n");
     if (!ctl_read_file(ctl, STR("-"), &text, &ctl->err))
         return ctl_fail(ctl);
-    check_text(ctl, text, STR_EMPTY, duplicates, &outcome);
+    check_text(ctl, text, STR_EMPTY, report_duplicates, &outcome);
     return promtool_exit_code(ctl, &outcome);
 }

@@ -24,9 +24,8 @@ struct promtool_outcome {
  * otherwise. */
 int promtool_exit_code(const struct ctl *ctl, const struct promtool_outcome *outcome);
 
-/* Checks each rule file, prints the result and updates *outcome. `duplicates` enables the search
- * for duplicate rules. */
-void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool duplicates,
+/* Checks each rule file, prints the result and updates *outcome. */
+void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool report_duplicates,
                                struct promtool_outcome *outcome);
 
 /* ---- Targets (promtool_targets.c) ---- */

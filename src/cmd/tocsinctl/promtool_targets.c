@@ -137,7 +137,7 @@ bool promtool_check_alertmanagers(struct ctl *ctl, const struct alertmanager_con
 struct search {
     struct loop *loop;
     const struct target_set *found;
-    bool settled; /* The job has only static targets, so no update will follow. */
+    bool static_only; /* The job has only static targets, so no update will follow. */
 };
 
 /* Keeps the latest target set, and stops discovery early if it is final. */
@@ -147,7 +147,7 @@ static void on_update(void *arg, struct str consumer, const struct target_set *s
     (void)consumer;
     target_set_release(search->found);
     search->found = set;
-    if (search->settled && set->groups_count)
+    if (search->static_only && set->groups_count)
         loop_stop(search->loop);
 }
 
@@ -168,7 +168,8 @@ static bool only_statics(const struct discovery_configs *configs)
  * release, or NULL if there was no update. */
 static const struct target_set *find_targets(struct ctl *ctl, const struct scrape_config *job)
 {
-    struct search search = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
+    struct search search = { .loop = loop_new("ctl"),
+                             .static_only = only_statics(&job->discovery) };
     const struct discovery_options options = { .loop = search.loop,
                                                .fs = fs_posix(),
                                                .user_agent = STR("Prometheus/3.14.0"),
@@ -191,6 +192,8 @@ static const struct target_set *find_targets(struct ctl *ctl, const struct scrap
     return search.found;
 }
 
+/* Appends an indented JSON member. The JSON writer only quotes the strings, so its automatic commas
+ * are suppressed. */
 static void write_labels(struct buf *out, const char *key, struct labels labels)
 {
     struct json_writer writer;
@@ -246,7 +249,7 @@ int promtool_check_sd(struct ctl *ctl)
     const struct config_options options = { .path = ctl->flags.config_file,
                                             .fs = fs_posix(),
                                             .tsdb_path_given = true };
-    struct config *config = ctl_load_config_file(ctl, options, NULL, &err);
+    struct config *config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &err);
     int code = 1;
 
     if (!config) {

@@ -97,6 +97,7 @@ int ctl_receiver_test(struct ctl *ctl)
     }
     json_decref(report);
 
+    /* For JSON output, the text above served only to count the failures. */
     if (str_eq(ctl->flags.output, STR("json"))) {
         buf_reset(&ctl->out);
         buf_str(&ctl->out, body);

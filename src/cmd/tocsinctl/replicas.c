@@ -133,7 +133,7 @@ static bool fetch_from_all(struct view *view, struct str path, const char *path_
     ctl_client_limit_deadline(ctl, RESPONSE_TIMEOUT_MS);
     for (size_t i = 0; i < view->replicas_count; i++) {
         view->urls[i] = ctl_use_server(ctl, i);
-        requests[i] = ctl_api_begin(ctl, "GET", path, STR_EMPTY);
+        requests[i] = ctl_api_begin(ctl, "GET", path, /*body=*/STR_EMPTY);
     }
 
     for (size_t i = 0; i < view->replicas_count; i++) {
@@ -165,7 +165,7 @@ bool ctl_replicas_get(struct ctl *ctl, struct str path, const char *path_pattern
         return false;
     size_t n = ctl_servers_count(ctl);
     if (n == 1)
-        return ctl_api_ok(ctl, "GET", path, STR_EMPTY, path_pattern, operation, body);
+        return ctl_api_ok(ctl, "GET", path, /*body=*/STR_EMPTY, path_pattern, operation, body);
 
     struct view view = { .ctl = ctl, .key_name = key, .replicas_count = n };
     view.urls = arena_alloc_array(ctl->arena, n, sizeof *view.urls);

@@ -142,6 +142,7 @@ static bool add_input(struct test *test, struct str text, struct map *by_labels,
 {
     struct script_line line;
     struct buf key = { 0 };
+    /* Samples after the last check are never needed, so they are not expanded. */
     if (!script_line_parse_first(test->arena, text,
                                  (size_t)(last_check_ms(test->spec) / test->spec->interval_ms) + 1,
                                  &line, err))
@@ -167,7 +168,7 @@ static bool read_inputs(struct test *test)
     struct buf script = { 0 };
     struct map by_labels = { 0 };
     struct err err = { 0 };
-    size_t lines = 0, number = 1;
+    size_t lines = 0, line_number = 1;
     bool ok = true;
 
     for (size_t i = 0; i < test->spec->series_count; i++) {
@@ -187,15 +188,15 @@ static bool read_inputs(struct test *test)
         line = str_trim(line);
         if (line.n == 0 || line.p[0] == '#')
             break;
-        number++;
+        line_number++;
         ok = add_input(test, line, &by_labels, &err);
     }
 
     /* Replace the line number in "1:48: parse error: ...". */
     if (!ok && str_starts(err_text(&err), STR("1:")))
-        add_failure(test->failures, "%zu%s", number, err.text + 1);
+        add_failure(test->failures, "%zu%s", line_number, err.text + 1);
     else if (!ok)
-        add_failure(test->failures, "%zu: %s", number, err.text);
+        add_failure(test->failures, "%zu: %s", line_number, err.text);
 
     map_deinit(&by_labels);
     buf_deinit(&script);
@@ -206,7 +207,7 @@ static bool read_inputs(struct test *test)
 static bool store_until(struct test *test, int64_t time_ms, struct err *err)
 {
     struct appender *appender;
-    if (!storage_appender(test->storage, NULL, &appender, err))
+    if (!storage_appender(test->storage, /*options=*/NULL, &appender, err))
         return false;
 
     for (size_t i = 0; i < test->inputs_count; i++) {
@@ -299,6 +300,8 @@ struct evaluation {
     bool *had_result; /* Points to the entry of the next rule. */
 };
 
+/* Called for each rule of a group, in order. Marks a firing rule as covered, and adds a failure if
+ * the evaluation of the rule failed. */
 static void record_rule_result(void *arg, const struct rule_view *rule)
 {
     struct evaluation *evaluation = arg;
@@ -382,18 +385,19 @@ static struct labels labels_of(struct arena *arena, const struct str_map *m, str
 {
     struct label *pairs = arena_alloc_array(arena, m->n + 1, sizeof *pairs);
     size_t n = 0;
-    bool named = alertname.n == 0;
+    bool name_is_placed = alertname.n == 0;
 
     for (size_t i = 0; i < m->n; i++) {
-        int order = named ? 1 : str_cmp(m->v[i].key, STR("alertname"));
-        if (!named && order >= 0) {
+        /* Insert alertname at its sorted position. It replaces an entry with the same key. */
+        int order = name_is_placed ? 1 : str_cmp(m->v[i].key, STR("alertname"));
+        if (!name_is_placed && order >= 0) {
             pairs[n++] = (struct label){ STR("alertname"), alertname };
-            named = true;
+            name_is_placed = true;
         }
         if (order != 0)
             pairs[n++] = (struct label){ m->v[i].key, m->v[i].value };
     }
-    if (!named)
+    if (!name_is_placed)
         pairs[n++] = (struct label){ STR("alertname"), alertname };
     return (struct labels){ pairs, n };
 }
@@ -469,7 +473,7 @@ static void check_alerts(struct test *test, const struct test_alerts *check)
         rule_group_read(test->groups[i].group, &reader);
     for (size_t i = 0; i < check->expected_count; i++)
         add_alert(&want, labels_of(test->arena, &check->expected[i].labels, check->alertname),
-                  labels_of(test->arena, &check->expected[i].annotations, STR_EMPTY));
+                  labels_of(test->arena, &check->expected[i].annotations, /*alertname=*/STR_EMPTY));
 
     mem_sort(want.v, want.n, sizeof *want.v, alert_cmp);
     mem_sort(got.v, got.n, sizeof *got.v, alert_cmp);
@@ -605,7 +609,7 @@ static void write_samples(struct buf *out, const struct compared_sample *samples
         if (samples[i].histogram.n)
             buf_str(out, samples[i].histogram);
         else
-            num_write_f64(out, samples[i].v, 'E', -1);
+            num_write_f64(out, samples[i].v, 'E', /*precision=*/-1);
     }
 }
 
@@ -728,7 +732,8 @@ static void mark_recorded_rules(struct test *test)
 
     if (!storage_querier(test->storage, test->arena, INT64_MIN, INT64_MAX, &querier, &err))
         return;
-    if (querier_label_values(querier, STR("__name__"), NULL, 0, &names, &err))
+    if (querier_label_values(querier, STR("__name__"), /*matchers=*/NULL, /*limit=*/0, &names,
+                             &err))
         for (size_t i = 0; i < test->groups_count; i++) {
             recorded.had_result = test->groups[i].had_result;
             rule_group_read(test->groups[i].group, &reader);
@@ -768,7 +773,7 @@ static void dump_series(struct buf *out, const struct promql_series *series)
     labels_write_prometheus(out, series->labels);
     buf_c(out, " =>\n");
     for (size_t i = 0; i < series->n; i++) {
-        num_write_f64(out, series->v[i], 'f', -1);
+        num_write_f64(out, series->v[i], 'f', /*precision=*/-1);
         buf_printf(out, " @[%lld]\n", (long long)series->t[i]);
     }
     for (size_t i = 0; i < series->hn; i++) {
@@ -832,12 +837,12 @@ static void test_one(struct ctl *ctl, const struct test_file *file, size_t numbe
                          .arena = &arena,
                          .failures = failures,
                          .storage = memory_storage_new() };
-    test.env =
-        (struct rule_env){ .storage = test.storage,
-                           .external_url = spec->external_url,
-                           .external_labels = labels_of(&arena, &spec->external_labels, STR_EMPTY),
-                           .query = { .subquery_step_ms = file->interval_ms,
-                                      .features = ctl->promql_features } };
+    test.env = (struct rule_env){
+        .storage = test.storage,
+        .external_url = spec->external_url,
+        .external_labels = labels_of(&arena, &spec->external_labels, /*alertname=*/STR_EMPTY),
+        .query = { .subquery_step_ms = file->interval_ms, .features = ctl->promql_features }
+    };
 
     size_t before = failures->n;
     if (ctl->flags.promtool.debug)
@@ -870,7 +875,7 @@ static bool read_test_file(struct ctl *ctl, struct str path, struct yaml_doc *do
 }
 
 /* Runs the selected tests of one file and prints the results. Returns whether all passed. */
-static bool test_file(struct ctl *ctl, struct str path, const struct regex *wanted,
+static bool test_file(struct ctl *ctl, struct str path, const struct regex *name_filter,
                       struct junit *junit)
 {
     struct yaml_doc doc = { 0 };
@@ -885,7 +890,7 @@ static bool test_file(struct ctl *ctl, struct str path, const struct regex *want
         add_failure(&failures, "%s", err.text);
     } else {
         for (size_t i = 0; i < file.tests_count; i++)
-            if (regex_match(wanted, file.tests[i].name))
+            if (regex_match(name_filter, file.tests[i].name))
                 test_one(ctl, &file, i, &rules, &failures, junit);
 
         /* Each test reports invalid rules, but there may have been no test to run. */
@@ -915,12 +920,12 @@ static bool test_file(struct ctl *ctl, struct str path, const struct regex *want
 
 /* Compiles the --run expressions into one unanchored alternation. Without --run, it matches every
  * name. */
-static struct regex *compile_wanted(struct ctl *ctl)
+static struct regex *compile_name_filter(struct ctl *ctl)
 {
     struct buf text = { 0 };
     for (size_t i = 0; i < ctl->flags.promtool.run.n; i++)
         buf_printf(&text, "%s%.*s", i ? "|" : "", STR_ARG(ctl->flags.promtool.run.v[i]));
-    struct regex *any = regex_compile(buf_view(&text), 0, &ctl->err);
+    struct regex *any = regex_compile(buf_view(&text), /*flags=*/0, &ctl->err);
     buf_deinit(&text);
     return any;
 }
@@ -928,14 +933,14 @@ static struct regex *compile_wanted(struct ctl *ctl)
 int promtool_test_rules(struct ctl *ctl)
 {
     struct junit junit = { 0 };
-    struct regex *wanted = compile_wanted(ctl);
+    struct regex *name_filter = compile_name_filter(ctl);
     bool ok = true;
-    if (!wanted)
+    if (!name_filter)
         return ctl_fail(ctl);
 
     for (size_t i = 0; i < ctl->flags.test_files.n; i++)
-        ok &= test_file(ctl, ctl->flags.test_files.v[i], wanted, &junit);
-    regex_release(wanted);
+        ok &= test_file(ctl, ctl->flags.test_files.v[i], name_filter, &junit);
+    regex_release(name_filter);
 
     struct str xml = junit_finish(&junit, ctl->arena);
     if (ctl->flags.promtool.junit.n &&

@@ -36,7 +36,7 @@ static bool get_matching_alerts(struct ctl *ctl, const struct matchers *matchers
     alerts_matchers_query(matchers, &query);
     buf_c(&query, "&inhibited=true&silenced=true&unprocessed=true");
     struct str path = arena_str_take(ctl->arena, &query);
-    return ctl_api_ok(ctl, "GET", path, STR_EMPTY, "/alerts", "getAlerts", body);
+    return ctl_api_ok(ctl, "GET", path, /*body=*/STR_EMPTY, "/alerts", "getAlerts", body);
 }
 
 void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers,
@@ -120,6 +120,7 @@ static bool create_silence(struct ctl *ctl, const struct new_silence *silence)
         labels_write_json(&writer, silence->annotations);
     }
     jw_kv(&writer, STR("comment"), silence->comment);
+    /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
     jw_kv(&writer, STR("createdBy"),
           ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena));
     ctl_write_time(&writer, STR("endsAt"), &silence->end);
@@ -143,7 +144,7 @@ int ctl_silence_add(struct ctl *ctl)
     struct new_silence silence = { .comment = ctl->flags.comment, .start = { .t = clock_wall() } };
     silence.end = silence.start;
     bool ok = build_matchers(ctl, &silence.matchers) &&
-              ctl_silence_read_span(ctl, &silence.start, &silence.end, true);
+              ctl_silence_read_span(ctl, &silence.start, &silence.end, /*duration_given=*/true);
     if (ok && wire_time_cmp(silence.start.t, silence.end.t) > 0)
         ok = err_set(&ctl->err, ERR_INVALID, "silence cannot start after it ends");
 
@@ -188,6 +189,7 @@ static bool post_ack(struct ctl *ctl, const struct shown_alert *alerts, size_t c
     struct json_writer writer;
     json_writer_init(&writer, &body);
     jw_object(&writer);
+    /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
     jw_kv(&writer, STR("createdBy"),
           ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena));
     jw_kv(&writer, STR("comment"), ctl->flags.comment.n ? ctl->flags.comment : STR_EMPTY);

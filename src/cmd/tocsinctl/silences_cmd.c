@@ -124,7 +124,7 @@ static void print_table(struct ctl *ctl, const struct shown_silence *silences, s
 {
     static const struct {
         const char *text;
-        enum width from;
+        enum width from; /* The narrowest layout that has this column. */
     } headings[] = { { "ID", WIDTH_TIGHT },
                      { "Matchers", WIDTH_TIGHT },
                      { "Starts At", WIDTH_EXTENDED },
@@ -154,7 +154,8 @@ static void print_table(struct ctl *ctl, const struct shown_silence *silences, s
         ctl_table_cell(&table, silences[i].comment);
     }
 
-    if (!ctl_terminal_columns(ctl) || ctl_table_fit(&table, 1, ctl_terminal_columns(ctl)) ||
+    if (!ctl_terminal_columns(ctl) ||
+        ctl_table_fit(&table, /*fixed_columns=*/1, ctl_terminal_columns(ctl)) ||
         width == WIDTH_TIGHT)
         ctl_table_write(&table, &ctl->out);
     else
@@ -295,7 +296,7 @@ int ctl_silence_expire(struct ctl *ctl)
     if (ctl->flags.ids.n == 0)
         return ctl_failf(ctl, "no silence IDs specified");
     for (size_t i = 0; i < ctl->flags.ids.n; i++)
-        if (!ctl_api_ok(ctl, "DELETE", silence_path(ctl, ctl->flags.ids.v[i]), STR_EMPTY,
+        if (!ctl_api_ok(ctl, "DELETE", silence_path(ctl, ctl->flags.ids.v[i]), /*body=*/STR_EMPTY,
                         "/silence/{silenceID}", "deleteSilence", &response))
             return ctl_fail(ctl);
     return 0;
@@ -322,7 +323,7 @@ static struct str silence_json(struct ctl *ctl, const struct shown_silence *sile
     }
 
     const struct str annotations =
-        ctl_json_member_text(ctl->arena, silence->raw, "annotations", STR_EMPTY);
+        ctl_json_member_text(ctl->arena, silence->raw, "annotations", /*fallback=*/STR_EMPTY);
     if (annotations.n) {
         jw_key(&writer, STR("annotations"));
         jw_raw(&writer, annotations);
@@ -340,7 +341,7 @@ static struct str silence_json(struct ctl *ctl, const struct shown_silence *sile
 static bool get_silence(struct ctl *ctl, struct str id, struct shown_silence *silence)
 {
     struct str body;
-    return ctl_api_ok(ctl, "GET", silence_path(ctl, id), STR_EMPTY, "/silence/{silenceID}",
+    return ctl_api_ok(ctl, "GET", silence_path(ctl, id), /*body=*/STR_EMPTY, "/silence/{silenceID}",
                       "getSilence", &body) &&
            read_silence(ctl, str_trim(body), silence);
 }
@@ -370,7 +371,7 @@ static bool update_one(struct ctl *ctl, struct str id, struct shown_silence *sil
         *silence = stored;
     else
         silence->raw = silence_json(ctl, silence, FORM_SHOWN);
-    ctl->err = (struct err){ 0 };
+    ctl->err = (struct err){ 0 }; /* The update succeeded even if reading it back failed. */
 
     ctl_silence_report_muted(ctl, &silence->matchers, &silence->starts_at);
     return true;
@@ -459,7 +460,7 @@ static void import_finish(struct silence_import *import, struct import_worker *w
               read_new_id(ctl, request->response.body, &id, &err);
 
     if (!ok && err.code == ERR_NOT_FOUND && !worker->sent_without_id) {
-        import_send(import, worker, false);
+        import_send(import, worker, /*keep_id=*/false);
         return;
     }
 
@@ -487,7 +488,7 @@ static void import_wait(struct silence_import *import, bool all)
 static void import_one(struct silence_import *import, struct str raw)
 {
     if (import->busy == import->workers_count)
-        import_wait(import, false);
+        import_wait(import, /*all=*/false);
     struct import_worker *worker = import->workers;
     while (worker->request)
         worker++;
@@ -527,7 +528,7 @@ int ctl_silence_import(struct ctl *ctl)
         import_one(&import, raw);
         ctl_progress(ctl, "importing silences", (double)reader.at / (double)text.n);
     }
-    import_wait(&import, true);
+    import_wait(&import, /*all=*/true);
 
     if (!jr_finish(&reader, &reason))
         return ctl_failf(ctl, NOT_JSON "%s", reason.text);

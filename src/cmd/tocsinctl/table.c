@@ -48,7 +48,8 @@ struct blocks {
     size_t open_count, open_capacity;
 };
 
-/* Returns the width of the block at a position in the current line, and begins one if necessary. */
+/* Returns the width of the block at a position in the current line, and begins one if necessary.
+ * *begun counts the blocks of this traversal. Only the first traversal has to add their widths. */
 static size_t *block_width(struct blocks *blocks, size_t position, size_t *begun)
 {
     if (position == blocks->open_count) {
@@ -101,7 +102,7 @@ void ctl_table_write(const struct ctl_table *table, struct buf *out)
     }
 
     struct blocks blocks = { 0 };
-    traverse(buf_view(&text), &blocks, NULL);
+    traverse(buf_view(&text), &blocks, /*out=*/NULL);
     traverse(buf_view(&text), &blocks, out);
 
     mem_free(blocks.widths);

@@ -63,7 +63,7 @@ static bool scrape(struct bench *bench, struct storage *storage, int64_t t, doub
 {
     for (size_t from = 0; from < bench->series_count; from += BATCH_SAMPLES) {
         struct appender *appender;
-        if (!storage_appender(storage, NULL, &appender, err))
+        if (!storage_appender(storage, /*options=*/NULL, &appender, err))
             return false;
         for (size_t i = from; i < bench->series_count && i < from + BATCH_SAMPLES; i++) {
             if (append_sample(appender, &bench->refs[i], &bench->series[i], t, value + (double)i) !=
@@ -116,7 +116,7 @@ int ctl_tsdb_bench_write(struct ctl *ctl)
             return ctl_fail(ctl);
         }
         if (tsdb_wants_maintenance(db))
-            tsdb_maintain(db, now, NULL);
+            tsdb_maintain(db, now, /*stop=*/NULL);
     }
 
     double elapsed_s = stopwatch_seconds(watch);
@@ -129,5 +129,5 @@ int ctl_tsdb_bench_write(struct ctl *ctl)
     watch = stopwatch_start();
     tsdb_close(db);
     print_stage(&ctl->out, "stopStorage", stopwatch_seconds(watch));
-    return tsdb_cmd_flush(ctl, true) ? 0 : ctl_fail(ctl);
+    return tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }

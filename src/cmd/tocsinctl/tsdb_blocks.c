@@ -39,7 +39,7 @@ static void write_time(struct buf *out, int64_t ms, bool human)
         return;
     }
 
-    civil_from_unix(ms / 1000, 0, 0, &date);
+    civil_from_unix(ms / 1000, /*ns=*/0, /*offset_s=*/0, &date);
     buf_printf(out, "%04lld-%02d-%02d %02d:%02d:%02d +0000 UTC", (long long)date.year, date.month,
                date.day, date.hour, date.minute, date.second);
 }
@@ -84,8 +84,8 @@ int ctl_tsdb_list(struct ctl *ctl)
     size_t n;
     if (!tsdb_list_blocks(fs_posix(), tsdb_cmd_dir(ctl, 0), ctl->arena, &blocks, &n, &ctl->err))
         return ctl_fail(ctl);
-    write_blocks(ctl, blocks, n, true);
-    return tsdb_cmd_flush(ctl, true) ? 0 : ctl_fail(ctl);
+    write_blocks(ctl, blocks, n, /*header=*/true);
+    return tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
 
 /* ---- analyze ---- */
@@ -211,7 +211,7 @@ int ctl_tsdb_analyze(struct ctl *ctl)
 
     tsdb_analysis_deinit(&analysis);
     matchers_deinit(&matchers);
-    return ok && tsdb_cmd_flush(ctl, true) ? 0 : ctl_fail(ctl);
+    return ok && tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
 
 /* ---- create-blocks-from openmetrics ---- */
@@ -495,7 +495,7 @@ int ctl_tsdb_create_blocks(struct ctl *ctl)
     struct str text = str_of((const char *)file.map.p, file.map.n);
     bool ok = (mapped || ctl_read_file(ctl, ctl->flags.tsdb.args.v[0], &text, &ctl->err)) &&
               tsdb_cmd_import(ctl, text, tsdb_cmd_dir(ctl, 1), IMPORT_VERBOSE) &&
-              tsdb_cmd_flush(ctl, true);
+              tsdb_cmd_flush(ctl, /*all=*/true);
     file_map_close(&file);
     return ok ? 0 : ctl_fail(ctl);
 }

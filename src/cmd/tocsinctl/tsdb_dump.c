@@ -10,7 +10,7 @@
 #include "promql/promql.h"
 #include "tsdb/tsdb.h"
 
-#define OUT_BYTES (64u << 10)
+#define FLUSH_THRESHOLD_BYTES (64u << 10)
 
 enum dump_format { DUMP_PROM, DUMP_JSON, DUMP_OPENMETRICS };
 
@@ -21,7 +21,7 @@ struct str tsdb_cmd_dir(const struct ctl *ctl, size_t i)
 
 bool tsdb_cmd_flush(struct ctl *ctl, bool all)
 {
-    if (!all && ctl->out.n < OUT_BYTES)
+    if (!all && ctl->out.n < FLUSH_THRESHOLD_BYTES)
         return true;
     ctl_progress_erase(ctl);
     bool ok = ctl_write(stdout, buf_view(&ctl->out));
@@ -52,7 +52,7 @@ static bool write_prom(struct ctl *ctl, struct labels labels, const struct colum
         buf_str(&ctl->out, buf_view(&text));
         buf_byte(&ctl->out, ' ');
         if (is_float)
-            num_write_f64(&ctl->out, samples->v[next_float], 'g', -1);
+            num_write_f64(&ctl->out, samples->v[next_float], 'g', /*precision=*/-1);
         else
             float_histogram_write(&ctl->out, samples->h[next_histogram]);
         buf_printf(&ctl->out, " %lld\n",
@@ -61,7 +61,7 @@ static bool write_prom(struct ctl *ctl, struct labels labels, const struct colum
             next_float++;
         else
             next_histogram++;
-        ok = tsdb_cmd_flush(ctl, false);
+        ok = tsdb_cmd_flush(ctl, /*all=*/false);
     }
     buf_deinit(&text);
     return ok;
@@ -105,11 +105,11 @@ static bool write_openmetrics(struct ctl *ctl, struct labels labels, const struc
     for (size_t i = 0; ok && i < samples->n; i++) {
         buf_str(&ctl->out, buf_view(&text));
         buf_byte(&ctl->out, ' ');
-        num_write_f64(&ctl->out, samples->v[i], 'g', -1);
+        num_write_f64(&ctl->out, samples->v[i], 'g', /*precision=*/-1);
         buf_byte(&ctl->out, ' ');
-        num_write_f64(&ctl->out, (double)samples->t[i] / 1000, 'f', 3);
+        num_write_f64(&ctl->out, (double)samples->t[i] / 1000, 'f', /*precision=*/3);
         buf_byte(&ctl->out, '\n');
-        ok = tsdb_cmd_flush(ctl, false);
+        ok = tsdb_cmd_flush(ctl, /*all=*/false);
     }
     buf_deinit(&text);
     return ok;
@@ -150,7 +150,7 @@ static bool write_set(struct ctl *ctl, enum dump_format format, struct series_se
             ok = write_openmetrics(ctl, series->labels, &samples);
         else if (ok && (samples.n || samples.hn))
             write_json(&ctl->out, series->labels);
-        ok = ok && tsdb_cmd_flush(ctl, false);
+        ok = ok && tsdb_cmd_flush(ctl, /*all=*/false);
     }
     columns_deinit(&samples);
     return ok;
@@ -169,7 +169,7 @@ static bool write_selected(struct ctl *ctl, enum dump_format format, struct quer
     for (size_t i = 0; ok && i < n; i++)
         ok = (selectors.n == 0 ||
               promql_parse_selector(ctl->arena, selectors.v[i], &matchers[i], &ctl->err)) &&
-             querier_select(querier, &matchers[i], NULL, &sets[i], &ctl->err);
+             querier_select(querier, &matchers[i], /*hints=*/NULL, &sets[i], &ctl->err);
     ok = ok && write_set(ctl, format, merge_series_sets(ctl->arena, sets, n));
 
     querier_close(querier);
@@ -189,7 +189,7 @@ static int dump(struct ctl *ctl, enum dump_format format)
     if (!fs_exists(options.fs, options.dir))
         return ctl_failf(ctl, "opening the db dir: stat %.*s: no such file or directory",
                          STR_ARG(options.dir));
-    if (!tsdb_open(&options, 0, &db, &ctl->err))
+    if (!tsdb_open(&options, /*now=*/0, &db, &ctl->err))
         return ctl_fail(ctl);
 
     bool ok = storage_querier(tsdb_storage(db), ctl->arena, ctl->flags.tsdb.min_time,
@@ -198,7 +198,7 @@ static int dump(struct ctl *ctl, enum dump_format format)
     if (ok && format == DUMP_OPENMETRICS)
         buf_c(&ctl->out, "# EOF\n");
     tsdb_close(db);
-    return ok && tsdb_cmd_flush(ctl, true) ? 0 : ctl_fail(ctl);
+    return ok && tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
 
 int ctl_tsdb_dump(struct ctl *ctl)

@@ -234,7 +234,7 @@ static bool fetch_alerts(struct ctl *ctl, struct items *out)
     buf_c(&query, "&silenced=true&unprocessed=true");
 
     struct str path = arena_str_take(ctl->arena, &query);
-    if (!ctl_api_ok(ctl, "GET", path, STR_EMPTY, "/alerts", "getAlerts", &body) ||
+    if (!ctl_api_ok(ctl, "GET", path, /*body=*/STR_EMPTY, "/alerts", "getAlerts", &body) ||
         !alerts_read(ctl, body, &alerts, &n))
         return false;
 

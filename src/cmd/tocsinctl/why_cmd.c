@@ -6,15 +6,15 @@
 
 /* The alert table needs one request per alert. These limits restrict the requests to the newest
  * alerts, which remain visible on the screen, and bound the delay. */
-#define EXPLAINED_MAX 100
-#define EXPLAIN_MS    5000
+#define EXPLAINED_MAX      100
+#define EXPLAIN_TIMEOUT_MS 5000
 
 /* Requests the explanations of the alerts that the query selects. Frees the query. */
 static bool request_explanations(struct ctl *ctl, struct buf *query, struct str *body)
 {
     struct str path = arena_printf(ctl->arena, "/tocsin/why?&%.*s", STR_ARG(buf_view(query)));
     buf_deinit(query);
-    return ctl_api_ok(ctl, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
+    return ctl_api_ok(ctl, "GET", path, /*body=*/STR_EMPTY, "/tocsin/why", "getWhy", body);
 }
 
 /* Prints one line with unprintable characters escaped. Labels, comments and receiver responses are
@@ -107,19 +107,20 @@ int ctl_alert_why(struct ctl *ctl)
  * route's integrations follow the step of that route. */
 static struct str summarize_state(const json_t *steps)
 {
-    bool route_is_open = true, has_integration = false, deliverable = false;
+    bool route_is_unmuted = true, has_integration = false, deliverable = false;
     for (size_t i = 0; i < json_array_size(steps); i++) {
         const json_t *step = json_array_get(steps, i);
         const struct str name = js_str(step, "step");
         const bool stops = json_is_false(js_at(step, "ok"));
         if (str_eq(name, STR("route")))
-            route_is_open = !stops;
+            route_is_unmuted = !stops;
+        /* Each integration has one step named "sent", whatever its result. */
         if (!str_eq(name, STR("sent")))
             continue;
-        if (route_is_open && stops)
+        if (route_is_unmuted && stops)
             return STR("failing");
         has_integration = true;
-        deliverable = deliverable || route_is_open;
+        deliverable = deliverable || route_is_unmuted;
     }
 
     if (deliverable)
@@ -152,7 +153,7 @@ void alerts_explain(struct ctl *ctl, struct shown_alert *alerts, size_t n)
 {
     struct err saved_err = ctl->err;
     size_t requests = 0;
-    ctl_client_limit_deadline(ctl, EXPLAIN_MS);
+    ctl_client_limit_deadline(ctl, EXPLAIN_TIMEOUT_MS);
     for (size_t i = n; i-- > 0;) {
         if (!str_eq(alerts[i].state, STR("active")))
             continue;

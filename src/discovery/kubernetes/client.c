@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#define ACCOUNT              "/var/run/secrets/kubernetes.io/serviceaccount/"
+#define SERVICE_ACCOUNT_DIR  "/var/run/secrets/kubernetes.io/serviceaccount/"
 #define KUBECONFIG_BYTES_MAX (4u << 20)
 #define PLUGIN_API           "client.authentication.k8s.io/"
 #define PLUGIN_VARIABLES_MAX 1024
@@ -45,8 +45,8 @@ static bool load_in_cluster_config(struct arena *arena, const struct kubernetes_
     struct http_client_config *http = new_http(arena);
 
     /* The token is rotated, so the client reads the file for each request. */
-    http->authorization = bearer(arena, STR_EMPTY, STR(ACCOUNT "token"));
-    http->tls_config.ca_file = STR(ACCOUNT "ca.crt");
+    http->authorization = bearer(arena, STR_EMPTY, STR(SERVICE_ACCOUNT_DIR "token"));
+    http->tls_config.ca_file = STR(SERVICE_ACCOUNT_DIR "ca.crt");
 
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
     out->server = arena_printf(arena, v6 ? "https://[%.*s]:%.*s" : "https://%.*s:%.*s",
@@ -55,7 +55,7 @@ static bool load_in_cluster_config(struct arena *arena, const struct kubernetes_
 
     if (!config->namespaces.own_namespace)
         return true;
-    if (!mechanism_read_file(env, arena, STR(ACCOUNT "namespace"), KUBECONFIG_BYTES_MAX,
+    if (!mechanism_read_file(env, arena, STR(SERVICE_ACCOUNT_DIR "namespace"), KUBECONFIG_BYTES_MAX,
                              &out->own_namespace, err))
         return err_wrap(err, "could not determine the pod's namespace");
     return out->own_namespace.n ||
@@ -136,10 +136,10 @@ static bool read_user(struct arena *arena, const struct yaml_node *user, struct 
 static bool read_cluster(struct arena *arena, const struct yaml_node *cluster, struct str base_dir,
                          struct k8s_client *out, struct http_client_config *http, struct err *err)
 {
-    const struct yaml_node *skip = member(cluster, "insecure-skip-tls-verify");
+    const struct yaml_node *skip_verify = member(cluster, "insecure-skip-tls-verify");
     struct http_tls_config *tls = &http->tls_config;
     out->server = text_of(arena, cluster, "server");
-    tls->insecure_skip_verify = skip && skip->b;
+    tls->insecure_skip_verify = skip_verify && skip_verify->b;
     tls->server_name = text_of(arena, cluster, "tls-server-name");
     http->proxy.proxy_url = text_of(arena, cluster, "proxy-url");
     return read_pem(arena, cluster, "certificate-authority", base_dir, &tls->ca, &tls->ca_file,
@@ -198,7 +198,7 @@ static bool read_plugin_environment(struct arena *arena, const struct mechanism_
                                     struct k8s_client *client, struct err *err)
 {
     const struct yaml_node *variables = member(exec, "env");
-    const struct yaml_node *info = member(exec, "provideClusterInfo");
+    const struct yaml_node *provide_cluster_info = member(exec, "provideClusterInfo");
     const size_t count = sequence_length(variables);
     if (count > PLUGIN_VARIABLES_MAX)
         return err_set(err, ERR_LIMIT, "env has more than %d entries", PLUGIN_VARIABLES_MAX);
@@ -219,7 +219,8 @@ static bool read_plugin_environment(struct arena *arena, const struct mechanism_
     jw_kv(&json, STR("kind"), STR("ExecCredential"));
     jw_key_object(&json, STR("spec"));
     jw_kv_bool(&json, STR("interactive"), false);
-    bool ok = !info || info->kind != YAML_BOOL || !info->b ||
+    bool ok = !provide_cluster_info || provide_cluster_info->kind != YAML_BOOL ||
+              !provide_cluster_info->b ||
               write_cluster_info(arena, env, cluster, client, &json, err);
     jw_object_end(&json);
     jw_object_end(&json);

@@ -98,6 +98,7 @@ static const struct role {
     { "ingress", K8S_INGRESSES, "ingress" },
 };
 
+/* Returns the table entry for a role name, which must have been validated. */
 static const struct role *role_of(struct str name)
 {
     const struct role *role = roles_of;
@@ -134,11 +135,11 @@ static bool check_selectors(const struct kubernetes_config *config, struct err *
 /* Returns true if no HTTP client option differs from its default. */
 static bool http_is_default(const struct http_client_config *http)
 {
-    struct http_client_config usual;
-    http_client_config_init(&usual);
+    struct http_client_config defaults;
+    http_client_config_init(&defaults);
     return !http->basic_auth && !http->authorization && !http->oauth2 &&
-           http->follow_redirects == usual.follow_redirects &&
-           http->enable_http2 == usual.enable_http2 &&
+           http->follow_redirects == defaults.follow_redirects &&
+           http->enable_http2 == defaults.enable_http2 &&
            bind_is_zero(&http_tls_config_bind, &http->tls_config) && http->proxy.proxy_url.n == 0 &&
            http->proxy.no_proxy.n == 0 && !http->proxy.proxy_from_environment &&
            http->proxy.proxy_connect_header.n == 0 && http->http_headers_count == 0;
@@ -300,10 +301,11 @@ static void publish_object(struct kubernetes *kubernetes, const struct scope *sc
 }
 
 static bool is_controlled_by(const struct k8s_object *object, const char *kind,
-                             const struct k8s_object *to)
+                             const struct k8s_object *controller)
 {
     return str_eq(object->controller.kind, str_c(kind)) &&
-           str_eq(object->controller.name, to->name) && str_eq(object->namespace, to->namespace);
+           str_eq(object->controller.name, controller->name) &&
+           str_eq(object->namespace, controller->namespace);
 }
 
 /* Returns true if an endpoint of object refers to the given pod or node. As in Prometheus, only the
@@ -328,7 +330,9 @@ static bool has_endpoint(const struct k8s_object *object, bool slice, enum k8s_r
     return false;
 }
 
-/* Returns true if this event on a related resource can affect any group. */
+/* Returns true if this event on a related resource can affect any group. `before` and `after` are
+ * both set only for an update. A namespace counts only when it is updated, a pod only when its
+ * phase changes and the role is endpoints, and a replica set or job only for the pod role. */
 static bool event_is_relevant(enum k8s_resource main_resource, enum k8s_resource resource,
                               const struct k8s_object *before, const struct k8s_object *after)
 {
@@ -473,12 +477,13 @@ static void make_scopes(struct kubernetes *kubernetes)
 {
     const struct kubernetes_config *config = config_of(kubernetes);
     const struct kubernetes_namespaces *namespaces = &config->namespaces;
-    bool all = kubernetes->main_resource == K8S_NODES ||
-               (namespaces->names.n == 0 && !namespaces->own_namespace);
-    size_t named = all ? 0 : namespaces->names.n;
+    bool all_namespaces = kubernetes->main_resource == K8S_NODES ||
+                          (namespaces->names.n == 0 && !namespaces->own_namespace);
+    size_t named_count = all_namespaces ? 0 : namespaces->names.n;
 
     /* The named scopes may be followed by one for all namespaces or for the server's own. */
-    kubernetes->scopes_count = all || kubernetes->client.own_namespace.n ? named + 1 : named;
+    kubernetes->scopes_count =
+        all_namespaces || kubernetes->client.own_namespace.n ? named_count + 1 : named_count;
     kubernetes->scopes =
         arena_alloc_array(&kubernetes->arena, kubernetes->scopes_count, sizeof *kubernetes->scopes);
     kubernetes->watches = arena_alloc_array(
@@ -486,8 +491,8 @@ static void make_scopes(struct kubernetes *kubernetes)
 
     for (size_t i = 0; i < kubernetes->scopes_count; i++) {
         struct str namespace = STR_EMPTY;
-        if (!all)
-        namespace = i < named ? namespaces->names.v[i] : kubernetes->client.own_namespace;
+        if (!all_namespaces)
+        namespace = i < named_count ? namespaces->names.v[i] : kubernetes->client.own_namespace;
         for (enum k8s_resource resource = 0; resource < K8S_RESOURCES; resource++) {
             bool shared = i > 0 && (resource == K8S_NODES || resource == K8S_NAMESPACES);
             if (needs_watch(config, kubernetes->main_resource, resource))

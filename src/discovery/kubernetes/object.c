@@ -144,7 +144,7 @@ static struct str_map copy_map(struct arena *arena, const json_t *object)
 
 /* Converts an array such as [{key: "x", value: "y"}, ...] to pairs in the same order. */
 static struct str_map listed_pairs(struct arena *arena, const json_t *array, const char *key,
-                                   const char *value, bool in_lower)
+                                   const char *value, bool lowercase)
 {
     size_t n = json_array_size(array);
     if (!n)
@@ -153,7 +153,7 @@ static struct str_map listed_pairs(struct arena *arena, const json_t *array, con
     for (size_t i = 0; i < n; i++) {
         const json_t *element = json_array_get(array, i);
         struct str name = js_str(element, key), text = js_str(element, value);
-        pairs[i] = in_lower
+        pairs[i] = lowercase
                        ? (struct str_pair){ arena_lower(arena, name), arena_lower(arena, text) }
                        : (struct str_pair){ arena_str(arena, name), arena_str(arena, text) };
     }
@@ -216,9 +216,9 @@ static void read_pod(struct arena *arena, const json_t *json, struct k8s_pod *ou
     struct k8s_container *decoded = arena_alloc_array(
         arena, json_array_size(containers) + json_array_size(init), sizeof *decoded);
     size_t n = read_containers(arena, containers, json_object_get(status, "containerStatuses"),
-                               false, decoded);
-    n += read_containers(arena, init, json_object_get(status, "initContainerStatuses"), true,
-                         decoded + n);
+                               /*init=*/false, decoded);
+    n += read_containers(arena, init, json_object_get(status, "initContainerStatuses"),
+                         /*init=*/true, decoded + n);
     out->containers = decoded;
     out->containers_count = n;
 }
@@ -229,10 +229,10 @@ static void read_node(struct arena *arena, const json_t *json, struct k8s_node *
 {
     const json_t *status = json_object_get(json, "status");
     out->provider_id = copy_string(arena, json_object_get(json, "spec"), "providerID");
-    out->conditions =
-        listed_pairs(arena, json_object_get(status, "conditions"), "type", "status", true);
-    out->addresses =
-        listed_pairs(arena, json_object_get(status, "addresses"), "type", "address", false);
+    out->conditions = listed_pairs(arena, json_object_get(status, "conditions"), "type", "status",
+                                   /*lowercase=*/true);
+    out->addresses = listed_pairs(arena, json_object_get(status, "addresses"), "type", "address",
+                                  /*lowercase=*/false);
     out->kubelet_port = js_i64(js_at(status, "daemonEndpoints.kubeletEndpoint"), "Port");
 }
 
@@ -360,11 +360,11 @@ static void read_slice(struct arena *arena, const json_t *json, struct k8s_endpo
 static struct str_list rule_paths(struct arena *arena, const json_t *http)
 {
     const json_t *paths = json_object_get(http, "paths");
-    bool none = !json_is_object(http);
-    size_t n = none ? 1 : json_array_size(paths);
+    bool lacks_http = !json_is_object(http);
+    size_t n = lacks_http ? 1 : json_array_size(paths);
     struct str *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
-        struct str path = none ? STR_EMPTY : js_str(json_array_get(paths, i), "path");
+        struct str path = lacks_http ? STR_EMPTY : js_str(json_array_get(paths, i), "path");
         v[i] = path.n ? arena_str(arena, path) : STR("/");
     }
     return (struct str_list){ v, n };
@@ -382,9 +382,9 @@ static void read_ingress(struct arena *arena, const json_t *json, struct k8s_ing
         hosts_count += json_array_size(json_object_get(json_array_get(tls, i), "hosts"));
     struct str *hosts = arena_alloc_array(arena, hosts_count, sizeof *hosts);
     for (size_t i = 0; i < json_array_size(tls); i++) {
-        const json_t *some = json_object_get(json_array_get(tls, i), "hosts");
-        for (size_t k = 0; k < json_array_size(some); k++)
-            hosts[at++] = arena_str(arena, js_text(json_array_get(some, k)));
+        const json_t *entry_hosts = json_object_get(json_array_get(tls, i), "hosts");
+        for (size_t k = 0; k < json_array_size(entry_hosts); k++)
+            hosts[at++] = arena_str(arena, js_text(json_array_get(entry_hosts, k)));
     }
     out->tls_hosts = (struct str_list){ hosts, hosts_count };
 
@@ -466,6 +466,7 @@ struct k8s_object *k8s_object_new(enum k8s_resource resource, const json_t *json
         return NULL;
     }
 
+    /* Decode once to measure the size, and again into a single block of that size. */
     arena_init(&measure, ARENA_NO_LIMIT);
     (void)read_object(&measure, resource, json);
     arena_init(&exact, ARENA_NO_LIMIT);

@@ -50,7 +50,7 @@ static bool store_credentials(struct k8s_plugin *plugin, const struct mechanism 
                        "status needs a token, or both clientCertificateData and clientKeyData");
     if (!http_header_value_valid(token))
         return err_set(err, ERR_INVALID, "status.token contains control characters");
-    if (expiry.n && !rfc3339_parse(expiry, &end, NULL))
+    if (expiry.n && !rfc3339_parse(expiry, &end, /*offset_s=*/NULL))
         return err_set(err, ERR_INVALID, "status.expirationTimestamp is not an RFC 3339 time");
 
     const int64_t lifetime_ms = wire_time_to_ms(end) - wire_time_to_ms(mechanism->wall);

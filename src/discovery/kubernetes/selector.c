@@ -86,7 +86,7 @@ static struct str peek(struct str rest)
     return next_token(&rest);
 }
 
-static bool is_any_of(struct str token, struct str set)
+static bool starts_with_any(struct str token, struct str set)
 {
     return token.n && str_find_byte(set, token.p[0]) != STR_NPOS;
 }
@@ -111,7 +111,7 @@ static bool check_set(struct str *rest, struct err *err)
             after_value = false;
             continue;
         }
-        if (token.n == 0 || after_value || is_any_of(token, STR("=!(<>")))
+        if (token.n == 0 || after_value || starts_with_any(token, STR("=!(<>")))
             return expected(token, "',' or ')'", err);
         if (!check_value(token, err))
             return false;
@@ -126,7 +126,7 @@ static bool check_requirement(struct str *rest, struct err *err)
     bool absent = str_eq(key, STR("!"));
     if (absent)
         key = next_token(rest);
-    if (key.n == 0 || is_any_of(key, STR("=!(),<>")))
+    if (key.n == 0 || starts_with_any(key, STR("=!(),<>")))
         return expected(key, "identifier", err);
     if (!check_key(key, err))
         return false;
@@ -138,15 +138,15 @@ static bool check_requirement(struct str *rest, struct err *err)
     struct str op = next_token(rest);
     if (str_eq(op, STR("in")) || str_eq(op, STR("notin")))
         return check_set(rest, err);
-    if (!is_any_of(op, STR("=!<>")) || str_eq(op, STR("!")))
+    if (!starts_with_any(op, STR("=!<>")) || str_eq(op, STR("!")))
         return expected(op, "in, notin, =, ==, !=, gt, lt", err);
 
     next = peek(*rest);
-    if (next.n && is_any_of(next, STR("=!()<>")))
+    if (next.n && starts_with_any(next, STR("=!()<>")))
         return expected(next, "identifier", err);
     struct str value = next.n == 0 || str_eq(next, STR(",")) ? STR_EMPTY : next_token(rest);
     int64_t number;
-    if (is_any_of(op, STR("<>")) && !num_parse_i64(value, 10, &number))
+    if (starts_with_any(op, STR("<>")) && !num_parse_i64(value, 10, &number))
         return err_set(
             err, ERR_INVALID,
             "unable to parse requirement: for 'Gt', 'Lt' operators, the value must be an integer");
@@ -215,5 +215,6 @@ bool k8s_field_selector_check(struct str text, struct err *err)
             return false;
         start = i + 1;
     }
+    /* A final backslash makes the loop step over the end, which leaves the last term unchecked. */
     return start >= text.n || check_term(text, str_from(text, start), err);
 }

@@ -181,6 +181,7 @@ static bool node_targets(const struct k8s_object *object, struct group_builder *
     sd_label_put_address(target, str_map_get(&node->addresses, str_c(type)), node->kubelet_port);
     sd_label_put(target, "instance", object->name);
     for (size_t i = 0; i < node->addresses.n; i++) {
+        /* Looking up the key selects the first address if several have the same type. */
         struct str key = node->addresses.v[i].key;
         sd_label_put_key(target, META "node_address_", key, str_map_get(&node->addresses, key));
     }
@@ -306,6 +307,8 @@ static void endpoint_target(struct endpoints_walk *walk, struct str address,
                             const struct k8s_endpoint *endpoint, const struct k8s_port *port)
 {
     struct target_labels *target = group_builder_add_target(walk->builder);
+    /* Node metadata comes from nodeName or from a targetRef of kind Node. If both are set, a slice
+     * uses the reference and an Endpoints object uses nodeName. */
     bool node_is_target =
         str_eq(endpoint->target.kind, STR("Node")) && (walk->slice || endpoint->node.n == 0);
     if (port->has_number || !walk->slice)
@@ -330,6 +333,7 @@ static void endpoint_target(struct endpoints_walk *walk, struct str address,
 
     put_pod(target, pod, walk->stores);
     put_matching_container(target, &pod->u.pod, port, walk->slice);
+    /* The map is a set, so the value only has to be non-NULL. */
     if (port->has_number)
         map64_put(&note_pod(walk, pod)->ports, (uint64_t)port->number + 1, walk);
     else
@@ -388,7 +392,7 @@ static void endpoints_targets(const struct k8s_object *object, const struct k8s_
         put_service(&builder->labels, service);
     put_meta(&builder->labels, K8S_ENDPOINTS, object);
     put_related(&builder->labels, K8S_NAMESPACES, stores, object->namespace);
-    all_subsets(object, stores, false, builder);
+    all_subsets(object, stores, /*slice=*/false, builder);
 }
 
 static void slice_targets(const struct k8s_object *object, const struct k8s_stores *stores,
@@ -408,7 +412,7 @@ static void slice_targets(const struct k8s_object *object, const struct k8s_stor
     /* A dual-stack service lists the same endpoints again under its secondary IP family. */
     if (!service || service->u.service.primary_family.n == 0 ||
         str_eq(service->u.service.primary_family, type))
-        all_subsets(object, stores, true, builder);
+        all_subsets(object, stores, /*slice=*/true, builder);
 }
 
 /* ---- Ingresses ---- */

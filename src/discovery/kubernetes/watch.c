@@ -249,9 +249,9 @@ mono_ms k8s_watch_next(const struct k8s_watch *watch)
 
 void k8s_watch_wake(struct k8s_watch *watch)
 {
-    mono_ms until = mono_add(watch->stream.last_received, IDLE_TIMEOUT_MS);
-    if (watch->request && mono_before(watch->mechanism->now, until)) {
-        watch->stream.idle_check = until;
+    mono_ms idle_deadline = mono_add(watch->stream.last_received, IDLE_TIMEOUT_MS);
+    if (watch->request && mono_before(watch->mechanism->now, idle_deadline)) {
+        watch->stream.idle_check = idle_deadline;
         return;
     }
 
@@ -273,7 +273,7 @@ static void schedule_retry(struct k8s_watch *watch)
     static const struct backoff backoff = { .first_ms = BACKOFF_MS_MIN,
                                             .max_ms = BACKOFF_MS_MAX,
                                             .factor = 2 };
-    const int64_t delay_ms = backoff_delay_ms(&backoff, watch->retries, NULL);
+    const int64_t delay_ms = backoff_delay_ms(&backoff, watch->retries, /*rng=*/NULL);
     watch->retries++;
     watch->retry =
         mono_add(watch->mechanism->now,
@@ -324,7 +324,7 @@ static void remove_object(struct k8s_watch *watch, struct str key)
 {
     struct k8s_object *before = map_remove(&watch->objects, key);
     if (before)
-        report_change(watch, before, NULL);
+        report_change(watch, before, /*after=*/NULL);
     k8s_object_free(before);
 }
 
@@ -358,6 +358,7 @@ static bool handle_error(struct k8s_watch *watch, const json_t *status)
     struct str reason = js_str(status, "reason");
     watch->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) ||
                   str_eq(reason, STR("Gone"));
+    /* An expired version and rate limiting are routine, so they are not logged. */
     if (watch->gone || js_i64(status, "code") == 429)
         return false;
     err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(status, "message")));
@@ -382,6 +383,7 @@ static bool handle_event(void *arg, struct str text)
         ok = handle_error(watch, payload ? payload : json);
     } else if (str_eq(type, STR("BOOKMARK"))) {
         set_text(&watch->version, js_str(json_object_get(payload, "metadata"), "resourceVersion"));
+        /* This server sends bookmarks, so a long silence now means a dead connection. */
         if (watch->stream.idle_check.ms == MONO_NEVER.ms)
             watch->stream.idle_check = mono_add(watch->mechanism->now, IDLE_TIMEOUT_MS);
     } else {
@@ -505,7 +507,7 @@ static void report_failure(struct k8s_watch *watch, const struct err *err)
 static void end_watch(struct k8s_watch *watch, const struct sd_response *response)
 {
     struct err err = { 0 };
-    bool rejected = response->status && response->status != 200;
+    bool rejected = response->status && response->status != 200; /* 0 means no response. */
     bool expired = watch->gone || response->status == 410;
 
     /* A watch that keeps ending at once without events cannot be resumed from this version. */
@@ -513,6 +515,7 @@ static void end_watch(struct k8s_watch *watch, const struct sd_response *respons
                         watch->retries > 1 &&
                         watch->mechanism->now.ms - watch->stream.started_at.ms < SHORT_WATCH_MS;
 
+    /* Listing again would add to the load of a server that is limiting requests (status 429). */
     if (response->status != 429 && (rejected || expired || watch->broken || unproductive))
         begin_list(watch);
     watch->broken = false;

@@ -50,6 +50,7 @@ static bool aws_check(struct binding *binding, void *object, struct err *err)
 
 static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
+    /* In the same order as roles[]. */
     static const struct discovery_kind *const kinds[] = { &ec2_kind,         &ecs_kind,
                                                           &elasticache_kind, &lightsail_kind,
                                                           &msk_kind,         &rds_kind };

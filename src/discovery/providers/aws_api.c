@@ -5,8 +5,8 @@
 
 #include "base/json/writer.h"
 
-#define METADATA_MS 1000
-#define METADATA    "http://169.254.169.254/latest/"
+#define METADATA_TIMEOUT_MS 1000
+#define METADATA_URL        "http://169.254.169.254/latest/"
 
 /* ---- Credential cache ---- */
 
@@ -97,16 +97,16 @@ static enum refresh_next find_region(struct refresh *refresh, struct aws_refresh
         return REFRESH_FAILED;
     }
 
-    struct auth_request request = { .timeout_ms = METADATA_MS, .headers_count = 1 };
+    struct auth_request request = { .timeout_ms = METADATA_TIMEOUT_MS, .headers_count = 1 };
     if (refresh->round == 0) {
         request.method = STR("PUT");
-        request.url = STR(METADATA "api/token");
+        request.url = STR(METADATA_URL "api/token");
         request.headers[0] =
             (struct http_header){ STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR("60") };
     } else {
         const struct str token = str_trim(buf_view(&refresh->completed[0]->response.body));
         request.method = STR("GET");
-        request.url = STR(METADATA "meta-data/placement/region");
+        request.url = STR(METADATA_URL "meta-data/placement/region");
         request.headers[0] = (struct http_header){ STR("X-Aws-Ec2-Metadata-Token"), token };
     }
     bearer_send(refresh, &request);
@@ -175,8 +175,8 @@ enum refresh_next aws_run_steps(struct refresh *refresh, const char *service,
 
 /* ---- Lists ---- */
 
-static bool sign_and_perform(struct refresh *refresh, const char *service,
-                             struct auth_request *request, struct err *err)
+static bool sign_and_send(struct refresh *refresh, const char *service,
+                          struct auth_request *request, struct err *err)
 {
     const struct aws_refresh *aws = refresh->context;
     request->http = aws->credentials.http;
@@ -187,6 +187,8 @@ static bool sign_and_perform(struct refresh *refresh, const char *service,
     return true;
 }
 
+/* Returns the URL of a service. The configured endpoint applies only to the provider's main
+ * service, and not, for example, to the EC2 calls of ecs_sd. */
 static struct str url_of(struct refresh *refresh, const char *service)
 {
     const struct aws_refresh *aws = refresh->context;
@@ -214,7 +216,7 @@ bool aws_list_json(struct refresh *refresh, const struct list_query *query, stru
         (struct http_header){ STR("X-Amz-Target"),
                               arena_printf(refresh->arena, "%s.%.*s", api->version,
                                            STR_ARG(query->url)) };
-    return sign_and_perform(refresh, api->service, &request, err);
+    return sign_and_send(refresh, api->service, &request, err);
 }
 
 bool aws_list_form(struct refresh *refresh, const struct list_query *query, struct str next,
@@ -232,7 +234,7 @@ bool aws_list_form(struct refresh *refresh, const struct list_query *query, stru
                                     .body = arena_str_take(refresh->arena, &body) };
     request.headers[request.headers_count++] =
         (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
-    return sign_and_perform(refresh, api->service, &request, err);
+    return sign_and_send(refresh, api->service, &request, err);
 }
 
 bool aws_list_get(struct refresh *refresh, const struct list_query *query, struct str next,
@@ -245,11 +247,12 @@ bool aws_list_get(struct refresh *refresh, const struct list_query *query, struc
         http_form_add(&url, query->form->parameter, next);
     struct auth_request request = { .method = STR("GET"),
                                     .url = arena_str_take(refresh->arena, &url) };
-    return sign_and_perform(refresh, api->service, &request, err);
+    return sign_and_send(refresh, api->service, &request, err);
 }
 
 /* ---- Clusters and their members ---- */
 
+/* Fetches the configured clusters, or all of them, and stores the array in provider_state. */
 static enum refresh_next find_clusters(struct refresh *refresh, const struct aws_clusters *service,
                                        struct err *err)
 {
@@ -302,6 +305,7 @@ static struct str in_snake_case(struct arena *arena, struct str name)
         bool upper = ascii_lower(c) != c;
         bool after_upper = i && ascii_lower(name.p[i - 1]) != name.p[i - 1];
         bool before_lower = i + 1 < name.n && ascii_upper(name.p[i + 1]) != name.p[i + 1];
+        /* A word starts at the first capital of a run, and at the last if lower case follows. */
         if (upper && i && name.p[i - 1] != '.' && (!after_upper || before_lower))
             p[n++] = '_';
         p[n++] = c == '.' ? '_' : ascii_lower(c);
@@ -325,6 +329,7 @@ void aws_put_members(struct target_labels *target, const char *prefix, const cha
     struct arena *arena = target->group->arena;
     struct str rest = str_c(names), name, path;
     while (str_split(&rest, ' ', &name)) {
+        /* This leaves the label suffix in `name`, which is empty if the entry has no '='. */
         str_split(&name, '=', &path);
         struct str value = js_scalar(arena, js_at(object, arena_cstr(arena, path)));
         if (value.n)

@@ -49,6 +49,8 @@ extern const struct bind_type aws_filter_bind;
 #define AWS_CONCURRENCY(fallback_)                                                                 \
     BIND_I64(struct aws_config, request_concurrency, "request_concurrency",                        \
              "Maximum number of concurrent requests.", .fallback = fallback_)
+/* The fields of the providers that list machines (EC2, Lightsail) and of those that list
+ * clusters. */
 #define AWS_OF_MACHINES                                                                            \
     AWS_ENDPOINT(.always = true), AWS_REGION(.always = true), AWS_KEYS,                            \
         PROVIDER_REFRESH(struct aws_config, "1m"), PROVIDER_PORT(struct aws_config, "80")

@@ -108,10 +108,10 @@ static bool select_identity(struct refresh *refresh, struct credential_source *s
     struct azuread_identity identity = { .tenant_id = config->tenant_id,
                                          .client_id = config->client_id,
                                          .client_secret = config->client_secret };
-    bool chain = str_eq(config->authentication_method, STR("SDK"));
+    bool uses_sdk = str_eq(config->authentication_method, STR("SDK"));
     bool workload = str_eq(config->authentication_method, STR("WorkloadIdentity"));
-    struct str secret = chain ? bearer_environment(refresh, "AZURE_CLIENT_SECRET") : STR_EMPTY;
-    if (chain || workload)
+    struct str secret = uses_sdk ? bearer_environment(refresh, "AZURE_CLIENT_SECRET") : STR_EMPTY;
+    if (uses_sdk || workload)
         identity = (struct azuread_identity){
             .tenant_id = bearer_environment(refresh, "AZURE_TENANT_ID"),
             .client_id = bearer_environment(refresh, "AZURE_CLIENT_ID"),
@@ -119,9 +119,9 @@ static bool select_identity(struct refresh *refresh, struct credential_source *s
             .token_file_path = bearer_environment(refresh, "AZURE_FEDERATED_TOKEN_FILE")
         };
 
-    bool known = identity.tenant_id.n && identity.client_id.n &&
-                 (identity.client_secret.n || identity.token_file_path.n);
-    if (workload && !known)
+    bool has_credentials = identity.tenant_id.n && identity.client_id.n &&
+                           (identity.client_secret.n || identity.token_file_path.n);
+    if (workload && !has_credentials)
         return err_set(err, ERR_INVALID,
                        "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
                        "AZURE_FEDERATED_TOKEN_FILE have to be set");
@@ -131,7 +131,7 @@ static bool select_identity(struct refresh *refresh, struct credential_source *s
     *chosen = identity;
     entra->cloud = str_c(cloud->name);
     entra->scope = arena_printf(refresh->arena, "%s/.default", cloud->audience);
-    if (!known || str_eq(config->authentication_method, STR("ManagedIdentity")))
+    if (!has_credentials || str_eq(config->authentication_method, STR("ManagedIdentity")))
         entra->managed_identity = chosen;
     else if (identity.client_secret.n)
         entra->oauth = chosen;
@@ -217,6 +217,8 @@ static void plan_machines(struct refresh *refresh)
              "virtualMachineScaleSets");
 }
 
+/* Keeps the two lists that plan_machines() requested, and requests the machines of each scale
+ * set. */
 static void plan_scale_sets(struct refresh *refresh)
 {
     struct azure_refresh *state = ARENA_NEW(refresh->arena, struct azure_refresh);
@@ -237,7 +239,7 @@ static void plan_scale_sets(struct refresh *refresh)
 
 static bool add_interface(struct refresh *refresh, const struct machine *machine, struct str id)
 {
-    static const struct list_format one = { 0 };
+    static const struct list_format single_object = { 0 };
     struct str group, owner = STR("Microsoft.Network");
     if (!find_group(id, &group, &refresh->err))
         return false;
@@ -252,10 +254,12 @@ static bool add_interface(struct refresh *refresh, const struct machine *machine
                      "%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
                      STR_ARG(resource_group_url(refresh, group)), STR_ARG(owner),
                      STR_ARG(last_part(id)), machine->scale_set.n ? "2018-10-01" : "2023-05-01");
-    pagination_add_query(refresh, (struct list_query){ url, &one, .may_be_missing = true });
+    pagination_add_query(refresh,
+                         (struct list_query){ url, &single_object, .may_be_missing = true });
     return true;
 }
 
+/* Records each machine of the array and queues one request for each of its network interfaces. */
 static bool add_machines(struct refresh *refresh, const json_t *all, struct str scale_set)
 {
     struct azure_refresh *state = refresh->context;
@@ -281,7 +285,7 @@ static bool add_machines(struct refresh *refresh, const json_t *all, struct str 
 static void plan_interfaces(struct refresh *refresh)
 {
     const struct azure_refresh *state = refresh->context;
-    bool ok = add_machines(refresh, state->standalone, STR_EMPTY);
+    bool ok = add_machines(refresh, state->standalone, /*scale_set=*/STR_EMPTY);
     for (size_t i = 0; ok && i < json_array_size(state->scale_sets); i++)
         ok = add_machines(refresh, pagination_items(refresh, i),
                           js_str(json_array_get(state->scale_sets, i), "name"));

@@ -91,10 +91,10 @@ struct query {          /* A blocking query that is repeated indefinitely. */
     uint64_t index;
     struct sd_request *request;
     struct stopwatch watch;
-    mono_ms next; /* MONO_NEVER while a request is in flight. */
-    mono_ms tick; /* The current slot of the refresh interval. */
-    bool listed;  /* The service was in the last catalog response. */
-    bool known;   /* The query has returned at least one result. */
+    mono_ms next;    /* MONO_NEVER while a request is in flight. */
+    mono_ms tick;    /* The current slot of the refresh interval. */
+    bool listed;     /* The service was in the last catalog response. */
+    bool has_result; /* The query has returned at least one result. */
 };
 
 struct consul {
@@ -194,6 +194,8 @@ static void send_query(struct consul *consul, struct query *query, const char *p
     query->watch = stopwatch_start();
 }
 
+/* Sends the request that the query stands for. The query without a service name first asks the
+ * agent for the datacenter, if that is unknown, and afterwards watches the catalog. */
 static void send_next_query(struct consul *consul, struct query *query)
 {
     if (query->service.n)
@@ -408,7 +410,7 @@ static bool handle_response(struct consul *consul, struct query *query,
         ok = handle_datacenter(consul, json, err);
     } else if (ok) {
         query->index = index;
-        query->known = true;
+        query->has_result = true;
         if (query->service.n)
             ok = handle_service(consul, query, json, err);
         else
@@ -425,7 +427,7 @@ static void schedule_wake(struct consul *consul)
     consul->mechanism.partial = false;
     for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;) {
         consul->mechanism.wake = mono_min(consul->mechanism.wake, query->next);
-        consul->mechanism.partial = consul->mechanism.partial || !query->known;
+        consul->mechanism.partial = consul->mechanism.partial || !query->has_result;
     }
 }
 
@@ -456,6 +458,7 @@ static void on_response(struct mechanism *mechanism, struct sd_request *request)
                   LOG_CSTR("discovery", "consul"), LOG_STR("config", mechanism->consumer));
     }
 
+    /* After a successful datacenter lookup, watch_services() has already sent the next queries. */
     if (!ok || !looked_for_datacenter)
         schedule_query(consul, query, ok);
     sd_request_free(request);

@@ -114,6 +114,7 @@ static struct str encode_filters(struct refresh *refresh)
     json_writer_init(&writer, &text);
     jw_object(&writer);
     for (size_t i = 0; i < config->filters_count; i++) {
+        /* Filters with the same name are adjacent after sorting, and share one object. */
         bool first = i == 0 || !str_eq(sorted[i]->name, sorted[i - 1]->name);
         if (first) {
             if (i)
@@ -228,6 +229,8 @@ static void put_endpoint(struct refresh *refresh, const json_t *container, const
     }
 }
 
+/* Adds the targets for each network of a container. With match_first_network, only the network
+ * whose name sorts first is used. */
 static void put_endpoints(struct refresh *refresh, const json_t *container, const json_t *endpoints,
                           const json_t *networks)
 {
@@ -249,8 +252,8 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
         return docker_request_version(refresh);
 
     if (refresh->round == 1) {
-        docker_request(refresh, "/containers/json", true);
-        docker_request(refresh, "/networks", false);
+        docker_request(refresh, "/containers/json", /*filtered=*/true);
+        docker_request(refresh, "/networks", /*filtered=*/false);
         return REFRESH_PENDING;
     }
 

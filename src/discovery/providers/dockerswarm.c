@@ -130,7 +130,8 @@ static void put_services(struct refresh *refresh, const json_t *services, const 
                     has_target = true;
                 }
             if (!has_target)
-                put_service_target(refresh, service, json_array_get(ips, k), NULL, networks);
+                put_service_target(refresh, service, json_array_get(ips, k), /*port=*/NULL,
+                                   networks);
         }
     }
 }
@@ -214,18 +215,19 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     const struct docker_config *config = refresh->config;
     bool tasks = str_eq(config->role, STR("tasks")), nodes = str_eq(config->role, STR("nodes"));
+    /* The responses in request order: the role's own list, then networks, services and nodes. */
     const json_t *documents[4] = { 0 };
 
     if (refresh->round == 0)
         return docker_request_version(refresh);
     if (refresh->round == 1) {
         docker_request(refresh, arena_printf(refresh->arena, "/%.*s", STR_ARG(config->role)).p,
-                       true);
+                       /*filtered=*/true);
         if (!nodes)
-            docker_request(refresh, "/networks", false);
+            docker_request(refresh, "/networks", /*filtered=*/false);
         if (tasks) {
-            docker_request(refresh, "/services", false);
-            docker_request(refresh, "/nodes", false);
+            docker_request(refresh, "/services", /*filtered=*/false);
+            docker_request(refresh, "/nodes", /*filtered=*/false);
         }
         return REFRESH_PENDING;
     }

@@ -31,7 +31,7 @@ static bool request_instances(struct refresh *refresh, struct str token, struct 
 {
     struct buf form = { 0 };
     http_form_add(&form, "Action", STR("DescribeInstances"));
-    aws_form_filters(refresh, &form, "Filter", 1, "Value");
+    aws_form_filters(refresh, &form, "Filter", /*first=*/1, "Value");
     if (token.n)
         http_form_add(&form, "NextToken", token);
     http_form_add(&form, "Version", STR("2016-11-15"));
@@ -121,9 +121,11 @@ static void put_subnets(struct target_labels *target, const struct xml_node *ins
          interface = interface->next) {
         struct str subnet =
             arena_printf(target->group->arena, ",%.*s,", STR_ARG(xml_text(interface, "subnetId")));
+        /* An interface without a subnet yields only the two commas. */
         if (subnet.n > 2 && !str_contains(buf_view(&b), subnet))
             buf_str(&b, str_from(subnet, 1));
     }
+    /* An empty list is written as ",,". */
     if (b.n == 1)
         buf_byte(&b, ',');
     sd_label_put(target, EC2 "subnet_id", arena_str_take(target->group->arena, &b));
@@ -153,6 +155,7 @@ static void put_instance(struct refresh *refresh, struct str owner, const struct
     struct str vpc = xml_text(instance, "vpcId");
     if (vpc.n)
         find_addresses(instance, &ipv6);
+    /* The default is the primary address of the lowest device, or else the first address. */
     for (size_t k = 0; default_ipv6.n == 0 && k < ipv6.primary_count; k++)
         default_ipv6 = ipv6.primary[k];
     default_ipv6 = default_ipv6.n ? default_ipv6 : ipv6.any;

@@ -112,7 +112,7 @@ static void plan_contents(struct refresh *refresh)
         add_list(refresh, "ListServices", &service_arns, body);
         add_list(refresh, "ListTasks", &task_arns, body);
     }
-    add_batches(refresh, "DescribeClusters", &clusters, STR_EMPTY, arns, ARNS_PER_CALL);
+    add_batches(refresh, "DescribeClusters", &clusters, /*cluster=*/STR_EMPTY, arns, ARNS_PER_CALL);
 }
 
 static void plan_details(struct refresh *refresh)
@@ -155,51 +155,56 @@ static struct str detail(const json_t *attachment, const char *name)
 static void plan_hosts(struct refresh *refresh)
 {
     struct ecs_refresh *state = state_of(refresh);
-    json_t *seen = refresh_own(refresh, json_object());
-    json_t *all = pagination_all_items(refresh, &services);
-    json_t *ids = refresh_own(refresh, json_array()), *arns = refresh_own(refresh, json_array());
+    json_t *seen_hosts = refresh_own(refresh, json_object());
+    json_t *service_list = pagination_all_items(refresh, &services);
+    json_t *interface_ids = refresh_own(refresh, json_array()),
+           *host_arns = refresh_own(refresh, json_array());
 
     state->services = refresh_own(refresh, json_object());
-    for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *service = json_array_get(all, i);
+    for (size_t i = 0; i < json_array_size(service_list); i++) {
+        json_t *service = json_array_get(service_list, i);
         json_object_set(state->services,
                         service_key(refresh, service, js_str(service, "serviceName")).p, service);
     }
 
-    state->tasks =
-        pagination_all_items(refresh, &tasks); /* The tasks of one cluster are adjacent. */
+    state->tasks = pagination_all_items(
+        refresh,
+        &tasks); /* The tasks of a cluster are adjacent, so its hosts are requested after its last task. */
     for (size_t i = 0; i < json_array_size(state->tasks); i++) {
         const json_t *task = json_array_get(state->tasks, i);
         const json_t *next = json_array_get(state->tasks, i + 1);
-        json_t *arn = json_object_get(task, "containerInstanceArn");
+        json_t *host_arn = json_object_get(task, "containerInstanceArn");
         struct str id = detail(attachment_of(task), "networkInterfaceId");
         struct str cluster = js_str(task, "clusterArn");
         if (id.n)
-            json_array_append_new(ids, json_stringn(id.p, id.n));
-        if (arn && !js_get(seen, js_text(arn))) {
-            json_object_set(seen, js_text(arn).p, arn);
-            json_array_append(arns, arn);
+            json_array_append_new(interface_ids, json_stringn(id.p, id.n));
+        if (host_arn && !js_get(seen_hosts, js_text(host_arn))) {
+            json_object_set(seen_hosts, js_text(host_arn).p, host_arn);
+            json_array_append(host_arns, host_arn);
         }
         if (next && str_eq(js_str(next, "clusterArn"), cluster))
             continue;
-        add_batches(refresh, "DescribeContainerInstances", &hosts, cluster, arns, ARNS_PER_CALL);
-        json_array_clear(arns);
+        add_batches(refresh, "DescribeContainerInstances", &hosts, cluster, host_arns,
+                    ARNS_PER_CALL);
+        json_array_clear(host_arns);
     }
 
-    add_ec2_batches(refresh, "DescribeNetworkInterfaces", &interfaces, "NetworkInterfaceId", ids);
+    add_ec2_batches(refresh, "DescribeNetworkInterfaces", &interfaces, "NetworkInterfaceId",
+                    interface_ids);
 }
 
 static void plan_instances(struct refresh *refresh)
 {
     struct ecs_refresh *state = state_of(refresh);
-    json_t *ids = refresh_own(refresh, json_array()), *all = pagination_all_items(refresh, &hosts);
-    state->hosts = refresh_index(refresh, all, "containerInstanceArn");
+    json_t *ids = refresh_own(refresh, json_array()),
+           *host_list = pagination_all_items(refresh, &hosts);
+    state->hosts = refresh_index(refresh, host_list, "containerInstanceArn");
     state->interfaces =
         refresh_index(refresh, pagination_all_items(refresh, &interfaces), "networkInterfaceId");
 
     /* jansson appends nothing for a host without an instance ID. */
-    for (size_t i = 0; i < json_array_size(all); i++)
-        json_array_append(ids, json_object_get(json_array_get(all, i), "ec2InstanceId"));
+    for (size_t i = 0; i < json_array_size(host_list); i++)
+        json_array_append(ids, json_object_get(json_array_get(host_list, i), "ec2InstanceId"));
     add_ec2_batches(refresh, "DescribeInstances", &reservations, "InstanceId", ids);
 }
 
@@ -265,7 +270,7 @@ static void put_task(struct refresh *refresh, const struct ecs_refresh *state, c
     const json_t *interface = js_get(state->interfaces, detail(attachment, "networkInterfaceId"));
     struct str address = attachment ? detail(attachment, "privateIPv4Address")
                                     : js_str(instance, "privateIpAddress");
-    struct str group = js_str(task, "group"), first;
+    struct str group = js_str(task, "group"), group_type;
     if (address.n == 0)
         return;
 
@@ -287,8 +292,8 @@ static void put_task(struct refresh *refresh, const struct ecs_refresh *state, c
     aws_put_tags(target, META "tag_task_", json_object_get(task, "tags"));
     aws_put_tags(target, META "tag_ec2_", js_at(instance, "tagSet.item"));
 
-    /* The group has the form "service:web". */
-    if (str_split(&group, ':', &first) && !str_eq(first, STR("family")))
+    /* The group is "service:<name>", or "family:<name>" for a task without a service. */
+    if (str_split(&group, ':', &group_type) && !str_eq(group_type, STR("family")))
         put_service(target, js_get(state->services, service_key(refresh, task, group)));
     sd_label_put_address(target, address, refresh->mechanism->config->port);
 }

@@ -119,9 +119,9 @@ static void plan_caches(struct refresh *refresh)
     }
 
     if (!has_cluster)
-        add_caches(refresh, false, STR_EMPTY);
+        add_caches(refresh, /*serverless=*/false, /*name=*/STR_EMPTY);
     if (!has_serverless)
-        add_caches(refresh, true, STR_EMPTY);
+        add_caches(refresh, /*serverless=*/true, /*name=*/STR_EMPTY);
 }
 
 /* Requests the tags of each cache. All caches are kept in one array, whose first refresh->state
@@ -199,14 +199,18 @@ static void put_node(struct refresh *refresh, const json_t *cluster, const json_
                      const json_t *node)
 {
     const json_t *security = js_at(cluster, "SecurityGroups.member");
-    const json_t *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
-    struct str removed = js_text(gone), list = js_tags(refresh->arena, gone, STR(","));
+    const json_t *ids_to_remove =
+        js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
+    /* In converted XML, one ID is a string and several are an array. js_tags() joins an array as
+     * ",a,b,", and the label omits the outer commas. */
+    struct str single_id = js_text(ids_to_remove),
+               joined_ids = js_tags(refresh->arena, ids_to_remove, STR(","));
     struct target_labels *target = refresh_target(refresh);
 
     sd_label_put(target, META "deployment_option", STR("node"));
     aws_put_members(target, CLUSTER, of_cluster, cluster);
     sd_label_put(target, CLUSTER "pending_modified_values_cache_node_ids_to_remove",
-                 list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
+                 joined_ids.n > 2 ? str_sub(joined_ids, 1, joined_ids.n - 2) : single_id);
     put_log_deliveries(target,
                        js_at(cluster, "LogDeliveryConfigurations.LogDeliveryConfiguration"));
     for (size_t i = 0; i < js_count(security); i++) {
@@ -221,6 +225,8 @@ static void put_node(struct refresh *refresh, const json_t *cluster, const json_
     put_endpoint(target, json_object_get(node, "Endpoint"));
 }
 
+/* Adds the targets of the caches that plan_tags() stored in provider_state. The first
+ * refresh->state caches are serverless, and list i of the last fetch has the tags of cache i. */
 static void put_caches(struct refresh *refresh)
 {
     const struct aws_refresh *aws = refresh->context;

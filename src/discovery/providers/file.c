@@ -153,13 +153,14 @@ static void drop_old(struct file_sd *provider, const struct known_file *current,
     arena_init(&scratch, ARENA_NO_LIMIT);
     for (size_t i = 0; i < provider->known_count; i++) {
         const struct known_file *old = &provider->known[i];
-        size_t left = groups_of(current, n, old->path);
-        for (size_t k = left; k < old->groups; k++)
+        size_t remaining = groups_of(current, n, old->path);
+        for (size_t k = remaining; k < old->groups; k++)
             mechanism_drop_group(&provider->mechanism, target_list_source(&scratch, old->path, k));
     }
     arena_deinit(&scratch);
 }
 
+/* Appends the paths that match the configured patterns to `names`, each followed by a NUL byte. */
 static void list_files(struct mechanism *mechanism, struct arena *arena, struct buf *names)
 {
     const struct file_config *config = (const void *)mechanism->config;
@@ -196,6 +197,7 @@ static void scan_files(struct file_sd *provider)
     struct str rest = buf_view(&names), path;
     while (n < capacity && str_split(&rest, '\0', &path)) {
         size_t groups = 0;
+        /* An unreadable file keeps its previous group count, so drop_old() keeps its targets. */
         if (!read_file(&provider->mechanism, path, &groups))
             groups = groups_of(provider->known, provider->known_count, path);
         current[n++] = (struct known_file){ arena_str(&arena, path), groups };

@@ -19,6 +19,7 @@ static const struct bind fields[] = {
              "Separator for the tags in __meta_gce_tags.", .fallback = ","),
 };
 
+/* gce_sd has no file names or HTTP options. This hook selects the HTTP settings of cloud SDKs. */
 static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
     struct gce_config *config = object;

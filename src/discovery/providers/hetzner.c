@@ -40,17 +40,20 @@ static int64_t whole_gigabytes(const json_t *v)
     return d > 0 && d < 1e15 ? (int64_t)d : 0;
 }
 
-static void put_private(struct target_labels *target, const json_t *nets, const json_t *networks)
+/* Adds the server's address in each private network, labelled with the name of the network. */
+static void put_private(struct target_labels *target, const json_t *attachments,
+                        const json_t *networks)
 {
-    for (size_t i = 0; i < json_array_size(nets); i++)
+    for (size_t i = 0; i < json_array_size(attachments); i++)
         for (size_t k = 0; k < json_array_size(networks); k++)
-            if (js_i64(json_array_get(nets, i), "network") ==
+            if (js_i64(json_array_get(attachments, i), "network") ==
                 js_i64(json_array_get(networks, k), "id"))
                 sd_label_put_key(target, HCLOUD "private_ipv4_",
                                  js_str(json_array_get(networks, k), "name"),
-                                 js_str(json_array_get(nets, i), "ip"));
+                                 js_str(json_array_get(attachments, i), "ip"));
 }
 
+/* Adds the target for a Hetzner Cloud server. List 1 of the fetch has the private networks. */
 static void put_cloud(struct refresh *refresh, const json_t *server)
 {
     static const struct label_path paths[] = {

@@ -49,7 +49,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
         struct sd_request *request = refresh_get(refresh, config->url);
         sd_request_add_header(request, "Accept", STR("application/json"));
         struct buf seconds = { 0 };
-        num_write_f64(&seconds, (double)config->common.refresh_ms / 1e3, 'f', -1);
+        num_write_f64(&seconds, (double)config->common.refresh_ms / 1e3, 'f', /*precision=*/-1);
         sd_request_add_header(request, "X-Prometheus-Refresh-Interval-Seconds",
                               arena_str_take(refresh->arena, &seconds));
         return REFRESH_PENDING;

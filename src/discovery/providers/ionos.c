@@ -56,7 +56,7 @@ static void put_server(struct refresh *refresh, const json_t *server)
     const json_t *volumes = js_at(server, "entities.volumes.items");
     struct str first = STR_EMPTY;
     struct str ignored;
-    struct str all = join_addresses(refresh->arena, interfaces, NULL, &first);
+    struct str all = join_addresses(refresh->arena, interfaces, /*name=*/NULL, &first);
     if (all.n == 0)
         return;
 

@@ -36,12 +36,12 @@ static void append_separated(struct buf *b, struct str separator, struct str tex
 }
 
 /* Finds the first public and the first private address, and collects the others in `extra`. */
-static void classify_ips(const json_t *instance, const json_t *known, struct str separator,
+static void classify_ips(const json_t *instance, const json_t *account_ips, struct str separator,
                          struct ips *out)
 {
-    const json_t *own = json_object_get(instance, "ipv4");
-    for (size_t i = 0; i < json_array_size(own); i++) {
-        const json_t *ip = js_find(known, "address", js_text(json_array_get(own, i)));
+    const json_t *addresses = json_object_get(instance, "ipv4");
+    for (size_t i = 0; i < json_array_size(addresses); i++) {
+        const json_t *ip = js_find(account_ips, "address", js_text(json_array_get(addresses, i)));
         const json_t **place = js_bool(ip, "public") ? &out->public : &out->private;
         if (!ip)
             continue;
@@ -52,7 +52,7 @@ static void classify_ips(const json_t *instance, const json_t *known, struct str
     }
 }
 
-static void put_reverse(struct target_labels *target, const char *label, const json_t *ip)
+static void put_reverse_dns(struct target_labels *target, const char *label, const json_t *ip)
 {
     if (!str_eq(js_str(ip, "rdns"), STR("null")))
         sd_label_put(target, label, js_str(ip, "rdns"));
@@ -62,17 +62,17 @@ static void put_reverse(struct target_labels *target, const char *label, const j
 static void put_ipv6(struct target_labels *target, const json_t *instance, const json_t *ips,
                      const json_t *ranges, struct str separator)
 {
-    struct str rest = js_str(instance, "ipv6"), own;
+    struct str rest = js_str(instance, "ipv6"), address;
     struct buf all = { 0 };
-    if (rest.n == 0 || !str_split(&rest, '/', &own))
+    if (rest.n == 0 || !str_split(&rest, '/', &address))
         return;
 
-    const json_t *ip = js_find(ips, "address", own);
+    const json_t *ip = js_find(ips, "address", address);
     sd_label_put(target, META "public_ipv6", js_str(ip, "address"));
-    put_reverse(target, META "public_ipv6_rdns", ip);
+    put_reverse_dns(target, META "public_ipv6_rdns", ip);
     for (size_t i = 0; i < json_array_size(ranges); i++) {
         const json_t *range = json_array_get(ranges, i);
-        if (str_eq(js_str(range, "route_target"), own))
+        if (str_eq(js_str(range, "route_target"), address))
             append_separated(&all, separator,
                              arena_printf(target->group->arena, "%.*s/%lld",
                                           STR_ARG(js_str(range, "range")),
@@ -103,13 +103,13 @@ static void put_instance(struct refresh *refresh, const json_t *instance)
     };
 
     const struct linode_config *config = refresh->config;
-    const json_t *all = pagination_items(refresh, IPS_LIST);
+    const json_t *account_ips = pagination_items(refresh, IPS_LIST);
     struct ips ips = { 0 };
     if (json_array_size(json_object_get(instance, "ipv4")) == 0)
         return;
 
     struct target_labels *target = refresh_target(refresh);
-    classify_ips(instance, all, config->tag_separator, &ips);
+    classify_ips(instance, account_ips, config->tag_separator, &ips);
     sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
     for (size_t i = 0; i < ARRAY_LEN(mebibytes); i++)
         sd_label_put_i64(
@@ -123,9 +123,10 @@ static void put_instance(struct refresh *refresh, const json_t *instance)
     sd_label_put_address(target, js_str(ips.public, "address"), config->common.port);
     sd_label_put(target, META "public_ipv4", js_str(ips.public, "address"));
     sd_label_put(target, META "private_ipv4", js_str(ips.private, "address"));
-    put_reverse(target, META "public_ipv4_rdns", ips.public);
-    put_reverse(target, META "private_ipv4_rdns", ips.private);
-    put_ipv6(target, instance, all, pagination_items(refresh, RANGES_LIST), config->tag_separator);
+    put_reverse_dns(target, META "public_ipv4_rdns", ips.public);
+    put_reverse_dns(target, META "private_ipv4_rdns", ips.private);
+    put_ipv6(target, instance, account_ips, pagination_items(refresh, RANGES_LIST),
+             config->tag_separator);
     sd_label_put(target, META "tags",
                  js_tags(refresh->arena, json_object_get(instance, "tags"), config->tag_separator));
     sd_label_put(target, META "extra_ips", arena_str_take(refresh->arena, &ips.extra));

@@ -77,6 +77,8 @@ static void put_instance(struct refresh *refresh, struct target_labels *target,
                  js_tags(refresh->arena, json_object_get(instance, "Tags"), config->tag_separator));
 }
 
+/* Round 0 requests the service names, round 1 requests the instances of each service, and round 2
+ * converts those to targets. */
 static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     refresh->failures = &refresh->mechanism->env->stats->nomad_failures;

@@ -142,8 +142,8 @@ struct oci_refresh {
     json_t *instances, *attachments; /* Arrays that cover all compartments. */
 };
 
-/* The two formats are identical. They are separate so that pagination_all_items() can distinguish
- * their lists. */
+/* The two formats are identical. Instances and VNIC attachments arrive in the same fetch, and
+ * pagination_all_items() tells their lists apart by the format. All other lists use `pages`. */
 static const struct list_format pages = { .header = "opc-next-page",
                                           .send_request = send_signed_request };
 static const struct list_format attachment_pages = { .header = "opc-next-page",
@@ -161,6 +161,7 @@ static void plan_compartments(struct refresh *refresh)
         pagination_add_query(refresh, (struct list_query){ .url = url, .form = &pages });
 }
 
+/* Queues two lists for a compartment: its instances (i = 0) and its VNIC attachments (i = 1). */
 static void add_contents(struct refresh *refresh, struct str compartment)
 {
     const struct oci_config *config = refresh->config;
@@ -174,32 +175,35 @@ static void add_contents(struct refresh *refresh, struct str compartment)
     }
 }
 
-/* Lists the configured compartments. If there are none, lists the tenancy and all its active
- * compartments. */
+/* Requests the contents of the configured compartments. If none is configured, the last fetch has
+ * the compartments of the tenancy, and the tenancy itself and the active ones are used. */
 static void plan_contents(struct refresh *refresh)
 {
     const struct oci_config *config = refresh->config;
-    const json_t *found = pagination_all_items(refresh, &pages);
+    const json_t *discovered_compartments = pagination_all_items(refresh, &pages);
     for (size_t i = 0; i < config->compartments.n; i++)
         add_contents(refresh, config->compartments.v[i]);
     if (config->compartments.n == 0)
         add_contents(refresh, config->tenancy);
-    for (size_t i = 0; i < json_array_size(found); i++)
-        if (str_eq(js_str(json_array_get(found, i), "lifecycleState"), STR("ACTIVE")))
-            add_contents(refresh, js_str(json_array_get(found, i), "id"));
+    for (size_t i = 0; i < json_array_size(discovered_compartments); i++)
+        if (str_eq(js_str(json_array_get(discovered_compartments, i), "lifecycleState"),
+                   STR("ACTIVE")))
+            add_contents(refresh, js_str(json_array_get(discovered_compartments, i), "id"));
 }
 
+/* Keeps the instances and attachments that plan_contents() requested, and requests each attached
+ * VNIC (virtual network interface). List i of the next fetch belongs to state->attachments[i]. */
 static void plan_interfaces(struct refresh *refresh)
 {
     const struct oci_config *config = refresh->config;
     struct oci_refresh *state = ARENA_NEW(refresh->arena, struct oci_refresh);
     refresh->context = state;
-    const json_t *all = pagination_all_items(refresh, &attachment_pages);
-    *state = (struct oci_refresh){ pagination_all_items(refresh, &pages),
-                                   refresh_own(refresh, json_array()) };
+    const json_t *all_attachments = pagination_all_items(refresh, &attachment_pages);
+    *state = (struct oci_refresh){ .instances = pagination_all_items(refresh, &pages),
+                                   .attachments = refresh_own(refresh, json_array()) };
 
-    for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *attachment = json_array_get(all, i);
+    for (size_t i = 0; i < json_array_size(all_attachments); i++) {
+        json_t *attachment = json_array_get(all_attachments, i);
         if (!str_eq(js_str(attachment, "lifecycleState"), STR("ATTACHED")))
             continue;
         struct str url =
@@ -266,7 +270,8 @@ static void put_instance(struct refresh *refresh, const json_t *instance, const 
 
     const struct oci_config *config = refresh->config;
     struct str v6;
-    struct str all = v6_addresses(refresh->arena, json_object_get(interface, "ipv6Addresses"), &v6);
+    struct str v6_list =
+        v6_addresses(refresh->arena, json_object_get(interface, "ipv6Addresses"), &v6);
     struct str private_ip = js_str(interface, "privateIp");
     struct str public_ip = js_str(interface, "publicIp");
     if (private_ip.n == 0 && public_ip.n == 0 && v6.n == 0)
@@ -276,7 +281,7 @@ static void put_instance(struct refresh *refresh, const json_t *instance, const 
     sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
     sd_label_put_paths(target, of_interface, ARRAY_LEN(of_interface), interface);
     sd_label_put(target, META "tenancy_id", config->tenancy);
-    sd_label_put(target, META "ipv6_addresses", all);
+    sd_label_put(target, META "ipv6_addresses", v6_list);
     put_tags(refresh, target, instance);
 
     struct str address = private_ip;

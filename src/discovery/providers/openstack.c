@@ -134,6 +134,7 @@ static bool check_account(const struct account *account, struct err *err)
     if (!by_password && !account->credential_secret.n)
         return err_set(err, ERR_INVALID, "you must provide an Application Credential Secret");
 
+    /* An application credential ID identifies its user, so no user or domain is needed. */
     if (!by_password && account->credential_id.n)
         return true;
     const bool has_neither = !account->username.n && !account->userid.n;
@@ -368,6 +369,7 @@ static void put_server(struct refresh *refresh, const struct map *floating, cons
     json_object_foreach (json_object_get(server, "addresses"), pool, addresses)
         for (size_t i = 0; i < json_array_size(addresses); i++) {
             struct str address = js_str(json_array_get(addresses, i), "addr");
+            /* A floating address is no target. It becomes public_ip of its fixed address. */
             if (address.n == 0 || map_get(floating, address))
                 continue;
 
@@ -421,7 +423,8 @@ static enum refresh_next list_instances(struct refresh *refresh, struct err *err
     return next;
 }
 
-/* Maps each load balancer ID to its first PROMETHEUS listener. */
+/* Maps each load balancer ID to its first PROMETHEUS listener. The loop runs backwards, so that an
+ * earlier listener replaces a later one. */
 static void index_listeners(struct map *index, const json_t *listeners)
 {
     for (size_t i = json_array_size(listeners); i-- > 0;) {

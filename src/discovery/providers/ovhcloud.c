@@ -83,6 +83,7 @@ static bool send_signed_request(struct refresh *refresh, const struct list_query
     (void)next;
     (void)err;
 
+    /* The signed text is secret+consumer+method+URL+body+time, and the body is empty. */
     hash_sha1(arena_printf(refresh->arena, "%.*s+%.*s+GET+%.*s++%.*s",
                            STR_ARG(config->application_secret), STR_ARG(config->consumer_key),
                            STR_ARG(query->url), STR_ARG(time)),
@@ -188,6 +189,7 @@ static struct str servers_url(struct refresh *refresh)
                         str_eq(config->service, STR("vps")) ? "vps" : "dedicated/server");
 }
 
+/* Reads the API's clock from the response to /auth/time, and requests the server names. */
 static void plan_names(struct refresh *refresh)
 {
     struct ovhcloud_refresh *state = ARENA_NEW(refresh->arena, struct ovhcloud_refresh);

@@ -79,7 +79,7 @@ static void put_resource(struct refresh *refresh, struct target_labels *target,
     sd_label_put(target, "__meta_puppetdb_tags",
                  js_tags(refresh->arena, json_object_get(resource, "tags"), STR(",")));
     if (config->include_parameters)
-        put_parameters(target, STR_EMPTY, json_object_get(resource, "parameters"), 0);
+        put_parameters(target, STR_EMPTY, json_object_get(resource, "parameters"), /*depth=*/0);
 }
 
 static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)

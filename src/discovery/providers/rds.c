@@ -100,7 +100,7 @@ static struct list_query query_of_instances(struct refresh *refresh, const json_
     http_form_add(&body, "MaxRecords", STR("100"));
     http_form_add(&body, "Filters.Filter.1.Name", STR("db-cluster-id"));
     http_form_add(&body, "Filters.Filter.1.Values.Value.1", js_str(cluster, "DBClusterArn"));
-    aws_form_filters(refresh, &body, "Filters.Filter", 2, "Values.Value");
+    aws_form_filters(refresh, &body, "Filters.Filter", /*first=*/2, "Values.Value");
     return (struct list_query){ STR("DescribeDBInstances"), &instances_form,
                                 .body = arena_str_take(refresh->arena, &body) };
 }

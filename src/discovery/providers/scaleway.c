@@ -119,7 +119,8 @@ static const struct list_format servers_form = { .items = "servers",
 
 /* ---- Instances ---- */
 
-static bool has_own_address(const json_t *server)
+/* Returns true if the server object contains an address, so that no IPAM request is needed. */
+static bool has_listed_address(const json_t *server)
 {
     return js_str(server, "private_ip").n || json_is_object(json_object_get(server, "public_ip")) ||
            json_is_object(json_object_get(server, "ipv6"));
@@ -131,8 +132,9 @@ static const struct list_format addresses_form = { .items = "ips",
 
 static void plan_servers(struct refresh *refresh)
 {
-    pagination_add_query(
-        refresh, (struct list_query){ .url = servers_url(refresh, false), .form = &servers_form });
+    pagination_add_query(refresh,
+                         (struct list_query){ .url = servers_url(refresh, /*baremetal=*/false),
+                                              .form = &servers_form });
 }
 
 /* Requests the addresses of private interfaces, for servers that have no other address. */
@@ -144,16 +146,16 @@ static void plan_addresses(struct refresh *refresh)
     struct buf url = { 0 };
     buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(config->api_url),
                STR_ARG(region_of(config->zone)));
-    size_t before = url.n;
+    size_t bytes_without_ids = url.n;
 
     for (size_t i = 0; i < json_array_size(servers); i++) {
         const json_t *server = json_array_get(servers, i);
         const json_t *interfaces = json_object_get(server, "private_nics");
-        for (size_t k = 0; !has_own_address(server) && k < json_array_size(interfaces); k++)
+        for (size_t k = 0; !has_listed_address(server) && k < json_array_size(interfaces); k++)
             put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
     }
 
-    if (url.n > before) {
+    if (url.n > bytes_without_ids) {
         put_parameter(&url, "resource_types", STR("instance_private_nic"));
         pagination_add_query(refresh,
                              (struct list_query){ .url = arena_str(refresh->arena, buf_view(&url)),
@@ -219,7 +221,7 @@ static void put_instance(struct refresh *refresh, const json_t *server, const js
     struct str private_ip = js_str(server, "private_ip");
     struct str public_ip = js_str(of_public, "address");
     struct str v6 = js_text(js_at(server, "ipv6.address"));
-    if (!has_own_address(server))
+    if (!has_listed_address(server))
         private_ip = private_address(server, addresses);
     struct str address = private_ip;
     if (address.n == 0)
@@ -264,6 +266,7 @@ static void put_machine(struct refresh *refresh, const json_t *offers, const jso
     const json_t *system = js_get(systems, js_text(js_at(server, "install.os_id")));
     const json_t *ips = json_object_get(server, "ips");
     struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
+    /* Iterate backwards, so that the first address of each family wins. */
     for (size_t i = json_array_size(ips); i-- > 0;) {
         const json_t *ip = json_array_get(ips, i);
         if (str_eq(js_str(ip, "version"), STR("IPv6")))
@@ -299,7 +302,7 @@ static enum refresh_next list_baremetal(struct refresh *refresh, struct err *err
     struct str base = arena_printf(refresh->arena, "%.*s/baremetal/v1/zones/%.*s",
                                    STR_ARG(config->api_url), STR_ARG(config->zone));
     const struct list_query lists[] = {
-        { .url = servers_url(refresh, true), .form = &servers_form },
+        { .url = servers_url(refresh, /*baremetal=*/true), .form = &servers_form },
         { .url = arena_printf(refresh->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
         { .url = arena_printf(refresh->arena, "%.*s/os", STR_ARG(base)), .form = &systems },
     };

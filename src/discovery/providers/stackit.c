@@ -40,7 +40,8 @@ static bool check(struct binding *binding, void *object, struct err *err)
         return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(config->endpoint).text);
     if (config->credentials_file_path.n && !config->service_account_key.n &&
         !config->service_account_key_path.n)
-        notice_add(binding->notices, NOTICE_INACTIVE, config->common.line, NULL, 0,
+        notice_add(binding->notices, NOTICE_INACTIVE, config->common.line, /*fields=*/NULL,
+                   /*fields_count=*/0,
                    "credentials_file_path: it has no effect without service_account_key or "
                    "service_account_key_path, as in Prometheus");
     return provider_check_http(binding, object, err);
@@ -73,6 +74,8 @@ static bool read_private_key(struct refresh *refresh, struct str *key, struct er
                         js_str(file, "STACKIT_PRIVATE_KEY_PATH"), key, err);
 }
 
+/* Converts the service account key to an OAuth 2.0 JWT grant. A separately configured private key
+ * takes precedence over the one inside the service account key. */
 static bool identity(struct refresh *refresh, struct credential_source *source,
                      struct credential_system *system, struct err *err)
 {
@@ -125,6 +128,7 @@ static void put_server(struct refresh *refresh, const json_t *server)
     const json_t *interfaces = json_object_get(server, "nics"), *value;
     struct str public_ip = STR_EMPTY, private_ip = STR_EMPTY;
     const char *key;
+    /* Iterate backwards, so that the first address of each kind wins. */
     for (size_t i = json_array_size(interfaces); i-- > 0;) {
         const json_t *nic = json_array_get(interfaces, i);
         public_ip = js_str(nic, "publicIp").n ? js_str(nic, "publicIp") : public_ip;

@@ -46,6 +46,7 @@ static json_t *value_to_json(const struct xml_node *value)
     if (!value)
         return json_null();
     const struct xml_node *type = value->first;
+    /* A value without a type element is a string. */
     if (!type)
         return json_stringn(value->text.p ? value->text.p : "", value->text.n);
 
@@ -83,6 +84,7 @@ static void write_string(struct buf *b, struct str s)
     buf_c(b, "</string></value></param>");
 }
 
+/* Queues an XML-RPC call and frees `parameters`. */
 static void rpc_call(struct refresh *refresh, const char *method, struct buf *parameters)
 {
     const struct uyuni_config *config = refresh->config;
@@ -201,6 +203,7 @@ static void request_login(struct refresh *refresh)
  * endpoints and network details. */
 static bool run_step(struct refresh *refresh, enum refresh_next *next, struct err *err)
 {
+    /* The values of refresh->state. Except for BEGIN, each names the response that has arrived. */
     enum { BEGIN, LOGIN, SYSTEMS, ENDPOINTS };
     *next = REFRESH_PENDING;
     if (refresh->state == LOGIN) {

@@ -195,6 +195,7 @@ static void start(struct mechanism *mechanism)
     open_session(mechanism);
 }
 
+/* Called when the session has reported the whole tree. Drops the targets that were not in it. */
 static void on_synced(struct zookeeper *provider)
 {
     for (size_t i = 0; map_next(&provider->unconfirmed, &i) != NULL;)
@@ -238,7 +239,7 @@ static void on_session_failed(struct mechanism *mechanism, struct sd_request *re
     static const struct backoff backoff = { .first_ms = BACKOFF_MS_MIN,
                                             .max_ms = BACKOFF_MS_MAX,
                                             .factor = 2 };
-    const int64_t delay_ms = backoff_delay_ms(&backoff, provider->retries, NULL);
+    const int64_t delay_ms = backoff_delay_ms(&backoff, provider->retries, /*rng=*/NULL);
     provider->retries++;
     mechanism->wake =
         mono_add(mechanism->now, delay_ms + (int64_t)rng_below(&mechanism->rng, BACKOFF_MS_MIN));
