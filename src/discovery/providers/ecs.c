@@ -167,9 +167,9 @@ static void plan_hosts(struct refresh *refresh)
                         service_key(refresh, service, js_str(service, "serviceName")).p, service);
     }
 
-    state->tasks = pagination_all_items(
-        refresh,
-        &tasks); /* The tasks of a cluster are adjacent, so its hosts are requested after its last task. */
+    state->tasks = pagination_all_items(refresh, &tasks);
+
+    /* The tasks of a cluster are adjacent, so its hosts are requested after its last task. */
     for (size_t i = 0; i < json_array_size(state->tasks); i++) {
         const json_t *task = json_array_get(state->tasks, i);
         const json_t *next = json_array_get(state->tasks, i + 1);
