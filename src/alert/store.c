@@ -1107,10 +1107,22 @@ static wall_ms last_gap(const struct alert_store *store, const struct alert_slot
     return is_copy ? max_i64(store->started_at, store->sharing_ended_at) : store->started_at;
 }
 
-bool alert_store_predates_gap(const struct alert_store *store, const struct alert_slot *slot)
+/* Returns true if the alert has not been reported since a restart or, if only peers have received
+ * it, since sharing with a peer ended. */
+static bool predates_gap(const struct alert_store *store, const struct alert_slot *slot)
 {
     return wire_time_to_ms(slot->updated_at) < last_gap(store, slot) &&
            !alert_store_was_received(store, slot);
+}
+
+bool alert_store_may_have_missed_end(const struct alert_store *store, const struct alert_slot *slot)
+{
+    /* The resolution from a peer's rule arrives only by sharing, even if the local rule has also
+     * reported the alert. */
+    const struct alert_report *newest = alert_reports_newest(slot->reports);
+    const bool is_cut_off = newest->is_copy && newest->group &&
+                            wire_time_to_ms(newest->updated_at) < store->sharing_ended_at;
+    return is_cut_off || predates_gap(store, slot);
 }
 
 bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
@@ -1123,8 +1135,7 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
     /* A source from before a gap may have resolved unnoticed, so it does not inhibit a later
      * incident. The exception is a target that no sender has reported to this process: the replicas
      * that received it notify it if they know that the source has ended. */
-    return !alert_store_predates_gap(store, source) ||
-           target->incident.seen_at < last_gap(store, source) ||
+    return !predates_gap(store, source) || target->incident.seen_at < last_gap(store, source) ||
            !alert_store_was_received(store, target);
 }
 

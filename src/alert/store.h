@@ -211,9 +211,9 @@ void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms);
  * have the alert only in that case. */
 bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot);
 
-/* Returns true if the alert has not been reported since a restart or, if only peers have received
- * it, since sharing with a peer ended. */
-bool alert_store_predates_gap(const struct alert_store *store, const struct alert_slot *slot);
+/* Returns true if a gap since the last report of a listed alert can have hidden its resolution. */
+bool alert_store_may_have_missed_end(const struct alert_store *store,
+                                     const struct alert_slot *slot);
 
 /* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it
  * has not been reported since a gap, the target must have been known before that. A restored alert

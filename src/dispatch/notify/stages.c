@@ -441,7 +441,8 @@ static void apply_logged_resolutions(struct stage_call *call, struct delivery *d
             wire_time_to_ms(slot->updated_at) >= logged_at(call, entry) ||
             !contains(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
             continue;
-        if (state == ALERT_UNCERTAIN || alert_store_predates_gap(call->notifier->alerts, slot)) {
+        if (state == ALERT_UNCERTAIN ||
+            alert_store_may_have_missed_end(call->notifier->alerts, slot)) {
             alert_store_withdraw(call->notifier->alerts, call->wall, slot, /*grace_until=*/0);
             delivery->needs_refresh = true;
         }

@@ -563,6 +563,20 @@ static void restored_alert_stops_inhibiting_when_its_rule_is_gone(void **state)
     alert_store_free(st);
 }
 
+static void end_of_sharing_can_hide_the_resolution_from_a_peers_rule(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    (void)put(st, rule_spec(2, 242));
+    peer_rule(st, 10, 10, 250);
+    assert_false(alert_store_may_have_missed_end(st, slot(st)));
+    alert_store_sharing_ended(st, at(20), ALERT_PEER_DIFFERS);
+    assert_true(alert_store_may_have_missed_end(st, slot(st)));
+    (void)put(st, rule_spec(30, 270));
+    assert_false(alert_store_may_have_missed_end(st, slot(st)));
+    alert_store_free(st);
+}
+
 static void start_time_stays_while_sources_change(void **state)
 {
     (void)state;
@@ -714,6 +728,7 @@ int main(void)
         cmocka_unit_test(later_start_after_a_restart_is_a_new_incident),
         cmocka_unit_test(break_while_pending_ends_an_incident_that_has_not_expired),
         cmocka_unit_test(restored_alert_stops_inhibiting_when_its_rule_is_gone),
+        cmocka_unit_test(end_of_sharing_can_hide_the_resolution_from_a_peers_rule),
         cmocka_unit_test(start_time_stays_while_sources_change),
         cmocka_unit_test(sender_is_not_the_source_that_a_full_set_drops),
         cmocka_unit_test(renewal_is_saved_half_a_lifetime_before_the_saved_end),
