@@ -2,10 +2,13 @@
  * overflow it. */
 #include "base/backoff.h"
 
+#include "base/compiler.h"
+
 #include <math.h>
 
 int64_t backoff_delay_ms(const struct backoff *backoff, unsigned retries, struct rng *rng)
 {
+    ASSERT(backoff->factor >= 1);
     if (backoff->first_ms <= 0)
         return 0;
 

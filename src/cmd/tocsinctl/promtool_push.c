@@ -20,7 +20,7 @@
 
 /* The retry limits, which are the same as promtool's. */
 #define RETRIES_MAX 10
-static const struct backoff retry_backoff = { .first_ms = 1000, .max_ms = 10000 };
+static const struct backoff retry_backoff = { .first_ms = 1000, .max_ms = 10000, .factor = 2 };
 
 /* Protobuf field numbers, by message. */
 enum {
