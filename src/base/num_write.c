@@ -197,7 +197,7 @@ static inline char *put_fixed(char *p, const struct digits *d)
     return mempcpy(p, d->text + whole, d->count - whole);
 }
 
-/* Writes a common fraction in fixed notation. The result equals that of put_fixed(), but this
+/* Writes a non-integer in [2^-20, 2^52) in fixed notation. The result equals that of put_fixed(), but this
  * function copies no text of variable length. It stores at most 33 bytes. */
 static inline char *put_common_fraction(char *p, double v)
 {
@@ -207,7 +207,7 @@ static inline char *put_common_fraction(char *p, double v)
     p = put_integer(p, whole);
     *p++ = '.';
 
-    /* Reduce the decimals that are still to be written to exactly 16. Only a number below 1 has
+    /* Give `tail` exactly 16 decimals: pad it with zeros, or write its leading ones now. Only a number below 1 has
      * more: up to five zeros and the first of 17 digits. */
     uint64_t tail;
     if (places <= 16) {

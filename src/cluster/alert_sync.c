@@ -414,7 +414,8 @@ static bool handle_list(struct alert_sync *sync, struct sync_peer *peer, struct 
     if (body.n % ENTRY_BYTES != 0 || body.n / ENTRY_BYTES > ENTRIES_MAX)
         return false;
 
-    /* A response from an older round may have been queued while the process was suspended. */
+    /* A response from an older round may have been queued while the process was suspended, so it
+     * does not prove that the peer still knows this node. */
     peer->knows_us = peer->knows_us || round == sync->round;
 
     size_t message_start = message_begin(sync, sync->round), count = 0;

@@ -106,7 +106,7 @@ static bool is_grouping_label(const void *arg, struct str name)
     return eval_label_is_projected(name, &node->u.aggregate.grouping, !node->u.aggregate.without);
 }
 
-/* Finds or creates the group of the column, which inherits its drop_name flag. */
+/* Finds or creates the group of the column. A group has drop_name if any of its columns does. */
 static struct group *group_of(struct aggregation_state *state, const struct column *column)
 {
     const struct promql_node *node = state->node;

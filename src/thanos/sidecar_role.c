@@ -378,7 +378,7 @@ static void stop_monitor(void *arg)
     struct sidecar *sidecar = arg;
     periodic_task_stop(&sidecar->monitor);
 
-    /* start_call may still be queued. */
+    /* Run a queued start_store_api(), which does nothing during a shutdown. */
     loop_run_once(runtime_loop(sidecar->context.runtime), 0);
 }
 

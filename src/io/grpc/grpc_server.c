@@ -103,8 +103,8 @@ struct grpc_server {
     struct cond changed;
     size_t unfinished_calls;
     bool stopped;        /* No further calls are dispatched. */
-    bool stopping;       /* Used only by the loop. */
-    bool stop_requested; /* Used only by the owner's thread. */
+    bool stopping;       /* New calls are refused. Used only by the loop. */
+    bool stop_requested; /* `stop` has been posted. Used only by the owner's thread. */
 };
 
 /* ---- calls, from any thread ---- */
