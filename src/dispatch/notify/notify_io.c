@@ -415,6 +415,10 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
     struct send_error why = { .reason = SEND_REASON_OTHER };
     struct attempt_state *state = attempt->state;
     state->send.now = clock_wall();
+
+    /* The renderer of the previous step may have been evicted during the request. */
+    state->send.renderer = renderer_for(attempt->io, state->send.env);
+
     const struct send_request answered = state->request;
     state->request = (struct send_request){ 0 };
     if (attempt->report && response)
