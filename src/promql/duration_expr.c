@@ -50,7 +50,11 @@ static struct promql_node *parse_call(struct parser *p)
     if (!ok || !parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_finish_node(p, node, /*child=*/NULL);
+    if (!has_arguments)
+        return parse_finish_node(p, node, /*child=*/NULL);
+
+    const struct promql_node *lhs = node->u.duration.lhs, *rhs = node->u.duration.rhs;
+    return parse_finish_node(p, node, lhs->depth > rhs->depth ? lhs : rhs);
 }
 
 static bool starts_call(enum token_kind kind)
@@ -70,7 +74,7 @@ static struct promql_node *parse_paren(struct parser *p)
     if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_finish_node(p, node, /*child=*/NULL);
+    return parse_finish_node(p, node, node->u.duration.lhs);
 }
 
 /* Applies a sign to inner. The sign of a literal is folded into its value. */
@@ -91,16 +95,12 @@ static struct promql_node *apply_sign(struct parser *p, const struct token *sign
     if (!node)
         return NULL;
     node->u.duration.lhs = inner;
-    return parse_finish_node(p, node, /*child=*/NULL);
+    return parse_finish_node(p, node, inner);
 }
 
 static struct promql_node *parse_primary(struct parser *p)
 {
     const struct token *token = parse_peek(p);
-    p->depth++;
-    if (p->depth > PROMQL_DEPTH_MAX)
-        return parse_too_deep(p, token->start);
-
     struct promql_node *node = NULL;
     if (token->kind == T_ADD || token->kind == T_SUB) {
         parse_next(p);
@@ -115,7 +115,6 @@ static struct promql_node *parse_primary(struct parser *p)
         parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
     }
 
-    p->depth--;
     return node;
 }
 
@@ -150,7 +149,13 @@ static struct promql_node *parse_operations(struct parser *p, struct promql_node
 
 static struct promql_node *parse_duration_expr(struct parser *p, int min_level)
 {
-    return parse_operations(p, parse_primary(p), min_level);
+    p->depth++;
+    if (p->depth > PROMQL_DEPTH_MAX)
+        return parse_too_deep(p, parse_peek(p)->start);
+
+    struct promql_node *node = parse_operations(p, parse_primary(p), min_level);
+    p->depth--;
+    return node;
 }
 
 /* Parses the duration after `offset`, following Prometheus's grammar. A literal, a call or a signed

@@ -186,6 +186,8 @@ static void promql_limits_accept_maximum_and_reject_one_more(void **state)
         { { "", "x+", "x", "", "" }, PROMQL_DEPTH_MAX - 1, "1:1: parse error: " TOO_DEEP },
         { { "x[", "(", "1", ")", "]" }, PROMQL_DEPTH_MAX - 2, "1:1002: parse error: " TOO_DEEP },
         { { "x[", "1+", "1", "", "]" }, PROMQL_DEPTH_MAX - 1, "1:3: parse error: " TOO_DEEP },
+        { { "x[", "1^", "1", "", "]" }, PROMQL_DEPTH_MAX - 2, "1:2001: parse error: " TOO_DEEP },
+        { { "x[", "(", "1", "+1)", "]" }, PROMQL_DEPTH_MAX / 2 - 1, "1:3: parse error: " TOO_DEEP },
         { { "sort_by_label(x", ",``", ")", "", "" },
           1023,
           "1:3086: parse error: more than 1024 arguments" },
