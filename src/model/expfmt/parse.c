@@ -138,14 +138,13 @@ static bool skip_quoted(struct str text, size_t *at, bool allow_newline, bool *e
         char c = text.p[i];
         if (c == '"')
             break;
-        if (c == '\\') {
+        if (c == '\\' && i + 1 < text.n) {
             *escaped = true;
             i++;
-            if (i < text.n && text.p[i] == '\n' && !allow_newline)
-                return false;
-        } else if (c == '\n' && !allow_newline) {
-            return false;
+            c = text.p[i];
         }
+        if (c == '\n' && !allow_newline)
+            return false;
         all_bits |= (uint8_t)c;
     }
 

@@ -134,6 +134,7 @@ static void openmetrics_validates_every_token(void **state)
         "# TYPE 1 gauge\n",
         "# UNIT a s\n",
         "# HELP a \xff\n",
+        "a{b=\"\\\xff\"} 1\n",
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct expfmt_parser p = { 0 };
