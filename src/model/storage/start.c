@@ -10,8 +10,8 @@ void append_start(struct appender *appender, series_ref *ref, const struct label
     if (start == 0 || start >= t)
         return;
 
-    appender->options =
-        (struct append_options){ .discard_out_of_order = true, .may_be_rejected = true };
+    appender->options.discard_out_of_order = true;
+    appender->options.may_be_rejected = true;
     if (h) {
         const struct int_histogram zero = { .hint = RESET_YES,
                                             .schema = h->schema,

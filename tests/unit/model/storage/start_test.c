@@ -15,6 +15,7 @@ static enum append_status report_sample(struct appender *a, series_ref *ref,
 {
     assert_true(a->options.discard_out_of_order && a->options.may_be_rejected && *ref == 7 &&
                 ls->n == 0);
+    assert_true(a->options.is_essential && a->options.source == 3);
     buf_printf(&appended, "%g@%d", v, (int)t);
     return APPEND_OUT_OF_ORDER;
 }
@@ -68,7 +69,7 @@ static void earlier_start_timestamp_appends_zero_sample_of_same_type(void **stat
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct appender a = { .ops = &ops, .options.is_essential = true };
+        struct appender a = { .ops = &ops, .options = { .is_essential = true, .source = 3 } };
         append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, 10, rows[i].h,
                      rows[i].fh);
         assert_string_equal(buf_view(&appended).p, rows[i].reported);
