@@ -130,6 +130,7 @@ struct wal {
 
     struct fs_file *unsynced[8]; /* Finished segments that wal_maintain() has to sync. */
     size_t unsynced_count;
+    struct err sync_error; /* A failed sync that wal_maintain() has not reported yet. */
 
     /* The segments [inherited_first, inherited_end) were left by an earlier process and may be
      * unsynced. wal_maintain() syncs them. */
@@ -189,7 +190,8 @@ MUST_CHECK bool wal_cut(struct wal *wal, struct err *err);
 MUST_CHECK bool wal_flush(struct wal *wal, struct err *err);
 
 /* Writes the buffered records, and syncs finished segments and those that existed at wal_open().
- * Returns false if the write fails or one of the latter cannot be synced. */
+ * Returns false if the write fails or a segment could not be synced. The sync of a finished
+ * segment is not retried, so its failure is reported once. */
 bool wal_maintain(struct wal *wal, struct err *err);
 
 /* Returns the position of the next record, counting buffered records. */

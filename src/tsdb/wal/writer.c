@@ -159,10 +159,10 @@ static void pad_page(struct wal *wal)
         buf_fill(&wal->pending, 0, WAL_PAGE_BYTES - over);
 }
 
-static void sync_finished(struct wal *wal, struct fs_file *f)
+/* Syncs and closes a segment. Sets err on failure, and otherwise leaves it unchanged. */
+static void sync_finished(struct wal *wal, struct fs_file *f, struct err *err)
 {
-    struct err err;
-    if (wal->fs->sync(wal->fs, f, &err))
+    if (wal->fs->sync(wal->fs, f, err))
         atomic_fetch_add_explicit(&wal->stats.syncs, 1, memory_order_relaxed);
     wal->fs->close(wal->fs, f);
 }
@@ -185,8 +185,8 @@ static bool rotate_segment(struct wal *wal, struct err *err)
     add_finished(wal, (struct wal_finished){ .sum = sum, .mtime_ms = INT64_MIN });
     if (wal->unsynced_count < ARRAY_LEN(wal->unsynced))
         wal->unsynced[wal->unsynced_count++] = old;
-    else
-        sync_finished(wal, old); /* The queue is full because wal_maintain() is not being called. */
+    else /* The queue is full because wal_maintain() is not being called. */
+        sync_finished(wal, old, &wal->sync_error);
     return true;
 }
 
@@ -195,11 +195,11 @@ void wal_close(struct wal *wal)
     if (wal->file) {
         pad_page(wal);
         flush(wal);
-        sync_finished(wal, wal->file);
+        sync_finished(wal, wal->file, &wal->sync_error);
     }
 
     for (size_t i = 0; i < wal->unsynced_count; i++)
-        sync_finished(wal, wal->unsynced[i]);
+        sync_finished(wal, wal->unsynced[i], &wal->sync_error);
     wal->unsynced_count = 0;
     wal->file = NULL;
 
@@ -360,10 +360,14 @@ bool wal_maintain(struct wal *wal, struct err *err)
     size_t n = wal->unsynced_count;
     memcpy(finished, wal->unsynced, n * sizeof finished[0]);
     wal->unsynced_count = 0;
+    struct err sync_error = wal->sync_error;
+    wal->sync_error.code = ERR_NONE;
     mutex_unlock(&wal->lock);
 
     for (size_t i = 0; i < n; i++)
-        sync_finished(wal, finished[i]);
+        sync_finished(wal, finished[i], &sync_error);
+    if (sync_error.code != ERR_NONE)
+        return err_copy(err, &sync_error);
     return ok && sync_inherited(wal, err);
 }
 

@@ -164,7 +164,8 @@ static void at_most_eight_finished_wal_segments_await_sync(void **state)
         assert_int_equal(memfs_syncs(disk), i > 8 ? i - 8 : 0);
     }
     memfs_set_faults(disk, &(struct memfs_faults){ .fail_sync_at = 1 });
-    assert_true(wal_maintain(&w, &err) && wal_maintain(&w, &err) && wal_cut(&w, &err));
+    assert_false(wal_maintain(&w, &err));
+    assert_true(wal_maintain(&w, &err) && wal_cut(&w, &err));
     assert_true(memfs_syncs(disk) == 10 && w.stats.syncs == 9);
     wal_close(&w);
     assert_int_equal(memfs_syncs(disk), 12);
