@@ -305,10 +305,13 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *r
     struct store_part *part = ARENA_NEW(a, struct store_part);
     (void)warnings;
     part->external = role->labels;
+    if (!storage_querier(role->web.api.tsdb.storage, a, request->mint, request->maxt,
+                         &part->querier, err))
+        return false;
+
     *parts = part;
     *n = 1;
-    return storage_querier(role->web.api.tsdb.storage, a, request->mint, request->maxt,
-                           &part->querier, err);
+    return true;
 }
 
 static void describe_store(void *arg, struct arena *a, struct store_info *out)
