@@ -143,6 +143,27 @@ def test_remote_write_caches_aws_role_and_signs_every_request():
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
 
+def test_alerts_to_an_alertmanager_with_sigv4_are_signed(tmp_path):
+    endpoint, sts = ManualEndpoint(), ManualEndpoint()
+    rules = tmp_path / "rules.yml"
+    rules.write_text("groups: [{name: g, interval: 200ms, rules: [{alert: A, expr: vector(1)}]}]")
+    target = urllib.parse.urlsplit(endpoint.url()).netloc
+    alertmanager = {"sigv4": ROLE, "static_configs": [{"targets": [target]}]}
+    config = {"rule_files": [str(rules)], "alerting": {"alertmanagers": [alertmanager]}}
+    sender = start(
+        config,
+        "--rules.alert.resend-delay=100ms",
+        "--no-alertmanager.drain-notification-queue-on-shutdown",
+        AWS_ENDPOINT_URL_STS=sts.url(),
+    )
+    sts.next((403, {}, b"<Message>Not you.</Message>"))
+    sts.next(KEYS)
+    for _ in range(2):
+        assert signer(endpoint.next(TAKEN)) == ("ROLE", "r", "aps")
+    ends_well(sender)
+    assert re.search("403.*Not you", sender.output()), sender.output()
+
+
 def test_remote_write_sigv4_request_survives_a_reload():
     endpoint = ManualEndpoint()
     config = writing(endpoint, sigv4={"region": "r"})

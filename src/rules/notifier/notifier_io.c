@@ -15,7 +15,9 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "discovery/discovery.h"
+#include "io/http_client/credential_fetcher.h"
 #include "io/http_client/http_client.h"
+#include "io/os/clock_io.h"
 #include "io/os/loop.h"
 
 struct notifier_stats {
@@ -51,6 +53,15 @@ struct endpoint {
     struct buf body;
     struct stopwatch watch;
     bool fails; /* The last request failed. */
+    struct http_header headers[1 + SIGV4_HEADERS_MAX];
+
+    struct {
+        struct credential_fetcher *fetcher; /* NULL unless `config` has a sigv4 section. */
+        struct credential_waiter waiter;
+        struct arena arena; /* Holds the signature headers of the current request. */
+        struct loop_timer failure_timer;
+        struct err failure;
+    } signing;
 
     struct counter *errors, *sent, *dropped;
     struct gauge *queue_length;
@@ -140,8 +151,15 @@ static void endpoint_configure(struct endpoint *endpoint)
     ASSERT(!endpoint->leaving && !endpoint->sending); /* F1, F2 */
     ASSERT(endpoint->section < notifier->sections_count &&
            notifier->sections[endpoint->section].config); /* F3 */
+    if (endpoint->config == notifier->sections[endpoint->section].config)
+        return;
+
+    credential_fetcher_free(endpoint->signing.fetcher);
+    endpoint->signing.fetcher = NULL;
     replace_owner(notifier, &endpoint->owner, notifier->sections[endpoint->section].owner);
     endpoint->config = notifier->sections[endpoint->section].config;
+    if (endpoint->config->sigv4)
+        endpoint->signing.fetcher = credential_fetcher_new(notifier->client, notifier->options.fs);
 }
 
 static void endpoint_new(struct notifier_io *notifier, size_t section, struct str url)
@@ -151,6 +169,7 @@ static void endpoint_new(struct notifier_io *notifier, size_t section, struct st
     endpoint->section = section;
     endpoint->url = str_of(mem_dup(url.p, url.n), url.n);
     endpoint->queue.capacity = notifier->options.queue_capacity;
+    arena_init(&endpoint->signing.arena, ARENA_NO_LIMIT);
 
     endpoint->errors = metric_vec_counter(notifier->stats.errors, &url);
     endpoint->sent = metric_vec_counter(notifier->stats.sent, &url);
@@ -181,6 +200,9 @@ static void endpoint_free(struct endpoint *endpoint)
     for (size_t i = 0; !shared && i < ARRAY_LEN(all); i++)
         metric_vec_remove(all[i], &endpoint->url);
 
+    loop_timer_stop(notifier->options.loop, &endpoint->signing.failure_timer);
+    credential_fetcher_free(endpoint->signing.fetcher);
+    arena_deinit(&endpoint->signing.arena);
     notifier_queue_deinit(&endpoint->queue);
     notifier->options.release(endpoint->owner);
     buf_deinit(&endpoint->body);
@@ -231,12 +253,85 @@ static void on_response(void *arg, const struct http_result *result)
     endpoint_send(endpoint);
 }
 
+/* Appends the SigV4 headers to those of the endpoint's call. Credentials must be available. */
+static void sign_call(struct endpoint *endpoint)
+{
+    struct http_call *call = &endpoint->call;
+    struct arena *arena = &endpoint->signing.arena;
+    struct http_url url;
+    arena_reset(arena);
+    if (!http_url_parse(arena, call->url, &url, &(struct err){ 0 }))
+        return; /* Sending the request will report the invalid URL. */
+
+    /* A renewal can replace the credentials while the request is in flight. */
+    const struct credentials credentials = credentials_copy(
+        arena, credential_provider_value(credential_fetcher_provider(endpoint->signing.fetcher)));
+    const struct str service = endpoint->config->sigv4->service_name;
+    const struct sigv4_request request = { .method = call->method,
+                                           .url = &url,
+                                           .headers = call->headers,
+                                           .headers_count = call->headers_count,
+                                           .body = call->body,
+                                           .region = credentials.aws_region,
+                                           .service = service.n ? service : STR("aps"),
+                                           .now = clock_wall() };
+    call->headers_count +=
+        sigv4_sign(arena, &request, &credentials.aws, endpoint->headers + request.headers_count);
+}
+
+static void post_batch(struct endpoint *endpoint)
+{
+    endpoint->headers[0] = (struct http_header){ STR("Content-Type"), STR("application/json") };
+    endpoint->call = (struct http_call){ .method = STR("POST"),
+                                         .url = endpoint->url,
+                                         .headers = endpoint->headers,
+                                         .headers_count = 1,
+                                         .body = buf_view(&endpoint->body),
+                                         .config = &endpoint->config->http,
+                                         .timeout_ms = endpoint->config->timeout_ms,
+                                         .done = on_response,
+                                         .arg = endpoint };
+    if (endpoint->config->sigv4)
+        sign_call(endpoint);
+    http_client_send(endpoint->io->client, &endpoint->call);
+}
+
+static void report_signing_failure(void *arg)
+{
+    struct endpoint *endpoint = arg;
+    on_response(endpoint, &(struct http_result){ .err = endpoint->signing.failure });
+}
+
+static void on_credentials(void *arg, const struct err *err)
+{
+    struct endpoint *endpoint = arg;
+    if (!err) {
+        post_batch(endpoint);
+        return;
+    }
+
+    /* on_response() may free the fetcher, which is not allowed inside this callback. */
+    endpoint->signing.failure = *err;
+    endpoint->signing.failure_timer =
+        (struct loop_timer){ .fire = report_signing_failure, .arg = endpoint };
+    loop_timer_in(endpoint->io->options.loop, &endpoint->signing.failure_timer, 0);
+}
+
+/* Returns true if AWS credentials are available. Otherwise on_credentials() gets the outcome. */
+static bool credentials_ready(struct endpoint *endpoint)
+{
+    /* Requests for credentials do not use the Alertmanager's TLS, header or proxy settings. */
+    static const struct http_client_config http = { .proxy.proxy_from_environment = true };
+    const struct credential_source source = { .aws = endpoint->config->sigv4, .http = &http };
+    endpoint->signing.waiter =
+        (struct credential_waiter){ .ready = on_credentials, .arg = endpoint };
+    return credential_fetcher_ready(endpoint->signing.fetcher, &source, &endpoint->signing.waiter);
+}
+
 /* Sends the next batch unless a request is in flight. Frees the endpoint if it is leaving and its
  * queue is empty. */
 static void endpoint_send(struct endpoint *endpoint)
 {
-    static const struct http_header json = { STR_INIT("Content-Type"),
-                                             STR_INIT("application/json") };
     struct notifier_io *notifier = endpoint->io;
 
     if (endpoint->sending)
@@ -257,16 +352,8 @@ static void endpoint_send(struct endpoint *endpoint)
     gauge_set(endpoint->queue_length, (double)endpoint->queue.n);
 
     endpoint->watch = stopwatch_start();
-    endpoint->call = (struct http_call){ .method = STR("POST"),
-                                         .url = endpoint->url,
-                                         .headers = &json,
-                                         .headers_count = 1,
-                                         .body = buf_view(&endpoint->body),
-                                         .config = &endpoint->config->http,
-                                         .timeout_ms = endpoint->config->timeout_ms,
-                                         .done = on_response,
-                                         .arg = endpoint };
-    http_client_send(notifier->client, &endpoint->call);
+    if (!endpoint->config->sigv4 || credentials_ready(endpoint))
+        post_batch(endpoint);
 }
 
 static void endpoint_drain(struct endpoint *endpoint)
