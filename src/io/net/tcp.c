@@ -26,7 +26,8 @@ enum {
     READS_PER_ITERATION = 16,
     READ_BYTES = 64 * 1024,
     CONNECTIONS_MAX = 128,
-    ACCEPTS_PER_ITERATION = 64
+    ACCEPTS_PER_ITERATION = 64,
+    ACCEPT_PAUSE_MS = 100
 };
 static const size_t WRITE_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -79,7 +80,8 @@ struct tcp_listener {
     struct addr local;
     struct tcp_listener_options options;
     size_t connections;
-    bool freed; /* The struct is freed when its last connection closes. */
+    struct loop_timer pause; /* No connection is accepted while this timer is armed. */
+    bool freed;              /* The struct is freed when its last connection closes. */
 };
 
 static void listener_release(struct tcp_listener *listener);
@@ -652,9 +654,15 @@ const struct addr *tcp_remote(const struct tcp *conn)
 
 static void watch_listener(struct tcp_listener *listener)
 {
+    const bool may_accept = listener->connections < listener->options.connections_max &&
+                            !timer_is_armed(&listener->pause.entry);
     if (!listener->freed)
-        loop_poll_set(listener->poll,
-                      listener->connections < listener->options.connections_max ? LOOP_READ : 0);
+        loop_poll_set(listener->poll, may_accept ? LOOP_READ : 0);
+}
+
+static void on_pause_ended(void *arg)
+{
+    watch_listener(arg);
 }
 
 static void listener_release(struct tcp_listener *listener)
@@ -721,6 +729,10 @@ static void on_accept(void *arg, unsigned events)
             accept4(listener->fd, (struct sockaddr *)&storage, &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
+
+        /* After an error such as EMFILE the socket stays readable, so polling it would spin. */
+        if (fd < 0 && errno != EAGAIN)
+            loop_timer_in(listener->loop, &listener->pause, ACCEPT_PAUSE_MS);
         if (fd < 0)
             break;
         accept_connection(listener, fd, (struct sockaddr *)&storage);
@@ -743,6 +755,7 @@ struct tcp_listener *tcp_listen(struct loop *loop, const struct addr *bind_to,
     listener->loop = loop;
     listener->fd = fd;
     listener->options = *options;
+    listener->pause = (struct loop_timer){ .fire = on_pause_ended, .arg = listener };
     if (listener->options.connections_max == 0)
         listener->options.connections_max = CONNECTIONS_MAX;
     if (getsockname(fd, (struct sockaddr *)&storage, &size) == 0)
@@ -761,6 +774,7 @@ void tcp_listener_free(struct tcp_listener *listener)
 {
     if (!listener)
         return;
+    loop_timer_stop(listener->loop, &listener->pause);
     loop_poll_free(listener->poll);
     close(listener->fd);
     listener->freed = true;
