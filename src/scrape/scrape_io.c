@@ -291,6 +291,8 @@ static struct appender *open_batch(struct scrape *scrape)
     if (!storage_appender(scrape->shard->scraper->options.storage, &options, &appender, &err)) {
         log_warn("Failed to open a storage appender for the scrape",
                  LOG_STR("target", scrape->target->url), LOG_ERR(&err));
+        if (scrape->run.err.code == ERR_NONE)
+            scrape->run.err = err;
         return NULL;
     }
     return appender;
