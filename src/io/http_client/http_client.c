@@ -625,14 +625,19 @@ static void mask_secret(struct buf *body, struct str secret)
 static void mask_response(struct http_call_state *state, long status)
 {
     const struct http_call *call = state->call;
+    struct buf *body = call->body_into ? call->body_into : &state->response.body;
+
+    /* A successful download, such as a bucket listing, may contain the path as data. */
+    if (call->body_into && status < 400)
+        return;
 
     /* This applies to any status, because Slack reports errors with 200. */
-    if (call->secret_url && state->response.body.n) {
+    if (call->secret_url && body->n) {
         struct buf sent = { 0 };
         http_url_escaped_path(&sent, &state->request.url);
-        mask_secret(&state->response.body, arena_str_take(&state->arena, &sent));
-        mask_secret(&state->response.body, state->request.url.path);
-        mask_secret(&state->response.body, state->request.url.raw_query);
+        mask_secret(body, arena_str_take(&state->arena, &sent));
+        mask_secret(body, state->request.url.path);
+        mask_secret(body, state->request.url.raw_query);
     }
 
     /* Other responses are data, which may contain the password by coincidence. */
@@ -641,16 +646,16 @@ static void mask_response(struct http_call_state *state, long status)
         for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);
-            mask_secret(&state->response.body, arena_str_take(&state->arena, &in_form));
-            mask_secret(&state->response.body, call->secrets[i]);
+            mask_secret(body, arena_str_take(&state->arena, &in_form));
+            mask_secret(body, call->secrets[i]);
             secret_fragments_add(&fragments, call->secrets[i]);
         }
         for (const struct curl_slist *secret = state->credentials.secrets; secret;
              secret = secret->next) {
-            mask_secret(&state->response.body, str_c(secret->data));
+            mask_secret(body, str_c(secret->data));
             secret_fragments_add(&fragments, str_c(secret->data));
         }
-        secret_fragments_mask(&fragments, state->response.body.p, state->response.body.n);
+        secret_fragments_mask(&fragments, body->p, body->n);
         map64_deinit(&fragments);
     }
 }
