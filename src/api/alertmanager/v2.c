@@ -78,6 +78,9 @@ static void on_status(struct api_op *op)
     struct buf text = { 0 };
     struct json_writer w;
 
+    if (!api_op_ok(op, 500, /*end=*/NULL))
+        return;
+
     api_body_begin(call, &w);
     jw_object(&w);
     write_cluster(&w, &op->cluster);
