@@ -29,6 +29,7 @@ struct ha_service {
     struct loop *loop;
     struct loop_thread thread;
     struct loop_timer save_timer, leave_timer;
+    bool save_failed; /* The last save failed and must be retried. */
 
     /* Not open if the Alertmanager component provides gossip or clustering is disabled. */
     struct gossip_service gossip;
@@ -151,9 +152,14 @@ static void save_elections(void *arg)
     ha_tracker_write(service->tracker, &text);
     mutex_unlock(&service->lock);
 
-    if (changed &&
-        !fs_replace_file(service->process->fs, buf_view(&service->path), buf_view(&text), &err))
-        log_error("Failed to save HA tracker elections", LOG_ERR(&err));
+    if (changed || service->save_failed) {
+        service->save_failed =
+            !fs_replace_file(service->process->fs, buf_view(&service->path), buf_view(&text), &err);
+
+        /* Retries are not logged, because they happen every second. */
+        if (service->save_failed && changed)
+            log_error("Failed to save HA tracker elections", LOG_ERR(&err));
+    }
     buf_deinit(&text);
 }
 
