@@ -241,12 +241,12 @@ static const struct flag flags[] = {
 
     FLAGS_HEADING("Queries"),
     F(PROM_DURATION, query.timeout_ms, "query.timeout", "2m",
-      "Cancel a PromQL query that runs longer than this. 0 disables the deadline."),
+      "Cancel a PromQL query that runs longer than this. 0 does not disable the timeout."),
     F(I64, query.max_concurrency, "query.max-concurrency", "20",
       "Number of PromQL queries that may run at once, up to 1024. Further queries wait."),
     F(I64, query.max_samples, "query.max-samples", "50000000",
-      "Fail a query when the samples that it selects and returns exceed this number. 0 disables "
-      "the limit."),
+      "Fail a query when the samples that it selects and returns exceed this number. 0 selects "
+      "the default."),
     F(BYTES, query.max_memory_bytes, "query.max-memory", NULL,
       "Memory that one API query may use, as far as --memory.limit has room. A query that needs "
       "more fails. The default is 2GB.",
