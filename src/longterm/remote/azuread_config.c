@@ -22,7 +22,9 @@ IDENTITY(certificate, CLIENT_ID, TENANT_ID,
          FIELD(BIND_STR, certificate_path, "File of the certificate."),
          FIELD(BIND_STR, certificate_key_path,
                "File that contains the private key of the certificate."),
-         FIELD(BIND_SECRET, certificate_password, "Password of the file."),
+         BIND_SECRET(struct azuread_identity, certificate_password, "certificate_password",
+                     "Password of the file.",
+                     .inactive = "only unencrypted PEM files are supported"),
          FIELD(BIND_BOOL, send_certificate_chain, "Send the chain with the assertion."));
 
 static const struct bind azuread_fields[] = {
