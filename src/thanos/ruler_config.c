@@ -412,6 +412,7 @@ static bool set_alertmanagers(struct config *config, struct binding *binding,
             .timeout_ms = peers->timeout_ms,
             .http = peers->client.http,
         };
+        role_client_warn(&peers->client);
         if (!bind_discovery(binding, peers, dns_ms, &entry->discovery, err))
             return false;
 
