@@ -146,8 +146,14 @@ bool bucket_exists(struct bucket *bucket, struct str name, bool *exists, struct 
 {
     struct bucket_object object;
     struct err why = { 0 };
-    *exists = bucket_stat(bucket, name, &object, &why);
-    return *exists || why.code == ERR_NOT_FOUND || err_copy(err, &why);
+    struct call call;
+    *exists = false;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+
+    *exists = bucket->ops->stat(bucket, call.name, &object, &why);
+    const bool ok = *exists || why.code == ERR_NOT_FOUND || err_copy(err, &why);
+    return end_call(&call, OP_EXISTS, ok, &why);
 }
 
 bool bucket_put(struct bucket *bucket, struct str name, struct str bytes, struct err *err)
