@@ -260,9 +260,11 @@ static struct bounds common_bounds(struct arena *arena, const struct float_histo
         double x = h->custom_values[i], y = other->custom_values[k];
         if (x == y)
             common[count++] = x;
-        if (x <= y)
+
+        /* A corrupt chunk can contain a NaN bound, for which both comparisons are false. */
+        if (x <= y || isnan(x))
             i++;
-        if (y <= x)
+        if (y <= x || isnan(y))
             k++;
     }
     return (struct bounds){ common, count };
