@@ -87,6 +87,20 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
     return true;
 }
 
+/* Returns the local group that is responsible for an alert, or 0 if there is none. A peer's group has
+ * another ID if its rule file has another path, so an earlier report may name the local one. */
+static uint64_t find_local_group(const struct rule_groups *groups, const struct alert_reports *set)
+{
+    const struct alert_report *newest = alert_reports_newest(set);
+    if (!groups->is_configured || map64_get(&groups->configured, newest->group))
+        return newest->group;
+
+    for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
+        if (newest->is_copy && !report->resolved && map64_get(&groups->configured, report->group))
+            return report->group;
+    return 0;
+}
+
 void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
                         struct alert_slot *slot)
 {
@@ -109,8 +123,9 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
         present_until =
             max_i64(present_until, reported_at + alert_report_wait_ms(report->interval_ms));
 
-    const bool is_removed = groups->is_configured && !map64_get(&groups->configured, report->group);
-    const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, report->group);
+    const uint64_t group = find_local_group(groups, slot->reports);
+    const bool is_removed = group == 0;
+    const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, group);
 
     /* A restored alert that its rule has not confirmed stops inhibiting other alerts. */
     if (local->is_restored && !report->is_copy && (is_removed || evaluated_at))
