@@ -39,6 +39,7 @@ NOT_RUN = {
     "./dev test": "runs this test",
     "./dev test --all": "runs this test",
     "./dev bench production --prometheus=PATH --victoria-metrics=PATH --vmalert=PATH --combined": "takes ten minutes",
+    "./dev bench alerting --alertmanager=PATH": "takes seven minutes",
     "./dev bench long_range --prometheus=PATH": "takes five minutes",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
     "tar -xzf build/dist/tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
@@ -250,7 +251,8 @@ def test_ignored_settings_warn_with_line_number():
     assert "SUCCESS" in out
     for line, name in enumerate(sections, 1):
         times = name in ("tracing", "runtime")
-        assert log.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + log
+        loads = 2 if name == "tracing" else times  # Both components load this section.
+        assert log.count(f"line {line}: {name}: accepted, but ") == loads, name + "\n" + log
         assert output.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + output
     assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
