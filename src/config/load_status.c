@@ -1,4 +1,4 @@
-/* Keeps the result of the last configuration load of each component. */
+/* Keeps the result of the last load of each part of the configuration. */
 #include "config/load_status.h"
 
 #include "base/lock.h"
@@ -7,6 +7,14 @@
 
 #include <string.h>
 
+static const struct {
+    const char *name, *noun, *label;
+    enum config_scope component; /* The component whose reload fails with this part, if any. */
+} parts[LOAD_PARTS] = {
+    [LOAD_PART_ALERTMANAGER] = { "Alertmanager", "component", "alertmanager", CONFIG_ALERTMANAGER },
+    [LOAD_PART_PROMETHEUS] = { "Prometheus", "component", "prometheus", CONFIG_PROMETHEUS },
+};
+
 struct load_status {
     struct metric_vec *successful;
     void (*changed)(void *arg, enum config_scope failing);
@@ -14,8 +22,8 @@ struct load_status {
 
     struct mutex lock; /* Protects the remaining fields, and is held while `changed` runs. */
     enum config_scope failing;
-    wall_ms at[CONFIG_BOTH]; /* The arrays are indexed by component. */
-    struct buf errors[CONFIG_BOTH];
+    wall_ms at[LOAD_PARTS];
+    struct buf errors[LOAD_PARTS];
 };
 
 static const struct metric_desc metrics[] = {
@@ -24,6 +32,16 @@ static const struct metric_desc metrics[] = {
                "otherwise 0.",
                "component"),
 };
+
+enum load_part load_part_of(enum config_scope component)
+{
+    return component == CONFIG_ALERTMANAGER ? LOAD_PART_ALERTMANAGER : LOAD_PART_PROMETHEUS;
+}
+
+const char *load_part_name(enum load_part part)
+{
+    return parts[part].name;
+}
 
 struct load_status *load_status_new(struct metric_registry *registry,
                                     void (*changed)(void *arg, enum config_scope failing),
@@ -64,32 +82,32 @@ static void append_without_urls(struct buf *out, struct str text)
     utf8_append_valid(out, text);
 }
 
-void load_status_set(struct load_status *status, enum config_scope component, wall_ms now,
+void load_status_set(struct load_status *status, enum load_part part, wall_ms now,
                      const struct err *error)
 {
-    const struct str label =
-        component == CONFIG_ALERTMANAGER ? STR("alertmanager") : STR("prometheus");
+    const struct str label = str_c(parts[part].label);
+    const enum config_scope component = parts[part].component;
     gauge_set(metric_vec_gauge(status->successful, &label), error ? 0 : 1);
 
     mutex_lock(&status->lock);
-    status->at[component] = now;
+    status->at[part] = now;
     status->failing = error ? status->failing | component : status->failing & ~component;
-    buf_reset(&status->errors[component]);
+    buf_reset(&status->errors[part]);
     if (error)
-        append_without_urls(&status->errors[component], err_text(error));
+        append_without_urls(&status->errors[part], err_text(error));
     status->changed(status->arg, status->failing);
     mutex_unlock(&status->lock);
 }
 
-struct load_result load_status_get(struct load_status *status, enum config_scope component,
+struct load_result load_status_get(struct load_status *status, enum load_part part,
                                    struct arena *arena)
 {
     if (!status)
         return (struct load_result){ 0 };
 
     mutex_lock(&status->lock);
-    const struct load_result result = { status->at[component],
-                                        arena_str(arena, buf_view(&status->errors[component])) };
+    const struct load_result result = { status->at[part],
+                                        arena_str(arena, buf_view(&status->errors[part])) };
     mutex_unlock(&status->lock);
     return result;
 }
@@ -102,10 +120,9 @@ enum config_scope load_status_failing(struct load_status *status)
     return failing;
 }
 
-void load_error_add(struct err *all, enum config_scope component, struct str text)
+void load_error_add(struct err *all, enum load_part part, struct str text)
 {
     const struct str before = all->code == ERR_NONE ? STR("") : err_text(all);
-    err_set(all, ERR_INVALID, "%.*s%s%s component: %.*s",
-            STR_ARG(str_sub(before, 0, ERR_TEXT_MAX / 2)), before.n ? "\n" : "",
-            config_scope_name(component), STR_ARG(text));
+    err_set(all, ERR_INVALID, "%.*s%s%s %s: %.*s", STR_ARG(str_sub(before, 0, ERR_TEXT_MAX / 2)),
+            before.n ? "\n" : "", parts[part].name, parts[part].noun, STR_ARG(text));
 }

@@ -1,7 +1,7 @@
-/* The result of each component's last attempt to load its configuration. The status API, the metric
+/* The result of the last attempt to load each part of the configuration. The status API, the metric
  * tocsin_config_load_successful and the built-in alert all derive from it.
  *
- * The functions may be called on any thread. `component` is always a single component. */
+ * The functions may be called on any thread. */
 #ifndef TOCSIN_CONFIG_LOAD_STATUS_H
 #define TOCSIN_CONFIG_LOAD_STATUS_H
 
@@ -9,8 +9,17 @@
 #include "base/metric.h"
 #include "config/scope.h"
 
+/* The parts of the configuration that are loaded independently of each other. */
+enum load_part { LOAD_PART_ALERTMANAGER, LOAD_PART_PROMETHEUS, LOAD_PARTS };
+
+/* Returns the part that consists of the sections of a single component. */
+enum load_part load_part_of(enum config_scope component);
+
+/* Returns the name of a part for the status API, such as "Alertmanager". */
+const char *load_part_name(enum load_part part);
+
 struct load_result {
-    wall_ms at;       /* 0 if the component has made no attempt. */
+    wall_ms at;       /* 0 if there has been no attempt. */
     struct str error; /* Valid UTF-8, or empty after a success. */
 };
 
@@ -27,18 +36,18 @@ void load_status_free(struct load_status *status);
 
 /* Records an attempt. `error` is NULL for a success. The text is shown to readers and sent to
  * receivers, so URLs, which may be secrets, are removed from it. */
-void load_status_set(struct load_status *status, enum config_scope component, wall_ms now,
+void load_status_set(struct load_status *status, enum load_part part, wall_ms now,
                      const struct err *error);
 
-/* Returns the last attempt of a component, with its text in the arena. status may be NULL. */
-struct load_result load_status_get(struct load_status *status, enum config_scope component,
+/* Returns the last attempt for a part, with its text in the arena. status may be NULL. */
+struct load_result load_status_get(struct load_status *status, enum load_part part,
                                    struct arena *arena);
 
 /* Returns the components whose last attempt failed. */
 enum config_scope load_status_failing(struct load_status *status);
 
-/* Adds the error of a component to *all, which starts with the code ERR_NONE, as a line of the form
- * "Prometheus component: text". Long texts are shortened so that both components fit. */
-void load_error_add(struct err *all, enum config_scope component, struct str text);
+/* Adds the error of a part to *all, which starts with the code ERR_NONE, as a line of the form
+ * "Prometheus component: text". Long texts are shortened so that the new line fits. */
+void load_error_add(struct err *all, enum load_part part, struct str text);
 
 #endif

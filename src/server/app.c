@@ -738,9 +738,9 @@ static bool check_components(struct app *app, struct err *err)
     config_release(config);
 
     if (!main_ok)
-        load_error_add(err, CONFIG_ALERTMANAGER, err_text(&main_error));
+        load_error_add(err, LOAD_PART_ALERTMANAGER, err_text(&main_error));
     if (!metrics_ok)
-        load_error_add(err, CONFIG_PROMETHEUS, err_text(&metrics_error));
+        load_error_add(err, LOAD_PART_PROMETHEUS, err_text(&metrics_error));
     return main_ok && metrics_ok;
 }
 

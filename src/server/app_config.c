@@ -196,8 +196,8 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 {
     struct app *app = arg;
     (void)at;
-    load_status_set(app->process.load_status, app_main_component(app), clock_wall_ms(),
-                    ok ? NULL : reload_error(app->process.reload));
+    load_status_set(app->process.load_status, load_part_of(app_main_component(app)),
+                    clock_wall_ms(), ok ? NULL : reload_error(app->process.reload));
 
     if (app->supervisor && ok)
         supervisor_set_alerting_files(app->supervisor, app->files);

@@ -61,11 +61,11 @@ static int64_t flush_delay_ms(void *arg, struct labels labels)
 static struct str describe_config_errors(struct self_monitor *monitor)
 {
     struct err all = { 0 };
-    for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
+    for (enum load_part part = 0; part < LOAD_PARTS; part++) {
         const struct load_result last =
-            load_status_get(monitor->options.process->load_status, component, &monitor->arena);
+            load_status_get(monitor->options.process->load_status, part, &monitor->arena);
         if (last.error.n)
-            load_error_add(&all, component, last.error);
+            load_error_add(&all, part, last.error);
     }
 
     /* Shortening may have split a character. */

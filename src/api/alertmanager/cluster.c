@@ -138,33 +138,32 @@ static struct str sharing_problem(const struct api_op *op, const struct api_node
     return STR_EMPTY;
 }
 
-static struct load_result last_load(const struct api_op *op, enum config_scope component)
+static struct load_result last_load(const struct api_op *op, enum load_part part)
 {
     const struct api_call *call = op->user;
-    return load_status_get(call->api->load_status, component, op->arena);
+    return load_status_get(call->api->load_status, part, op->arena);
 }
 
-/* Only a replica itself knows which of its components failed to load the configuration, and why. */
-static struct str load_problem(const struct api_op *op, enum config_scope component)
+/* Only a replica itself knows which part of its configuration failed to load, and why. */
+static struct str load_problem(const struct api_op *op, enum load_part part)
 {
-    const struct str error = last_load(op, component).error;
+    const struct str error = last_load(op, part).error;
     if (error.n == 0)
         return STR_EMPTY;
-    return arena_printf(op->arena, "has an invalid %s configuration: %.*s",
-                        config_scope_name(component), STR_ARG(error));
+    return arena_printf(op->arena, "has an invalid %s configuration: %.*s", load_part_name(part),
+                        STR_ARG(error));
 }
 
-static void write_component(struct json_writer *w, const struct api_op *op,
-                            enum config_scope component)
+static void write_component(struct json_writer *w, const struct api_op *op, enum load_part part)
 {
-    const struct load_result result = last_load(op, component);
+    const struct load_result result = last_load(op, part);
     if (result.at == 0)
         return;
 
     struct buf at = { 0 };
     api_datetime_write(&at, wire_time_from_ms(result.at), /*offset_s=*/0);
     jw_object(w);
-    jw_kv(w, STR("name"), str_c(config_scope_name(component)));
+    jw_kv(w, STR("name"), str_c(load_part_name(part)));
     jw_kv_bool(w, STR("ok"), result.error.n == 0);
     if (result.error.n)
         jw_kv(w, STR("error"), result.error);
@@ -187,8 +186,6 @@ static bool write_problems(struct json_writer *w, const struct api_op *op,
                            (long long)(node->last_seen_age_ms / 1000))
             : STR_EMPTY,
         has_status && node->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
-        node->self ? load_problem(op, CONFIG_ALERTMANAGER) : STR_EMPTY,
-        node->self ? load_problem(op, CONFIG_PROMETHEUS) : STR_EMPTY,
         has_status && node->config != majority->config ? STR("has a different configuration")
                                                        : STR_EMPTY,
         is_reporting_rules(node) && node->rules != majority->rules ? STR("has different rules")
@@ -208,6 +205,13 @@ static bool write_problems(struct json_writer *w, const struct api_op *op,
         if (problems[i].n)
             jw_str(w, problems[i]);
         has_problems = has_problems || problems[i].n;
+    }
+    for (enum load_part part = 0; node->self && part < LOAD_PARTS; part++) {
+        const struct str problem = load_problem(op, part);
+        if (problem.n) {
+            jw_str(w, problem);
+            has_problems = true;
+        }
     }
     for (size_t i = 0; node->self && i < op->cluster.misconfigurations_count; i++) {
         jw_str(w, arena_printf(arena, "reports: %.*s", STR_ARG(op->cluster.misconfigurations[i])));
@@ -293,8 +297,8 @@ static void on_nodes(struct api_op *op)
     jw_kv_bool(&w, STR("consistent"), consistent);
     if (call->api->load_status) {
         jw_key_array(&w, STR("components"));
-        write_component(&w, op, CONFIG_ALERTMANAGER);
-        write_component(&w, op, CONFIG_PROMETHEUS);
+        for (enum load_part part = 0; part < LOAD_PARTS; part++)
+            write_component(&w, op, part);
         jw_array_end(&w);
     }
     jw_object_end(&w);

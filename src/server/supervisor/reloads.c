@@ -35,9 +35,9 @@ static void complete_waiters(struct reload_waiter **list, const struct err *metr
 
         request->err.code = ERR_NONE;
         if (!waiter->alerting.ok)
-            load_error_add(&request->err, CONFIG_ALERTMANAGER, err_text(&waiter->alerting.err));
+            load_error_add(&request->err, LOAD_PART_ALERTMANAGER, err_text(&waiter->alerting.err));
         if (metrics_error->code != ERR_NONE)
-            load_error_add(&request->err, CONFIG_PROMETHEUS, err_text(metrics_error));
+            load_error_add(&request->err, LOAD_PART_PROMETHEUS, err_text(metrics_error));
         request->ok = request->err.code == ERR_NONE;
         mem_free(waiter);
         request->done(request);
@@ -89,7 +89,7 @@ static void replace(struct buf *buffer, struct str contents)
 static void publish_result(struct supervisor *supervisor, const struct err *error)
 {
     if (!supervisor->shutdown.detached)
-        load_status_set(supervisor->options.process->load_status, CONFIG_PROMETHEUS,
+        load_status_set(supervisor->options.process->load_status, LOAD_PART_PROMETHEUS,
                         clock_wall_ms(), error->code == ERR_NONE ? NULL : error);
 }
 
