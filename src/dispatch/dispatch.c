@@ -17,7 +17,10 @@
  *   replaced when it is next used.
  * - D5: Nothing is flushed while loading, so loading must be short. A reload therefore first
  *   matches the stored alerts against the new routes, while the previous configuration keeps
- *   notifying. */
+ *   notifying.
+ * - D6: With dispatch_config.continues_flushes, a flush outlives its group, so that it keeps its
+ *   alert states and its place in the peer wait. It is in detached_flushes until loading ends, and
+ *   then belongs to the new group with the same ID. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -181,10 +184,42 @@ void dispatch_update_budget(struct dispatch *dispatcher)
             (dispatcher->inhibitor ? inhibitor_bytes(dispatcher->inhibitor) : 0));
 }
 
-/* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. Their
- * flushes are abandoned immediately. */
+static void abandon_detached_flushes(struct dispatch *dispatcher, struct notify_out *out)
+{
+    struct notify_flush *flush;
+    for (size_t i = 0; (flush = map64_next(&dispatcher->detached_flushes, &i)) != NULL;)
+        notifier_abandon(dispatcher->notifier, flush, out);
+    map64_deinit(&dispatcher->detached_flushes);
+}
+
+/* Hands the detached flushes to the new groups, and abandons those that have none (D6). */
+static void attach_flushes(struct dispatch *dispatcher, struct notify_out *out)
+{
+    for (size_t i = 0; dispatcher->detached_flushes.count && i < dispatcher->groups_count; i++) {
+        struct group *group = dispatcher->groups[i];
+        ASSERT(!group->flush && !group->queued); /* D1 */
+        group->flush = map64_remove(&dispatcher->detached_flushes, group->id);
+        if (group->flush)
+            notify_flush_attach(group->flush, group);
+    }
+    abandon_detached_flushes(dispatcher, out);
+}
+
+/* Takes the flush from a group that is being retired, and either detaches or abandons it. */
+static void retire_flush(struct dispatch *dispatcher, struct group *group, struct notify_out *out)
+{
+    if (dispatcher->next.config.continues_flushes &&
+        !map64_get(&dispatcher->detached_flushes, group->id) && notify_flush_detach(group->flush))
+        map64_put(&dispatcher->detached_flushes, group->id, group->flush);
+    else
+        notifier_abandon(dispatcher->notifier, group->flush, out);
+    group->flush = NULL;
+}
+
+/* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. */
 static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
 {
+    abandon_detached_flushes(dispatcher, out);
     dispatcher->memory.previous_bytes = groups_cost(dispatcher);
     dispatcher->memory.bytes = dispatcher->memory.renderings = 0;
 
@@ -195,14 +230,13 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
         struct group *group = dispatcher->groups[i];
         dispatcher->retired[dispatcher->retired_count++] = group;
         ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 of group.c */
-        /* The group that replaces this one repeats an abandoned flush at once. */
+        /* The group that replaces this one repeats the flush as soon as it can. */
         if (!group->due)
             group->tick = group->flush ? dispatcher->now : group->timer.deadline;
         timer_disarm(&dispatcher->timers, &group->timer);
         group->queued = false;
         if (group->flush)
-            notifier_abandon(dispatcher->notifier, group->flush, out);
-        group->flush = NULL;
+            retire_flush(dispatcher, group, out);
     }
 
     ASSERT(dispatcher->timers.count == 0);
@@ -233,6 +267,7 @@ void dispatch_free(struct dispatch *dispatcher)
     struct notify_out out;
     notify_out_init(&out);
     retire_groups(dispatcher, &out);
+    abandon_detached_flushes(dispatcher, &out);
     while (dispatcher->retired_count)
         dispatch_group_free_retired(dispatcher, dispatcher->retired[--dispatcher->retired_count]);
     notify_out_deinit(&out);
@@ -401,6 +436,8 @@ static void on_stop(struct dispatch *dispatcher, struct notify_out *out)
     if (dispatcher->phase == PHASE_STOPPED)
         notifier_cancel_all(dispatcher->notifier, out);
 
+    abandon_detached_flushes(dispatcher, out);
+
     /* The groups are kept for the final snapshot. One that was being flushed becomes due, so that
      * the next process flushes it at once. */
     for (size_t i = 0; i < dispatcher->groups_count; i++) {
@@ -544,7 +581,7 @@ static void unrouted_slice(struct dispatch *dispatcher)
 }
 
 /* Routes a slice of the stored alerts, and enters PHASE_RUNNING after the last one. */
-static void load_slice(struct dispatch *dispatcher)
+static void load_slice(struct dispatch *dispatcher, struct notify_out *out)
 {
     /* Retired groups must have saved their timers for the groups that are created here. */
     ASSERT(dispatcher->retired_count == 0);
@@ -555,6 +592,7 @@ static void load_slice(struct dispatch *dispatcher)
             dispatcher->phase = PHASE_RUNNING;
             free_next_config(dispatcher);
             free_restored(dispatcher);
+            attach_flushes(dispatcher, out);
             return;
         }
         route_alert(dispatcher, slot, ALERT_FROM_DISK, ALERT_RESENT);
@@ -635,7 +673,7 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
     if (dispatcher->next.router && !prepare_slice(dispatcher))
         activate_config(dispatcher, out);
     if (!retire_slice(dispatcher) && dispatcher->phase == PHASE_LOADING)
-        load_slice(dispatcher);
+        load_slice(dispatcher, out);
     else if (dispatcher->phase == PHASE_RUNNING && dispatcher->unrouted_count)
         unrouted_slice(dispatcher);
     collect_inhibitor_garbage(dispatcher);
@@ -644,7 +682,8 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
 
     notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
     notifier_step(dispatcher->notifier, now, wall, SLICE, out);
-    collect_finished_flushes(dispatcher);
+    if (dispatcher->detached_flushes.count == 0) /* Otherwise no flush has a group yet. */
+        collect_finished_flushes(dispatcher);
     silencer_step(dispatcher->silencer, SLICE);
     dispatch_update_budget(dispatcher);
 }

@@ -68,6 +68,10 @@ struct dispatch_config {
 
     /* Replicas share alerts only while this hash is equal. The dispatcher does not use it. */
     uint64_t delivery_hash;
+
+    /* The configured routes and the integrations are those of the previous configuration, so the
+     * flushes in progress continue. Otherwise they start again, as in Alertmanager. */
+    bool continues_flushes;
 };
 
 struct dispatch_stats {

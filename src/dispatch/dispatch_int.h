@@ -160,6 +160,7 @@ struct dispatch {
     uint64_t rank_steps;    /* The cost of ranking the alerts of the current event. */
     struct group **retired; /* Groups of previous configurations, freed incrementally. */
     size_t retired_count;
+    struct map64 detached_flushes; /* By group ID; see D6 in dispatch.c. */
     struct timer_heap timers;
     struct due_groups due;
 

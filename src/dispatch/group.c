@@ -387,6 +387,18 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
             flush_like_new_group(dispatcher, groups[i], slot, origin, change);
 }
 
+/* Returns true if the alert is in the group. A flush that began in the group's predecessor (D6 in
+ * dispatch.c) may have resolved alerts that did not join again. */
+static bool is_member(const struct dispatch *dispatcher, const struct group *group,
+                      const struct alert_slot *slot)
+{
+    struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    for (size_t i = 0; cached && i < cached->set->n_all; i++)
+        if (cached_groups(cached)[i] == group)
+            return true;
+    return false;
+}
+
 /* Removes a resolved alert from the group. */
 static void remove_member(struct dispatch *dispatcher, struct group *group, struct alert_slot *slot)
 {
@@ -644,7 +656,6 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
         set_muted_by(dispatcher, group, names, n);
 
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
-    ASSERT(n <= group->members.count); /* Members are removed only in this function. */
     if (group->route->kind == ROUTE_CONFIGURED)
         dispatch_history_flush_done(dispatcher, group, alerts, n);
     dispatch_derived_flush_done(dispatcher, group, flush);
@@ -654,6 +665,8 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
         struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].state != ALERT_RESOLVED ||
             alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED || was_updated(&alerts[i]))
+            continue;
+        if (!is_member(dispatcher, group, slot))
             continue;
         remove_member(dispatcher, group, slot);
 

@@ -598,6 +598,27 @@ void notifier_abandon(struct notifier *notifier, struct notify_flush *flush, str
     delivery_closed(&call, flush);
 }
 
+bool notify_flush_detach(struct notify_flush *flush)
+{
+    if (!flush->deliveries)
+        return false;
+    flush->owner = NULL;
+    flush->inhibitor = NULL;
+    return true;
+}
+
+void notify_flush_attach(struct notify_flush *flush, void *owner)
+{
+    ASSERT(!flush->owner && !flush->abandoned);
+    flush->owner = owner;
+
+    /* The new owner may have escalation steps or a fallback that the previous one lacked. */
+    notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);
+    for (size_t i = 0; i < flush->deliveries_count; i++)
+        if (!flush->deliveries[i].finished && flush->deliveries[i].attempt.number > 0)
+            notify_report_progress(flush, NOTIFY_PROGRESS_NEEDED);
+}
+
 void notifier_cancel_all(struct notifier *notifier, struct notify_out *out)
 {
     const struct delivery *delivery;

@@ -306,7 +306,7 @@ static inline struct wire_time notify_entry_time(const struct notifier *notifier
 static inline void notify_report_progress(const struct notify_flush *flush,
                                           enum notify_progress progress)
 {
-    if (flush->progress && !flush->abandoned)
+    if (flush->progress && flush->owner)
         flush->progress(flush->arg, flush->owner, progress);
 }
 

@@ -290,6 +290,14 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
 void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
                       struct notify_out *out);
 
+/* Separates a flush from its owner and its inhibitor, which are about to be freed. The flush
+ * continues without callbacks until notify_flush_attach() or notifier_abandon(). Returns false and
+ * changes nothing if it has not begun its deliveries. */
+bool notify_flush_detach(struct notify_flush *flush);
+
+/* Gives a detached flush a new owner. */
+void notify_flush_attach(struct notify_flush *flush, void *owner);
+
 /* Applies a new configuration: updates the metric series and ends the pauses for status 429. */
 void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers);
 

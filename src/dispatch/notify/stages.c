@@ -100,7 +100,7 @@ static bool was_notified(const struct notify_flush *flush, uint64_t hash)
 
 static bool is_selected(const struct notify_flush *flush, const struct alert_slot *slot)
 {
-    return !flush->select || flush->select(flush->arg, flush->owner, slot);
+    return !flush->select || !flush->owner || flush->select(flush->arg, flush->owner, slot);
 }
 
 /* Leaves an alert out of the flush of an escalation step or a fallback, unless it is due (selected)

@@ -373,6 +373,88 @@ static void receiver_of_a_step_uses_its_fallback(void **state)
     assert_int_equal(route_kind_of_key(STR("{}:{a=\"\\\"/fallback{\"}")), ROUTE_CONFIGURED);
 }
 
+/* ---- Changes of the extensions file ---- */
+
+static void change_extensions(struct fixture *f, const char *yaml)
+{
+    struct dispatch_config config = alert_fixture_read(yaml);
+    config.continues_flushes = true;
+    alert_fixture_step(&f->w,
+                       &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
+    route_tree_release(f->w.routes);
+    f->w.routes = config.routes;
+    notify_receivers_release(config.receivers);
+}
+
+/* The earlier peer is an Alertmanager that sends nothing, so each flush waits 15 s. */
+static void extension_change_does_not_restart_the_peer_wait(void **state)
+{
+    struct fixture *f = *state;
+    static const struct sender_member pair[] = { { STR_INIT("a"), false, false },
+                                                 { STR_INIT("b"), true, false } };
+    alert_fixture_peers(&f->w, &(struct sender_members){ pair, 2, 1 }, true);
+    alert_fixture_configure(&f->w, FALLING_BACK);
+    fire(f, "n=a");
+    assert_string_equal(until(f, 40), "");
+    change_extensions(f, ESCALATING);
+    assert_string_equal(until(f, 650), "45 first a;");
+    change_extensions(f, ESCALATING);
+    assert_string_equal(until(f, 1250), "655 second a;");
+
+    /* A step that is removed is not notified. */
+    change_extensions(f, FALLING_BACK);
+    assert_string_equal(until(f, 2000), "");
+}
+
+/* Alertmanager keeps retrying the firing notification of an alert that has resolved since. */
+static void extension_change_keeps_the_retry_of_a_short_alert(void **state)
+{
+    struct fixture *f = *state;
+    f->first = SEND_RETRY;
+    alert_fixture_configure(&f->w, FALLING_BACK);
+    fire(f, "n=a");
+    assert_string_equal(until(f, 35), "");
+    resolve(f, "n=a");
+    change_extensions(f, ESCALATING);
+    assert_string_equal(until(f, 40), "");
+
+    f->first = SEND_DONE;
+    const char *firing = strstr(until(f, 4000), "first a;");
+    assert_non_null(firing);
+    assert_non_null(strstr(firing, "first a(resolved);"));
+    assert_int_equal(dispatch_groups_count(f->w.d), 0);
+}
+
+/* Senders repeat resolutions. One that was notified before does not enter the new group. */
+static void continued_flush_may_have_a_repeated_resolution(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ROUTE THREE_HOOKS("", ""));
+    fire(f, "n=a");
+    assert_string_equal(until(f, 3620), "30 first a;");
+    resolve(f, "n=a");
+    assert_string_equal(until(f, 3640), "3630 first a(resolved);");
+
+    f->first = SEND_RETRY;
+    fire(f, "n=b");
+    alert_fixture_post_at(&f->w, "n=a", -3640000, -20000);
+    assert_string_equal(until(f, 3675), "");
+    change_extensions(f, ESCALATING);
+    f->first = SEND_DONE;
+    assert_non_null(strstr(until(f, 3800), "b;"));
+}
+
+static void fallback_added_during_an_outage_takes_over(void **state)
+{
+    struct fixture *f = *state;
+    f->first = SEND_RETRY;
+    alert_fixture_configure(&f->w, ROUTE THREE_HOOKS("", ""));
+    fire(f, "n=a");
+    assert_string_equal(until(f, 600), "");
+    change_extensions(f, FALLING_BACK);
+    assert_string_equal(until(f, 900), "720 second a;");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -397,6 +479,10 @@ int main(void)
         TEST(permanent_errors_follow_the_chain_at_once),
         TEST(fallback_timer_survives_reloads_and_restarts),
         TEST(receiver_of_a_step_uses_its_fallback),
+        TEST(extension_change_does_not_restart_the_peer_wait),
+        TEST(extension_change_keeps_the_retry_of_a_short_alert),
+        TEST(continued_flush_may_have_a_repeated_resolution),
+        TEST(fallback_added_during_an_outage_takes_over),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
