@@ -61,8 +61,11 @@ bool bind_field_is_zero(const struct bind *field, const void *object)
     case BIND_KIND_MAP:
         return bind_pointer_of(field, object) == NULL;
     case BIND_KIND_SCALARS:
-    case BIND_KIND_LIST:
         return bind_count_of(field, object) == 0;
+    case BIND_KIND_LIST:
+        /* An empty list replaces an inherited one, so it differs from an absent list. */
+        return field->inherit ? bind_pointer_of(field, object) == NULL
+                              : bind_count_of(field, object) == 0;
     case BIND_KIND_OBJECT:
     case BIND_KIND_INLINE:
         return bind_is_zero(field->type, value);
