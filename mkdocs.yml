@@ -50,6 +50,7 @@ nav:
   - guides/backtest.md
   - guides/acknowledge.md
   - guides/escalation.md
+  - guides/extensions-file.md
 - Operation:
   - guides/operate.md
   - guides/combined-mode.md

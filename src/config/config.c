@@ -7,7 +7,8 @@
  *
  * The loader maintains these invariants:
  *
- * - C1: A snapshot is complete before it is returned. Afterwards only its reference count changes.
+ * - C1: A snapshot is complete before it is returned. Only config_extend() adds to it, before it is
+ *   used. Afterwards only its reference count changes.
  * - C2: All its data is in its arena or its documents. Other resources (regular expressions, time
  *   zones) are registered in `cleanups`, which also run when a load fails.
  * - C3: File names in http_config blocks are resolved once, before receivers share the global
@@ -21,6 +22,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/url/url.h"
+#include "config/config_int.h"
 #include "config/lint.h"
 
 /* ---- receivers ---- */
@@ -217,7 +219,13 @@ static void check_fallback(const struct config *config, const struct config_rece
     if (!name_is_known(receivers, receiver->fallback->receiver))
         config_cursor_fail(cursor, line, "undefined receiver %s used in fallback",
                            bind_quote(receiver->fallback->receiver).text);
+    config_check_fallback_chain(config, receiver, line, cursor);
+}
 
+void config_check_fallback_chain(const struct config *config,
+                                 const struct config_receiver *receiver, uint32_t line,
+                                 struct config_cursor *cursor)
+{
     const struct config_receiver *next = receiver;
     for (size_t length = 1; next && next->fallback; length++) {
         next = config_receiver_find(config, next->fallback->receiver);
@@ -354,25 +362,6 @@ static void check_alertmanager_config(struct config *config, struct config_curso
 
 /* ---- Finishing ---- */
 
-/* Marks a receiver and its fallbacks. check_fallback() has ruled out cycles. */
-static void mark_receiver_used(struct str name, const struct map *receivers)
-{
-    struct config_receiver *receiver = map_get(receivers, name);
-    while (receiver) {
-        receiver->used = true;
-        receiver = receiver->fallback ? map_get(receivers, receiver->fallback->receiver) : NULL;
-    }
-}
-
-static void mark_used(const struct route_config *route, const struct map *receivers)
-{
-    mark_receiver_used(route->receiver, receivers);
-    for (size_t i = 0; i < route->escalation_count; i++)
-        mark_receiver_used(route->escalation[i].receiver, receivers);
-    for (size_t i = 0; i < route->routes_count; i++)
-        mark_used(&route->routes[i], receivers);
-}
-
 /* Runs the `use` callback of each integration. Only receivers that a route reaches get it. */
 static void use_integrations(struct config *config, struct config_receiver *receiver)
 {
@@ -381,6 +370,28 @@ static void use_integrations(struct config *config, struct config_receiver *rece
         for (size_t i = 0; type->use && i < receiver->kinds[k].n; i++)
             type->use((char *)receiver->kinds[k].v + i * type->bind.size, &config->arena);
     }
+}
+
+/* Marks a receiver and its fallbacks. */
+static void mark_receiver_used(struct config *config, struct str name)
+{
+    const struct map *receivers = &config->receivers_by_name;
+    struct config_receiver *receiver = map_get(receivers, name);
+    while (receiver) {
+        if (!receiver->used)
+            use_integrations(config, receiver);
+        receiver->used = true;
+        receiver = receiver->fallback ? map_get(receivers, receiver->fallback->receiver) : NULL;
+    }
+}
+
+void config_mark_used(struct config *config, const struct route_config *route)
+{
+    mark_receiver_used(config, route->receiver);
+    for (size_t i = 0; i < route->escalation_count; i++)
+        mark_receiver_used(config, route->escalation[i].receiver);
+    for (size_t i = 0; i < route->routes_count; i++)
+        config_mark_used(config, &route->routes[i]);
 }
 
 static void warn_of_duplicate_rule_names(const struct config *config, struct notices *notices)
@@ -446,10 +457,7 @@ static void finish_alertmanager_config(struct config *config, struct config_curs
     if (cursor->binding->errors.total)
         return;
 
-    mark_used(config->route, &config->receivers_by_name);
-    for (size_t i = 0; i < config->receivers_count; i++)
-        if (config->receivers[i].used)
-            use_integrations(config, &config->receivers[i]);
+    config_mark_used(config, config->route);
     config_cursor_section(cursor, "inhibit_rules");
     warn_of_duplicate_rule_names(config, cursor->binding->notices);
 }
@@ -704,6 +712,7 @@ static void load(struct config *config, const struct config_options *options,
     adopt_sections(config, &sections);
     config->hash = hash_inputs(cursor);
     config->excluded = options->excluded;
+    config->matcher_mode = options->matcher_mode;
     config->has_alertmanager = components & CONFIG_ALERTMANAGER;
     config->prometheus.present = components & CONFIG_PROMETHEUS;
 
@@ -837,7 +846,10 @@ static void dump(const struct config *config, const struct bind_type *type, stru
 
 void config_dump(const struct config *config, struct buf *out)
 {
-    dump(config, &alertmanager_config_bind, out);
+    if (config->extensions.main_dump.n)
+        buf_str(out, config->extensions.main_dump);
+    else
+        dump(config, &alertmanager_config_bind, out);
 }
 
 void config_prometheus_dump(const struct config *config,

@@ -87,6 +87,16 @@ struct config_receiver {
 const void *config_receiver_integration(const struct config_receiver *receiver,
                                         enum receiver_kind kind, size_t i);
 
+/* Describes what config_extend() has added. All fields are empty without an extensions file. */
+struct config_extensions {
+    struct str path;
+
+    /* The settings of each loaded component as normalized YAML, or empty if it has none. */
+    struct str alerting, metrics;
+    struct str unresolved; /* One line for each setting that was left out for an undefined name. */
+    struct str main_dump;  /* The result of config_dump() before `alerting` was added. */
+};
+
 struct config {
     struct refcount refs;
     struct arena arena;
@@ -98,6 +108,9 @@ struct config {
 
     /* See config_options. has_alertmanager and prometheus.present do not depend on it. */
     enum config_scope excluded;
+
+    enum matcher_mode matcher_mode;
+    struct config_extensions extensions;
 
     bool has_alertmanager; /* Whether the Alertmanager component runs. */
     struct global_config global;
@@ -153,7 +166,8 @@ void config_owner_release(void *config);
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name);
 
 /* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
- * status API returns it as config.original. */
+ * status API returns it as config.original. The settings of an extensions file are left out,
+ * because clients parse the text with Alertmanager's loader. */
 void config_dump(const struct config *config, struct buf *out);
 
 /* Appends the effective Prometheus configuration for /api/v1/status/config. retention holds the

@@ -44,8 +44,9 @@ static void add_node(struct hash_stream *hash, const struct yaml_node *node)
     }
 }
 
-void delivery_hash_add_config(struct hash_stream *hash, const struct yaml_node *root)
+void delivery_hash_add_config(struct hash_stream *hash, const struct config *config)
 {
+    const struct yaml_node *root = config->root;
     static const char *const sections[] = { "route", "receivers", "inhibit_rules", "time_intervals",
                                             "mute_time_intervals" };
     for (size_t i = 0; i < ARRAY_LEN(sections); i++)
@@ -64,6 +65,8 @@ void delivery_hash_add_config(struct hash_stream *hash, const struct yaml_node *
     const struct yaml_node *heartbeats = yaml_get(root, STR("heartbeats"));
     if (heartbeats)
         add_node(hash, heartbeats);
+    if (config->extensions.alerting.n)
+        add_text(hash, config->extensions.alerting);
 }
 
 void delivery_hash_add_template(struct hash_stream *hash, struct str name, struct str text)

@@ -2,8 +2,8 @@
  * form an alert is delivered. Replicas share alerts only while their hashes are equal.
  *
  * It covers the routes, receivers, inhibition rules, time intervals and heartbeats, the
- * Alertmanager keys of `global`, and the names and contents of the template files. Comments,
- * layout, the division into files and the Prometheus sections do not count. Neither do the contents
+ * Alertmanager keys of `global` and of the extensions file, and the names and contents of the
+ * template files. Comments, layout, the division into files and the Prometheus sections do not count. Neither do the contents
  * of secret files such as url_file, which are read again for each notification and must not be
  * exposed to guessing.
  *
@@ -12,10 +12,10 @@
 #define TOCSIN_CONFIG_DELIVERY_HASH_H
 
 #include "base/crypto/hash.h"
-#include "base/yaml/doc.h"
+#include "config/config.h"
 
 /* Adds the sections of a configuration that loaded successfully to a SHA-256 stream. */
-void delivery_hash_add_config(struct hash_stream *hash, const struct yaml_node *root);
+void delivery_hash_add_config(struct hash_stream *hash, const struct config *config);
 
 /* Adds a template file. The order of the files matters, because later definitions win. */
 void delivery_hash_add_template(struct hash_stream *hash, struct str name, struct str text);

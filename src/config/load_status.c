@@ -13,6 +13,7 @@ static const struct {
 } parts[LOAD_PARTS] = {
     [LOAD_PART_ALERTMANAGER] = { "Alertmanager", "component", "alertmanager", CONFIG_ALERTMANAGER },
     [LOAD_PART_PROMETHEUS] = { "Prometheus", "component", "prometheus", CONFIG_PROMETHEUS },
+    [LOAD_PART_EXTENSIONS] = { "Extensions", "file", "extensions", CONFIG_NEITHER },
 };
 
 struct load_status {

@@ -10,7 +10,7 @@
 #include "config/scope.h"
 
 /* The parts of the configuration that are loaded independently of each other. */
-enum load_part { LOAD_PART_ALERTMANAGER, LOAD_PART_PROMETHEUS, LOAD_PARTS };
+enum load_part { LOAD_PART_ALERTMANAGER, LOAD_PART_PROMETHEUS, LOAD_PART_EXTENSIONS, LOAD_PARTS };
 
 /* Returns the part that consists of the sections of a single component. */
 enum load_part load_part_of(enum config_scope component);

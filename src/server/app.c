@@ -212,7 +212,11 @@ static void free_supervisor(void *arg)
 static bool has_builtin_alerts(const struct app *app)
 {
     const struct str choice = app->options.alerting.builtin_alerts;
-    return str_eq(choice, STR("auto")) ? app_is_combined(app) : str_eq(choice, STR("on"));
+    if (!str_eq(choice, STR("auto")))
+        return str_eq(choice, STR("on"));
+
+    /* These setups keep running after a fault that no upstream alerting rule would report. */
+    return app_is_combined(app) || app->options.config_extensions_file.n > 0;
 }
 
 static bool serve_monitor(void *arg, struct err *err)
@@ -725,7 +729,7 @@ static bool check_components(struct app *app, struct err *err)
         config_release(config);
         return false;
     }
-    main_ok = main_ok &&
+    main_ok = main_ok && app_extend(app, fs_posix(), config, &main_error) &&
               check_and_print_config(config, &app->options, &app->process.features, &main_error);
     config_release(config);
     if (!app_is_combined(app))
@@ -734,6 +738,7 @@ static bool check_components(struct app *app, struct err *err)
     config = NULL;
     const bool metrics_ok =
         load_first(app, CONFIG_PROMETHEUS, &config, &metrics_error) &&
+        app_extend(app, fs_posix(), config, &metrics_error) &&
         check_and_print_config(config, &app->options, &app->process.features, &metrics_error);
     config_release(config);
 

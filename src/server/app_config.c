@@ -6,19 +6,21 @@
 #include "server/app_int.h"
 
 #include "base/log.h"
+#include "config/extensions.h"
 #include "config/lint.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 #include "server/check.h"
+#include "server/extensions_file.h"
 #include "server/runtime/auto_reload.h"
 #include "server/sandbox.h"
 #include "server/supervisor/supervisor.h"
 
 /* ---- loading ---- */
 
-static void log_notices(const struct notices *notices, struct str file)
+void app_log_notices(const struct notices *notices, struct str file)
 {
     for (size_t i = 0; i < notices->n; i++) {
         struct buf line = { 0 };
@@ -36,19 +38,24 @@ static void warn_of_finding(void *arg, const struct config_finding *finding)
              LOG_STR("err", finding->message));
 }
 
+/* Reads a file into the arena. The input has no notices. */
+static struct config_input read_input(struct fs *fs, struct str path, struct arena *arena)
+{
+    struct buf text = { 0 };
+    struct err *err = ARENA_NEW(arena, struct err);
+    const bool ok = fs_read_file(fs, path, CONFIG_BYTES_MAX, &text, err);
+    return (struct config_input){ .path = path,
+                                  .text = arena_str_take(arena, &text),
+                                  .read_error = ok ? NULL : err };
+}
+
 /* Returns one input for each configuration file, in the arena and without notices. */
 static struct config_input *read_inputs(const struct app *app, struct fs *fs, struct arena *arena)
 {
     const struct str_list *files = &app->options.config_files;
     struct config_input *inputs = arena_alloc_array(arena, files->n, sizeof *inputs);
-    for (size_t i = 0; i < files->n; i++) {
-        struct buf text = { 0 };
-        struct err *err = ARENA_NEW(arena, struct err);
-        const bool ok = fs_read_file(fs, files->v[i], CONFIG_BYTES_MAX, &text, err);
-        inputs[i] = (struct config_input){ .path = files->v[i],
-                                           .text = arena_str_take(arena, &text),
-                                           .read_error = ok ? NULL : err };
-    }
+    for (size_t i = 0; i < files->n; i++)
+        inputs[i] = read_input(fs, files->v[i], arena);
     return inputs;
 }
 
@@ -135,7 +142,7 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
     buf_deinit(&errors);
     for (size_t i = 0; i < count; i++) {
         if (mode == LOAD_LOGGED)
-            log_notices(inputs[i].notices, inputs[i].path);
+            app_log_notices(inputs[i].notices, inputs[i].path);
         notices_deinit(inputs[i].notices);
     }
     arena_deinit(&arena);
@@ -159,6 +166,46 @@ bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
     if (!app->options.config_check) /* The check reports the findings as errors. */
         config_lint(*config, fs_posix(), warn_of_finding, NULL);
     return true;
+}
+
+/* ---- the extensions file ---- */
+
+bool app_extend(const struct app *app, struct fs *fs, struct config *config, struct err *err)
+{
+    if (app->options.config_extensions_file.n == 0)
+        return true;
+
+    struct arena arena;
+    struct notices notices;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    notices_init(&notices);
+    struct config_input input = read_input(fs, app->options.config_extensions_file, &arena);
+    input.notices = &notices;
+
+    bool ok;
+    if (app->options.config_check) {
+        ok = config_extend_strictly(config, &input, err);
+        app_log_notices(&notices, input.path);
+        if (!ok)
+            check_print_load_errors(err_text(err), err);
+    } else {
+        ok = config_extend(config, &input, err);
+    }
+    notices_deinit(&notices);
+    arena_deinit(&arena);
+    return ok;
+}
+
+static bool load_for_extensions(void *arg, struct config **config, struct err *err)
+{
+    const struct app *app = arg;
+    return app_load_quietly(app, app->process.config_fs, app_main_component(app), config, err);
+}
+
+void app_watch_extensions(struct app *app, struct file_snapshot *files)
+{
+    app->extensions = extensions_file_new(&(struct extensions_file_options){
+        .process = &app->process, .files = files, .load = load_for_extensions, .arg = app });
 }
 
 /* ---- reloads in the main process ---- */
@@ -196,12 +243,14 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 {
     struct app *app = arg;
     (void)at;
-    load_status_set(app->process.load_status, load_part_of(app_main_component(app)),
-                    clock_wall_ms(), ok ? NULL : reload_error(app->process.reload));
+    const bool is_refresh = reload_is_refresh(app->process.reload);
+    if (!is_refresh)
+        load_status_set(app->process.load_status, load_part_of(app_main_component(app)),
+                        clock_wall_ms(), ok ? NULL : reload_error(app->process.reload));
 
-    if (app->supervisor && ok)
+    if (app->supervisor && (ok || is_refresh))
         supervisor_set_alerting_files(app->supervisor, app->files);
-    if (app->supervisor)
+    if (app->supervisor && !is_refresh)
         configure_metrics(app, app->files);
 
     /* Clear the snapshot, so that the next reload reads the disk again. */
@@ -237,6 +286,12 @@ bool app_start_reloads(void *arg, struct err *err)
     app->api.load_status = app->process.load_status;
     reload_add(app->process.reload,
                &(struct reload_participant){ .arg = app, .ended = reload_ended });
+
+    /* A refresh needs the templates and rules that are in use, so the snapshot must record them. */
+    app_watch_extensions(app, app->files);
+    if (app->extensions)
+        app->process.config_fs = file_snapshot_fs(app->files);
+
     if (app->options.config_auto_reload || feature_on(&app->process.features, FEATURE_AUTO_RELOAD))
         app->auto_reload = auto_reload_new(&app->process, app->first_config, retry_load, app);
     return true;
@@ -245,6 +300,7 @@ bool app_start_reloads(void *arg, struct err *err)
 void app_free_reloads(void *arg)
 {
     struct app *app = arg;
+    extensions_file_free(app->extensions);
     auto_reload_free(app->auto_reload);
     load_status_free(app->process.load_status);
 }

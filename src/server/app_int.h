@@ -34,8 +34,9 @@ struct app {
         *first_config;               /* The first configuration. It is valid only during startup. */
     struct file_snapshot *files;     /* The files of the load that is in progress. */
     struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
-    enum config_scope components;    /* The components of the whole server. */
-    bool has_alerts, has_prometheus; /* The components that this process or its child runs. */
+    struct extensions_file *extensions; /* NULL without --config.extensions-file. */
+    enum config_scope components;       /* The components of the whole server. */
+    bool has_alerts, has_prometheus;    /* The components that this process or its child runs. */
 
     struct {
         struct web_access *access;
@@ -87,7 +88,19 @@ MUST_CHECK bool app_load_quietly(const struct app *app, struct fs *fs, enum conf
 MUST_CHECK bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
                          struct config **config, struct err *err);
 
-/* Returns the component that the main process runs. */
+/* Adds the extensions file in fs, if the flag is set, to a configuration that is not going to be
+ * applied. With --config.check, mistakes are printed and include undefined names. After a failure,
+ * config may only be released. May be called on any thread. */
+MUST_CHECK bool app_extend(const struct app *app, struct fs *fs, struct config *config,
+                           struct err *err);
+
+/* Sets app->extensions, for a process that reads its configuration through `files`. */
+void app_watch_extensions(struct app *app, struct file_snapshot *files);
+
+/* Logs the notices of one configuration file as warnings. */
+void app_log_notices(const struct notices *notices, struct str file);
+
+/* Returns the component that this process runs. */
 enum config_scope app_main_component(const struct app *app);
 
 /* Callbacks of the main process for reload_options.load, and for the component that records the

@@ -351,6 +351,8 @@ static bool report_main_process(const struct config *config, const struct option
 {
     for (size_t i = 0; i < flags->config_files.n; i++)
         printf("configuration: %.*s\n", STR_ARG(flags->config_files.v[i]));
+    if (config->extensions.path.n)
+        printf("extensions: %.*s\n", STR_ARG(config->extensions.path));
 
     struct web_access *web = web_access_open(fs_posix(), flags->web.config_file, err);
     if (!web) {

@@ -20,6 +20,7 @@
 #include "io/os/fs_posix.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/check.h"
+#include "server/extensions_file.h"
 #include "server/prometheus/shipper.h"
 #include "server/services/rules_load.h"
 #include "server/supervisor/file_snapshot.h"
@@ -51,8 +52,14 @@ static bool load_alerting_config(const struct process *p, struct config **config
     const struct app *app = container_of((struct process *)(uintptr_t)p, struct app, process);
     struct file_snapshot *files = file_snapshot_new(fs_posix());
     parent_link_get_alerting_files(app->child.link, files);
-    const bool ok =
-        app_load_quietly(app, file_snapshot_fs(files), CONFIG_ALERTMANAGER, config, err);
+    struct fs *fs = file_snapshot_fs(files);
+    struct config *loaded = NULL;
+    const bool ok = app_load_quietly(app, fs, CONFIG_ALERTMANAGER, &loaded, err) &&
+                    app_extend(app, fs, loaded, err);
+    if (ok)
+        *config = loaded;
+    else
+        config_release(loaded);
     file_snapshot_free(files);
     return ok;
 }
@@ -191,8 +198,14 @@ static bool apply_first_config(void *arg, struct err *err)
     struct app *app = arg;
     struct config *config = app->child.chosen;
     parent_link_join_reloads(app->child.link);
+    app_watch_extensions(app, parent_link_files(app->child.link));
     app->child.chosen = NULL;
     return reload_first(app->process.reload, config, err);
+}
+
+static void free_extensions(void *arg)
+{
+    extensions_file_free(((struct app *)arg)->extensions);
 }
 
 static void report_conditions(void *arg)
@@ -200,8 +213,13 @@ static void report_conditions(void *arg)
     struct app *app = arg;
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    const struct builtin_conditions conditions = prometheus_get_conditions(app->prometheus, &arena);
+    struct builtin_conditions conditions = prometheus_get_conditions(app->prometheus, &arena);
+
+    /* Only this process knows all jobs. The main process reports the file's other mistakes. */
+    const struct config *config = reload_config(app->process.reload);
+    conditions.text[BUILTIN_CONFIG_INVALID] = config->extensions.unresolved;
     app->process.alerting->set_conditions(app->process.alerting->arg, &conditions);
+    config_release(config);
     arena_deinit(&arena);
 }
 
@@ -265,7 +283,7 @@ int metrics_process_main(void *arg, const int *fds)
         { app, start_listener, .free = app_free_listeners },
         { app, choose_config, .free = release_config },
         { app, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
-        { app, .start = apply_first_config },
+        { app, .start = apply_first_config, .free = free_extensions },
         { app, .serve = begin_reports, .drain = end_reports },
         { app, .serve = open_routes, .drain = app_close_routes },
     };

@@ -352,6 +352,15 @@ def test_helm_upgrade_hook_rejects_invalid_files(values, error):
     assert (error in failures[0]) if error else not failures, results
 
 
+def test_helm_loads_an_extensions_file_only_if_there_is_one():
+    for files in {}, {"extensions.yml": "heartbeats: []"}:
+        documents = all_documents(f"--set-json=files={json.dumps(files)}")
+        pod = only(documents, "StatefulSet")["spec"]["template"]["spec"]
+        path = "/etc/tocsin/extensions.yml"
+        assert (f"--config.extensions-file={path}" in pod["containers"][0]["args"]) == bool(files)
+        assert mounted_files(documents, pod).get(path) == files.get("extensions.yml")
+
+
 def test_helm_alerts_lose_only_the_labels_of_their_pod():
     config = config_of(rendered("sharded-bucket"), "t-tocsin-shard-1")
     job = {"job_name": "j", "relabel_configs": config["alerting"]["alert_relabel_configs"]}

@@ -2,6 +2,7 @@
  * fail an assertion. The dump is loaded again, because masked secrets and filled-in defaults are
  * valid input. */
 #include "config/config.h"
+#include "config/extensions.h"
 #include "config/lint.h"
 
 #include <stdint.h>
@@ -49,11 +50,28 @@ static void load_as_two_files(struct str text)
     }
 }
 
+/* Adds the text as an extensions file to a fixed configuration. */
+static void load_as_extensions(struct str text)
+{
+    const struct str main_text = STR("route: {receiver: a, routes: [{receiver: b}]}\n"
+                                     "receivers: [{name: a}, {name: b}]\n"
+                                     "scrape_configs: [{job_name: a}]\n");
+    const struct config_input input = { .path = STR_INIT("extensions.yml"), .text = text };
+    struct config *c = NULL;
+    struct err err = { 0 };
+    const bool loaded = config_load(main_text, &(struct config_options){ 0 }, &c, NULL, &err);
+    ASSERT(loaded);
+    if (config_extend(c, &input, &err))
+        ASSERT(config_extensions_match(c, &input));
+    config_release(c);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size > 16384)
         return 0;
     load(str_of((const char *)data, size), (enum matcher_mode)(size % 3));
     load_as_two_files(str_of((const char *)data, size));
+    load_as_extensions(str_of((const char *)data, size));
     return 0;
 }

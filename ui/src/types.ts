@@ -138,7 +138,7 @@ export interface HistoryEvent {
 }
 
 export interface AlertmanagerStatus {
-  config: { original: string };
+  config: { original: string; extensions?: string };
   uptime: string;
   versionInfo: { version: string; revision: string };
 }

@@ -18,7 +18,7 @@ shards: 1
 # external labels. There is no default here, because Helm would merge it into your configuration.
 config: {}
 # Additional files by name, such as templates. Refer to them by relative path. The server loads
-# those named rules-*.yml as rule files.
+# those named rules-*.yml as rule files, and extensions.yml with --config.extensions-file.
 files: {}
 # Secrets to mount below /run/secrets/NAME, for *_file settings.
 secrets: []

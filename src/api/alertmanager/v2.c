@@ -89,6 +89,8 @@ static void on_status(struct api_op *op)
     if (call->config)
         config_dump(call->config, &text);
     jw_kv(&w, STR("original"), buf_view(&text));
+    if (call->config && call->config->extensions.alerting.n)
+        jw_kv(&w, STR("extensions"), call->config->extensions.alerting);
     jw_object_end(&w);
 
     api_write_time(&w, STR("uptime"), call->api->backend.started);

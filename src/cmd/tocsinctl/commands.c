@@ -371,6 +371,10 @@ static const struct command routes_commands[] = {
     },
 };
 
+static const struct flag diff_flags[] = {
+    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
+             "Extensions file that you plan to load. The default is that of the server."),
+};
 static const struct command_arg diff_args[] = {
     ARG(input_file, "new-file", /*repeated=*/false, "Configuration file that you plan to load.",
         .required = true),
@@ -398,15 +402,21 @@ static const struct command config_commands[] = {
         .name = "diff",
         .run = ctl_config_diff,
         .is_extension = true,
+        FLAGS(diff_flags),
         ARGS(diff_args),
         .help = "Show how a new file would route current alerts.\n\n"
                 "The command routes the server's alerts with the running configuration and with "
-                "the file, and lists those whose receivers, grouping or timing differ. It exits "
-                "with 0 if nothing differs, 1 if something does, and 2 after an error.",
+                "the file, and lists those whose receivers, grouping, timing, escalation steps or "
+                "fallbacks differ. It exits with 0 if nothing differs, 1 if something does, and 2 "
+                "after an error.",
         .examples = "% config diff tocsin.new.yml",
     },
 };
 
+static const struct flag check_config_flags[] = {
+    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
+             "Also check this extensions file against each configuration file."),
+};
 static const struct command_arg check_config_args[] = {
     ARG(files, "file", /*repeated=*/true, "Configuration file. The default is standard input.",
         .existing = true),
@@ -621,6 +631,7 @@ static const struct command commands[] = {
     {
         .name = "check-config",
         .run = ctl_check_config,
+        FLAGS(check_config_flags),
         ARGS(check_config_args),
         .help =
             "Validate alerting configuration files.\n\n"

@@ -3,6 +3,7 @@
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
 
+#include "config/extensions.h"
 #include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/route.h"
@@ -34,6 +35,34 @@ struct config *ctl_load_config_file(struct ctl *ctl, struct config_options optio
     return ctl_read_file(ctl, options.path, &text, err)
                ? load_text(ctl, text, options, notices, err)
                : NULL;
+}
+
+static void print_notices(const struct notices *notices, struct str path)
+{
+    for (size_t i = 0; i < notices->n; i++) {
+        struct buf line = { 0 };
+        notice_write(&line, &notices->v[i]);
+        fprintf(stderr, "%.*s: warning: %.*s\n", STR_ARG(path), STR_ARG(buf_view(&line)));
+        buf_deinit(&line);
+    }
+}
+
+bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err)
+{
+    /* The server may get the other component's sections from another file. */
+    if (!config->prometheus.present)
+        config->excluded = CONFIG_PROMETHEUS;
+    else if (!config->has_alertmanager)
+        config->excluded = CONFIG_ALERTMANAGER;
+
+    struct notices notices;
+    notices_init(&notices);
+    struct config_input input = { .path = ctl->flags.extensions_file, .notices = &notices };
+    const bool ok = ctl_read_file(ctl, input.path, &input.text, err) &&
+                    config_extend_strictly(config, &input, err);
+    print_notices(&notices, input.path);
+    notices_deinit(&notices);
+    return ok;
 }
 
 /* ---- check-config ---- */
@@ -77,14 +106,14 @@ static bool check_file(struct ctl *ctl, struct str path)
                    config->receivers_count, config->templates.n);
         ok = config->templates.n == 0 || print_result(ctl, check_templates(config, &err), err.text);
     }
+    if (config && ctl->flags.extensions_file.n) {
+        buf_printf(&ctl->out, "Checking '%.*s'", STR_ARG(ctl->flags.extensions_file));
+        if (!print_result(ctl, ctl_extend_config(ctl, config, &err), err.text))
+            ok = false;
+    }
     config_release(config);
 
-    for (size_t i = 0; i < notices.n; i++) {
-        struct buf line = { 0 };
-        notice_write(&line, &notices.v[i]);
-        fprintf(stderr, "%.*s: warning: %.*s\n", STR_ARG(path), STR_ARG(buf_view(&line)));
-        buf_deinit(&line);
-    }
+    print_notices(&notices, path);
     notices_deinit(&notices);
     buf_byte(&ctl->out, '\n');
     return ok;
@@ -119,7 +148,11 @@ int ctl_config_show(struct ctl *ctl)
         return ctl_fail(ctl);
 
     const struct str original = js_text(js_at(status, "config.original"));
-    buf_str(&ctl->out, str_eq(ctl->flags.output, STR("json")) ? str_trim(body) : original);
+    const struct str extensions = js_text(js_at(status, "config.extensions"));
+    const bool is_json = str_eq(ctl->flags.output, STR("json"));
+    buf_str(&ctl->out, is_json ? str_trim(body) : original);
+    if (extensions.n && !is_json && ctl->persona != CTL_AMTOOL)
+        buf_printf(&ctl->out, "--- # --config.extensions-file\n%.*s", STR_ARG(extensions));
     buf_byte(&ctl->out, '\n');
 
     if (str_eq(ctl->flags.output, STR("extended"))) {
@@ -142,9 +175,18 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     if (!status)
         return NULL;
     const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
+    const struct config_input extensions = { .text = js_copy(ctl->arena, js_at(status, "config"),
+                                                             "extensions") };
     json_decref(status);
-    return load_text(ctl, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
-                     /*notices=*/NULL, &ctl->err);
+
+    struct config *config =
+        load_text(ctl, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
+                  /*notices=*/NULL, &ctl->err);
+    if (config && !config_extend(config, &extensions, &ctl->err)) {
+        config_release(config);
+        return NULL;
+    }
+    return config;
 }
 
 /* Loads --config.file if it is given, and the server's configuration otherwise. */

@@ -1,11 +1,13 @@
 /* The subcommand `config diff`. It routes the server's current alerts with the running
  * configuration and with a file, and lists the alerts that would be routed differently. If the
- * receivers are the same but grouping or timing differ, the output shows those settings. */
+ * receivers are the same but grouping, timing, escalation steps or fallbacks differ, the output
+ * shows those settings. */
 #include "cmd/tocsinctl/alerts_int.h"
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/json/writer.h"
+#include "config/extensions.h"
 #include "dispatch/route.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
@@ -22,6 +24,9 @@ struct side {
     struct route_tree *tree;
     uint32_t *matched; /* Has capacity for every route in the tree. */
     size_t count;
+
+    /* By route index, the route whose escalation steps apply. */
+    const struct route_config **steps;
 };
 
 struct difference {
@@ -31,19 +36,65 @@ struct difference {
     struct str shown[SIDES];
 };
 
-/* Takes ownership of config, which is NULL if loading failed, and builds its routing tree. */
-static bool open_side(struct ctl *ctl, struct side *side, struct config *config)
+/* Fills in side->steps for the route at `index`, which was compiled from config, and for its
+ * descendants. */
+static void find_steps(struct side *side, uint32_t index, const struct route_config *config,
+                       const struct route_config *inherited)
 {
-    side->config = config;
-    side->tree = ctl_routes_of(ctl, config);
+    const struct route *route = route_tree_at(side->tree, index);
+    side->steps[index] = config->escalation ? config : inherited;
+    for (size_t i = 0; i < config->routes_count; i++)
+        find_steps(side, route->children[i], &config->routes[i], side->steps[index]);
+}
+
+/* Builds the routing tree of side->config. */
+static bool open_side(struct ctl *ctl, struct side *side)
+{
+    side->tree = ctl_routes_of(ctl, side->config);
     if (!side->tree)
         return false;
-    side->matched =
-        arena_alloc_array(ctl->arena, route_tree_count(side->tree), sizeof *side->matched);
+
+    const size_t count = route_tree_count(side->tree);
+    side->matched = arena_alloc_array(ctl->arena, count, sizeof *side->matched);
+    side->steps = arena_alloc_array(ctl->arena, count, sizeof(const struct route_config *));
+    find_steps(side, /*index=*/0, side->config->route, side->config->route);
     return true;
 }
 
-static void write_settings(struct buf *out, const struct route *route)
+/* Loads both configurations with their extensions. The caller releases them even on failure. */
+static bool load_sides(struct ctl *ctl, struct side sides[SIDES])
+{
+    const struct config_options options = { .path = ctl->flags.input_file, .fs = fs_posix() };
+    sides[PROPOSED].config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &ctl->err);
+    if (!sides[PROPOSED].config)
+        return false;
+    sides[RUNNING].config = ctl_load_running_config(ctl);
+    if (!sides[RUNNING].config)
+        return false;
+
+    if (ctl->flags.extensions_file.n)
+        return ctl_extend_config(ctl, sides[PROPOSED].config, &ctl->err);
+    const struct config_input running = { .path = STR("extensions of the server"),
+                                          .text = sides[RUNNING].config->extensions.alerting };
+    return config_extend(sides[PROPOSED].config, &running, &ctl->err);
+}
+
+static void write_delayed(struct buf *out, const char *kind, const struct delayed_receiver *delayed)
+{
+    buf_printf(out, " %s %.*s after ", kind, STR_ARG(delayed->receiver));
+    duration_write(out, delayed->after_ms);
+}
+
+static void write_fallbacks(struct buf *out, const struct config *config, struct str name)
+{
+    const struct config_receiver *receiver = config_receiver_find(config, name);
+    while (receiver->fallback) {
+        write_delayed(out, "fallback", receiver->fallback);
+        receiver = config_receiver_find(config, receiver->fallback->receiver);
+    }
+}
+
+static void write_settings(struct buf *out, const struct side *side, const struct route *route)
 {
     buf_str(out, route->receiver);
     buf_c(out, " (by ");
@@ -58,10 +109,17 @@ static void write_settings(struct buf *out, const struct route *route)
     duration_write(out, route->group_interval_ms);
     buf_c(out, " repeat ");
     duration_write(out, route->repeat_interval_ms);
+
+    write_fallbacks(out, side->config, route->receiver);
+    const struct route_config *steps = side->steps[route->index];
+    for (size_t i = 0; i < steps->escalation_count; i++) {
+        write_delayed(out, "escalation", &steps->escalation[i]);
+        write_fallbacks(out, side->config, steps->escalation[i].receiver);
+    }
     buf_byte(out, ')');
 }
 
-/* Describes the matched routes by their receivers and, optionally, their grouping and timing. */
+/* Describes the matched routes by their receivers and, optionally, their settings. */
 static struct str side_text(struct ctl *ctl, const struct side *side, bool settings)
 {
     struct buf text = { 0 };
@@ -70,7 +128,7 @@ static struct str side_text(struct ctl *ctl, const struct side *side, bool setti
         if (i)
             buf_byte(&text, ',');
         if (settings)
-            write_settings(&text, route);
+            write_settings(&text, side, route);
         else
             buf_str(&text, route->receiver);
     }
@@ -100,7 +158,7 @@ static bool compare(struct ctl *ctl, struct side sides[SIDES], const struct show
 
     struct str current = side_text(ctl, &sides[RUNNING], /*settings=*/false),
                proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/false);
-    /* With the same receivers, compare again including the grouping and timing. */
+    /* With the same receivers, compare again including the settings. */
     if (str_eq(current, proposed)) {
         current = side_text(ctl, &sides[RUNNING], /*settings=*/true);
         proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/true);
@@ -190,13 +248,8 @@ int ctl_config_diff(struct ctl *ctl)
 {
     struct side sides[SIDES] = { { .count = 0 }, { .count = 0 } };
     size_t different = 0;
-    bool ok = open_side(ctl, &sides[PROPOSED],
-                        ctl_load_config_file(ctl,
-                                             (struct config_options){ .path = ctl->flags.input_file,
-                                                                      .fs = fs_posix() },
-                                             /*notices=*/NULL, &ctl->err)) &&
-              open_side(ctl, &sides[RUNNING], ctl_load_running_config(ctl)) &&
-              diff(ctl, sides, &different);
+    bool ok = load_sides(ctl, sides) && open_side(ctl, &sides[PROPOSED]) &&
+              open_side(ctl, &sides[RUNNING]) && diff(ctl, sides, &different);
 
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         route_tree_release(sides[i].tree);

@@ -11,7 +11,11 @@
 struct config *ctl_load_config_file(struct ctl *ctl, struct config_options options,
                                     struct notices *notices, struct err *err);
 
-/* Loads the configuration that the server reports. Returns NULL and sets ctl->err on failure. */
+/* Adds --config.extensions-file, which must be set, to a configuration that was just loaded, and
+ * prints its warnings to stderr. Returns false and sets err if the file has a mistake. */
+MUST_CHECK bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err);
+
+/* Loads the configuration that the server reports, with its extensions. Returns NULL and sets ctl->err on failure. */
 struct config *ctl_load_running_config(struct ctl *ctl);
 
 /* Builds the routing tree of a configuration. Returns NULL and sets ctl->err on failure. If config is

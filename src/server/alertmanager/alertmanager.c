@@ -74,7 +74,9 @@ static bool prepare_config(void *arg, const struct config *config, void **prepar
 
     const struct compiled_config_options options = { .external_url = am->process->external_url,
                                                      .hostname = am->process->hostname,
-                                                     .fs = am->process->fs };
+                                                     .fs = am->process->config_fs
+                                                               ? am->process->config_fs
+                                                               : am->process->fs };
     *prepared =
         compiled_config_new((struct config *)(uintptr_t)config_retain(config), &options, err);
     return *prepared != NULL;
@@ -98,6 +100,7 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
     struct alertmanager *am = arg;
     struct err err = { 0 };
     am->next = prepared;
+    am->next->dispatch.continues_flushes = reload_is_refresh(am->process->reload);
     am->commit = commit;
 
     if (am->recorder)
@@ -119,7 +122,7 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
     struct alertmanager *am = arg;
     gauge_set(&am->stats.reload_ok, ok);
     gauge_set(&am->stats.reload_time, (double)at / 1000);
-    if (!ok)
+    if (!am->next)
         return;
 
     struct compiled_config *old = am->active;

@@ -36,7 +36,7 @@ static bool parse_templates(struct compiled_config *compiled, struct fs *fs, str
 {
     bool ok = true;
     struct hash_stream *hash = hash_sha256_start();
-    delivery_hash_add_config(hash, compiled->config->root);
+    delivery_hash_add_config(hash, compiled->config);
 
     compiled->templates = default_templates_new();
     for (size_t i = 0; ok && i < compiled->config->templates.n; i++)
@@ -189,6 +189,8 @@ struct compiled_config *compiled_config_new(struct config *config,
     compiled->dispatch.heartbeats = config->heartbeats;
     compiled->dispatch.heartbeats_count = config->heartbeats_count;
     compiled->dispatch.hash = (uint64_t)config->hash;
+    if (config->extensions.alerting.n)
+        compiled->dispatch.hash ^= (uint64_t)config_hash(config->extensions.alerting);
     return compiled;
 }
 
@@ -209,7 +211,7 @@ bool compiled_config_check_without_secret(const struct config *config, struct er
         return true;
 
     /* Find the file that has the section, for the error message. */
-    struct str path = STR_EMPTY;
+    struct str path = config->extensions.path;
     for (size_t i = 0; i < config->sources_count; i++)
         if (yaml_get(config->sources[i].doc.root, STR("heartbeats")))
             path = config->sources[i].path;

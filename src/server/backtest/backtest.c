@@ -12,6 +12,7 @@
 #include "server/backtest/backtest.h"
 
 #include "base/mem.h"
+#include "config/extensions.h"
 #include "io/os/zones.h"
 #include "promql/ast.h"
 #include "rules/replay.h"
@@ -98,6 +99,18 @@ static struct config *load_routing(const struct backtest_input *input, struct er
     return NULL;
 }
 
+/* Adds the server's extensions to the proposed routing, as a reload would. */
+static bool extend_routing(const struct backtest *backtest, struct config *config, struct err *err)
+{
+    const struct compiled_config *current = backtest->sides[SIDE_CURRENT].config;
+    if (!current)
+        return true;
+
+    const struct config_input input = { .path = STR("extensions"),
+                                        .text = current->config->extensions.alerting };
+    return config_extend(config, &input, err);
+}
+
 static void on_notified(void *arg, wall_ms at_ms, const struct notify_attempt *attempt)
 {
     const struct side *side = arg;
@@ -119,6 +132,11 @@ static bool start_side(struct backtest *backtest, enum backtest_side index, stru
         config = load_routing(input, err);
     else if (!input->process->load_alerting_config(input->process, &config, err))
         return false;
+
+    if (is_proposed && config && !extend_routing(backtest, config, err)) {
+        config_release(config);
+        config = NULL;
+    }
 
     const struct compiled_config_options options = { .routing_only = true };
     if (config)

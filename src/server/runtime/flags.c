@@ -22,6 +22,11 @@ static const struct flag flags[] = {
       "Configuration file to load. It may contain the sections of alertmanager.yml, of "
       "prometheus.yml, or of both. Repeat the flag to combine files.",
       .placeholder = "FILE"),
+    F(STR, config_extensions_file, "config.extensions-file", NULL,
+      "File with the settings that only tocsin has, such as escalation steps, so that "
+      "--config.file "
+      "stays valid for Alertmanager and Prometheus. Changes take effect without a reload.",
+      .placeholder = "FILE"),
     F(BOOL, config_check, "config.check", NULL,
       "Validate the configuration with its rule files and templates, print which components would "
       "start, and exit."),
@@ -120,7 +125,8 @@ static const struct flag flags[] = {
     FLAGS_HEADING("Built-in alerts"),
     F(ENUM, alerting.builtin_alerts, "alerts.builtin", "auto",
       "Whether the server sends alerts about its own faults, such as a crash of the metrics "
-      "process or a nearly full disk. With auto, it does so only in combined mode.",
+      "process or a nearly full disk. With auto, it does so in combined mode and with "
+      "--config.extensions-file.",
       .choices = "auto,on,off"),
     F(PROM_DURATION, alerting.builtin_keep_firing_ms, "alerts.builtin-keep-firing-for", "5m",
       "How long a built-in alert keeps firing after its cause has ended."),

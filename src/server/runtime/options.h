@@ -200,7 +200,8 @@ struct inactive_flag_values {
 
 struct options {
     struct str_list config_files; /* There is at least one. */
-    bool config_check;            /* --config.check or --dry-run. */
+    struct str config_extensions_file;
+    bool config_check; /* --config.check or --dry-run. */
     struct str_list enable_features;
     struct str log_level;
     struct str log_format;

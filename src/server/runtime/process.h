@@ -35,12 +35,13 @@ struct process {
     size_t alerts_bytes_max;
     size_t silences_bytes_max; /* The memory for silences, or 0 for no limit. */
 
+    /* If this is set, rule and template files are read through it instead of `fs`, on the main
+     * thread. It returns the files of the configuration that is being loaded
+     * (server/supervisor/file_snapshot.h). */
+    struct fs *config_fs;
+
     /* The remaining fields are set only in the metrics process of a combined server. */
     const struct alerting_link *alerting;
-
-    /* Rule files are read through this instead of `fs`, on the main thread. It returns the files of
-     * the configuration that is being loaded (server/supervisor/file_snapshot.h). */
-    struct fs *config_fs;
 
     /* Loads the configuration that the Alertmanager component is running. The caller releases *c.
      * May be called on any thread. */

@@ -25,6 +25,7 @@ struct reload {
     void *prepared[PARTICIPANTS_MAX];
     struct reload_commit commits[PARTICIPANTS_MAX];
     size_t count;
+    struct reload_overlay overlay; /* Zero if there is none. */
 
     struct mutex lock;           /* Protects `config` and the five fields after it. Rank: leaf. */
     const struct config *config; /* The active configuration. */
@@ -36,6 +37,8 @@ struct reload {
 
     struct loop_call begin_call;
     bool running;
+    bool is_refresh;         /* The current reload was started by reload_refresh(). */
+    bool last_ok;            /* The result that the participants got last. */
     bool first;              /* reload_first() is waiting for the commits. */
     struct config *next;     /* The configuration that is being committed. */
     size_t committing;       /* The number of participants that have not finished their commit. */
@@ -74,6 +77,7 @@ static void complete_requests(struct reload *reload, bool ok)
 
 static void report_result(struct reload *reload, bool ok)
 {
+    reload->last_ok = ok;
     for (size_t i = 0; i < reload->count; i++)
         if (reload->participants[i].ended)
             reload->participants[i].ended(reload->participants[i].arg, ok, reload->succeeded_at);
@@ -92,9 +96,18 @@ const struct err *reload_error(const struct reload *reload)
 
 static void finish_reload(struct reload *reload, bool ok)
 {
-    if (ok)
-        reload->succeeded_at = clock_wall_ms();
-    report_result(reload, ok);
+    if (reload->overlay.ended)
+        reload->overlay.ended(reload->overlay.arg, ok ? NULL : &reload->err);
+
+    /* A refresh does not read the main files, so it says nothing about their validity. */
+    if (!reload->is_refresh) {
+        if (ok)
+            reload->succeeded_at = clock_wall_ms();
+        report_result(reload, ok);
+    } else if (ok) {
+        report_result(reload, reload->last_ok);
+    }
+    reload->is_refresh = false;
 
     mutex_lock(&reload->lock);
     reload->running = false;
@@ -128,7 +141,7 @@ static void all_committed(struct reload *reload)
     reload->next = NULL;
     config_release(old);
     secret_files_check(reload->config, warn_of_secret, NULL);
-    if (!reload->options.is_silent) {
+    if (!reload->options.is_silent && !reload->is_refresh) {
         log_info("Completed loading of configuration file",
                  LOG_STR("component", STR("configuration")), LOG_STR("file", reload->options.path));
     }
@@ -174,6 +187,23 @@ static bool prepare_all(struct reload *reload, struct config *config)
     }
     reload->next = config;
     return true;
+}
+
+/* Like prepare_all(), but adds the overlay, and tries again for as long as that has alternatives. */
+static bool prepare_with_overlay(struct reload *reload, struct config *config)
+{
+    const struct reload_overlay *overlay = &reload->overlay;
+    if (!overlay->apply)
+        return prepare_all(reload, config);
+
+    do {
+        if (!overlay->apply(overlay->arg, config, &reload->err))
+            config_release(config);
+        else if (prepare_all(reload, config))
+            return true;
+    } while (overlay->fall_back(overlay->arg, &reload->err) &&
+             overlay->load_again(overlay->arg, &config, &reload->err));
+    return false;
 }
 
 static void commit_all(struct reload *reload)
@@ -223,17 +253,46 @@ static void begin_reload(void *arg)
                  LOG_STR("file", reload->options.path));
     if (!reload->options.load(reload->options.arg, &config, &reload->err))
         reject_config(reload, "Loading configuration file failed");
-    else if (!prepare_all(reload, config))
+    else if (!prepare_with_overlay(reload, config))
         reject_config(reload, "Failed to apply the new configuration");
     else
         commit_all(reload);
+}
+
+bool reload_is_idle(const struct reload *reload)
+{
+    return reload->config && !reload->running && !reload->stopped;
+}
+
+void reload_refresh(struct reload *reload)
+{
+    ASSERT(reload_is_idle(reload));
+    mutex_lock(&reload->lock);
+    reload->running = !reload->queued;
+    mutex_unlock(&reload->lock);
+    if (!reload->running)
+        return;
+
+    struct config *config = NULL;
+    reload->is_refresh = true;
+    reload->err = (struct err){ 0 };
+    if (reload->overlay.load_again(reload->overlay.arg, &config, &reload->err) &&
+        prepare_with_overlay(reload, config))
+        commit_all(reload);
+    else
+        finish_reload(reload, /*ok=*/false);
+}
+
+bool reload_is_refresh(const struct reload *reload)
+{
+    return reload->is_refresh;
 }
 
 bool reload_first(struct reload *reload, struct config *config, struct err *err)
 {
     reload->running = true;
     reload->first = true;
-    if (!prepare_all(reload, config)) {
+    if (!prepare_with_overlay(reload, config)) {
         *err = reload->err;
         reload->running = false;
         return false;
@@ -296,6 +355,12 @@ void reload_add(struct reload *reload, const struct reload_participant *particip
     ASSERT(reload->count < PARTICIPANTS_MAX);
     ASSERT(!reload->config);
     reload->participants[reload->count++] = *participant;
+}
+
+void reload_set_overlay(struct reload *reload, const struct reload_overlay *overlay)
+{
+    ASSERT(!reload->config);
+    reload->overlay = *overlay;
 }
 
 void reload_stop(struct reload *reload)

@@ -45,8 +45,28 @@ struct reload_participant {
     /* Frees the prepared state because a later participant rejected the configuration. */
     void (*drop)(void *arg, void *prepared);
 
-    /* Reports the result for metrics and status. `at` is the time of the last successful reload. */
+    /* Reports the result for metrics and status. `at` is the time of the last successful reload.
+     * A successful refresh repeats the result of the last reload, and a failed one is not reported. */
     void (*ended)(void *arg, bool ok, wall_ms at);
+};
+
+/* Settings that are added to each configuration, change independently of it and must not cause its
+ * rejection. All callbacks are required. */
+struct reload_overlay {
+    void *arg;
+
+    /* Adds the settings to a configuration that no participant has seen yet. */
+    bool (*apply)(void *arg, struct config *c, struct err *err);
+
+    /* Called when `apply` or a participant has failed. Returns true to try other settings. */
+    bool (*fall_back)(void *arg, const struct err *rejection);
+
+    /* Loads a new copy of the configuration that is being tried or, in a refresh, of the active
+     * one. On success, the caller owns one reference to *c. */
+    bool (*load_again)(void *arg, struct config **c, struct err *err);
+
+    /* Reports the result before the participants get it. error is NULL for a success. */
+    void (*ended)(void *arg, const struct err *error);
 };
 
 struct reload_options {
@@ -74,6 +94,20 @@ void reload_free(struct reload *reload);
 
 /* Registers a copy of a participant. Must be called before the first configuration is applied. */
 void reload_add(struct reload *reload, const struct reload_participant *participant);
+
+/* Registers a copy of the overlay. Must be called before the first configuration is applied. */
+void reload_set_overlay(struct reload *reload, const struct reload_overlay *overlay);
+
+/* Returns true if a configuration is active, no reload is in progress, and reload_stop() has not
+ * been called. */
+bool reload_is_idle(const struct reload *reload);
+
+/* Starts a refresh, which applies the active configuration again with the current settings of the
+ * overlay. reload_is_idle() must hold. Nothing happens if a reload is about to begin. */
+void reload_refresh(struct reload *reload);
+
+/* Returns true during a refresh. */
+bool reload_is_refresh(const struct reload *reload);
 
 /* Applies the first configuration and takes over its reference. Runs the loop until all
  * participants have committed. Returns false with err if one rejects it. */

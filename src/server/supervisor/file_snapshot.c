@@ -220,6 +220,11 @@ struct fs *file_snapshot_fs(struct file_snapshot *snapshot)
     return &snapshot->fs;
 }
 
+void file_snapshot_put(struct file_snapshot *snapshot, struct str path, struct str text)
+{
+    remember(snapshot, OP_READ, path, text);
+}
+
 void file_snapshot_encode(const struct file_snapshot *snapshot, struct buf *out)
 {
     const struct entry *entry;

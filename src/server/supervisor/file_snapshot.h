@@ -24,6 +24,9 @@ void file_snapshot_free(struct file_snapshot *snapshot);
 /* Returns the file system interface, which is valid as long as the snapshot. */
 struct fs *file_snapshot_fs(struct file_snapshot *snapshot);
 
+/* Makes later reads of a file return a copy of `text`. */
+void file_snapshot_put(struct file_snapshot *snapshot, struct str path, struct str text);
+
 /* Appends everything that the snapshot remembers to out. */
 void file_snapshot_encode(const struct file_snapshot *snapshot, struct buf *out);
 

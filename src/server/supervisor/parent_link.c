@@ -482,6 +482,11 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
     file_snapshot_decode(link->files, STR_EMPTY);
 }
 
+struct file_snapshot *parent_link_files(struct parent_link *link)
+{
+    return link->files;
+}
+
 void parent_link_get_alerting_files(struct parent_link *link, struct file_snapshot *out)
 {
     mutex_lock(&link->lock);

@@ -51,6 +51,9 @@ void parent_link_ready(struct parent_link *link, int64_t settle_ms);
  * callback calls this first. */
 void parent_link_begin_reload(struct parent_link *link);
 
+/* Returns the snapshot behind config_fs, which the link owns. */
+struct file_snapshot *parent_link_files(struct parent_link *link);
+
 /* Fills `out` with the files of the Alertmanager component's active configuration. May be called on
  * any thread. */
 void parent_link_get_alerting_files(struct parent_link *link, struct file_snapshot *out);

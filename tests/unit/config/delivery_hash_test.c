@@ -21,7 +21,7 @@ static uint64_t hash_of(const char *text, const char *name, const char *template
         fail_msg("%s", err.text);
 
     struct hash_stream *h = hash_sha256_start();
-    delivery_hash_add_config(h, c->root);
+    delivery_hash_add_config(h, c);
     if (name)
         delivery_hash_add_template(h, str_c(name), str_c(template));
     config_release(c);

@@ -67,17 +67,16 @@ function Yaml({ title, text, place }: { title: string; text: string; place: Plac
 }
 
 export function ConfigPage({ place, session }: { place: Place; session: Session }) {
-  const live = useLive(
-    async (signal) => ({
-      Alerts: session.alerts
-        ? (await get<AlertmanagerStatus>("api/v2/status", signal)).config.original
-        : "",
+  const live = useLive(async (signal) => {
+    const status = session.alerts ? await get<AlertmanagerStatus>("api/v2/status", signal) : null;
+    return {
+      Alerts: status?.config.original ?? "",
+      Extensions: status?.config.extensions ?? "",
       Metrics: session.metrics
         ? (await getV1<{ yaml: string }>("status/config", signal)).data.yaml
         : "",
-    }),
-    "config",
-  );
+    };
+  }, "config");
   return (
     <>
       <div class="tools">

@@ -49,6 +49,9 @@ spec:
         command: [/usr/bin/tocsin]
         args:
         - --config.file=/etc/tocsin/tocsin.yml
+        {{- if hasKey $.Values.files "extensions.yml" }}
+        - --config.extensions-file=/etc/tocsin/extensions.yml
+        {{- end }}
         - --storage.path=/data/alerts
         - --web.listen-address=:9093
         - --web.config.file=/run/web/web.yml
