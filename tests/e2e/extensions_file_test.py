@@ -166,7 +166,7 @@ def test_series_limit_changes_while_the_main_file_is_invalid(combined):
     file = ConfigMap("scrape_configs: [{job_name: app, series_limit: 1}]")
     server = Server(
         f"{main}scrape_configs: [{json.dumps(job)}]",
-        extra=[file.flag, f"--storage.tsdb.path={scratch()}", "--web.enable-lifecycle", "--sandbox"],
+        extra=[file.flag, f"--storage.tsdb.path={scratch()}", "--web.enable-lifecycle"],
     )
 
     def stored():
@@ -182,10 +182,23 @@ def test_series_limit_changes_while_the_main_file_is_invalid(combined):
     assert server.stop() == 0
 
 
-def test_unknown_job_raises_the_alert_in_combined_mode():
-    file = ConfigMap("scrape_configs: [{job_name: typo}]")
-    server = Server(MAIN % {"url": Sink().url}, extra=[file.flag, f"--storage.tsdb.path={scratch()}"])
+def test_change_reaches_both_processes_in_the_sandbox():
+    file = ConfigMap("")
+    server = Server(
+        MAIN % {"url": Sink().url},
+        extra=[file.flag, f"--storage.tsdb.path={scratch()}", "--sandbox"],
+        env={"ASAN_OPTIONS": "detect_leaks=0"},  # The sandbox forbids the leak checker's ptrace().
+    )
+    file.update(STEP % "manager" + "scrape_configs: [{job_name: typo}]")
     wait_for("the alert", lambda: 'undefined job "typo"' in problem(server), 40)
+    wait_for("the step", lambda: "manager" in active(server), 40)
+
+    # Both sides of a backtest have the step.
+    rules = Path(scratch(), "rules.yml")
+    rules.write_text("groups: [{name: g, rules: [{alert: Always, expr: vector(1)}]}]")
+    for proposed in [], [f"--config.file={server.config_path}"]:
+        command = ["backtest", "--since=10m", *proposed, str(rules)]
+        wait_for("the step is replayed", lambda c=command: "manager" in ctl(server, *c)[1], 20, 0.5)
 
 
 def test_replicas_compare_their_extensions():
