@@ -199,6 +199,7 @@ bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err *err)
                     !wal_truncate(&head->wbl, segment, err)))
         return err_wrap(err, "truncate WBL");
     head_set_ooo_watermark(head, extent.watermark);
+    head->gc.has_replayed_ooo = false;
     return true;
 }
 

@@ -371,6 +371,12 @@ struct checkpoint_filter {
     bool rewrite;
 };
 
+/* Returns whether an entry of kept_refs outlasts a checkpoint that drops the samples before mint. */
+static bool is_still_kept(const struct head *head, void *until, int64_t mint)
+{
+    return head->gc.has_replayed_ooo || pointer_as_time(until) >= mint;
+}
+
 /* Returns whether a checkpoint copies the records of a series from the WAL. It does so for a live
  * series, unless that is written from memory instead. A removed series is kept while remote write
  * has not read its samples, or while the WAL may still have some (G4). */
@@ -386,7 +392,7 @@ static bool keep_series(void *arg, uint64_t ref)
     if (filter->rewrite && filter->head->wal_has_removals)
         return false;
     void *until = map64_get(&filter->head->gc.kept_refs, ref);
-    return until && pointer_as_time(until) >= filter->mint;
+    return until && is_still_kept(filter->head, until, filter->mint);
 }
 
 static void expire_kept_refs(struct head *head, int64_t mint)
@@ -394,7 +400,7 @@ static void expire_kept_refs(struct head *head, int64_t mint)
     struct map64 left = { 0 };
     void *until;
     for (size_t i = 0; (until = map64_next(&head->gc.kept_refs, &i)) != NULL;) {
-        if (pointer_as_time(until) >= mint)
+        if (is_still_kept(head, until, mint))
             map64_put(&left, map64_key_at(&head->gc.kept_refs, i), until);
     }
     map64_deinit(&head->gc.kept_refs);

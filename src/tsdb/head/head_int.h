@@ -188,6 +188,9 @@ struct head_gc {
     /* Maps the ref of a removed series to the time until which checkpoints must keep its series
      * record. gc.c defines how the time is encoded. */
     struct map64 kept_refs;
+    /* Replay has loaded out-of-order samples that are not in blocks yet. The WBL and chunks_head may
+     * hold them under a superseded ref, so no kept ref expires. */
+    bool has_replayed_ooo;
 };
 
 /* The appenders that are kept for reuse (append.c). */

@@ -944,6 +944,7 @@ static void finish_replay(struct replay *replay)
     if (replay->seen_ooo.maxt != INT64_MIN)
         head_observe_ooo_times(head, replay->seen_ooo.mint, replay->seen_ooo.maxt);
 
+    head->gc.has_replayed_ooo = replay->seen_ooo.maxt != INT64_MIN;
     for (size_t i = 0; i < replay->old_refs_count; i++)
         head_keep_ref(head, replay->old_refs[i]);
 }
