@@ -26,6 +26,7 @@ struct side_summary {
     uint64_t span_buckets;  /* the sum of the span lengths */
     int64_t end_index;      /* the index after the last bucket */
     size_t backward_span;   /* the position of the first span that has an illegal offset */
+    size_t overflow_span;   /* the position of the first span that ends beyond INT32_MAX */
     size_t negative_bucket; /* the position of the first negative count */
     char negative_count[NUM_F64_MAX + 1]; /* that count as text */
 };
@@ -54,6 +55,10 @@ static void summarize_spans(struct side_summary *summary, int32_t schema,
         }
         summary->span_buckets += spans[i].length;
         summary->end_index += (int64_t)spans[i].offset + spans[i].length;
+        if (schema != HISTOGRAM_SCHEMA_CUSTOM && summary->end_index - 1 > INT32_MAX) {
+            summary->overflow_span = i + 1;
+            return;
+        }
     }
 }
 
@@ -105,6 +110,11 @@ static bool spans_are_valid(const struct side_summary *summary, const char *cont
                        ": histogram has a span whose offset is negative",
                        context, summary->backward_span,
                        summary->spans[summary->backward_span - 1].offset);
+    if (summary->overflow_span)
+        return err_set(err, ERR_INVALID,
+                       "%s: span number %zu ends at bucket index %" PRId64
+                       ": histogram has a span whose bucket index is out of range",
+                       context, summary->overflow_span, summary->end_index - 1);
     return summary->span_buckets == summary->buckets ||
            err_set(err, ERR_INVALID,
                    "%s: spans need %" PRIu64 " buckets, have %zu buckets: "

@@ -52,7 +52,9 @@ static struct int_histogram any_histogram(struct arena *a, struct str *in)
     h.count = h.zero_count = kind >> 3 & 1;
     h.positive = any_side(a, in, &h.count);
     h.negative = any_side(a, in, &h.count);
-    ASSERT(int_histogram_check(&h, &err));
+
+    /* Appenders reject a bucket index that overflows, but older data can have one. */
+    ASSERT(int_histogram_check(&h, &err) || str_ends(err_text(&err), STR("is out of range")));
     int_histogram_copy(a, &h, &h); /* As in the head, empty arrays are NULL. */
     return h;
 }

@@ -92,10 +92,12 @@ bool classic_convert(struct classic *classic, struct arena *arena, const struct 
 {
     *h = NULL;
     *fh = NULL;
+    if (!classic->has_count && classic->buckets_count == 0)
+        return false; /* A sum alone does not give the number of observations. */
 
     /* The count and the +Inf bucket state the same total, so either can stand in for the other.
      * classic_add_bucket() ignores the bucket if the target has exposed one. */
-    if (!classic->has_count && classic->buckets_count > 0)
+    if (!classic->has_count)
         classic->count = classic->buckets[classic->buckets_count - 1].count;
     classic_add_bucket(classic, INFINITY, classic->count);
     if (classic->broken || classic->buckets[classic->buckets_count - 1].count != classic->count)

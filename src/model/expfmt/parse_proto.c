@@ -416,7 +416,9 @@ static bool is_native(const struct raw_histogram *raw)
 
 static void make_native(struct expfmt_proto *proto, const struct raw_histogram *raw)
 {
-    proto->native_is_float = raw->count_float > 0 || raw->zero_count_float > 0;
+    /* A float histogram without observations can be recognized only by its buckets. */
+    proto->native_is_float = raw->count_float > 0 || raw->zero_count_float > 0 ||
+                             raw->positive.counts_count > 0 || raw->negative.counts_count > 0;
     if (proto->native_is_float) {
         proto->fh = (struct float_histogram){
             .schema = (int32_t)raw->schema,
