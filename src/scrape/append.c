@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "model/sample.h"
+#include "model/storage/exemplar_order.h"
 #include "model/storage/start.h"
 #include "scrape/series_int.h"
 
@@ -189,14 +190,6 @@ static bool within_limits(struct scrape_appender *scrape, struct int_histogram *
 
 /* ---- Exemplars ---- */
 
-static int by_time(const void *x, const void *y)
-{
-    const struct exemplar *a = x, *b = y;
-    if (a->t != b->t)
-        return a->t < b->t ? -1 : 1;
-    return a->value < b->value ? -1 : a->value > b->value;
-}
-
 /* Appends the exemplars of the current sample, oldest first. One without a timestamp gets the
  * sample's timestamp t, except that a native histogram skips it. */
 static void append_exemplars(struct scrape_appender *scrape, series_ref ref, int64_t t,
@@ -217,7 +210,7 @@ static void append_exemplars(struct scrape_appender *scrape, series_ref ref, int
             count++;
     }
 
-    mem_sort(scrape->exemplars, count, sizeof *scrape->exemplars, by_time);
+    exemplars_sort(scrape->exemplars, count);
     for (size_t i = 0; i < count; i++)
         if (append_exemplar(scrape->input.appender, ref, &scrape->exemplars[i]) ==
             APPEND_EXEMPLAR_OUT_OF_ORDER)

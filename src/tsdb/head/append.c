@@ -666,6 +666,9 @@ static enum append_status head_exemplar(struct appender *base, series_ref ref,
         runes += utf8_count(exemplar->labels.v[i].name) + utf8_count(exemplar->labels.v[i].value);
     if (runes > EXEMPLAR_RUNES)
         return reject(appender, APPEND_EXEMPLAR_TOO_LONG);
+    for (size_t i = 1; i < exemplar->labels.n; i++)
+        if (str_eq(exemplar->labels.v[i - 1].name, exemplar->labels.v[i].name))
+            return reject(appender, APPEND_BAD_LABELS);
 
     enum append_status status =
         exemplar_ring_check(appender->head->exemplars, copy_series_labels(appender, series),

@@ -27,6 +27,7 @@
 #include "longterm/remote/receive/otlp_totals_int.h"
 #include "longterm/remote/receive/receiver_int.h"
 #include "model/sample.h"
+#include "model/storage/exemplar_order.h"
 
 #include <math.h>
 
@@ -574,7 +575,8 @@ static void set_number_label(struct ingest *ingest, struct str name, double valu
 
 /* ---- exemplars ---- */
 
-/* Adds a trace or span ID in hexadecimal. An ID that consists of zeros means that there is none. */
+/* Adds a trace or span ID in hexadecimal. An ID that consists of zeros means that there is none. The
+ * ID replaces attributes of the same name, which are emptied so that they count toward no limit. */
 static void add_id_label(struct arena *arena, struct attributes *list, struct str name,
                          struct str id)
 {
@@ -583,6 +585,10 @@ static void add_id_label(struct arena *arena, struct attributes *list, struct st
         zeros++;
     if (zeros == id.n)
         return;
+
+    for (size_t i = 0; i < list->n; i++)
+        if (str_eq(list->v[i].name, name))
+            list->v[i] = (struct label){ STR_EMPTY, STR_EMPTY };
 
     char *hex = arena_alloc_array(arena, id.n, 2);
     for (size_t i = 0; i < id.n; i++) {
@@ -640,16 +646,23 @@ static bool read_exemplars(struct ingest *ingest, struct str point, uint32_t num
 }
 
 /* Stores the pending exemplars with the current series, up to the first one above `bound`. An
- * exemplar that the storage rejects is dropped silently. */
+ * exemplar that the storage rejects is dropped silently. The storage accepts only ascending times,
+ * so the exemplars are sorted, and one from the distant future is left out. */
 static bool store_exemplars(struct ingest *ingest, double bound)
 {
     /* The comparison is negated so that an exemplar with the value NaN is stored too. */
-    for (; ingest->point.exemplars_count > 0 && !(ingest->point.exemplars->value > bound);
-         ingest->point.exemplars_count--) {
-        const struct exemplar *exemplar = ingest->point.exemplars++;
+    struct current_point *point = &ingest->point;
+    size_t count = 0;
+    while (count < point->exemplars_count && !(point->exemplars[count].value > bound))
+        count++;
+    exemplars_sort(point->exemplars, count);
+    point->exemplars_count -= count;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct exemplar *exemplar = point->exemplars++;
         if (!in_batch_spend_exemplar(&ingest->batch, current_labels(ingest)))
             return false;
-        if (ingest->ref &&
+        if (ingest->ref && exemplar->t <= ingest->batch.latest &&
             append_exemplar(ingest->batch.appender, ingest->ref, exemplar) == APPEND_OK)
             ingest->batch.written[WRITE_EXEMPLARS]++;
     }
@@ -730,8 +743,10 @@ static bool store_histogram(struct ingest *ingest, const struct message *point)
     bool ok = (!has_sum || store_sum(ingest, point)) && store_count(ingest, point);
     uint64_t cumulative = 0;
     for (size_t i = 0; ok && i < bounds.n && i < counts.n; i++) {
+        const double bound = f64_from_bits(bounds.v[i]);
         cumulative += counts.v[i];
-        ok = store_bucket(ingest, f64_from_bits(bounds.v[i]), cumulative);
+        if (bound != HUGE_VAL) /* The +Inf bucket always comes from the count. */
+            ok = store_bucket(ingest, bound, cumulative);
     }
     return ok && store_bucket(ingest, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
 }
