@@ -113,6 +113,8 @@ static const struct bind write_fields[] = {
     WRITE(BIND_BOOL, round_robin_dns, "Spread connections over all addresses of the host."),
     WRITE(BIND_STR, protobuf_message, REMOTE_WRITE_V1 " or " REMOTE_WRITE_V2 ".",
           .fallback = REMOTE_WRITE_V1),
+    WRITE(BIND_BOOL, failed_request_logging, "Log the contents of failed requests.",
+          .inactive = "accepted, but only the error of a failed request is logged"),
     BIND_INLINE(struct remote_write_config, http, &http_client_config_inline_http1_bind),
     BIND_OBJECT(struct remote_write_config, queue, "queue_config",
                 "Batching, sharding and retry settings.", &queue_bind),
@@ -123,6 +125,8 @@ static const struct bind write_fields[] = {
     WRITE(BIND_POINTER, azuread, "Authenticate with Microsoft Entra tokens.", &azuread_config_bind,
           .replaces = true),
     WRITE(BIND_POINTER, google_iam, "Authenticate with Google Cloud tokens.", &google_iam_bind),
+    WRITE(BIND_BOOL, convert_nhcb_to_classic,
+          "Send native histograms with custom buckets as classic histograms."),
 };
 
 static bool check_queue(const struct remote_queue_config *queue, struct err *err)

@@ -38,6 +38,7 @@ struct remote_write_config {
     struct relabel_rule *relabel;
     size_t relabel_count;
     bool send_exemplars, send_native_histograms, round_robin_dns;
+    bool convert_nhcb_to_classic, failed_request_logging;
     struct http_client_config http;
     struct remote_queue_config queue;
     struct remote_metadata_config metadata;

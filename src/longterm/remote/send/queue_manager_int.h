@@ -84,8 +84,9 @@ struct queue_reader {
 /* The measurements from which the number of shards is chosen. See struct sharding_view. */
 struct queue_resharding {
     struct moving_rate dropped, sent, busy;
-    mono_ms sent_at;    /* The end of the last request. */
-    mono_ms not_before; /* A retry postpones resharding until this time. */
+    struct moving_rate expanded; /* The items that conversion to classic histograms adds. */
+    mono_ms sent_at;             /* The end of the last request. */
+    mono_ms not_before;          /* A retry postpones resharding until this time. */
 };
 
 /* The state of the metadata requests of version 1.0. */

@@ -8,6 +8,8 @@
 #include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
+#include "longterm/remote/send/classic_int.h"
+#include "model/sample.h"
 
 /* Reading yields to the event loop after this many records or items. */
 #define ITERATION_RECORDS_MAX 256
@@ -100,16 +102,51 @@ static inline void on_sample_added(struct queue_manager *manager, struct out_bat
     }
 }
 
+/* Appends the samples that stand for one item of the WAL. They all go into one batch, even if that
+ * exceeds max_samples_per_send. */
+static void add_classic_samples(struct queue_manager *manager, struct out_batch *batch, int64_t t,
+                                struct classic_samples samples)
+{
+    for (size_t i = 0; i < samples.n; i++) {
+        out_batch_float(batch, samples.v[i].series, t, samples.v[i].value);
+        on_sample_added(manager, batch, samples.v[i].series, t, OUT_FLOAT);
+    }
+    manager->resharding.expanded.events += (double)samples.n - 1;
+}
+
+/* Returns whether the previous sample of series, which may be NULL, became a classic histogram. */
+static inline bool is_sent_as_classic(const struct queue_manager *manager,
+                                      const struct out_series *series)
+{
+    return manager->config->convert_nhcb_to_classic && series &&
+           out_classic_is_active(&manager->series, series);
+}
+
+/* Marks the classic series of a histogram as stale when a sample of another type follows it.
+ * Returns true if there were any. */
+static inline bool end_classic_series(struct queue_manager *manager, struct out_batch *batch,
+                                      const struct out_series *series, int64_t t)
+{
+    if (LIKELY(!is_sent_as_classic(manager, series)))
+        return false;
+    add_classic_samples(manager, batch, t, out_classic_end(&manager->series, series));
+    return true;
+}
+
 static bool enqueue_float(struct queue_manager *manager, const struct tail_sample *sample)
 {
     bool proceed = true;
     struct out_series *series = series_for_item(manager, sample->ref, sample->t, OUT_FLOAT);
     struct out_batch *batch = series ? batch_for(manager, series, sample->t, &proceed) : NULL;
-    if (batch) {
+    if (!batch)
+        return proceed;
+
+    const bool was_classic = end_classic_series(manager, batch, series, sample->t);
+    if (!was_classic || !is_stale_nan(sample->v)) {
         out_batch_float(batch, series, sample->t, sample->v);
         on_sample_added(manager, batch, series, sample->t, OUT_FLOAT);
     }
-    return proceed;
+    return true;
 }
 
 /* The fast path for a single shard: appends the floats that follow the current one to the same
@@ -117,11 +154,11 @@ static bool enqueue_float(struct queue_manager *manager, const struct tail_sampl
 static void enqueue_following_floats(struct queue_manager *manager)
 {
     struct out_batch *batch = manager->shards[0]->last;
-    /* The fast path checks neither the age nor the position of a sample. It also requires that the
-     * current sample was the last one added to the batch. */
+    /* The fast path checks neither the age, the position nor the previous type of a sample. It
+     * also requires that the current sample was the last one added to the batch. */
     if (manager->shards_count > 1 || manager->reader.resuming ||
-        manager->config->queue.sample_age_limit_ms || !batch ||
-        tail_position_cmp(batch->end.record, manager->reader.record.at) != 0 ||
+        manager->config->queue.sample_age_limit_ms || manager->config->convert_nhcb_to_classic ||
+        !batch || tail_position_cmp(batch->end.record, manager->reader.record.at) != 0 ||
         batch->end.index != manager->reader.item + 1)
         return;
 
@@ -135,24 +172,53 @@ static void enqueue_following_floats(struct queue_manager *manager)
     batch->end.index += (uint32_t)n;
 }
 
+static bool enqueue_as_classic(struct queue_manager *manager, const struct tail_histogram *sample)
+{
+    struct out_series *series = series_for_item(manager, sample->ref, sample->t, OUT_HISTOGRAM);
+    if (!series)
+        return true;
+    if (out_series_name(manager->series.texts, series).n == 0) {
+        count_dropped(manager, OUT_HISTOGRAM, DROP_NOT_CONVERTED);
+        return true;
+    }
+
+    bool proceed;
+    struct out_batch *batch = batch_for(manager, series, sample->t, &proceed);
+    if (batch)
+        add_classic_samples(manager, batch, sample->t,
+                            out_classic_convert(&manager->series, series, sample));
+    return proceed;
+}
+
 static bool enqueue_histogram(struct queue_manager *manager, const struct tail_histogram *sample)
 {
-    bool proceed = true;
-    if (!manager->config->send_native_histograms)
+    const struct remote_write_config *config = manager->config;
+    const int32_t schema = sample->h ? sample->h->schema : sample->fh->schema;
+    if (schema == HISTOGRAM_SCHEMA_CUSTOM && config->convert_nhcb_to_classic)
+        return enqueue_as_classic(manager, sample);
+
+    /* Even a histogram that is not sent ends the classic series of its predecessor. */
+    bool dropped, proceed = true;
+    if (!config->send_native_histograms &&
+        !is_sent_as_classic(manager, series_table_get(&manager->series, sample->ref, &dropped)))
         return true;
-    if (!manager->v2 &&
-        (sample->h ? sample->h->schema : sample->fh->schema) == HISTOGRAM_SCHEMA_CUSTOM) {
+    if (schema == HISTOGRAM_SCHEMA_CUSTOM && !manager->v2) {
         count_dropped(manager, OUT_HISTOGRAM, DROP_CUSTOM_BUCKETS);
         return true;
     }
 
     struct out_series *series = series_for_item(manager, sample->ref, sample->t, OUT_HISTOGRAM);
     struct out_batch *batch = series ? batch_for(manager, series, sample->t, &proceed) : NULL;
-    if (batch) {
+    if (!batch)
+        return proceed;
+
+    const bool was_classic = end_classic_series(manager, batch, series, sample->t);
+    const bool is_stale = is_stale_nan(sample->h ? sample->h->sum : sample->fh->sum);
+    if (config->send_native_histograms && (!was_classic || !is_stale)) {
         out_batch_histogram(batch, series, sample->t, sample->h, sample->fh);
         on_sample_added(manager, batch, series, sample->t, OUT_HISTOGRAM);
     }
-    return proceed;
+    return true;
 }
 
 /* Receivers accept no exemplar without a sample. An exemplar therefore joins the batch of the
@@ -170,6 +236,8 @@ static void enqueue_exemplar(struct queue_manager *manager, const struct tail_ex
          item_position_cmp(queue_manager_position(manager), shard_of(manager, series)->resume) < 0))
         return;
 
+    if (is_sent_as_classic(manager, series))
+        series = out_classic_bucket(&manager->series, series, exemplar->e.value);
     out_exemplar_write(&encoded, &exemplar->e);
     struct out_batch *batch = shard_queued_batch_of(manager, series);
     if (batch) {
@@ -332,6 +400,7 @@ void queue_manager_tick(struct queue_manager *manager)
     moving_rate_update(&manager->resharding.dropped);
     moving_rate_update(&manager->resharding.sent);
     moving_rate_update(&manager->resharding.busy);
+    moving_rate_update(&manager->resharding.expanded);
     gauge_set(manager->stats.gauges[QUEUE_STAT_BEHIND_BYTES],
               manager->reader.tail ? (double)tail_behind_bytes(manager->reader.tail) : 0);
 
@@ -339,7 +408,7 @@ void queue_manager_tick(struct queue_manager *manager)
         .shards = manager->shards_count,
         .min = shards_allowed(queue->min_shards),
         .max = shards_allowed(queue->max_shards),
-        .in = sender->in.rate,
+        .in = sender->in.rate + manager->resharding.expanded.rate,
         .dropped = manager->resharding.dropped.rate,
         .sent = manager->resharding.sent.rate,
         .busy = manager->resharding.busy.rate,

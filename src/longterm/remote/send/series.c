@@ -13,6 +13,7 @@
 #include "base/wire/varint.h"
 #include "longterm/remote/external_int.h"
 #include "longterm/remote/prompb_int.h"
+#include "longterm/remote/send/classic_int.h"
 
 /* ---- labels ---- */
 
@@ -76,26 +77,16 @@ struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata)
 
 /* ---- one series ---- */
 
-/* Applies external labels and relabeling. Returns NULL if the series is dropped. */
-static struct out_series *out_series_new(struct series_table *table, struct labels labels)
+struct out_series *out_series_new(struct symtab *texts, struct labels labels, uint64_t hash)
 {
-    struct labels relabeled;
     struct buf label = { 0 };
-
-    arena_reset(&table->scratch);
-    if (!relabel_apply(table->rules, table->rules_count,
-                       remote_add_external_labels(&table->scratch, labels, table->external),
-                       &table->scratch, &relabeled) ||
-        relabeled.n == 0 || relabeled.n > UINT16_MAX)
-        return NULL;
-
-    struct out_series *series = mem_alloc(sizeof *series + relabeled.n * sizeof *series->labels);
-    series->hash = labels_fingerprint(labels);
-    series->labels_count = (uint16_t)relabeled.n;
-    for (size_t i = 0; i < relabeled.n; i++) {
+    struct out_series *series = mem_alloc(sizeof *series + labels.n * sizeof *series->labels);
+    series->hash = hash;
+    series->labels_count = (uint16_t)labels.n;
+    for (size_t i = 0; i < labels.n; i++) {
         buf_reset(&label);
-        out_label_write(&label, relabeled.v[i].name, relabeled.v[i].value);
-        series->labels[i] = symtab_intern(table->texts, buf_view(&label));
+        out_label_write(&label, labels.v[i].name, labels.v[i].value);
+        series->labels[i] = symtab_intern(texts, buf_view(&label));
         series->labels_bytes += u32_from_size(label.n);
     }
 
@@ -103,13 +94,26 @@ static struct out_series *out_series_new(struct series_table *table, struct labe
     return series;
 }
 
-static void out_series_free(struct symtab *texts, struct out_series *series)
+/* Applies external labels and relabeling. Returns NULL if the series is dropped. */
+static struct out_series *relabeled_series(struct series_table *table, struct labels labels)
 {
-    ASSERT(
-        !series->has_deferred); /* The map of deferred exemplars would keep a dangling address. */
+    enum { LABELS_MAX = UINT16_MAX - 1 }; /* A classic bucket needs one more label. */
+    struct labels relabeled;
+    arena_reset(&table->scratch);
+    if (!relabel_apply(table->rules, table->rules_count,
+                       remote_add_external_labels(&table->scratch, labels, table->external),
+                       &table->scratch, &relabeled) ||
+        relabeled.n == 0 || relabeled.n > LABELS_MAX)
+        return NULL;
+    return out_series_new(table->texts, relabeled, labels_fingerprint(labels));
+}
+
+void out_series_free(struct series_table *table, struct out_series *series)
+{
+    series_table_set_deferred(table, series, NULL);
     for (size_t i = 0; i < series->labels_count; i++)
-        symtab_release(texts, series->labels[i]);
-    symtab_release(texts, series->metadata);
+        symtab_release(table->texts, series->labels[i]);
+    symtab_release(table->texts, series->metadata);
     mem_free(series);
 }
 
@@ -170,7 +174,7 @@ void series_table_put(struct series_table *table, const struct tail_series *reco
         table->displaced++;
     }
 
-    series = out_series_new(table, record->labels);
+    series = relabeled_series(table, record->labels);
     ASSERT(!is_mark(series)); /* SE1 */
     if (series)
         series->segment = segment;
@@ -215,15 +219,14 @@ static size_t collect_page(struct series_table *table, struct series_page *page,
     for (size_t i = 0; i < SERIES_PAGE; i++) {
         struct out_series *series = is_mark(page->v[i]) ? NULL : page->v[i];
         const uint64_t segment = series ? series->segment : (uintptr_t)page->v[i] >> 1; /* SE1 */
-        if (page->v[i] && segment >= before) {
+        const bool has_classic = series && out_classic_collect(table, series, before);
+        if (has_classic || (page->v[i] && segment >= before)) {
             kept++;
             continue;
         }
         page->v[i] = NULL;
-        if (series) {
-            series_table_set_deferred(table, series, NULL);
-            out_series_free(table->texts, series);
-        }
+        if (series)
+            out_series_free(table, series);
     }
     return kept;
 }
@@ -250,5 +253,6 @@ void series_table_deinit(struct series_table *table)
     ASSERT(table->pages.count == 0 && table->deferred.count == 0);
     map64_deinit(&table->pages);
     map64_deinit(&table->deferred);
+    map64_deinit(&table->classic);
     arena_deinit(&table->scratch);
 }

@@ -62,6 +62,9 @@ struct series_table {
     /* Maps the address of a series to a struct buf with a deferred exemplar. Its sample has already
      * been sent, so it goes with the next one. */
     struct map64 deferred;
+
+    /* Maps the address of a series to its classic series; see classic_int.h. */
+    struct map64 classic;
     struct arena scratch;
 };
 void series_table_init(struct series_table *table, struct symtab *texts);
@@ -101,6 +104,13 @@ void series_table_describe(struct series_table *table, const struct tail_metadat
 /* Removes the series that were last seen before segment `before`. Call it after a WAL truncation,
  * and call out_batch_hold() for all batches first. */
 void series_table_collect(struct series_table *table, uint64_t before);
+
+/* Creates a series that is in no page of a table. It interns the labels, of which there may be at
+ * most UINT16_MAX. */
+struct out_series *out_series_new(struct symtab *texts, struct labels labels, uint64_t hash);
+
+/* Frees a series and its deferred exemplar. No page or batch may refer to it. */
+void out_series_free(struct series_table *table, struct out_series *series);
 
 /* Returns the metric name, or an empty string if the series has none. */
 struct str out_series_name(const struct symtab *texts, const struct out_series *series);

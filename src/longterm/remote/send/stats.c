@@ -109,6 +109,7 @@ static const struct str drops[QUEUE_STAT_DROPS] = {
     [DROP_RELABELLED] = STR_INIT("dropped_series"),
     [DROP_UNKNOWN] = STR_INIT("unintentionally_dropped_series"),
     [DROP_CUSTOM_BUCKETS] = STR_INIT("nhcb_in_rw1_not_supported"),
+    [DROP_NOT_CONVERTED] = STR_INIT("nhcb_to_classic_conversion_error"),
 };
 
 void queue_stats_find(struct queue_stats *queue, struct sender_stats *sender, struct str name,

@@ -37,6 +37,7 @@ enum queue_drop_reason {
     DROP_RELABELLED,
     DROP_UNKNOWN,
     DROP_CUSTOM_BUCKETS,
+    DROP_NOT_CONVERTED,
     QUEUE_STAT_DROPS
 };
 

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "longterm/remote/send/batch_int.h"
+#include "longterm/remote/send/classic_int.h"
 #include "longterm/remote/send/metadata_int.h"
 #include "longterm/remote/send/series_int.h"
 
@@ -272,11 +273,57 @@ static void reset_remote_write_batch_is_empty_and_frees_large_buffer(void **stat
     mem_free(s);
 }
 
+static void classic_series_are_freed_when_stale_and_not_queued(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table table;
+    struct out_batch *batch = out_batch_new();
+    struct label name = { STR("__name__"), STR("wait") };
+    const struct tail_series record = series_of(1, &name, 1);
+    double bound = 1;
+    const struct float_histogram histogram = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
+                                               .custom_values = &bound,
+                                               .custom_values_count = 1 };
+    const struct tail_histogram sample = { .ref = 1, .fh = &histogram };
+    bool dropped;
+    (void)state;
+    series_table_init(&table, texts);
+    series_table_put(&table, &record, 5);
+    const struct out_series *source = series_table_get(&table, 1, &dropped);
+
+    /* The symbols are four metric names and the bounds 1, 2 and +Inf. */
+    assert_int_equal(out_classic_convert(&table, source, &sample).n, 4);
+    bound = 2;
+    const struct classic_samples changed = out_classic_convert(&table, source, &sample);
+    assert_int_equal(changed.n, 5);
+    out_batch_float(batch, changed.v[0].series, 0, changed.v[0].value);
+    out_batch_hold(batch, 4);
+    series_table_collect(&table, 4);
+    assert_int_equal(symtab_count(texts), 7);
+
+    out_batch_reset(batch);
+    series_table_collect(&table, 5);
+    assert_int_equal(symtab_count(texts), 6);
+
+    /* A queued bucket outlasts the WAL record of its source. */
+    out_batch_float(batch, out_classic_bucket(&table, source, 1.5), 0, 0);
+    out_batch_hold(batch, 6);
+    series_table_collect(&table, 6);
+    assert_true(str_eq(value_of(texts, batch->v[0].series, STR("le")), STR("2.0")));
+
+    out_batch_free(batch);
+    series_table_collect(&table, 7);
+    assert_int_equal(symtab_count(texts), 0);
+    series_table_deinit(&table);
+    symtab_free(texts);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(remote_write_prefers_series_labels_and_applies_relabeling),
         cmocka_unit_test(queued_remote_write_series_survives_wal_truncation),
+        cmocka_unit_test(classic_series_are_freed_when_stale_and_not_queued),
         cmocka_unit_test(remote_write_series_gets_metadata_from_its_family),
         cmocka_unit_test(remote_write_fast_path_stops_at_first_unsuitable_sample),
         cmocka_unit_test(remote_write_reuses_repeated_series_and_frees_old_one),
