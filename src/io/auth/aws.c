@@ -195,6 +195,25 @@ static struct str session_name(const struct auth_env *env)
     return arena_printf(env->arena, "%lld%09d", (long long)env->now.s, (int)env->now.ns);
 }
 
+/* Returns the body of an AssumeRole request. */
+static struct str assume_role_form(struct arena *arena, const struct sigv4_config *config,
+                                   struct str session)
+{
+    struct buf form = { 0 };
+    http_form_add(&form, "Action", STR("AssumeRole"));
+    if (config->external_id.n > 0)
+        http_form_add(&form, "ExternalId", config->external_id);
+    http_form_add(&form, "RoleArn", config->role_arn);
+    http_form_add(&form, "RoleSessionName", session);
+    for (size_t i = 0; i < config->tags.n; i++) {
+        const struct str_pair tag = config->tags.v[i];
+        http_form_add(&form, arena_printf(arena, "Tags.member.%zu.Key", i + 1).p, tag.key);
+        http_form_add(&form, arena_printf(arena, "Tags.member.%zu.Value", i + 1).p, tag.value);
+    }
+    http_form_add(&form, "Version", STR("2011-06-15"));
+    return arena_str_take(arena, &form);
+}
+
 /* Continues once a source has provided credentials: they are the result, or they sign the
  * AssumeRole request. */
 static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
@@ -202,27 +221,23 @@ static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
                                             struct err *err)
 {
     const struct sigv4_config *config = chain->config;
-    struct buf form = { 0 };
     chain->found_no_source = false;
     if (config->role_arn.n == 0)
         return AUTH_DONE;
 
-    chain->cache_key = arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s",
-                                    STR_ARG(chain->region), STR_ARG(config->role_arn),
-                                    STR_ARG(config->external_id), STR_ARG(chain->value.access_key));
+    /* The key covers all parameters of the request, except for a generated session name. */
+    struct str form = assume_role_form(env->arena, config, config->session_name);
+    chain->cache_key =
+        arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s", STR_ARG(chain->region),
+                     STR_ARG(form), STR_ARG(chain->value.access_key));
     if (load_cached_credentials(chain, env))
         return AUTH_DONE;
 
     chain->state = STATE_ROLE;
-    http_form_add(&form, "Action", STR("AssumeRole"));
-    if (config->external_id.n > 0)
-        http_form_add(&form, "ExternalId", config->external_id);
-    http_form_add(&form, "RoleArn", config->role_arn);
-    http_form_add(&form, "RoleSessionName", session_name(env));
-    http_form_add(&form, "Version", STR("2011-06-15"));
-    const bool is_signed =
-        aws_signed_post(env, &chain->value, chain->region, "sts", chain->http, sts_url(chain, env),
-                        arena_str_take(env->arena, &form), next, err);
+    if (config->session_name.n == 0)
+        form = assume_role_form(env->arena, config, session_name(env));
+    const bool is_signed = aws_signed_post(env, &chain->value, chain->region, "sts", chain->http,
+                                           sts_url(chain, env), form, next, err);
     return is_signed ? AUTH_SEND_REQUEST : AUTH_FAILED;
 }
 

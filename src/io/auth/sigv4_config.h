@@ -10,6 +10,8 @@
 
 struct sigv4_config {
     struct str region, access_key, secret_key, profile, role_arn, external_id;
+    struct str session_name; /* If this is empty, the name is derived from the time. */
+    struct str_map tags;     /* The session tags of the assumed role. */
     bool use_fips_sts_endpoint;
     struct str service_name; /* If this is empty, the caller's default service is used. */
 };
