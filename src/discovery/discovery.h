@@ -25,7 +25,7 @@ struct discovery;
 struct discovery_options {
     struct loop *loop;
     struct fs *fs;                 /* File system for file_sd files and credential files. */
-    struct str user_agent;         /* "Prometheus/3.14.0" */
+    struct str user_agent;         /* "Prometheus/3.16.0" */
     struct discovery_stats *stats; /* Metrics shared by all engines. May be NULL. */
     const char *purpose;           /* Value of the metric label `name`: "scrape" or "notify". */
 

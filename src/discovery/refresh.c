@@ -4,7 +4,7 @@
  * - R1: Either a refresh is running, or the next one is due at mechanism.wake, but never both.
  * - R2: Groups are published only when the refresh succeeds. A failed refresh changes nothing.
  * - R3: The requests, responses, JSON documents and arena of a refresh live until it ends.
- * - R4: At most CONCURRENT_REQUESTS_MAX requests are in flight, because APIs reject clients that
+ * - R4: At most refresh.concurrency requests are in flight, because APIs reject clients that
  *   send too many. Requests start in creation order. */
 #include "discovery/refresh.h"
 
@@ -18,8 +18,8 @@
 
 #include <stdarg.h>
 
-#define REFRESH_MS_DEFAULT      60000 /* Used if the configured interval is 0. */
-#define CONCURRENT_REQUESTS_MAX 16
+#define REFRESH_MS_DEFAULT  60000 /* Used if the configured interval is 0. */
+#define CONCURRENCY_DEFAULT 16
 
 struct cache_entry {
     char *text; /* The name, followed by the value. */
@@ -180,7 +180,7 @@ static void run_rounds(struct refresher *refresher)
 
         refresher->round_start = refresher->requests_count;
         refresher->outstanding = refresh->completed_count;
-        for (size_t i = 0; i < CONCURRENT_REQUESTS_MAX; i++)
+        for (size_t i = 0; i < refresh->concurrency && i < refresh->completed_count; i++)
             release_next(refresher);
         if (refresher->outstanding)
             return;
@@ -193,6 +193,7 @@ static void begin_refresh(struct mechanism *mechanism)
     refresher->watch = stopwatch_start();
     refresher->current = (struct refresh){ .mechanism = mechanism,
                                            .config = mechanism->config,
+                                           .concurrency = CONCURRENCY_DEFAULT,
                                            .arena = &refresher->arena };
     group_builder_init(&refresher->current.targets, &refresher->arena,
                        str_c(mechanism->kind->name));

@@ -41,6 +41,7 @@ struct refresh {
     unsigned round;      /* Number of earlier calls of the step function in this refresh. */
     int state;           /* For the step function's use. Initially 0. */
     void *context;       /* For the step function's use. Initially NULL. */
+    size_t concurrency;  /* The limit of requests in flight. The step function may change it. */
     struct pagination *pagination; /* State of pagination.h. */
 
     /* The result, for providers that produce one group. Its source defaults to the provider name.

@@ -23,12 +23,14 @@ static bool failed(struct err *err, const char *what, int rc)
     return err_set(err, ERR_INVALID, "%s: %s", what, gnutls_strerror(rc));
 }
 
-static bool load_private(struct str pem, gnutls_privkey_t *key, struct err *err)
+static bool load_private(struct str pem, const char *passphrase, gnutls_privkey_t *key,
+                         struct err *err)
 {
     gnutls_datum_t data = datum_of(pem);
     int rc = gnutls_privkey_init(key);
     ASSERT(rc == 0);
-    rc = gnutls_privkey_import_x509_raw(*key, &data, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN);
+    rc = gnutls_privkey_import_x509_raw(*key, &data, GNUTLS_X509_FMT_PEM, passphrase,
+                                        passphrase ? 0 : GNUTLS_PKCS_PLAIN);
 
     if (rc != 0)
         return failed(err, "private key", rc);
@@ -37,8 +39,8 @@ static bool load_private(struct str pem, gnutls_privkey_t *key, struct err *err)
     return true;
 }
 
-bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature,
-              struct err *err)
+bool rsa_sign_with_passphrase(struct str key_pem, const char *passphrase, enum rsa_hash hash,
+                              struct str message, struct buf *signature, struct err *err)
 {
     ASSERT((size_t)hash < ARRAY_LEN(digests));
     if (key_pem.n > UINT16_MAX || message.n > UINT32_MAX)
@@ -46,7 +48,7 @@ bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct
 
     gnutls_privkey_t key = NULL;
     gnutls_datum_t data = datum_of(message), out = { 0 };
-    bool ok = load_private(key_pem, &key, err);
+    bool ok = load_private(key_pem, passphrase, &key, err);
     if (ok) {
         int rc = gnutls_privkey_sign_data(key, digests[hash], 0, &data, &out);
         ok = rc == 0 || failed(err, "sign", rc);
@@ -57,4 +59,10 @@ bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct
     gnutls_free(out.data);
     gnutls_privkey_deinit(key);
     return ok;
+}
+
+bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature,
+              struct err *err)
+{
+    return rsa_sign_with_passphrase(key_pem, /*passphrase=*/NULL, hash, message, signature, err);
 }

@@ -1,5 +1,5 @@
 /* Creates RSASSA-PKCS1-v1_5 signatures for the OAuth 2.0 JWT bearer grant (RS256, RS384 and RS512).
- * The function may be called concurrently on any thread. */
+ * The functions may be called concurrently on any thread. */
 #ifndef TOCSIN_BASE_CRYPTO_RSA_H
 #define TOCSIN_BASE_CRYPTO_RSA_H
 
@@ -16,5 +16,11 @@ enum rsa_hash { RSA_SHA256, RSA_SHA384, RSA_SHA512 };
  */
 MUST_CHECK bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message,
                          struct buf *signature, struct err *err);
+
+/* Like rsa_sign(), but the key may be encrypted with the passphrase, as PKCS#8 or in OpenSSL's
+ * traditional PEM format. The passphrase of an unencrypted key is ignored. */
+MUST_CHECK bool rsa_sign_with_passphrase(struct str key_pem, const char *passphrase,
+                                         enum rsa_hash hash, struct str message,
+                                         struct buf *signature, struct err *err);
 
 #endif

@@ -8,6 +8,15 @@
 #define METADATA_TIMEOUT_MS 1000
 #define METADATA_URL        "http://169.254.169.254/latest/"
 
+bool aws_check_clusters(struct binding *binding, void *object, struct err *err)
+{
+    const struct aws_config *config = object;
+    if (config->request_concurrency <= 0)
+        return err_set(err, ERR_INVALID, "request_concurrency must be positive, got %lld",
+                       (long long)config->request_concurrency);
+    return provider_check_http(binding, object, err);
+}
+
 /* ---- Credential cache ---- */
 
 static struct str recall(void *arg, struct str key)
@@ -55,6 +64,9 @@ static struct aws_refresh *new_refresh_state(struct refresh *refresh)
 {
     const struct aws_config *config = refresh->config;
     struct aws_refresh *aws = ARENA_NEW(refresh->arena, struct aws_refresh);
+    if (config->request_concurrency > 0) /* Not all providers have the setting. */
+        refresh->concurrency = (size_t)config->request_concurrency;
+
     aws->config = (struct sigv4_config){ .access_key = config->access_key,
                                          .secret_key = config->secret_key,
                                          .profile = config->profile,
@@ -264,8 +276,15 @@ static enum refresh_next find_clusters(struct refresh *refresh, const struct aws
         lists[i] =
             service->cluster(refresh, config->clusters.n ? config->clusters.v[i] : STR_EMPTY);
     enum refresh_next next = pagination_fetch(refresh, lists, n, err);
-    if (next == REFRESH_DONE)
-        aws->provider_state = pagination_all_items(refresh, lists[0].form);
+    if (next != REFRESH_DONE)
+        return next;
+
+    const json_t *found = pagination_all_items(refresh, lists[0].form);
+    json_t *clusters = refresh_own(refresh, json_array());
+    for (size_t i = 0; i < json_array_size(found); i++)
+        if (service->members(refresh, json_array_get(found, i)).url.n)
+            json_array_append(clusters, json_array_get(found, i));
+    aws->provider_state = clusters;
     return next;
 }
 

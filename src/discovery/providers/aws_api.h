@@ -58,6 +58,9 @@ extern const struct bind_type aws_filter_bind;
     AWS_REGION(.always = true), AWS_ENDPOINT(.always = true), AWS_KEYS, AWS_CLUSTERS,              \
         PROVIDER_PORT(struct aws_config, "80"), PROVIDER_REFRESH(struct aws_config, "1m")
 
+/* Validates the struct aws_config of a provider that lists clusters. Fails with ERR_INVALID. */
+MUST_CHECK bool aws_check_clusters(struct binding *binding, void *object, struct err *err);
+
 /* The state of one AWS refresh, stored in refresh.context. A refresh authenticates first, and the
  * later rounds belong to the provider. The source of the target group is the region. */
 struct aws_refresh {
@@ -112,6 +115,8 @@ struct aws_clusters {
 
     /* Returns the query for one cluster by name or ARN, or for all clusters if name is empty. */
     struct list_query (*cluster)(struct refresh *refresh, struct str name);
+
+    /* Returns the query for the members of a cluster, or one without a URL to skip the cluster. */
     struct list_query (*members)(struct refresh *refresh, const json_t *cluster);
     void (*put)(struct refresh *refresh, const json_t *cluster, const json_t *member);
 };

@@ -292,8 +292,8 @@ static void put_task(struct refresh *refresh, const struct ecs_refresh *state, c
     aws_put_tags(target, META "tag_task_", json_object_get(task, "tags"));
     aws_put_tags(target, META "tag_ec2_", js_at(instance, "tagSet.item"));
 
-    /* The group is "service:<name>", or "family:<name>" for a task without a service. */
-    if (str_split(&group, ':', &group_type) && !str_eq(group_type, STR("family")))
+    /* The group is "service:<name>", or any other text for a task without a service. */
+    if (str_split(&group, ':', &group_type) && str_eq(group_type, STR("service")))
         put_service(target, js_get(state->services, service_key(refresh, task, group)));
     sd_label_put_address(target, address, refresh->mechanism->config->port);
 }
@@ -315,7 +315,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind ecs_kind = {
-    PROVIDER_BIND(struct aws_config, fields, "ecs_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "ecs_sd_configs", aws_check_clusters),
     .name = "ecs",
     .refresh = refresh_round,
 };

@@ -248,7 +248,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind elasticache_kind = {
-    PROVIDER_BIND(struct aws_config, fields, "elasticache_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "elasticache_sd_configs", aws_check_clusters),
     .name = "elasticache",
     .refresh = refresh_round,
 };

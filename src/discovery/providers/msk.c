@@ -92,6 +92,11 @@ static struct list_query query_of_nodes(struct refresh *refresh, const json_t *c
                                              .parameter = "nextToken",
                                              .send_request = aws_list_get,
                                              .api = &api };
+
+    /* A serverless cluster has no nodes, and a request for them would fail the whole refresh. */
+    if (str_eq(js_str(cluster, "clusterType"), STR("SERVERLESS")))
+        return (struct list_query){ 0 };
+
     const char *arn = refresh_segment(refresh, js_str(cluster, "clusterArn"));
     return (struct list_query){ .url = arena_printf(refresh->arena,
                                                     "v1/clusters/%s/nodes?maxResults=100", arn),
@@ -106,7 +111,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind msk_kind = {
-    PROVIDER_BIND(struct aws_config, fields, "msk_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "msk_sd_configs", aws_check_clusters),
     .name = "msk",
     .refresh = refresh_round,
 };

@@ -98,6 +98,22 @@ static struct str http_date(struct refresh *refresh)
     return arena_str_take(refresh->arena, &b);
 }
 
+/* Gets the passphrase of the key, which may be empty. Line breaks at the end of a file are removed. */
+static bool read_passphrase(struct refresh *refresh, struct str *passphrase, struct err *err)
+{
+    const struct oci_config *config = refresh->config;
+    *passphrase = config->key_passphrase;
+    if (config->key_passphrase_file.n == 0)
+        return true;
+
+    if (!mechanism_read_file(refresh->mechanism->env, refresh->arena, config->key_passphrase_file,
+                             KEY_BYTES_MAX, passphrase, err))
+        return false;
+    while (str_ends(*passphrase, STR("\n")) || str_ends(*passphrase, STR("\r")))
+        passphrase->n--;
+    return true;
+}
+
 static bool send_signed_request(struct refresh *refresh, const struct list_query *query,
                                 struct str next, struct err *err)
 {
@@ -106,19 +122,21 @@ static bool send_signed_request(struct refresh *refresh, const struct list_query
     struct http_url url;
     struct str page_url = refresh_url_with(refresh, query->url, "page", next);
     struct str date = http_date(refresh);
-    struct str key;
+    struct str key, passphrase;
     if (!str_eq(config->auth, STR("api_key")))
         return err_set(err, ERR_INVALID, "instance_principal is not supported, only api_key");
     if (!http_url_parse(refresh->arena, page_url, &url, err) ||
         !mechanism_read_file(refresh->mechanism->env, refresh->arena, config->key_file,
-                             KEY_BYTES_MAX, &key, err))
+                             KEY_BYTES_MAX, &key, err) ||
+        !read_passphrase(refresh, &passphrase, err))
         return false;
 
     buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
     http_url_escaped_path(&text, &url);
     buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query),
                STR_ARG(url.host));
-    if (!rsa_sign(key, RSA_SHA256, arena_str_take(refresh->arena, &text), &signature, err))
+    if (!rsa_sign_with_passphrase(key, arena_cstr(refresh->arena, passphrase), RSA_SHA256,
+                                  arena_str_take(refresh->arena, &text), &signature, err))
         return false;
 
     struct buf value = { 0 };

@@ -132,7 +132,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind rds_kind = {
-    PROVIDER_BIND(struct aws_config, fields, "rds_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "rds_sd_configs", aws_check_clusters),
     .name = "rds",
     .refresh = refresh_round,
 };

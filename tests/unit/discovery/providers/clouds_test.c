@@ -226,6 +226,41 @@ static void oci_sd_instance_uses_primary_interface(void **state)
     sd_fixture_end(&h);
 }
 
+static void oci_sd_encrypted_key_needs_its_passphrase(void **state)
+{
+    static const struct {
+        const char *setting;
+        bool signs;
+    } cases[] = { { "key_passphrase: sesame", true },
+                  { "key_passphrase_file: phrase", true },
+                  { "key_passphrase: barley", false },
+                  { "key_passphrase: ''", false } };
+    gnutls_x509_privkey_t key;
+    gnutls_datum_t pem;
+    (void)state;
+    assert_int_equal(gnutls_x509_privkey_init(&key), 0);
+    assert_int_equal(gnutls_x509_privkey_generate(key, GNUTLS_PK_RSA, 2048, 0), 0);
+    assert_int_equal(gnutls_x509_privkey_export2_pkcs8(key, GNUTLS_X509_FMT_PEM, "sesame",
+                                                       GNUTLS_PKCS_PBES2_AES_128, &pem),
+                     0);
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct sd_fixture h;
+        struct buf config = { 0 };
+        buf_printf(&config, "{region: r, tenancy: t, user: u, fingerprint: f, key_file: key, %s}",
+                   cases[i].setting);
+        sd_fixture_begin(&h, &oci_kind, config.p);
+        memfs_put(h.files, STR("/key"), str_of((const char *)pem.data, pem.size));
+        memfs_put(h.files, STR("/phrase"), STR("sesame\r\n"));
+        sd_fixture_start(&h);
+        assert_int_equal(sd_fixture_enter(&h)->requests != NULL, cases[i].signs);
+        sd_fixture_end(&h);
+        buf_deinit(&config);
+    }
+    gnutls_free(pem.data);
+    gnutls_x509_privkey_deinit(key);
+}
+
 static void gce_sd_token_is_reused_until_rejected(void **state)
 {
     struct sd_fixture h;
@@ -455,6 +490,7 @@ int main(void)
         cmocka_unit_test(cloud_sd_keeps_targets_if_one_page_fails),
         cmocka_unit_test(gce_sd_authenticates_with_service_account),
         cmocka_unit_test(oci_sd_instance_uses_primary_interface),
+        cmocka_unit_test(oci_sd_encrypted_key_needs_its_passphrase),
         cmocka_unit_test(gce_sd_token_is_reused_until_rejected),
         cmocka_unit_test(openstack_sd_instances_have_floating_ips),
         cmocka_unit_test(openstack_load_balancer_requires_metrics_listener),
