@@ -141,7 +141,7 @@ static bool global_check(struct binding *binding, void *object, struct err *err)
 {
     struct global_config *global = object;
     const struct scrape_settings *scrape = &global->prometheus.scrape;
-    (void)binding;
+    scrape_protocols_warn(scrape->protocols, binding->notices, /*line=*/0);
 
     global_config_fill(global);
     if (!check_external_labels(&global->prometheus, err))

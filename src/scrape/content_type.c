@@ -33,13 +33,21 @@ static enum expfmt_syntax syntax_of_protocol(enum scrape_protocol protocol)
     return EXPFMT_SYNTAX_TEXT;
 }
 
+/* OpenMetrics 2.0 has the media type of 1.0, but another syntax. */
+static bool is_openmetrics_2(const struct http_media_type *media)
+{
+    return str_eq(media->type, STR("application/openmetrics-text")) &&
+           str_eq(http_header_get(media->params, media->params_count, STR("version")),
+                  STR("2.0.0"));
+}
+
 bool content_type_syntax(const struct scrape_config *config, struct str content_type,
                          struct arena *arena, enum expfmt_syntax *syntax, struct err *err)
 {
     struct http_media_type media;
     struct err why = { 0 };
     bool parsed = content_type.n && http_media_type_parse(arena, content_type, &media, &why);
-    if (parsed && syntax_of(media.type, syntax))
+    if (parsed && !is_openmetrics_2(&media) && syntax_of(media.type, syntax))
         return true;
 
     if (config->has_fallback_protocol) {

@@ -9,6 +9,9 @@
 #include "model/relabel_config.h"
 #include "model/sizes.h"
 
+/* scrape_protocols may name this experimental format, but it is never requested. */
+#define OPENMETRICS_2 "OpenMetricsText2.0.0"
+
 static const struct str protocol_texts[] = {
     [SCRAPE_PROTO] = STR_INIT("PrometheusProto"),
     [SCRAPE_OPENMETRICS_1_0_0] = STR_INIT("OpenMetricsText1.0.0"),
@@ -105,6 +108,8 @@ static const struct bind scrape_fields[] = {
 static bool scrape_check(struct binding *binding, void *object, struct err *err)
 {
     struct scrape_config *config = object;
+    scrape_protocols_warn(config->settings.protocols, binding->notices, config->line);
+
     /* Static addresses are checked only without relabeling rules, which could rewrite them. */
     return discovery_configs_check(&config->discovery, err) &&
            http_client_config_check(binding, &config->http, err) &&
@@ -154,6 +159,9 @@ bool scrape_protocols_check(struct str_list protocols, struct err *err)
     if (protocols.n == 0)
         return err_set(err, ERR_INVALID, "scrape_protocols cannot be empty");
     for (size_t i = 0; i < protocols.n; i++) {
+        if (str_eq(protocols.v[i], STR(OPENMETRICS_2)))
+            continue;
+
         /* Prometheus checks for duplicates, ignoring case, before it checks that the name is known.
          */
         for (int k = 0; k < SCRAPE_PROTOCOLS; k++)
@@ -167,6 +175,13 @@ bool scrape_protocols_check(struct str_list protocols, struct err *err)
         seen[protocol] = true;
     }
     return true;
+}
+
+void scrape_protocols_warn(struct str_list protocols, struct notices *notices, uint32_t line)
+{
+    if (str_list_has(&protocols, STR(OPENMETRICS_2)))
+        notice_add(notices, NOTICE_INACTIVE, line, /*fields=*/NULL, /*fields_count=*/0,
+                   "scrape_protocols: accepted, but " OPENMETRICS_2 " is not requested");
 }
 
 struct str_list scrape_protocols_from(enum scrape_protocol best)
@@ -193,10 +208,13 @@ static bool finish_protocols(struct scrape_config *config, struct err *err)
         return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text,
                        bind_quote(config->job_name).text);
 
-    ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* The check has ruled out duplicates. */
-    for (size_t i = 0; i < protocols.n; i++)
-        find_protocol(protocols.v[i], &config->protocols[i]);
-    config->protocols_count = protocols.n;
+    /* The protocols fit into the array, because the check has ruled out duplicates. */
+    config->protocols_count = 0;
+    for (size_t i = 0; i < protocols.n; i++) {
+        enum scrape_protocol protocol;
+        if (find_protocol(protocols.v[i], &protocol))
+            config->protocols[config->protocols_count++] = protocol;
+    }
 
     struct str fallback = config->fallback_protocol_text;
     config->has_fallback_protocol = fallback.n > 0;

@@ -77,6 +77,10 @@ struct str scrape_escaping_text(enum name_escaping e);
 /* Returns the names of best and of all less preferred protocols, in static storage. */
 struct str_list scrape_protocols_from(enum scrape_protocol best);
 
+/* Adds a notice if a scrape_protocols list names a format that is never requested. notices may be
+ * NULL, and line is 0 if it is unknown. */
+void scrape_protocols_warn(struct str_list protocols, struct notices *notices, uint32_t line);
+
 /* Checks that a scrape_protocols list is not empty and has only known names, each once. */
 MUST_CHECK bool scrape_protocols_check(struct str_list protocols, struct err *err);
 

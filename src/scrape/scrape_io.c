@@ -792,6 +792,12 @@ static void on_request_started(void *arg)
                       (double)(clock_mono().ms - scrape->run.due.ms) / 1000);
 }
 
+/* Returns the path of the target's Unix socket, or an empty string if it is scraped over TCP. */
+static struct str unix_socket_of(const struct target *target)
+{
+    return labels_get(target->labels, STR("__unix_socket__"));
+}
+
 /* Sends the request with the full HTTP client. redirected_to is empty, unless the client
  * continues a redirect that the keep-alive client received. */
 static void fetch_with_client(struct scrape *scrape, struct str redirected_to, int redirect_status)
@@ -799,6 +805,7 @@ static void fetch_with_client(struct scrape *scrape, struct str redirected_to, i
     scrape->request.call = (struct http_call){
         .method = STR("GET"),
         .url = scrape->target->url,
+        .unix_socket = unix_socket_of(scrape->target),
         .headers = scrape->request.headers,
         .headers_count = ARRAY_LEN(scrape->request.headers),
         .config = &scrape->job->config->http,
@@ -960,10 +967,12 @@ static void set_job(struct scrape *scrape, struct scrape_job *job)
     num_write_f64(&seconds, (double)target->timeout_ms / 1000, 'f', /*precision=*/-1);
     struct str text = str_sub(buf_view(&seconds), 0, sizeof scrape->request.timeout_text);
     memcpy(scrape->request.timeout_text, text.p, text.n);
+    const struct str codings =
+        scrape->shard->scraper->options.requests_zstd ? STR("zstd,gzip") : STR("gzip");
     scrape->request.headers[0] = (struct http_header){ STR("Accept"), job->accept };
     scrape->request.headers[1] =
         (struct http_header){ STR("Accept-Encoding"),
-                              config->enable_compression ? STR("gzip") : STR("identity") };
+                              config->enable_compression ? codings : STR("identity") };
     scrape->request.headers[2] =
         (struct http_header){ STR("User-Agent"), scrape->shard->scraper->options.user_agent };
     scrape->request.headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"),
@@ -972,7 +981,8 @@ static void set_job(struct scrape *scrape, struct scrape_job *job)
 
     size_t limit = body_limit(config);
     struct addr address;
-    bool use_keepalive = keepalive_client_supports(target->url, &config->http) &&
+    bool use_keepalive = unix_socket_of(target).n == 0 &&
+                         keepalive_client_supports(target->url, &config->http) &&
                          addr_parse(&address, keepalive_client_host(target->url));
     if (use_keepalive && !scrape->request.keepalive)
         scrape->request.keepalive =

@@ -25,6 +25,7 @@ struct scraper_options {
     /* --scrape.timestamp-tolerance. A negative value disables timestamp alignment. */
     int64_t tolerance_ms;
     bool type_and_unit; /* Adds each metric's type and unit as labels. */
+    bool requests_zstd; /* Offers zstd compression to targets, in addition to gzip. */
     bool monitored;     /* The threads record their progress (io/os/progress.h). */
     uint64_t seed;      /* The seed for in-memory hashes. */
 

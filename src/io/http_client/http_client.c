@@ -199,6 +199,8 @@ static void enqueue(struct http_call_state *state)
     buf_c(key, "://");
     buf_str(key, state->request.url.host);
     buf_byte(key, ' ');
+    buf_str(key, state->call->unix_socket);
+    buf_byte(key, ' ');
     buf_u64(key, state->call->owner);
 
     struct host_queue *host = map_get(&client->hosts, buf_view(key));

@@ -38,6 +38,15 @@ static void explain_connect(struct http_call_state *state, struct err *err)
     err->code = ERR_IO;
 }
 
+static void explain_unix_connect(struct http_call_state *state, CURLcode code, struct err *err)
+{
+    /* libcurl reports a path that does not fit into a socket address as a failed lookup. */
+    const int errnum = code == CURLE_COULDNT_RESOLVE_HOST ? ENAMETOOLONG : os_errno(state);
+    err_errno(err, errnum ? errnum : ECONNREFUSED, "dial unix %.*s: connect",
+              STR_ARG(state->call->unix_socket));
+    err->code = ERR_IO;
+}
+
 bool http_call_has_oversized_headers(struct http_call_state *state, CURLcode code)
 {
     /* libcurl reports a header that does not fit into its buffer as a lack of memory. */
@@ -118,6 +127,9 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
                 STR_ARG(remote_text(state)));
     } else if (tls_handshake_failure(state->transfer.handshake)) {
         *err = *tls_handshake_failure(state->transfer.handshake);
+    } else if (state->call->unix_socket.n &&
+               (code == CURLE_COULDNT_CONNECT || code == CURLE_COULDNT_RESOLVE_HOST)) {
+        explain_unix_connect(state, code, err);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
         err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(state->dial.host));
         failed_to_connect = true;

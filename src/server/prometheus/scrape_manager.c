@@ -230,6 +230,7 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .memory = process->memory,
         .user_agent = USER_AGENT,
         .type_and_unit = feature_on(&process->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .requests_zstd = feature_on(&process->features, FEATURE_ZSTD_SCRAPE),
         /* A negative tolerance disables the adjustment. */
         .tolerance_ms =
             flags->scrape.adjust_timestamps ? flags->scrape.timestamp_tolerance_ns / 1000000 : -1,
