@@ -55,10 +55,15 @@ static bool goes_to_journal(void)
     return strcmp(stream, identity) == 0;
 }
 
+void log_set_level(enum log_level level)
+{
+    atomic_store_explicit(&current_level, (int)level, memory_order_relaxed);
+}
+
 void log_configure(enum log_level level, enum log_format format)
 {
     atomic_store(&log_priorities, goes_to_journal());
-    atomic_store_explicit(&current_level, (int)level, memory_order_relaxed);
+    log_set_level(level);
     atomic_store_explicit(&current_format, (int)format, memory_order_relaxed);
 }
 

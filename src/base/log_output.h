@@ -5,6 +5,7 @@
 #ifndef TOCSIN_BASE_LOG_OUTPUT_H
 #define TOCSIN_BASE_LOG_OUTPUT_H
 
+#include "base/log.h"
 #include "base/str.h"
 
 struct log_output {
@@ -27,5 +28,8 @@ void log_flush(void);
 
 /* Writes a line of plain text after all queued lines, and aborts the process. */
 NORETURN void log_abort(const char *fmt, ...) PRINTF_LIKE(1, 2);
+
+/* Changes the minimum level of the lines that reach the output. Any thread may call it. */
+void log_set_level(enum log_level level);
 
 #endif

@@ -20,7 +20,16 @@
         "How often rules are evaluated.", &duration_scalar, .fallback = "1m")                      \
     KEY(int64_t, rule_query_offset_ms, BIND_SCALAR, "rule_query_offset",                           \
         "How far in the past rules are evaluated.", &duration_scalar)                              \
-    KEY(struct str, query_log_file, BIND_STR, "query_log_file", "File of the query log.")
+    KEY(struct str, query_log_file, BIND_STR, "query_log_file", "File of the query log.")          \
+    KEY(uint64_t, query_max_series, BIND_U64, "query_max_series",                                  \
+        "Series limit of the query-cost feature.",                                                 \
+        .inactive = "accepted, but --query.max-memory limits queries instead")                     \
+    KEY(uint64_t, query_max_samples_read, BIND_U64, "query_max_samples_read",                      \
+        "Sample limit of the query-cost feature.",                                                 \
+        .inactive = "accepted, but --query.max-samples limits queries instead")                    \
+    KEY(int64_t, query_max_duration_ms, BIND_SCALAR, "query_max_duration",                         \
+        "Time limit of the query-cost feature.", &duration_scalar,                                 \
+        .inactive = "accepted, but --query.timeout limits queries instead")
 #define GLOBAL_MEMBER(type_, member_, ...) type_ member_;
 
 /* The `global` keys of prometheus.yml. */

@@ -2,6 +2,7 @@
 #include "config/prometheus_config.h"
 
 #include "base/glob.h"
+#include "base/log.h"
 #include "base/map.h"
 #include "config/config.h"
 #include "config/environment.h"
@@ -122,9 +123,25 @@ static const struct bind_type storage_bind =
 
 /* ---- The sections ---- */
 
+static bool parse_log_level(struct binding *binding, struct str text, void *out, struct err *err)
+{
+    enum log_level level;
+    (void)binding;
+    *(struct str *)out = text;
+    return log_level_parse(text, &level) ||
+           err_set(err, ERR_INVALID, "unrecognized log level %s; use debug, info, warn or error",
+                   bind_quote(text).text);
+}
+
+static const struct bind_scalar log_level_scalar = { .size = sizeof(struct str),
+                                                     .parse = parse_log_level };
+
 static const struct bind runtime_fields[] = {
     BIND_I64(struct runtime_config, gogc, "gogc",
-             "Percentage of Go's garbage collector; 75 if absent or 0."),
+             "Percentage of Go's garbage collector; 75 if absent or 0.",
+             .inactive = "accepted, but there is no Go runtime"),
+    BIND_SCALAR(struct runtime_config, log_level, "log_level",
+                "debug, info, warn or error. Overrides `--log.level`.", &log_level_scalar),
 };
 static const struct bind_type runtime_bind =
     BIND_TYPE(struct runtime_config, runtime_fields, .title = "runtime");
@@ -132,8 +149,8 @@ static const struct bind_type runtime_bind =
 #define SECTION(kind_, field_, ...) kind_(struct prometheus_config, field_, #field_, __VA_ARGS__)
 
 static const struct bind sections_fields[] = {
-    SECTION(BIND_OBJECT, runtime, "Settings of Go's runtime.", &runtime_bind,
-            .inactive = "accepted, but there is no Go runtime"),
+    SECTION(BIND_OBJECT, runtime, "Settings of the process that runs the Prometheus component.",
+            &runtime_bind),
     SECTION(BIND_OBJECT, alerting, "Alertmanagers that rules notify.", &alerting_config_bind,
             .replaces = true),
     SECTION(BIND_STRS, rule_files, "Files of rules; the last part of a path may be a pattern."),

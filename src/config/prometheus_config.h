@@ -34,6 +34,7 @@ struct storage_config {
 };
 struct runtime_config {
     int64_t gogc;
+    struct str log_level; /* A name that log_level_parse() accepts, or empty. */
 };
 
 struct prometheus_config {

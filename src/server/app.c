@@ -358,13 +358,20 @@ void app_set_route_prefix(struct app *app, struct str external_path)
     app->web.prefix = web_prefix(&app->arena, flag.n ? flag : external_path);
 }
 
+/* Prometheus derives the scheme from its TLS settings, whereas Alertmanager always uses http. */
+static const char *default_url_scheme(const struct app *app)
+{
+    return app->has_prometheus && web_access_tls(app->http.access) ? "https" : "http";
+}
+
 /* Determines the external URL and the route prefix. */
 static bool set_external_url(struct app *app, struct err *err)
 {
     struct http_url url;
     struct str text = app->options.web.external_url;
     if (text.n == 0)
-        text = arena_printf(&app->arena, "http://%.*s:%u/", STR_ARG(app->process.hostname),
+        text = arena_printf(&app->arena, "%s://%.*s:%u/", default_url_scheme(app),
+                            STR_ARG(app->process.hostname),
                             (unsigned)http_server_port(app->http.server, /*listener=*/0));
 
     /* Stray quotes from a shell or a YAML file would otherwise be accepted as part of a path. */

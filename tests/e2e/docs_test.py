@@ -226,7 +226,7 @@ def test_ignored_settings_warn_with_line_number():
         "remote_write": "[]",
         "remote_read": "[]",
         "otlp": "{}",
-        "runtime": "{}",
+        "runtime": "{gogc: 50}",
     }
     path = os.path.join(directory, "all.yml")
     with open(path, "w", encoding="utf-8") as f:
@@ -252,8 +252,9 @@ def test_ignored_settings_warn_with_line_number():
     for line, name in enumerate(sections, 1):
         times = name in ("tracing", "runtime")
         loads = 2 if name == "tracing" else times  # Both components load this section.
-        assert log.count(f"line {line}: {name}: accepted, but ") == loads, name + "\n" + log
-        assert output.count(f"line {line}: {name}: accepted, but ") == times, name + "\n" + output
+        key = "gogc" if name == "runtime" else name
+        assert log.count(f"line {line}: {key}: accepted, but ") == loads, name + "\n" + log
+        assert output.count(f"line {line}: {key}: accepted, but ") == times, name + "\n" + output
     assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
     code, _, err = run(

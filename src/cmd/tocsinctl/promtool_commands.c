@@ -1,6 +1,6 @@
 /* The commands of tocsinctl that correspond to promtool's.
  *
- * Command names, flag names and defaults are those of promtool 3.14, so that scripts keep working.
+ * Command names, flag names and defaults are those of promtool 3.16, so that scripts keep working.
  * The tables follow the same conventions as those in commands.c. */
 #include "base/compiler.h"
 #include "cmd/tocsinctl/commands_int.h"

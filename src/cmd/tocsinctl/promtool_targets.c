@@ -3,6 +3,7 @@
  * and prints each target's labels before and after relabeling. */
 #include "cmd/tocsinctl/promtool_rules_int.h"
 
+#include "base/version.h"
 #include "cmd/tocsinctl/config_int.h"
 #include "config/config.h"
 #include "discovery/discovery.h"
@@ -172,7 +173,8 @@ static const struct target_set *find_targets(struct ctl *ctl, const struct scrap
                              .static_only = only_statics(&job->discovery) };
     const struct discovery_options options = { .loop = search.loop,
                                                .fs = fs_posix(),
-                                               .user_agent = STR("Prometheus/3.14.0"),
+                                               .user_agent =
+                                                   STR("Prometheus/" VERSION_OF_PROMETHEUS),
                                                .purpose = "scrape",
                                                .settle_ms = 100,
                                                .updated = on_update,

@@ -4,6 +4,8 @@
  * (server/services/maintenance.h). */
 #include "server/prometheus/prometheus.h"
 
+#include "base/log.h"
+#include "base/log_output.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
@@ -358,6 +360,14 @@ static void drop_config(void *arg, void *prepared)
     query_log_drop(((struct prometheus *)arg)->queries.log, prepared);
 }
 
+/* Applies runtime.log_level, or --log.level if the configuration sets none. */
+static void apply_log_level(const struct options *flags, const struct runtime_config *runtime)
+{
+    enum log_level level;
+    if (log_level_parse(runtime->log_level.n ? runtime->log_level : flags->log_level, &level))
+        log_set_level(level);
+}
+
 static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
     struct prometheus *prom = arg;
@@ -368,6 +378,7 @@ static void commit_config(void *arg, void *prepared, struct reload_commit *commi
     atomic_store(&prom->api.query.interval_ms,
                  commit->config->global.prometheus.evaluation_interval_ms);
     query_log_set_file(prom->queries.log, prepared);
+    apply_log_level(prom->process->options, &commit->config->prometheus.runtime);
     reload_committed(commit);
 }
 

@@ -1,7 +1,7 @@
 /* The flags of the server, grouped by topic. Parsing, --help and the man page derive from this
  * table.
  *
- * Flags that Alertmanager 0.34 or Prometheus 3.14 also have keep their names and defaults. A flag
+ * Flags that Alertmanager 0.34 or Prometheus 3.16 also have keep their names and defaults. A flag
  * that is accepted without effect is marked inactive, gives the reason as its help text, and is
  * listed in docs/compatibility/. Two flags that share a field have no default, because the default
  * of one would overwrite the value of the other. */

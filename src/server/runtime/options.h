@@ -1,5 +1,5 @@
 /* The parsed command line of `tocsin`, which combines the flags of Alertmanager 0.34 and Prometheus
- * 3.14. The table in flags.c describes each field.
+ * 3.16. The table in flags.c describes each field.
  *
  * Strings live as long as the process. Fields that end in _ns are parsed as Go durations, and those
  * that end in _ms as Prometheus durations. */
