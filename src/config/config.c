@@ -523,7 +523,7 @@ static void check_source(const struct config_cursor *cursor)
     }
 }
 
-/* Attributes the files that have sections of both components or of neither (config/scope.h). */
+/* Attributes the files that have no recognizable section (config/scope.h). */
 static void assign_ambiguous_sources(struct config_source *sources, size_t count)
 {
     /* Find the components for which no file looks like alertmanager.yml or prometheus.yml. */
@@ -539,9 +539,7 @@ static void assign_ambiguous_sources(struct config_source *sources, size_t count
     }
 
     for (struct config_source *source = sources; source < sources + count; source++) {
-        if (source->scope == CONFIG_BOTH && without_main_file != CONFIG_NEITHER)
-            source->scope = without_main_file;
-        else if (source->scope == CONFIG_NEITHER && has_route)
+        if (source->scope == CONFIG_NEITHER && has_route)
             source->scope = CONFIG_PROMETHEUS;
         else if (source->scope == CONFIG_NEITHER)
             source->scope = unusable > 1 ? CONFIG_BOTH : without_main_file;
@@ -605,6 +603,47 @@ enum config_scope config_find_components(const struct config_input *inputs, size
     const enum config_scope components = components_of(config, options);
     config_free(config);
     return components;
+}
+
+/* Returns true if the Alertmanager sections of `other` are valid and do not repeat those of
+ * main_file. */
+static bool can_extend(const struct config_source *main_file, const struct config_source *other,
+                       const struct binding *binding)
+{
+    if (other->error)
+        return false;
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct config_source sources[] = { *main_file, *other };
+    sources[1].doc.root = config_scope_exclude(other->doc.root, CONFIG_PROMETHEUS, &arena);
+    const struct config_input inputs[ARRAY_LEN(sources)] = { 0 };
+    struct binding scratch = { .arena = &arena, .env = binding->env };
+    struct config_cursor cursor = {
+        .inputs = inputs, .sources = sources, .count = ARRAY_LEN(sources), .binding = &scratch
+    };
+
+    struct config sections = { 0 };
+    bind_read_document(&scratch, &config_bind, sources[1].doc.root, &sections);
+    (void)config_sources_merge(&cursor);
+    bind_cleanups_run(scratch.cleanups);
+    arena_deinit(&arena);
+    return scratch.errors.total == 0;
+}
+
+/* Keeps a stray Alertmanager section in prometheus.yml from stopping alerting (config/scope.h). */
+static void isolate_stray_sections(struct config *config, const struct binding *binding)
+{
+    const struct config_source *main_file = NULL;
+    for (size_t i = 0; i < config->sources_count; i++)
+        if (config_scope_of_main_file(config->sources[i].doc.root) == CONFIG_ALERTMANAGER)
+            main_file = &config->sources[i];
+
+    for (size_t i = 0; main_file && i < config->sources_count; i++) {
+        struct config_source *source = &config->sources[i];
+        if (source->scope == CONFIG_BOTH && !can_extend(main_file, source, binding))
+            source->scope = CONFIG_PROMETHEUS;
+    }
 }
 
 /* Rejects a key of a component that does not read the cursor's file. */
@@ -695,6 +734,7 @@ static void load(struct config *config, const struct config_options *options,
                  struct config_cursor *cursor)
 {
     const enum config_scope components = components_of(config, options);
+    isolate_stray_sections(config, cursor->binding);
     if (!select_sources(config, options->excluded, cursor))
         return;
 

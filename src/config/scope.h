@@ -4,9 +4,9 @@
  * - A top-level section or a key of `global` belongs to the component that defines that name, or a
  *   name of which it is a misspelling.
  * - A file with `route` and only Alertmanager sections is that component's main file, like
- *   alertmanager.yml. So is a file with jobs or rule files and only Prometheus sections. If only one
- *   component has a main file, a file with sections of both is the other component's main file with
- *   a mistake in it.
+ *   alertmanager.yml. So is a file with jobs or rule files and only Prometheus sections.
+ * - If alerting has a main file, a file with sections of both components belongs to the Prometheus
+ *   component alone if its Alertmanager sections are invalid or repeat those of the main file.
  * - Everything else in a file, including a syntax error, belongs to the components that have a
  *   section in that file.
  * - A file without a recognizable section belongs to the Alertmanager component if no file has the

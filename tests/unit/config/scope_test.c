@@ -50,15 +50,17 @@ static void mistake_in_a_section_affects_its_component(void **state)
     assert_int_equal(failing(ROUTE JOBS "global: {slack_api_url: x}", ""), CONFIG_ALERTMANAGER);
 }
 
-static void stray_section_affects_the_owner_of_the_file(void **state)
+static void stray_section_does_not_stop_alerting(void **state)
 {
     (void)state;
     assert_int_equal(failing(ROUTE, JOBS "receivers: []"), CONFIG_PROMETHEUS);
     assert_int_equal(failing(ROUTE, JOBS "routes: []"), CONFIG_PROMETHEUS);
     assert_int_equal(failing(ROUTE, JOBS ROUTE), CONFIG_PROMETHEUS);
     assert_int_equal(failing(ROUTE, JOBS "global: {resolve_timeout: 5}"), CONFIG_PROMETHEUS);
-    assert_int_equal(failing(ROUTE JOBS, JOBS), CONFIG_ALERTMANAGER);
-    assert_int_equal(failing(ROUTE "alerting: {x: 1}", JOBS), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS, JOBS), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE "alerting: {x: 1}", JOBS), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE, JOBS "inhibit_rules: []"), CONFIG_NEITHER);
+    assert_int_equal(failing(ROUTE JOBS, "rule_files: [a.yml]"), CONFIG_NEITHER);
     assert_int_equal(failing(ROUTE JOBS, "inhibit_rules: []"), CONFIG_NEITHER);
     assert_int_equal(failing(ROUTE JOBS, "global: {external_labels: {a: b}}"), CONFIG_NEITHER);
 }
@@ -90,7 +92,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(mistake_in_a_section_affects_its_component),
-        cmocka_unit_test(stray_section_affects_the_owner_of_the_file),
+        cmocka_unit_test(stray_section_does_not_stop_alerting),
         cmocka_unit_test(unknown_key_is_never_ignored),
         cmocka_unit_test(unusable_file_affects_the_components_it_configures),
     };
