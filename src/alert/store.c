@@ -581,7 +581,7 @@ static enum alert_change list_new(struct alert_store *store, struct wire_time no
 struct update_outcome {
     enum alert_state before;
     bool newly_listed, new_incident, new_content;
-    bool is_edit;   /* The end was not extended, so the sender may never repeat this content. */
+    bool is_edit;   /* It is not a renewal, so the sender may never repeat this content. */
     bool is_urgent; /* It must be saved at once even if the state is unchanged. */
 };
 
@@ -966,9 +966,11 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                                       .newly_listed = !listed,
                                       .is_urgent = is_urgent(set, &report) };
 
-    /* A renewal moves the end forward. A firing update that does not is an edit of the content. */
-    outcome.is_edit = previous && !previous->is_copy && !has_ended &&
-                      wire_time_cmp(report.ends_at, previous->ends_at) <= 0;
+    /* A renewal moves the end of the same firing forward. Any other firing update is an edit. */
+    outcome.is_edit =
+        previous && !previous->is_copy && !has_ended &&
+        (wire_time_cmp(report.ends_at, previous->ends_at) <= 0 ||
+         report.starts_at > max_i64(previous->starts_at, wire_time_to_ms(previous->updated_at)));
     *slot_out = NULL;
     if (!listed) {
         const enum alert_change change = list_new(store, now, spec, fp, &slot);
