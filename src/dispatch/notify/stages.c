@@ -441,8 +441,14 @@ static void apply_logged_resolutions(struct stage_call *call, struct delivery *d
             wire_time_to_ms(slot->updated_at) >= logged_at(call, entry) ||
             !contains(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
             continue;
+
+        /* An entry has the time at which its delivery ended. One that was in progress when the alert
+         * fired again has resolved the previous incident. */
+        const bool may_be_previous =
+            slot->incident.after != 0 &&
+            logged_at(call, entry) - slot->incident.seen_at < delivery->flush->timeout_ms;
         if (state == ALERT_UNCERTAIN ||
-            alert_store_may_have_missed_end(call->notifier->alerts, slot)) {
+            (!may_be_previous && alert_store_may_have_missed_end(call->notifier->alerts, slot))) {
             alert_store_withdraw(call->notifier->alerts, call->wall, slot, /*grace_until=*/0);
             delivery->needs_refresh = true;
         }
