@@ -729,8 +729,13 @@ static void schedule_retry(struct stage_call *call, struct delivery *delivery,
     const mono_ms backoff_end =
         mono_max(call->now, mono_add(delivery->attempt.started_at, backoff_ms));
 
-    /* Retries keep Alertmanager's schedule, so that the delays of several do not add up. */
-    delivery->retry_at = mono_add(backoff_end, -turn_delay_ms(delivery));
+    /* While attempts are slow, the waits for those of peers must not add up, so the retry keeps
+     * Alertmanager's schedule. Quick attempts only wait for their time slots, and making up for that
+     * would push them out of the slots. */
+    const int64_t duration_ms = call->now.ms - delivery->attempt.started_at.ms;
+    const bool is_slow =
+        delivery->turn.busy_peers || duration_ms >= call->notifier->options.failover_timeout_ms;
+    delivery->retry_at = mono_add(backoff_end, is_slow ? -turn_delay_ms(delivery) : 0);
     if (notify_attempt_was_early(delivery) &&
         (outcome == SEND_FAIL || mono_before(scheduled, delivery->retry_at))) {
         delivery->retry_at = scheduled;
