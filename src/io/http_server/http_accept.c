@@ -85,7 +85,7 @@ size_t http_accept_open_count(const struct http_server *server)
 /* Returns whether the connection is open but has no admitted request (A3). */
 static bool is_unused(const struct conn *conn)
 {
-    return !conn->admitted && !conn->shut_down;
+    return !conn->admitted && !conn->closing;
 }
 
 struct address_count {
@@ -186,8 +186,18 @@ static bool evict_connection(struct http_server *server, int64_t now_ms)
     struct conn *conn = longest_unused(server, now_ms);
     if (!conn || !had_time_to_send(conn, now_ms))
         return false;
-    http_conn_shutdown(conn);
-    (void)http_conn_abandon(conn, CANCEL_SHED); /* It may be waiting for a password check. */
+
+    /* The worker may have read a request and not admitted it yet. If only the input is shut down,
+     * it responds to that request before it sees the end of file. */
+    const enum conn_phase phase = (enum conn_phase)atomic_load(&conn->phase);
+    if (!conn->awaited && phase != CONN_WRITING) {
+        atomic_store(&conn->close_after_response, true);
+        http_conn_set_closing(conn, true);
+        shutdown(conn->fd, SHUT_RD);
+    } else {
+        http_conn_shutdown(conn);
+        (void)http_conn_abandon(conn, CANCEL_SHED); /* It may be waiting for a password check. */
+    }
     counter_add_shared(&evicted, 1);
     return true;
 }

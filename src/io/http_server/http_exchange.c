@@ -239,8 +239,7 @@ static void conn_close(struct worker *worker, void **context)
         ASSERT(!conn->awaited);
         TAILQ_REMOVE(&server->conns, conn, link);
         server->conns_count--;
-        if (conn->shut_down)
-            server->closing_count--;
+        http_conn_set_closing(conn, false);
         gauge_set(&connections, (double)server->conns_count);
     } else {
         worker->probes_open--;
@@ -453,6 +452,9 @@ static bool enter_ledger(struct exchange *exchange, enum request_class class)
         exchange->entry.class = class;
         exchange->conn->admitted = true;
         admission_add(&server->ledger, &exchange->entry);
+
+        /* A connection that was evicted just now stays open until its response is sent. */
+        http_conn_set_closing(exchange->conn, exchange->conn->shut_down);
     } else {
         revoke_admission(exchange);
     }

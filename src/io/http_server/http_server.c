@@ -254,12 +254,21 @@ static int64_t phase_limit_ms(const struct http_server *server, enum conn_phase 
     return is_crowded ? min_i64(limits->idle_timeout_ms, CROWDED_IDLE_MS) : limits->idle_timeout_ms;
 }
 
+void http_conn_set_closing(struct conn *conn, bool closing)
+{
+    if (closing && !conn->closing)
+        conn->server->closing_count++;
+    else if (!closing && conn->closing)
+        conn->server->closing_count--;
+    conn->closing = closing;
+}
+
 void http_conn_shutdown(struct conn *conn)
 {
     if (conn->shut_down)
         return;
     conn->shut_down = true;
-    conn->server->closing_count++;
+    http_conn_set_closing(conn, true);
 
     /* Reset the connection, because in HTTP/1.0 an orderly close means that the response is
      * complete. */

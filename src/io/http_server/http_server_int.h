@@ -94,6 +94,7 @@ struct conn {
     /* The exchange was detached, so the response is 503. Protected by the server lock. */
     bool abandoned;
     struct str abandoned_text; /* The body of that response. */
+    bool closing;              /* It counts towards closing_count. Protected by the server lock. */
     bool shut_down; /* The server has shut the socket down. Protected by the server lock. */
 
     /* The connection was suspended and has had no callback since. Pool thread only. */
@@ -285,6 +286,10 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
                   enum MHD_RequestTerminationCode code);
 void http_conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
                       enum MHD_ConnectionNotificationCode code);
+
+/* Sets whether the connection is about to close, so that another may take its place. The caller
+ * holds the server lock. */
+void http_conn_set_closing(struct conn *conn, bool closing);
 
 /* Shuts the socket down, so that libmicrohttpd sees end of file and cleans up. The caller holds the
  * server lock. */
