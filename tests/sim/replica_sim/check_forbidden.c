@@ -86,11 +86,14 @@ static void check_step(const struct delivery *d, size_t alert)
     if (periods_touch(d->judge->wrong_clock, 0, m->sent_ms))
         return;
 
-    /* An alert that has reached the step stays in its group, even if it was muted meanwhile. */
+    /* An alert that has reached the step stays in its group, even if it was muted meanwhile.
+     * It leaves when the sender learns that its resolution was accepted. */
     bool has_reached = false;
     FOR_EACH (old, d->judge->history->groups[m->group].messages[m->inbox])
-        if (old < m && ((old->firing | old->resolved) & BIT(alert)))
-            has_reached = old->firing & BIT(alert);
+        if (old < m && (old->firing & BIT(alert)))
+            has_reached = true;
+        else if (old < m && (old->resolved & BIT(alert)) && old->confirmed_ms != NEVER)
+            has_reached = false;
     if (has_reached)
         return;
 
