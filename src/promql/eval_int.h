@@ -371,7 +371,7 @@ struct label_entry *label_filter_lookup(struct eval *ev, struct label_filter *fi
                                         struct label_index *index, struct labels ls, bool add);
 
 /* Detects two columns of one node that have equal labels and a sample at the same step (E2). This
- * happens when series lose the labels that told them apart, usually the metric name. The check is
+ * happens when series lose the labels that distinguished them, usually the metric name. The check is
  * costly, so it runs only if the node sets may_collide. */
 struct uniqueness {
     struct map seen;

@@ -499,7 +499,7 @@ struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena 
     struct tsdb_gap *gaps = arena_alloc_array(arena, db->blocks_count + 1, sizeof *gaps);
     *n = 0;
 
-    /* `from` is where the data seen so far ends, and `next` is where data resumes. The extra
+    /* `from` is the end of the preceding data, and `next` is where data resumes. The extra
      * iteration finds the gap between the last block and the head. */
     for (size_t i = 0; i <= db->blocks_count; i++) {
         const struct block_meta *meta = i < db->blocks_count ? &db->blocks[i]->meta : NULL;

@@ -180,7 +180,7 @@ static bool open_querier(struct storage *storage, struct arena *a, int64_t mint,
     if (replicas->downtimes_count)
         reload_external_labels(replicas->options.process->reload, a, &external);
 
-    /* Without external labels, replicas cannot be told from other members, so none is queried. */
+    /* Without external labels, replicas look like any other member, so none is queried. */
     for (size_t i = 0; external.n && i < replicas->downtimes_count; i++) {
         const int64_t from = max_i64(replicas->downtimes[i].from, mint);
         const int64_t to = min_i64(replicas->downtimes[i].to, maxt);
