@@ -417,10 +417,10 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
         return deadline;
     mono_ms at = mono_max(due, turn->entry_due_by);
 
-    /* Timers are round numbers, so the end of a peer wait often coincides with a flush of an
-     * earlier replica. Wait for two more statuses, which would list its attempt (rule 1). */
+    /* Timers are round numbers, so the end of a peer wait often coincides with that of an
+     * earlier replica. Wait for two more statuses than it does, which would list its attempt (rule 1). */
     if (reports.any_ready && turns > 0 && !turn->has_failed)
-        at = mono_max(at, mono_add(due, options->failover_timeout_ms / 3));
+        at = mono_max(at, mono_add(due, (int64_t)turns * (options->failover_timeout_ms / 3)));
 
     /* Rule 3: after an attempt of any replica, each starts only in its own time slot. */
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))

@@ -194,9 +194,9 @@ static void first_attempt_waits_for_the_last_member_that_may_send(void **state)
         const char *conditions; /* Of a and b: unresponsive, not ready, failed, or none. */
         int64_t attempt_ms;
     } cases[] = {
-        { "*tt", "--", 0 },     { "t*t", "--", 15333 }, { "tt*", "--", 30333 },
+        { "*tt", "--", 0 },     { "t*t", "--", 15333 }, { "tt*", "--", 30666 },
         { "t*t", "u-", 996 },   { "t*t", "n-", 0 },     { "t*t", "f-", 0 },
-        { "tt*", "uu", 996 },   { "tt*", "nf", 0 },     { "tt*", "f-", 30333 },
+        { "tt*", "uu", 996 },   { "tt*", "nf", 0 },     { "tt*", "f-", 30666 },
         { "tt*", "-u", 15333 }, { "a*t", "u-", 15333 }, { "at*", "uf", 15333 },
         { "d*t", "f-", 15333 }, { "d*t", "u-", 996 },
     };
