@@ -169,7 +169,11 @@ static void check_firing(const struct delivery *d, size_t alert)
     const struct alert_model *model = &d->alerts[alert];
     if (!at_some_time(d, model->may_linger))
         fail(d, "false page", alert, "an alert that has ended");
-    if (throughout(d, model->must_mute) && at_some_time(d, model->must_fire))
+
+    /* Alertmanager checks time intervals against the tick of the flush, and silences later. */
+    const bool is_muted = throughout(d, model->must_suppress) ||
+                          throughout(d, d->judge->history->groups[m->group].muted);
+    if (is_muted && at_some_time(d, model->must_fire))
         fail(d, "muted", alert, "a muted alert");
     if (previous && (previous->firing & BIT(alert)))
         return;

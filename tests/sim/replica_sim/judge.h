@@ -36,6 +36,7 @@ struct alert_model {
     struct periods may_page;   /* As may_fire, unless a rule was evaluated without the alert. */
     struct periods may_linger; /* The resolved notification may still be withheld. */
     struct periods must_mute, may_mute;
+    struct periods must_suppress; /* The part of must_mute that silences and inhibition cause. */
     struct periods must_ack, may_ack;
 };
 

@@ -400,7 +400,7 @@ static void model_silence(struct judge *j, const struct silence_history *silence
     FOR_EACH_ALERT (alert, silence->alerts) {
         struct alert_model *model = &j->replicas[node].alerts[alert];
         if (!silence->is_ack) {
-            model->must_mute = periods_or(a, model->must_mute, must);
+            model->must_suppress = periods_or(a, model->must_suppress, must);
             model->may_mute = periods_or(a, model->may_mute, may);
             continue;
         }
@@ -469,7 +469,8 @@ static void model_inhibition(struct judge *j, size_t node, size_t inhibitor, siz
             periods_add(a, &possible, p->start, p->end);
     periods_add(a, &certain, 0, first_gap_ms);
 
-    model->must_mute = periods_or(a, model->must_mute, periods_and(a, source->must_fire, certain));
+    model->must_suppress =
+        periods_or(a, model->must_suppress, periods_and(a, source->must_fire, certain));
     model->may_mute = periods_or(a, model->may_mute, periods_and(a, source->may_page, possible));
 }
 
@@ -493,5 +494,9 @@ void model_alerts(struct judge *j)
         }
         FOR_EACH (silence, h->silences)
             model_silence(j, silence, node);
+        for (size_t alert = 0; alert < ALERTS; alert++) {
+            struct alert_model *model = &j->replicas[node].alerts[alert];
+            model->must_mute = periods_or(j->arena, model->must_mute, model->must_suppress);
+        }
     }
 }
