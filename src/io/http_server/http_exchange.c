@@ -179,6 +179,7 @@ static struct accepted_conn record_pickup(struct worker *worker, int fd)
     if (accepted.is_probe)
         worker->probes_open++;
     worker->thread = pthread_self();
+    cond_broadcast(&worker->server->activity_ended);
     mutex_unlock(&worker->server->lock);
     return accepted;
 }

@@ -550,6 +550,14 @@ static bool none_suspended(struct http_server *server)
     return server->suspended_count == 0;
 }
 
+static bool all_picked_up(struct http_server *server)
+{
+    for (size_t i = 0; i < server->workers_count; i++)
+        if (server->workers[i].picked_up < server->workers[i].assigned)
+            return false;
+    return true;
+}
+
 /* Aborts the process if the workers do not exit within WORKERS_EXIT_MS. */
 static void shutdown_watchdog_main(void *arg)
 {
@@ -604,6 +612,9 @@ bool http_server_stop(struct http_server *server, int64_t grace_ms)
 
     mutex_lock(&server->lock);
     wait_until(server, none_suspended, mono_add(clock_mono(), WORKERS_EXIT_MS));
+
+    /* libmicrohttpd frees the connections that it has not picked up without taking their lock. */
+    wait_until(server, all_picked_up, mono_add(clock_mono(), WORKERS_EXIT_MS));
 
     /* Allow time to send the 503 responses of the abandoned exchanges. */
     wait_until(server, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));
