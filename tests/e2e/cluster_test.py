@@ -138,9 +138,11 @@ def test_two_slowly_failing_replicas_let_the_third_notify():
 def test_notification_is_resent_if_sender_dies_mid_request():
     """The peers cannot distinguish this from a lost notification. Alertmanager also resends."""
     for kind in ("am", "tocsin"):
+        posted = threading.Event()
 
         def kill_the_sender(n, _, body):
             if n == 0:
+                posted.wait(30)
                 next(
                     node
                     for node in c.nodes
@@ -150,6 +152,7 @@ def test_notification_is_resent_if_sender_dies_mid_request():
 
         c = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
         c.fire(["page"])
+        posted.set()
         wait_for(f"{kind}: the repeated notification", lambda: c.received()["page"] == 2, 30, 0.1)
 
 
