@@ -40,9 +40,10 @@ struct regex {
     std::atomic<unsigned> refs{ 1 };
     unsigned flags = 0;
     std::string text;
-    std::string program; /* The translated pattern that RE2 compiles. */
-    struct arena arena;  /* Holds the strings of `simple`. */
-    struct simple_regex simple;
+    std::string program;        /* The translated pattern that RE2 compiles. */
+    struct simple_regex simple; /* It points into the next two members. */
+    std::vector<struct str> literals;
+    std::string literal_bytes;
     bool matches_empty = false;
     bool may_split_rune = false; /* The pattern may contain \B. */
     bool is_flat_list = false;   /* It is anchored, and has no repetition and no inner group. */
@@ -160,6 +161,33 @@ bool is_flat_list(struct str text)
            str_find_byte(text, ')') >= text.n - 1;
 }
 
+/* Sets re->simple. Its strings are copied out of the parser's arena, whose smallest block would
+ * otherwise be most of the memory of a silence or a route. */
+void find_fast_path(struct regex *re)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct simple_regex &simple = re->simple;
+    regex_simple_parse(&arena, view(re->text), &simple);
+    if (simple.kind == SIMPLE_SET)
+        re->literals.assign(simple.literals, simple.literals + simple.literals_count);
+    simple.literals = re->literals.data();
+
+    std::vector<struct str *> strings = { &simple.middle, &simple.prefix };
+    for (struct str &literal : re->literals)
+        strings.push_back(&literal);
+    for (const struct str *string : strings)
+        if (string->n > 0)
+            re->literal_bytes.append(string->p, string->n);
+
+    const char *copy = re->literal_bytes.data();
+    for (struct str *string : strings) {
+        string->p = copy;
+        copy += string->n;
+    }
+    arena_deinit(&arena);
+}
+
 /* Translates the pattern, and either finds a fast path or compiles it with RE2. */
 bool prepare(struct regex *re, struct str text, struct err *err)
 {
@@ -178,7 +206,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
     re->may_split_rune = str_contains(view(translated), str_c("\\B"));
 
     if ((re->flags & REGEX_ANCHORED) != 0 && (re->flags & REGEX_FOLD) == 0)
-        regex_simple_parse(&re->arena, view(re->text), &re->simple);
+        find_fast_path(re);
     if (re->simple.kind == SIMPLE_NONE) {
         build_automaton(re);
         if (!re->automaton->ok()) {
@@ -401,7 +429,6 @@ static struct regex *compile(struct str text, unsigned flags, int64_t memory_byt
     auto *re = new struct regex;
     re->flags = flags;
     re->memory_bytes_max = memory_bytes_max;
-    arena_init(&re->arena, ARENA_NO_LIMIT);
     re->simple = {};
     re->simple.prefix = STR_EMPTY;
 
@@ -430,7 +457,8 @@ size_t regex_bytes(const struct regex *re)
     const size_t automaton_bytes = 2048, bytes_per_instruction = 16, cache_bytes_per_step = 16;
     if (re == nullptr)
         return 0;
-    const size_t bytes = sizeof *re + re->text.size() + re->program.size() + re->arena.used_bytes;
+    const size_t bytes = sizeof *re + re->text.size() + re->program.size() +
+                         re->literal_bytes.size() + re->literals.size() * sizeof(struct str);
     if (re->simple.kind != SIMPLE_NONE)
         return bytes;
 
@@ -450,7 +478,6 @@ void regex_release(struct regex *re)
 {
     if (re == nullptr || re->refs.fetch_sub(1, std::memory_order_acq_rel) != 1)
         return;
-    arena_deinit(&re->arena);
     delete re;
 }
 
