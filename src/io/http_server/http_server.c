@@ -254,12 +254,21 @@ static int64_t phase_limit_ms(const struct http_server *server, enum conn_phase 
     return is_crowded ? min_i64(limits->idle_timeout_ms, CROWDED_IDLE_MS) : limits->idle_timeout_ms;
 }
 
+void http_conn_set_closing(struct conn *conn, bool closing)
+{
+    if (closing && !conn->closing)
+        conn->server->closing_count++;
+    else if (!closing && conn->closing)
+        conn->server->closing_count--;
+    conn->closing = closing;
+}
+
 void http_conn_shutdown(struct conn *conn)
 {
     if (conn->shut_down)
         return;
     conn->shut_down = true;
-    conn->server->closing_count++;
+    http_conn_set_closing(conn, true);
 
     /* Reset the connection, because in HTTP/1.0 an orderly close means that the response is
      * complete. */
@@ -541,6 +550,14 @@ static bool none_suspended(struct http_server *server)
     return server->suspended_count == 0;
 }
 
+static bool all_picked_up(struct http_server *server)
+{
+    for (size_t i = 0; i < server->workers_count; i++)
+        if (server->workers[i].picked_up < server->workers[i].assigned)
+            return false;
+    return true;
+}
+
 /* Aborts the process if the workers do not exit within WORKERS_EXIT_MS. */
 static void shutdown_watchdog_main(void *arg)
 {
@@ -595,6 +612,9 @@ bool http_server_stop(struct http_server *server, int64_t grace_ms)
 
     mutex_lock(&server->lock);
     wait_until(server, none_suspended, mono_add(clock_mono(), WORKERS_EXIT_MS));
+
+    /* libmicrohttpd frees the connections that it has not picked up without taking their lock. */
+    wait_until(server, all_picked_up, mono_add(clock_mono(), WORKERS_EXIT_MS));
 
     /* Allow time to send the 503 responses of the abandoned exchanges. */
     wait_until(server, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));

@@ -86,11 +86,14 @@ static void check_step(const struct delivery *d, size_t alert)
     if (periods_touch(d->judge->wrong_clock, 0, m->sent_ms))
         return;
 
-    /* An alert that has reached the step stays in its group, even if it was muted meanwhile. */
+    /* An alert that has reached the step stays in its group, even if it was muted meanwhile.
+     * It leaves when the sender learns that its resolution was accepted. */
     bool has_reached = false;
     FOR_EACH (old, d->judge->history->groups[m->group].messages[m->inbox])
-        if (old < m && ((old->firing | old->resolved) & BIT(alert)))
-            has_reached = old->firing & BIT(alert);
+        if (old < m && (old->firing & BIT(alert)))
+            has_reached = true;
+        else if (old < m && (old->resolved & BIT(alert)) && old->confirmed_ms != NEVER)
+            has_reached = false;
     if (has_reached)
         return;
 
@@ -166,7 +169,11 @@ static void check_firing(const struct delivery *d, size_t alert)
     const struct alert_model *model = &d->alerts[alert];
     if (!at_some_time(d, model->may_linger))
         fail(d, "false page", alert, "an alert that has ended");
-    if (throughout(d, model->must_mute) && at_some_time(d, model->must_fire))
+
+    /* Alertmanager checks time intervals against the tick of the flush, and silences later. */
+    const bool is_muted = throughout(d, model->must_suppress) ||
+                          throughout(d, d->judge->history->groups[m->group].muted);
+    if (is_muted && at_some_time(d, model->must_fire))
         fail(d, "muted", alert, "a muted alert");
     if (previous && (previous->firing & BIT(alert)))
         return;
