@@ -134,7 +134,6 @@ unsigned promql_feature(struct str name)
     } flags[] = {
         { STR_INIT("promql-experimental-functions"), PROMQL_EXPERIMENTAL_FUNCTIONS },
         { STR_INIT("promql-delayed-name-removal"), PROMQL_DELAYED_NAME_REMOVAL },
-        { STR_INIT("promql-extended-range-selectors"), PROMQL_EXTENDED_RANGES },
         { STR_INIT("promql-binop-fill-modifiers"), PROMQL_FILL_MODIFIERS },
         { STR_INIT("use-start-timestamps"), PROMQL_START_TIMES },
         { STR_INIT("type-and-unit-labels"), PROMQL_TYPE_AND_UNIT },

@@ -16,8 +16,7 @@
  * Finding an edge needs only timestamps, so floats and histograms share that step (struct edge).
  * They differ in the arithmetic that follows.
  *
- * The modifiers are described under "Extended Range Selectors" in the Prometheus manual's list of
- * feature flags. */
+ * The modifiers are described under "Extended Range Selectors" in the Prometheus manual. */
 #include "promql/eval_int.h"
 
 /* ---- Edges ---- */

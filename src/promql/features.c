@@ -8,12 +8,12 @@ static const struct {
     const char *word;
     unsigned needs; /* The required bits of enum promql_features. */
 } keywords[] = {
-    { "anchored", PROMQL_EXTENDED_RANGES }, { "at_modifier", ALWAYS }, { "bool", ALWAYS }, { "by", ALWAYS },
+    { "anchored", ALWAYS }, { "at_modifier", ALWAYS }, { "bool", ALWAYS }, { "by", ALWAYS },
     { "delayed_name_removal", PROMQL_DELAYED_NAME_REMOVAL }, { "duration_expr", ALWAYS },
     { "fill", PROMQL_FILL_MODIFIERS }, { "fill_left", PROMQL_FILL_MODIFIERS }, { "fill_right", PROMQL_FILL_MODIFIERS },
     { "group_left", ALWAYS }, { "group_right", ALWAYS }, { "ignoring", ALWAYS }, { "negative_offset", ALWAYS },
     { "offset", ALWAYS }, { "on", ALWAYS }, { "per_query_lookback_delta", ALWAYS },
-    { "per_step_stats", PROMQL_PER_STEP_STATS }, { "smoothed", PROMQL_EXTENDED_RANGES }, { "subqueries", ALWAYS },
+    { "per_step_stats", PROMQL_PER_STEP_STATS }, { "smoothed", ALWAYS }, { "subqueries", ALWAYS },
     { "type_and_unit_labels", PROMQL_TYPE_AND_UNIT }, { "without", ALWAYS },
 }, operators[] = {
     { "!=", ALWAYS }, { "!~", ALWAYS }, { "%", ALWAYS }, { "*", ALWAYS }, { "+", ALWAYS }, { "-", ALWAYS }, { "/", ALWAYS },

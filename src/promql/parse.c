@@ -509,8 +509,6 @@ static bool parse_extended(struct parser *p, struct promql_node *node)
 {
     bool anchored = parse_next(p)->kind == T_ANCHORED;
     const char *word = anchored ? "anchored" : "smoothed";
-    if (!(p->expr->features & PROMQL_EXTENDED_RANGES))
-        return parse_fail(p, node->start, "%s modifier is experimental and not enabled", word);
 
     struct promql_time_modifiers *modifiers = modifiers_of(node);
     if (!modifiers || node->kind == NODE_SUBQUERY)

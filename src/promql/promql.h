@@ -44,16 +44,15 @@
 /* As in Prometheus, a duration must fit into 64 bits of nanoseconds. */
 #define PROMQL_DURATION_MAX_S 9223372036.854775
 
-enum promql_features { /* Bits for the values of --enable-feature. */
-                       PROMQL_EXPERIMENTAL_FUNCTIONS = 1, /* promql-experimental-functions */
-                       PROMQL_DELAYED_NAME_REMOVAL = 2,   /* promql-delayed-name-removal */
-                       PROMQL_EXTENDED_RANGES =
-                           4, /* promql-extended-range-selectors: anchored, smoothed */
-                       PROMQL_FILL_MODIFIERS = 8,  /* promql-binop-fill-modifiers */
-                       PROMQL_START_TIMES = 16,    /* use-start-timestamps */
-                       PROMQL_TYPE_AND_UNIT = 32,  /* type-and-unit-labels */
-                       PROMQL_PER_STEP_STATS = 64, /* promql-per-step-stats */
-                       PROMQL_X_FUNCTIONS = 128,   /* --query.enable-x-functions */
+/* Bits for the values of --enable-feature. */
+enum promql_features {
+    PROMQL_EXPERIMENTAL_FUNCTIONS = 1, /* promql-experimental-functions */
+    PROMQL_DELAYED_NAME_REMOVAL = 2,   /* promql-delayed-name-removal */
+    PROMQL_FILL_MODIFIERS = 8,         /* promql-binop-fill-modifiers */
+    PROMQL_START_TIMES = 16,           /* use-start-timestamps */
+    PROMQL_TYPE_AND_UNIT = 32,         /* type-and-unit-labels */
+    PROMQL_PER_STEP_STATS = 64,        /* promql-per-step-stats */
+    PROMQL_X_FUNCTIONS = 128,          /* --query.enable-x-functions */
 };
 
 /* Returns the bit for a feature name, or 0 if it is not a PromQL feature. */

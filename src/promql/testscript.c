@@ -17,8 +17,8 @@
 #include <math.h>
 
 #define SCRIPT_FEATURES                                                                            \
-    (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_DELAYED_NAME_REMOVAL | PROMQL_EXTENDED_RANGES |        \
-     PROMQL_FILL_MODIFIERS | PROMQL_START_TIMES)
+    (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_DELAYED_NAME_REMOVAL | PROMQL_FILL_MODIFIERS |         \
+     PROMQL_START_TIMES)
 #define SCRIPT_SAMPLES_MAX 10000
 #define EXPECTS_MAX        64
 #define EPSILON            1e-6

@@ -5,8 +5,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    const unsigned all =
-        PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS;
+    const unsigned all = PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_FILL_MODIFIERS;
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(str_of((const char *)data, size), all, &err);
     if (!e) {

@@ -31,7 +31,7 @@ enum { SERIES = 12, RULES = 8, SELECTORS = 3, TURNS = 80, PANELS = 3 };
 #define LOOKBACK (40 * SECOND)
 #define BLOCK    (200 * SECOND)
 #define BEGIN    (5000 * BLOCK)
-#define FEATURES (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES)
+#define FEATURES PROMQL_EXPERIMENTAL_FUNCTIONS
 #define PADDING  8192 /* the parts of a longer query are not compared with each other */
 
 struct source {

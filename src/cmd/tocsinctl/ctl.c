@@ -332,8 +332,10 @@ static bool read_promql_feature(struct ctl *ctl, struct str name)
 {
     unsigned feature = promql_feature(name);
     ctl->promql_features |= feature;
-    /* promql-duration-expr is a valid name that has no feature bit. */
-    if (feature || str_eq(name, STR("promql-duration-expr")))
+    /* These features are always enabled, so they have no bit. */
+    static const char *const stable[] = { "promql-duration-expr", "promql-extended-range-selectors",
+                                          NULL };
+    if (feature || str_is_one_of(name, stable))
         return true;
     if (ctl->persona == CTL_PROMTOOL)
         buf_printf(&ctl->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",

@@ -403,8 +403,6 @@ unsigned prometheus_promql_features(const struct features *features)
     enabled |=
         feature_on(features, FEATURE_PROMQL_DELAYED_NAME_REMOVAL) ? PROMQL_DELAYED_NAME_REMOVAL : 0;
     enabled |=
-        feature_on(features, FEATURE_PROMQL_EXTENDED_RANGE_SELECTORS) ? PROMQL_EXTENDED_RANGES : 0;
-    enabled |=
         feature_on(features, FEATURE_PROMQL_BINOP_FILL_MODIFIERS) ? PROMQL_FILL_MODIFIERS : 0;
     enabled |= feature_on(features, FEATURE_PROMQL_PER_STEP_STATS) ? PROMQL_PER_STEP_STATS : 0;
     enabled |= feature_on(features, FEATURE_USE_START_TIMESTAMPS) ? PROMQL_START_TIMES : 0;

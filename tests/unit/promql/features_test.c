@@ -18,7 +18,6 @@ static void feature_flag_enables_only_its_own_promql_syntax(void **state)
 {
     static const char *const rows[][2] = {
         { "promql-delayed-name-removal", " promql.delayed_name_removal" },
-        { "promql-extended-range-selectors", " promql.anchored promql.smoothed" },
         { "promql-binop-fill-modifiers", " promql.fill promql.fill_left promql.fill_right" },
         { "use-start-timestamps", "" },
         { "type-and-unit-labels", " promql.type_and_unit_labels" },

@@ -9,7 +9,7 @@
 #include "base/regex/effort.h"
 #include "promql/promql.h"
 
-#define ALL (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
+#define ALL (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_FILL_MODIFIERS)
 
 static void prints_as(const char *text, const char *want)
 {

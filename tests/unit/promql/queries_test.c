@@ -289,8 +289,8 @@ static struct promql_expr *prepare(struct promql_run *run)
         .lookback_ms = scenario_span("lookback", 0),
         .subquery_step_ms = scenario_span("subquery-step", 0),
         .stop = &store.stop,
-        .features = PROMQL_X_FUNCTIONS | PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES |
-                    PROMQL_FILL_MODIFIERS | PROMQL_PER_STEP_STATS |
+        .features = PROMQL_X_FUNCTIONS | PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_FILL_MODIFIERS |
+                    PROMQL_PER_STEP_STATS |
                     (scenario_has("delayed") ? PROMQL_DELAYED_NAME_REMOVAL : 0) |
                     (scenario_has("starts") ? PROMQL_START_TIMES : 0) |
                     (scenario_has("types") ? PROMQL_TYPE_AND_UNIT : 0),

@@ -11,7 +11,7 @@
 #include "promql/lex_int.h"
 #include "promql/promql.h"
 
-#define ALL (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
+#define ALL (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_FILL_MODIFIERS)
 
 static struct str text(void)
 {
