@@ -9,7 +9,7 @@ extern const struct range_function range_rate, range_increase, range_delta, rang
 extern const struct range_function range_avg, range_sum, range_count, range_present, range_min,
     range_max, range_first, range_last, range_stddev, range_stdvar, range_quantile, range_mad,
     range_changes, range_resets, range_ts_first, range_ts_last, range_ts_min, range_ts_max,
-    range_deriv, range_predict, range_smoothing;
+    range_deriv, range_predict, range_smoothing, range_integral;
 extern const struct range_function range_xrate, range_xincrease, range_xdelta;
 
 #define S PROMQL_SCALAR
@@ -124,6 +124,13 @@ static const struct promql_function functions[] = {
       .vector = fn_info,
       .experimental = true,
       .keeps_name = true },
+    { .name = "integral",
+      .returns = V,
+      .args = { M, S },
+      .args_count = 2,
+      .variadic = 1,
+      .range = &range_integral,
+      .experimental = true },
     RANGE1("irate", range_irate),
     { .name = "label_join",
       .returns = V,

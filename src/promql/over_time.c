@@ -1,6 +1,8 @@
 /* Range functions that use all samples of a window: the *_over_time() family, changes(), resets(),
- * deriv(), predict_linear() and double_exponential_smoothing(). */
+ * integral(), deriv(), predict_linear() and double_exponential_smoothing(). */
 #include "promql/eval_int.h"
+
+#include "base/num.h"
 
 #include <math.h>
 
@@ -312,6 +314,58 @@ static bool mad_eval(struct range_call *call, const struct window *w, struct poi
     return set_float(out, math_quantile(0.5, v, w->n));
 }
 
+/* ---- Integration ---- */
+
+/* The values are those of the second argument of integral(). */
+enum quadrature { QUADRATURE_LEFT, QUADRATURE_RIGHT, QUADRATURE_TRAPEZOID };
+
+/* Returns the rule for the current step. An invalid argument raises a warning. */
+static enum quadrature quadrature_of(struct range_call *call)
+{
+    if (!call->params[1])
+        return QUADRATURE_TRAPEZOID;
+
+    const double argument = call->params[1][call->step];
+    for (int rule = QUADRATURE_LEFT; rule <= QUADRATURE_TRAPEZOID; rule++)
+        if (argument == rule)
+            return (enum quadrature)rule;
+
+    char text[NUM_F64_MAX];
+    annotate_warning(call->ev, range_arg_at(call, 1),
+                     "strategy should be 0, 1, or 2 (default), using 2, got %.*s",
+                     (int)num_format_f64(text, argument), text);
+    return QUADRATURE_TRAPEZOID;
+}
+
+/* Adds a rectangle. A height of NaN counts as 0. */
+static void add_rectangle(struct kahan *area, double height, double seconds)
+{
+    if (!isnan(height))
+        kahan_add(area, height * seconds);
+}
+
+/* Computes the area under the curve from the first to the last sample, with time in seconds. */
+static bool integral_eval(struct range_call *call, const struct window *w, struct point *out)
+{
+    if (!floats_only(call, w))
+        return true;
+
+    const enum quadrature rule = quadrature_of(call);
+    struct kahan area = { 0 };
+    for (size_t i = 1; i < w->n; i++) {
+        const double seconds = (double)(w->t[i] - w->t[i - 1]) / 1000;
+
+        /* A trapezoid is added as two rectangles, because the sum of two samples can overflow or
+         * lose the smaller one. */
+        const double width = rule == QUADRATURE_TRAPEZOID ? seconds / 2 : seconds;
+        if (rule != QUADRATURE_RIGHT)
+            add_rectangle(&area, w->v[i - 1], width);
+        if (rule != QUADRATURE_LEFT)
+            add_rectangle(&area, w->v[i], width);
+    }
+    return set_float(out, kahan_total(area));
+}
+
 /* ---- Changes and resets ---- */
 
 static bool float_was_reset(const struct window *w, size_t i, bool use_starts)
@@ -476,6 +530,7 @@ const struct range_function range_stddev = { .eval = stddev_eval };
 const struct range_function range_stdvar = { .eval = stdvar_eval };
 const struct range_function range_quantile = { .eval = quantile_eval };
 const struct range_function range_mad = { .eval = mad_eval };
+const struct range_function range_integral = { .eval = integral_eval };
 const struct range_function range_changes = { .eval = changes_eval };
 const struct range_function range_resets = { .eval = resets_eval };
 const struct range_function range_deriv = { .eval = deriv_eval };

@@ -24,6 +24,7 @@ static const struct function_needs {
     { "holt_winters", VIEW_AGGREGATE_AVERAGE, true },
     { "idelta", VIEW_AGGREGATE_AVERAGE, true },
     { "increase", VIEW_AGGREGATE_COUNTER, true },
+    { "integral", VIEW_AGGREGATE_AVERAGE, true },
     { "irate", VIEW_AGGREGATE_COUNTER, true },
     { "max", VIEW_AGGREGATE_MAX, false },
     { "max_", VIEW_AGGREGATE_MAX, false },
