@@ -163,11 +163,17 @@ static bool is_linear(const struct float_histogram *h, const struct histogram_bu
     return h->schema == HISTOGRAM_SCHEMA_CUSTOM || contains_zero(b);
 }
 
-/* If h has buckets on only one side of 0, assumes that the observations in the bucket around 0 are
- * on that side too. Other buckets are not changed, including a custom bucket that ends at 0.
- * Prometheus 3.14 loses the observations of such a bucket, which later versions correct. */
-static void clip_to_populated_side(const struct float_histogram *h, struct histogram_bucket *b)
+/* If h has exponential buckets on only one side of 0, assumes that the observations in its zero
+ * bucket are on that side too. As in a classic histogram, the lowest custom bucket starts at 0 if
+ * its upper bound is positive. Other buckets are not changed. */
+static void clip_at_zero(const struct float_histogram *h, struct histogram_bucket *b)
 {
+    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM) {
+        if (b->lower == -F64_INF && b->upper > 0)
+            b->lower = 0;
+        return;
+    }
+
     bool positive = h->positive.buckets_count > 0, negative = h->negative.buckets_count > 0;
     if (b->lower < 0 && b->upper > 0 && positive != negative) {
         if (positive)
@@ -215,7 +221,7 @@ static double cursor_rank(struct bucket_cursor *cursor, const struct float_histo
 {
     for (; !cursor->ended; cursor_advance(cursor)) {
         struct histogram_bucket *b = &cursor->bucket;
-        clip_to_populated_side(h, b);
+        clip_at_zero(h, b);
         if (v <= b->lower)
             return cursor->passed;
         /* A bucket that starts at -Inf cannot be interpolated, so all of it counts as below v. */
@@ -262,18 +268,13 @@ static double cursor_seek(struct bucket_cursor *cursor, double rank)
 }
 
 /* Sets the bounds of b to those between which a quantile is interpolated. Returns false if b is a
- * custom bucket that is open on one side, and then sets *bound to the bound on its other side. As
- * in a classic histogram, the lowest custom bucket starts at 0 if its upper bound is positive. */
+ * custom bucket that is open on one side, and then sets *bound to the bound on its other side. */
 static bool close_bucket(const struct float_histogram *h, struct histogram_bucket *b, double *bound)
 {
-    if (h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
-        clip_to_populated_side(h, b);
+    const double stored_lower = b->lower;
+    clip_at_zero(h, b);
+    if (h->schema != HISTOGRAM_SCHEMA_CUSTOM || b->lower != stored_lower)
         return true;
-    }
-    if (b->lower == -F64_INF && b->upper > 0) {
-        b->lower = 0;
-        return true;
-    }
 
     *bound = b->lower == -F64_INF ? b->upper : b->lower;
     return b->lower != -F64_INF && b->upper != F64_INF;
@@ -319,13 +320,11 @@ static struct native_estimate quantile_with_nan(double q, const struct float_his
         return out;
     }
 
-    /* Prometheus 3.14 returns a value from the highest bucket here, even if the rank is in a lower
-     * one. Finishing the walk leaves the cursor on the highest bucket, which gives that result. */
-    double below = rank - (through - cursor.bucket.count);
+    const struct histogram_bucket *b = &cursor.bucket;
+    double below = rank - (through - b->count);
+    out.value = bucket_value_at(b, below / b->count, is_linear(h, b));
     if (cursor_finish(&cursor) < h->count)
         out.info = "input to histogram_quantile has NaN observations, result is skewed higher";
-    out.value =
-        bucket_value_at(&cursor.bucket, below / cursor.bucket.count, is_linear(h, &cursor.bucket));
     return out;
 }
 

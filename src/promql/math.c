@@ -133,7 +133,10 @@ double math_quantile(double q, double *values, size_t n)
         values[least] = swapped;
     }
 
+    /* An exact rank must not involve the next value, because infinity times 0 is NaN. */
     double weight = rank - whole_rank;
+    if (weight == 0)
+        return values[lo];
     return values[lo] * (1 - weight) + values[hi] * weight;
 }
 

@@ -104,14 +104,31 @@ static bool call_is(const struct promql_node *node, const char *name)
 
 enum stats_mode { STATS_UNDECIDED, STATS_ON, STATS_OFF };
 
+/* Returns whether the result of the node depends on the buckets of its operands. */
+static bool reads_buckets(const struct promql_node *node)
+{
+    static const char *const functions[] = { "changes",
+                                             "histogram_fraction",
+                                             "histogram_quantile",
+                                             "histogram_quantiles",
+                                             "histogram_stddev",
+                                             "histogram_stdvar",
+                                             NULL };
+    if (node->kind == NODE_BINARY) {
+        const enum promql_op op = node->u.binary.op;
+        return op == OP_EQ || op == OP_NE || promql_op_is_trim(op);
+    }
+    if (node->kind == NODE_AGGREGATE)
+        return node->u.aggregate.op == AGG_COUNT_VALUES;
+    return node->kind == NODE_CALL && str_is_one_of(str_c(node->u.call.fn->name), functions);
+}
+
 /* Decides whether selectors below the node need only the count and sum of histograms. The innermost
  * enclosing node that reads histograms decides. A subquery turns the optimization off, regardless
  * of what encloses it. */
 static enum stats_mode stats_descend(const struct promql_node *node, enum stats_mode mode)
 {
-    if (node->kind == NODE_SUBQUERY || call_is(node, "histogram_quantile") ||
-        call_is(node, "histogram_quantiles") || call_is(node, "histogram_fraction") ||
-        (node->kind == NODE_BINARY && promql_op_is_trim(node->u.binary.op)))
+    if (node->kind == NODE_SUBQUERY || reads_buckets(node))
         return STATS_OFF;
     if (call_is(node, "histogram_count") || call_is(node, "histogram_sum") ||
         call_is(node, "histogram_avg"))

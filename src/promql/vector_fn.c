@@ -25,12 +25,12 @@ double fn_sgn(double v)
 
 double fn_deg(double v)
 {
-    return v * 180 / M_PI;
+    return v * (180 / M_PI);
 }
 
 double fn_rad(double v)
 {
-    return v * M_PI / 180;
+    return v * (M_PI / 180);
 }
 
 /* Go's logarithm on amd64 decodes a subnormal number as if it had an implicit leading bit. This
@@ -615,7 +615,7 @@ static bool add_bucket(struct bucket_groups *groups, const struct column *column
     struct eval *ev = groups->ev;
     struct str le = labels_get(column->labels, STR("le"));
     double upper;
-    if (!num_parse_f64(le, &upper, NULL)) {
+    if (!num_parse_f64(le, &upper, NULL) || isnan(upper)) {
         /* As in Prometheus, the warning names the metric only with delayed name removal. */
         struct str metric = ev->delays_name_removal ? eval_metric_name(column->labels) : STR_EMPTY;
         annotate_warning(ev, groups->at,
@@ -633,7 +633,6 @@ static bool add_bucket(struct bucket_groups *groups, const struct column *column
     return true;
 }
 
-/* A bound of NaN sorts first, which keeps the order total and +Inf last. */
 static int compare_bounds(const void *x, const void *y)
 {
     const struct bucket_series *a = x, *b = y;
