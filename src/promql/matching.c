@@ -44,6 +44,12 @@ struct duplicate {
     const struct column *first, *second;
 };
 
+/* The value that replaces a missing sample on one side. */
+struct fill {
+    bool enabled;
+    double value;
+};
+
 /* The state of one evaluation of an operator. */
 struct matching {
     struct eval *ev;
@@ -51,6 +57,7 @@ struct matching {
     const struct promql_node *node;
     const struct promql_matching *clauses;
     bool swapped; /* The left operand is the "one" side (group_right). */
+    struct fill fill_many, fill_one;
 
     struct label_filter kept, lost; /* The labels of the "many" side that a result has, or lacks. */
     struct label_filter included;   /* The labels that a result copies from the "one" side. */
@@ -155,7 +162,7 @@ static bool add_to_entry(struct matching *state, struct entry *entry, struct col
         entry->by_step[i] = column;
         if (!pair.first)
             continue;
-        if (state->clauses->fill_left || state->clauses->fill_right)
+        if (state->fill_many.enabled || state->fill_one.enabled)
             return fail_duplicate_series(state, &pair);
         if (!state->duplicates) {
             state->duplicates = eval_alloc(state->ev, steps, sizeof *state->duplicates);
@@ -404,16 +411,16 @@ static bool change_partner(struct matching *state, struct labels many, struct la
 /* Matches a column of the "many" side. The partner can differ between steps. */
 static bool match_column(struct matching *state, struct column *column)
 {
-    const struct point filled = { CELL_FLOAT, state->clauses->fill_right_value, NULL };
+    const struct point filled = { CELL_FLOAT, state->fill_one.value, NULL };
     for (size_t i = 0; state->duplicates && i < state->frame->n; i++)
         if (column->kind[i] != CELL_NONE && state->duplicates[i].first)
             return fail_duplicate_series(state, &state->duplicates[i]);
 
     /* With a fill value, a missing entry is created, and NULL means that allocation failed. Without
      * one, NULL means that the series has no partner and is dropped. */
-    struct entry *entry = entry_get(state, column->labels, state->clauses->fill_right);
+    struct entry *entry = entry_get(state, column->labels, state->fill_one.enabled);
     if (!entry)
-        return !state->clauses->fill_right;
+        return !state->fill_one.enabled;
 
     const struct column *partner = NULL;
     bool is_first = true;
@@ -421,7 +428,7 @@ static bool match_column(struct matching *state, struct column *column)
         if (column->kind[i] == CELL_NONE)
             continue;
         const struct column *one = partner_at(entry, i);
-        if (!one && !state->clauses->fill_right)
+        if (!one && !state->fill_one.enabled)
             continue;
         if ((is_first || one != partner) &&
             !change_partner(state, column->labels, one ? one->labels : entry->signature, is_first))
@@ -442,7 +449,7 @@ static bool match_column(struct matching *state, struct column *column)
 /* Combines the unmatched samples of an entry with the fill value of the "many" side. */
 static bool fill_unmatched(struct matching *state, const struct entry *entry)
 {
-    const struct point filled = { CELL_FLOAT, state->clauses->fill_left_value, NULL };
+    const struct point filled = { CELL_FLOAT, state->fill_many.value, NULL };
     const struct column *partner = NULL;
     for (size_t i = 0; i < state->frame->n; i++) {
         const struct column *one = partner_at(entry, i);
@@ -526,6 +533,10 @@ bool matching_eval(struct eval *ev, const struct frame *frame, const struct prom
                               .match = match_column,
                               .emit = emit,
                               .arg = arg };
+    const struct fill left = { clauses->fill_left, clauses->fill_left_value };
+    const struct fill right = { clauses->fill_right, clauses->fill_right_value };
+    state.fill_many = state.swapped ? right : left;
+    state.fill_one = state.swapped ? left : right;
     state.signature = (struct label_filter){ .keeps = is_in_signature, .arg = clauses };
     state.kept = (struct label_filter){ .keeps = result_keeps, .arg = &state };
     state.lost = (struct label_filter){ .keeps = result_loses, .arg = &state };
@@ -534,7 +545,7 @@ bool matching_eval(struct eval *ev, const struct frame *frame, const struct prom
 
     bool ok =
         state.out && evaluate_operands(&state, index_column) && report_postponed_error(&state);
-    for (size_t k = 0; ok && clauses->fill_left && k < state.entries_count; k++)
+    for (size_t k = 0; ok && state.fill_many.enabled && k < state.entries_count; k++)
         ok = eval_next_series(ev) && fill_unmatched(&state, state.entries[k]);
 
     eval_uncount(ev, before);
