@@ -241,7 +241,7 @@ bool eval_label_is_projected(struct str name, const struct str_list *names, bool
     for (size_t k = 0; k < names->n; k++)
         if (str_eq(names->v[k], name))
             return keep;
-    return !keep && !str_eq(name, STR("__name__"));
+    return !keep && !eval_is_name_type_or_unit(name);
 }
 
 struct labels eval_labels_project(struct eval *ev, struct labels ls, const struct str_list *names,

@@ -314,7 +314,7 @@ struct labels eval_labels_drop(struct eval *ev, struct labels ls, struct str nam
 struct labels eval_labels_set(struct eval *ev, struct labels ls, struct str name, struct str value);
 
 /* Returns the labels that are listed in names if keep is true (`by`, `on`). Otherwise returns those
- * that are not listed, except for __name__ (`without`, `ignoring`). names may be unsorted. */
+ * that are not listed, except for __name__, __type__ and __unit__ (`without`, `ignoring`). names may be unsorted. */
 struct labels eval_labels_project(struct eval *ev, struct labels ls, const struct str_list *names,
                                   bool keep);
 

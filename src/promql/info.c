@@ -260,7 +260,7 @@ static bool add_info(struct info_call *call, const struct info_series *info, str
         bool wanted = call->data_count == 0;
         for (size_t k = 0; k < call->data_count; k++)
             wanted |= str_eq(call->data[k].name, l->name);
-        if (!wanted || str_eq(l->name, STR("__name__")) || labels_has(base, l->name))
+        if (!wanted || eval_is_name_type_or_unit(l->name) || labels_has(base, l->name))
             continue;
         struct str old = labels_get(*ls, l->name);
         if (old.n && !str_eq(old, l->value))

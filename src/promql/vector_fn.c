@@ -436,7 +436,7 @@ static struct labels absent_labels(struct eval *ev, const struct promql_node *ar
         if (i + 1 < ms->n && str_eq(sorted[i + 1]->name, m->name))
             continue;
 
-        excluded |= m->value.n == 0 || str_eq(m->name, STR("__name__"));
+        excluded |= m->value.n == 0 || eval_is_name_type_or_unit(m->name);
         if (m->op == MATCH_EQ && equalities == 1 && !excluded)
             labels[count++] = (struct label){ m->name, m->value };
         equalities = 0;
@@ -551,11 +551,7 @@ static bool apply_statistic(void *arg, struct column *column)
     if (!cells)
         return true;
     column->h = NULL;
-    /* Unlike column_drop_name(), this keeps the __type__ and __unit__ labels. */
-    if (ev->delays_name_removal)
-        column->drop_name = true;
-    else
-        column->labels = eval_labels_drop(ev, column->labels, STR("__name__"));
+    column_drop_name(ev, column);
     return uniqueness_check(ev, &call->unique, column, steps) && call->emit(call->arg, column);
 }
 
