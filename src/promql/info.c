@@ -75,48 +75,68 @@ static bool split_matchers(struct info_call *call, struct regex **implied)
     return true;
 }
 
-/* The modifiers of the first selector in v determine the time at which info series are read. */
-struct first_modifiers {
+/* Info series are read at the same time as the series of v, if all of those are read at one time.
+ * Otherwise they are read at the time of the step. */
+struct common_time {
     struct promql_time_modifiers modifiers;
-    bool found;
+    bool found, is_ambiguous;
 };
 
-/* Finds the first selector below the node and combines its modifiers with those of the enclosing
- * subqueries. offset is the sum of their offsets, which an @ modifier overrides. */
-static void find_first_modifiers(const struct promql_node *node, int64_t offset,
-                                 struct first_modifiers *out)
+/* Applies the modifiers of a node to those of its ancestors. The result has either a fixed time or
+ * an offset, so that two results can be compared. */
+static struct promql_time_modifiers nest_modifiers(struct promql_time_modifiers outer,
+                                                   const struct promql_time_modifiers *inner)
 {
-    if (out->found)
-        return;
+    if (inner->at == AT_TIME)
+        outer = (struct promql_time_modifiers){ .at = AT_TIME, .at_ms = inner->at_ms };
+    if (outer.at == AT_TIME)
+        outer.at_ms -= inner->offset.ms;
+    else
+        outer.offset.ms += inner->offset.ms;
+    return outer;
+}
+
+/* Adds the time of each selector that supplies series to the node. `outer` combines the modifiers
+ * of the enclosing subqueries. */
+static void find_common_time(const struct promql_node *node, struct promql_time_modifiers outer,
+                             struct common_time *common)
+{
     if (node->kind == NODE_SELECTOR) {
-        out->found = true;
-        out->modifiers.at = node->u.selector.modifiers.at;
-        out->modifiers.at_ms = node->u.selector.modifiers.at_ms;
-        out->modifiers.offset.ms = node->u.selector.modifiers.offset.ms +
-                                   (node->u.selector.modifiers.at == AT_TIME ? 0 : offset);
+        const struct promql_time_modifiers own = nest_modifiers(outer, &node->u.selector.modifiers);
+        const bool is_same = own.at == common->modifiers.at &&
+                             own.at_ms == common->modifiers.at_ms &&
+                             own.offset.ms == common->modifiers.offset.ms;
+        common->is_ambiguous |= common->found && !is_same;
+        common->modifiers = own;
+        common->found = true;
         return;
     }
+    /* The second argument of a nested info() is only a list of matchers. */
+    if (node->kind == NODE_CALL && node->u.call.fn->vector == fn_info) {
+        find_common_time(node->u.call.args[0], outer, common);
+        return;
+    }
+    if (node->kind == NODE_SUBQUERY)
+        outer = nest_modifiers(outer, &node->u.subquery.modifiers);
 
-    if (node->kind == NODE_SUBQUERY) {
-        const struct promql_time_modifiers *modifiers = &node->u.subquery.modifiers;
-        find_first_modifiers(node->u.subquery.expr,
-                             modifiers->offset.ms + (modifiers->at == AT_TIME ? 0 : offset), out);
-        if (out->found && out->modifiers.at != AT_TIME && modifiers->at == AT_TIME) {
-            out->modifiers.at = AT_TIME;
-            out->modifiers.at_ms = modifiers->at_ms;
+    bool has_input = false;
+    for (size_t i = 0; promql_child(node, i); i++) {
+        const struct promql_node *child = promql_child(node, i);
+        if (child->type == PROMQL_VECTOR || child->type == PROMQL_MATRIX) {
+            has_input = true;
+            find_common_time(child, outer, common);
         }
-        return;
     }
-
-    for (size_t i = 0; promql_child(node, i); i++)
-        find_first_modifiers(promql_child(node, i), offset, out);
+    /* A series that is not read from the storage, such as vector(1), has no such time. */
+    common->is_ambiguous |= !has_input;
 }
 
 struct promql_time_modifiers info_modifiers(const struct promql_node *call)
 {
-    struct first_modifiers first = { 0 };
-    find_first_modifiers(call->u.call.args[0], 0, &first);
-    return first.modifiers;
+    const struct promql_time_modifiers none = { 0 };
+    struct common_time common = { 0 };
+    find_common_time(call->u.call.args[0], none, &common);
+    return common.is_ambiguous ? none : common.modifiers;
 }
 
 static struct str info_key(struct info_call *call, struct str name, struct labels ls)

@@ -282,6 +282,8 @@ static bool mark_invariant(struct promql_node *node)
     if (node->kind == NODE_CALL && node->u.call.fn->at_unsafe)
         invariant =
             call_is(node, "timestamp") && has_at_modifier(promql_unparen(node->u.call.args[0]));
+    if (invariant && call_is(node, "info"))
+        invariant = info_modifiers(node).at == AT_TIME;
     node->invariant = invariant;
     return invariant;
 }
