@@ -128,7 +128,7 @@ struct slice {
 /* The short-lived memory of a query. */
 struct eval_scratch {
     struct arena series;    /* Valid until eval_next_series() (E3). */
-    struct arena operation; /* Used within one operation on histograms, and otherwise empty. */
+    struct arena operation; /* Used within one operation on samples, and otherwise empty. */
 };
 
 /* The sample counts of a query, for its limit and its statistics. */
@@ -676,7 +676,7 @@ struct point extended_smoothed_instant(struct eval *ev, const struct promql_node
 /* Returns whether the start timestamps of two consecutive samples indicate a counter reset. */
 static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, int64_t st)
 {
-    if (st == 0 || st >= t)
+    if (st == 0 || st >= t || st == prev_st)
         return false;
     return st > prev_t || (st == prev_t && prev_st <= prev_t && prev_st != 0 && prev_st != prev_t);
 }

@@ -113,6 +113,32 @@ static double float_change(const struct window *w, const struct range_edges *edg
     return last - first + (last < previous ? lost + previous : lost);
 }
 
+/* Returns a copy of a window of floats in which start timestamps have become samples. At each
+ * restart, the counter drops from its previous value to 0, so two samples have that timestamp. The
+ * start of the first sample counts only if it is after oldest_ms. */
+static struct window insert_restarts(struct arena *arena, const struct window *w, int64_t oldest_ms)
+{
+    int64_t *t = arena_alloc_array(arena, 3 * w->n, sizeof *t);
+    double *v = arena_alloc_array(arena, 3 * w->n, sizeof *v);
+    size_t n = 0;
+
+    if (w->st[0] != 0 && w->st[0] > oldest_ms && w->st[0] < w->t[0]) {
+        t[n] = w->st[0];
+        v[n++] = 0;
+    }
+    for (size_t i = 0; i < w->n; i++) {
+        if (i > 0 && start_time_reset(w->t[i - 1], w->st[i - 1], w->t[i], w->st[i])) {
+            t[n] = w->st[i];
+            v[n++] = w->v[i - 1];
+            t[n] = w->st[i];
+            v[n++] = 0;
+        }
+        t[n] = w->t[i];
+        v[n++] = w->v[i];
+    }
+    return (struct window){ .t = t, .v = v, .n = n, .start = w->start, .end = w->end };
+}
+
 /* ---- Histograms ---- */
 
 /* Arithmetic on the histograms of one window, and the location that its annotations refer to. */
@@ -264,18 +290,18 @@ bool extended_check(struct eval *ev, const char *function,
                      modifier_name(modifiers), arena_str_take(ev->arena, &list).p, function);
 }
 
-bool extended_rate(struct range_call *call, const struct window *w, bool is_counter, bool is_rate,
-                   struct point *out)
+static void rate_between_edges(struct range_call *call, const struct window *w, bool is_counter,
+                               bool is_rate, struct point *out)
 {
     /* There is no result if all samples precede the range, or if all follow it. */
     struct range_edges edges;
     if (!range_edges_find(call->modifiers, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
-        return true;
+        return;
 
     double divisor = is_rate ? (double)call->range_ms / 1000 : 1;
     if (w->n) {
         *out = (struct point){ CELL_FLOAT, float_change(w, &edges, is_counter) / divisor, NULL };
-        return true;
+        return;
     }
 
     const struct histogram_calc calc = { call->ev, w, is_counter, call->metric,
@@ -285,6 +311,20 @@ bool extended_rate(struct range_call *call, const struct window *w, bool is_coun
         float_histogram_div(change, divisor);
         float_histogram_compact(eval_scratch(call->ev), change);
         *out = (struct point){ CELL_HISTOGRAM, 0, change };
+    }
+}
+
+bool extended_rate(struct range_call *call, const struct window *w, bool is_counter, bool is_rate,
+                   struct point *out)
+{
+    struct eval *ev = call->ev;
+    if (is_counter && w->n && w->st && (ev->features & PROMQL_START_TIMES)) {
+        const struct window with_restarts =
+            insert_restarts(&ev->scratch->operation, w, w->start - ev->lookback_ms);
+        rate_between_edges(call, &with_restarts, is_counter, is_rate, out);
+        arena_reset(&ev->scratch->operation);
+    } else {
+        rate_between_edges(call, w, is_counter, is_rate, out);
     }
     return true;
 }

@@ -3,8 +3,29 @@
 #include "api/prometheus/v1_int.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
+#include "base/num.h"
 
 #define BAD_QUERY "invalid parameter \"query\": "
+
+#define START_TIMES_HEADER "X-Prometheus-Use-Start-Timestamps"
+
+/* Lets a request header override the feature use-start-timestamps in *features. */
+static bool read_start_times_header(struct api_call *call, unsigned *features)
+{
+    const struct str text = http_request_header(call->req, STR(START_TIMES_HEADER));
+    bool enabled;
+    if (text.n == 0)
+        return true;
+    if (!num_parse_bool(text, &enabled))
+        return v1_bad_request(call, "error parsing " START_TIMES_HEADER
+                                    " header: expected true or false");
+
+    if (enabled)
+        *features |= PROMQL_START_TIMES;
+    else
+        *features &= ~(unsigned)PROMQL_START_TIMES;
+    return true;
+}
 
 /* Reads the parameters that instant and range queries share, and copies the server's limits into
  * the job. */
@@ -41,6 +62,8 @@ static bool read_common_params(struct api_call *call)
     job->run.stop = &job->stop;
     job->run.cache =
         job->stats.n ? NULL : call->v1->query.cache; /* Statistics must cover every step. */
+    if (!read_start_times_header(call, &job->run.features))
+        return false;
     job->is_query = true;
     return true;
 }
