@@ -557,6 +557,7 @@ static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *expr,
         frame.n += (size_t)((run->end_ms - run->start_ms) / run->step_ms);
     ev->query_frame = &frame;
     if ((ev->features & PROMQL_PER_STEP_STATS)) {
+        ev->samples.counted_frame = &frame;
         ev->samples.read_per_step = eval_alloc(ev, frame.n, sizeof *ev->samples.read_per_step);
         if (!ev->samples.read_per_step)
             return false;

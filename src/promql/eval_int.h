@@ -135,7 +135,12 @@ struct eval_scratch {
 struct eval_samples {
     size_t held, held_peak, held_max; /* The samples that are in memory at one time. */
     uint64_t read;
-    uint64_t *read_per_step; /* One entry per step of eval.query_frame, or NULL if disabled. */
+
+    /* The frame whose reads are also counted per step, and one counter for each of its steps. It is
+     * the frame of the innermost subquery, or else that of the query if it has per-step statistics.
+     * Otherwise both are NULL. */
+    const struct frame *counted_frame;
+    uint64_t *read_per_step;
 };
 
 /* The state of one query evaluation. Each time slice works on a copy with its own arena. */
@@ -194,7 +199,7 @@ static inline void eval_record_read(struct eval *ev, const struct frame *frame, 
                                     size_t samples)
 {
     ev->samples.read += samples;
-    if (UNLIKELY(ev->samples.read_per_step != NULL) && frame == ev->query_frame)
+    if (frame == ev->samples.counted_frame)
         ev->samples.read_per_step[i] += samples;
 }
 

@@ -246,6 +246,14 @@ struct select_hints selector_hints(const struct frame *frame,
     return hints;
 }
 
+/* Increments the counter of each step that has a sample. */
+static void count_per_step(uint64_t *restrict counters, const uint8_t *restrict kind,
+                           struct step_range steps)
+{
+    for (size_t i = steps.begin; i < steps.end; i++)
+        counters[i] += kind[i] != CELL_NONE;
+}
+
 bool selector_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                    column_emit *emit, void *arg)
 {
@@ -284,10 +292,8 @@ bool selector_eval(struct eval *ev, const struct frame *frame, const struct prom
 
         reader.out->labels = s->labels;
         ev->samples.read += cells;
-        for (size_t i = 0; ev->samples.read_per_step && frame == ev->query_frame && i < frame->n;
-             i++)
-            if (reader.out->kind[i] != CELL_NONE)
-                ev->samples.read_per_step[i]++;
+        if (frame == ev->samples.counted_frame)
+            count_per_step(ev->samples.read_per_step, reader.out->kind, reader.steps);
         ok = eval_count(ev, reader.out->h ? column_cost(reader.out, frame->n) : cells) &&
              slice_count_column(ev, frame, reader.out) && emit(arg, reader.out);
     }

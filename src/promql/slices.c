@@ -113,6 +113,7 @@ static bool eval_slice(struct eval *ev, const struct promql_node *node, struct p
                        size_t first, struct slice *slice)
 {
     const bool is_query = packer->frame == ev->query_frame;
+    const bool is_counted = packer->frame == ev->samples.counted_frame;
     const bool is_whole = slice->frame.n == packer->frame->n;
     const size_t pieces_before = packer->n;
     struct slice_output out = { packer, first, slice->frame.n };
@@ -126,10 +127,11 @@ static bool eval_slice(struct eval *ev, const struct promql_node *node, struct p
     inner.is_partial |= !is_whole;
     inner.annotations = (struct query_annotations){ 0 };
     inner.storage_warnings = (struct strs){ 0 };
-    if (is_query) {
+    if (is_query)
         inner.query_frame = &slice->frame;
-        inner.samples.read_per_step =
-            ev->samples.read_per_step ? ev->samples.read_per_step + first : NULL;
+    if (is_counted) {
+        inner.samples.counted_frame = &slice->frame;
+        inner.samples.read_per_step += first;
     }
 
     bool ok = (is_whole || open_querier(&inner, node)) &&
@@ -148,7 +150,7 @@ static bool eval_slice(struct eval *ev, const struct promql_node *node, struct p
         ev->depends_on_order |= inner.depends_on_order;
     } else {
         packer->n = pieces_before;
-        if (is_query && inner.samples.read_per_step)
+        if (is_counted)
             memset(inner.samples.read_per_step, 0,
                    slice->frame.n * sizeof *inner.samples.read_per_step);
     }

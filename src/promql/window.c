@@ -137,8 +137,7 @@ static struct float_histogram *clear_reset_hint(struct eval *ev, const struct fl
 struct subquery_stream {
     struct eval *ev;
     const struct frame *frame;
-    int64_t *t;            /* One entry per step. */
-    uint64_t samples_read; /* The value of ev->samples.read without the reads of the subquery. */
+    int64_t *t; /* One entry per step. */
     range_visit *visit;
     void *arg;
 };
@@ -175,10 +174,10 @@ static bool visit_column(void *arg, struct column *column)
         s.h = h;
     }
 
-    /* The statistics count the samples that the outer windows read, not those of the subquery. */
-    ev->samples.read = stream->samples_read;
+    /* The results of the subquery are not stored samples, so the statistics omit them. */
+    const uint64_t samples_read = ev->samples.read;
     const bool ok = stream->visit(stream->arg, &s);
-    stream->samples_read = ev->samples.read;
+    ev->samples.read = samples_read;
     return ok;
 }
 
@@ -188,12 +187,9 @@ static bool stream_subquery(struct eval *ev, const struct frame *sub,
     struct subquery_stream stream = { .ev = ev,
                                       .frame = sub,
                                       .t = eval_alloc(ev, sub->n, sizeof(int64_t)),
-                                      .samples_read = ev->samples.read,
                                       .visit = visit,
                                       .arg = arg };
-    const bool ok = stream.t && eval_vector(ev, sub, expr, visit_column, &stream);
-    ev->samples.read = stream.samples_read;
-    return ok;
+    return stream.t && eval_vector(ev, sub, expr, visit_column, &stream);
 }
 
 /* Evaluates the whole subquery, merges the columns with equal labels, and then visits each
@@ -204,13 +200,9 @@ static bool collect_subquery(struct eval *ev, const struct frame *sub,
     struct packer packer;
     struct promql_series *series;
     size_t count;
-    uint64_t samples_read = ev->samples.read;
     bool ok = packer_init(&packer, ev, sub) && eval_packed(ev, expr, &packer, /*first=*/0) &&
               packer_finish(&packer, &series, &count);
     packer_deinit(&packer);
-
-    /* Only the samples that the outer windows read are counted. */
-    ev->samples.read = samples_read;
 
     for (size_t k = 0; ok && k < count; k++) {
         const struct promql_series *s = &series[k];
@@ -236,6 +228,24 @@ static bool collect_subquery(struct eval *ev, const struct frame *sub,
     return ok;
 }
 
+/* Records, for each step of the frame, the samples that subquery node read for the steps in its
+ * window. `reads` has one counter for each step of `sub`. */
+static void record_subquery_reads(struct eval *ev, const struct frame *frame,
+                                  const struct promql_node *node, const struct frame *sub,
+                                  const uint64_t *reads)
+{
+    size_t from = 0, to = 0;
+    uint64_t in_window = 0;
+    for (size_t i = 0; i < frame->n; i++) {
+        const int64_t end = modified_time(frame, range_modifiers(node), i);
+        for (; to < sub->n && frame_time(sub, to) <= end; to++)
+            in_window += reads[to];
+        for (; from < to && frame_time(sub, from) <= end - range_length(node); from++)
+            in_window -= reads[from];
+        eval_record_read(ev, frame, i, in_window);
+    }
+}
+
 bool range_each(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                 range_visit *visit, void *arg)
 {
@@ -250,10 +260,23 @@ bool range_each(struct eval *ev, const struct frame *frame, const struct promql_
     if (sub.n > ev->samples.held_max)
         return eval_count(ev, sub.n);
 
+    uint64_t *reads = eval_alloc(ev, sub.n, sizeof *reads);
+    if (!reads)
+        return false;
+    const struct eval_samples outer = ev->samples;
+    ev->samples.counted_frame = &sub;
+    ev->samples.read_per_step = reads;
+
     const struct promql_node *expr = node->u.subquery.expr;
-    if (!ev->run->unoptimized && plan_is_per_series(ev, expr))
-        return stream_subquery(ev, &sub, expr, visit, arg);
-    return collect_subquery(ev, &sub, expr, visit, arg);
+    const bool streams = !ev->run->unoptimized && plan_is_per_series(ev, expr);
+    const bool ok = streams ? stream_subquery(ev, &sub, expr, visit, arg)
+                            : collect_subquery(ev, &sub, expr, visit, arg);
+
+    ev->samples.read = outer.read;
+    ev->samples.counted_frame = outer.counted_frame;
+    ev->samples.read_per_step = outer.read_per_step;
+    record_subquery_reads(ev, frame, node, &sub, reads);
+    return ok;
 }
 
 /* ---- Function calls ---- */
@@ -409,7 +432,7 @@ static bool eval_series(void *arg, const struct range_series *s)
     /* cells is SIZE_MAX if the fast path does not apply or has declined this series. */
     if (cells != SIZE_MAX) {
         ev->samples.read += call->spans.total;
-        if (ev->samples.read_per_step && call->frame == ev->query_frame)
+        if (call->frame == ev->samples.counted_frame)
             for (size_t i = call->steps.begin; i < call->steps.end; i++)
                 ev->samples.read_per_step[i] += call->spans.to[i] - call->spans.from[i];
     } else {
