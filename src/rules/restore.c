@@ -5,7 +5,8 @@
  * process was known to run. There are two cases:
  *
  * - If the query returns the alert again, its `for` period continues. The downtime does not count,
- *   and a pending alert fires no earlier than one grace period from now. This matches Prometheus.
+ *   and a pending alert fires no earlier than one grace period from now. If `for` is shorter than
+ *   the grace period, a pending alert starts over instead. This matches Prometheus.
  * - If the alert was firing and the query last returned it within keep_firing_for, it fires as if
  *   there had been no restart, and the downtime counts. The storage does not record when the alert
  *   was last returned, so the rule's expression is evaluated over the period before `last_alive`.
@@ -148,6 +149,10 @@ static void restore_for(const struct rule_eval *eval, const struct stored_state 
     int64_t for_ns = eval->rule->spec.for_ms * RULE_NS_PER_MS,
             grace_ns = eval->env->grace_ms * RULE_NS_PER_MS;
     int64_t remaining = for_ns - (state->last_alive - state->active_at);
+
+    /* Starting over makes such a pending alert fire sooner than the grace period would. */
+    if (remaining > 0 && for_ns < grace_ns)
+        return;
 
     mutex_lock(&eval->group->lock);
     if (remaining <= 0) /* The alert was firing and fires again at the next evaluation. */
@@ -325,18 +330,13 @@ static bool restore_rule(struct rule_eval *eval, struct err *err)
 {
     struct rule *rule = eval->rule;
     struct stored_states states = { 0 };
-    /* A `for` period that is shorter than the grace period starts over, as in Prometheus. */
-    bool restores_for = rule->spec.for_ms >= eval->env->grace_ms;
-    if (!restores_for && rule->spec.keep_firing_ms <= 0)
-        return true;
-
     if (!read_states(eval, &states, err))
         return false;
     if (states.n == 0 && eval->env->remote_query &&
         (rule->active.n || rule->spec.keep_firing_ms > 0))
         query_replica_states(eval, &states);
 
-    for (size_t i = 0; restores_for && i < states.n; i++) {
+    for (size_t i = 0; i < states.n; i++) {
         struct rule_alert *alert = alerting_find(rule, states.v[i].key);
         if (alert)
             restore_for(eval, &states.v[i], alert);

@@ -81,8 +81,8 @@ static const struct flag flags[] = {
       "After a restart, alerts keep the time that they have already spent pending if the ruler was "
       "down for less than this."),
     F(GO_DURATION, grace_ns, "for-grace-period", "10m",
-      "After a restart, a restored pending alert waits at least this long before it fires. Rules "
-      "with a shorter \"for\" start over instead."),
+      "After a restart, a restored pending alert waits at least this long before it fires. One "
+      "with a shorter \"for\" starts over instead."),
     F(STRS, ignored_labels, "restore-ignored-label", NULL,
       "Disregard this label when alert state is restored through the queriers. Name the labels "
       "that the remote storage adds, such as its tenant label. Repeatable.",

@@ -148,9 +148,11 @@ def test_suspended_replica_does_not_renotify_expired_alert():
 
 def test_alert_stays_firing_while_restarted_replicas_are_pending():
     """Alerts from the rules are valid for 16 s, and the rules are pending for 25 s. In production,
-    the default validity is four minutes and `for` is often five.
+    the default validity is four minutes and `for` is often five. The short outage tolerance keeps
+    the rules from restoring the alert.
     """
-    with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
+    flags = ["--rules.alert.resend-delay=4s", "--rules.alert.for-outage-tolerance=1ms"]
+    with cluster(*flags, pending="25s") as c:
 
         def notified():
             return [body["status"] for body in c.sink.bodies()]

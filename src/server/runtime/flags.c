@@ -274,8 +274,8 @@ static const struct flag flags[] = {
       "After a restart, alerts keep the time that they have already spent pending if the server "
       "was down for less than this."),
     F(PROM_DURATION, rules.for_grace_period_ms, "rules.alert.for-grace-period", "10m",
-      "After a restart, a restored pending alert waits at least this long before it fires. Rules "
-      "with a shorter \"for\" start over instead."),
+      "After a restart, a restored pending alert waits at least this long before it fires. One "
+      "with a shorter \"for\" starts over instead."),
     F(PROM_DURATION, rules.resend_delay_ms, "rules.alert.resend-delay", "1m",
       "How long the rule engine waits before it sends an unchanged firing alert again."),
     F(I64, rules.max_concurrent_evals, "rules.max-concurrent-evals", "4",
