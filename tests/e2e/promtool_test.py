@@ -93,8 +93,19 @@ def test_tocsinctl_output_matches_debian_promtool():
             got.returncode,
             got.stderr,
         )
-        old = re.sub(r"^Unit Testing: .*\n|^\n", "", want.stdout, flags=re.M)
+        old = re.sub(r"^\n", "", want.stdout, flags=re.M)
+        old = re.sub(r"^Unit Testing: +", "Processing test file: ", old)  # The wording of 3.16.
         assert old == re.sub(r"^\n", "", got.stdout, flags=re.M), (line, old, got.stdout)
+
+
+def test_backfill_rounds_the_block_duration_only_by_default():
+    at = scratch()
+    with open(os.path.join(at, "hours.om"), "w", encoding="utf-8") as f:
+        f.write("".join(f"level 1 {hour * 3600}\n" for hour in range(12)) + "# EOF\n")
+    for out, flags, blocks in [("2h", [], 6), ("4h", ["--allow-incompatible-block-duration"], 3)]:
+        words = ["--max-block-duration=4h", *flags, "openmetrics", "hours.om", out]
+        got = ctl(at, "tsdb", "create-blocks-from", *words)
+        assert len(os.listdir(os.path.join(at, out))) == blocks, got
 
 
 def test_rule_lint_failure_has_its_own_exit_code():

@@ -108,7 +108,7 @@ struct ctl_flags {
     struct {
         struct str path, match, output_dir, out_path;
         struct str_list args;
-        bool human;
+        bool human, exact_block_duration;
         int64_t min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
     } tsdb;
     struct promtool_flags promtool;

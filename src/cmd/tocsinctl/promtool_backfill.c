@@ -160,7 +160,7 @@ static bool backfill_block(struct backfill *backfill, wall_ms from, wall_ms to)
 static bool backfill_range(struct backfill *backfill)
 {
     bool ok = true;
-    int64_t length = tsdb_cmd_block_length(backfill->ctl->flags.tsdb.max_block_duration_ms);
+    int64_t length = tsdb_cmd_block_length(backfill->ctl);
     for (wall_ms block = backfill->start / length * length; ok && block <= backfill->end;
          block += length) {
         wall_ms last = block + length - 1;

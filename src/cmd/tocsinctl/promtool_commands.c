@@ -457,6 +457,8 @@ static const struct flag backfill_flags[] = {
              "Omit the list of new blocks and the progress display."),
     CTL_FLAG(PROM_DURATION, tsdb.max_block_duration_ms, "max-block-duration", 0, "2h",
              "Longest time range of a new block. Values below 2h count as 2h.", .hidden = true),
+    CTL_FLAG(BOOL, tsdb.exact_block_duration, "allow-incompatible-block-duration", 0, "false",
+             "Permit block lengths other than 2h, 6h, 18h and so on.", .hidden = true),
 };
 static const struct flag rule_blocks_flags[] = {
     CTL_FLAG(STR, query.start, "start", 0, NULL,

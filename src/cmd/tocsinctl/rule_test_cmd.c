@@ -885,6 +885,7 @@ static bool test_file(struct ctl *ctl, struct str path, const struct regex *name
     struct err err = { 0 };
     const struct wire_time started = clock_wall();
 
+    buf_printf(&ctl->out, "Processing test file: %.*s\n", STR_ARG(path));
     if (!read_test_file(ctl, path, &doc, &file, &rules, &err)) {
         junit_abort(junit, err_text(&err));
         add_failure(&failures, "%s", err.text);

@@ -264,8 +264,12 @@ static bool next_entry(struct import *import, enum expfmt_entry *e, struct err *
     return expfmt_next(&import->parser, e, err);
 }
 
-int64_t tsdb_cmd_block_length(int64_t max_ms)
+int64_t tsdb_cmd_block_length(const struct ctl *ctl)
 {
+    const int64_t max_ms = ctl->flags.tsdb.max_block_duration_ms;
+    if (ctl->flags.tsdb.exact_block_duration && max_ms > 0)
+        return max_ms;
+
     int64_t length = BLOCK_MS;
     for (int i = 0; i < BLOCK_TRIPLINGS_MAX && length * 3 <= max_ms; i++)
         length *= 3;
@@ -457,7 +461,7 @@ bool tsdb_cmd_import(struct ctl *ctl, struct str text, struct str dir,
         .text = text,
         .dir = dir,
         .verbose = verbosity == IMPORT_VERBOSE,
-        .block_ms = tsdb_cmd_block_length(ctl->flags.tsdb.max_block_duration_ms),
+        .block_ms = tsdb_cmd_block_length(ctl),
         .now = clock_wall_ms(),
     };
     uint64_t seed;

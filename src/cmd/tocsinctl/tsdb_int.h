@@ -14,9 +14,10 @@ MUST_CHECK bool tsdb_cmd_flush(struct ctl *ctl, bool all);
 /* Appends text as a quoted OpenMetrics label value. */
 void tsdb_cmd_quote(struct buf *out, struct str text);
 
-/* Returns the largest block length in the sequence 2h, 6h, 18h, ... that does not exceed max_ms.
- * The result is in milliseconds, and is between 2h and 2h * 3^9. */
-int64_t tsdb_cmd_block_length(int64_t max_ms);
+/* Returns the length of new blocks in milliseconds: the largest of 2h, 6h, ..., 2h * 3^9 that does
+ * not exceed --max-block-duration, and at least 2h. With --allow-incompatible-block-duration, a
+ * positive duration is not rounded. */
+int64_t tsdb_cmd_block_length(const struct ctl *ctl);
 
 /* A verbose import shows progress, adds line numbers to errors and, without --quiet, lists each
  * block that it writes. */
