@@ -33,11 +33,9 @@ bool api_duration_parse(struct str text, int64_t *ms, struct err *err)
     double seconds;
     bool is_number = seconds_parse(text, &seconds);
 
-    /* Convert through nanoseconds to get upstream's results on amd64: 1.025 s becomes 1024 ms, and
-     * NaN becomes negative. */
-    if (is_number && !(fabs(seconds * 1e9) > INT64_BOUND)) {
-        const int64_t ns = fabs(seconds * 1e9) < INT64_BOUND ? (int64_t)(seconds * 1e9) : INT64_MIN;
-        *ms = ns / 1000000;
+    /* Convert through nanoseconds to get upstream's results: 1.025 s becomes 1024 ms. */
+    if (is_number && seconds * 1e9 >= -INT64_BOUND && seconds * 1e9 < INT64_BOUND) {
+        *ms = (int64_t)(seconds * 1e9) / 1000000;
         return true;
     }
     if (!is_number && duration_parse(text, ms, err))

@@ -169,9 +169,9 @@ static void duration_parameter_accepts_bounded_seconds_or_units(void **state)
         { "1h1ms", 3600001, NULL },
         { "9223372036", 9223372036000, NULL },
         { "-9223372036", -9223372036000, NULL },
-        { "9223372036.854775808", -9223372036854,
-          NULL }, /* 2^63 passes Prometheus's check, and wraps */
-        { "NaN", -9223372036854, NULL },
+        { "9223372036.854775808", 0,
+          "cannot parse \"9223372036.854775808\" to a valid duration. It overflows int64" },
+        { "NaN", 0, "cannot parse \"NaN\" to a valid duration. It overflows int64" },
         { "9223372037", 0, "cannot parse \"9223372037\" to a valid duration. It overflows int64" },
         { "-Inf", 0, "cannot parse \"-Inf\" to a valid duration. It overflows int64" },
         { "-1m", 0, "cannot parse \"-1m\" to a valid duration" },

@@ -177,8 +177,9 @@ static void unusual_api_parameters_behave_as_in_prometheus(void **state)
           OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
     check(st, "/query_range", "start=_1", 400,
           BAD("invalid parameter \\\"start\\\": cannot parse \\\"_1\\\" to a valid timestamp"));
-    check(st, "/query", "query=1&time=1&lookback_delta=NaN", 200,
-          OK("{\"resultType\":\"scalar\",\"result\":[1,\"1\"]}"));
+    check(st, "/query", "query=1&time=1&lookback_delta=NaN", 400,
+          "{\"status\":\"error\",\"errorType\":\"bad_data\",\"error\":\"error parsing lookback "
+          "delta duration: cannot parse \\\"NaN\\\" to a valid duration. It overflows int64\"}");
     check(st, "/query", "lookback_delta=x", 400,
           BAD("error parsing lookback delta duration: cannot parse \\\"x\\\" to a valid duration"));
     check(st, "/query_exemplars", "query=1", 204, "");
