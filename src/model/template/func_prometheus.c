@@ -194,7 +194,10 @@ FUNC(strip_domain)
         port = STR_EMPTY;
     }
 
-    if (ip_parse(host, &ip)) {
+    /* An IPv6 address can end in a zone with a dot, such as %eth0.100. */
+    const size_t zone = str_find_byte(host, '%');
+    const bool has_zone = zone != STR_NPOS && zone + 1 < host.n && str_find_byte(host, ':') < zone;
+    if (ip_parse(has_zone ? str_sub(host, 0, zone) : host, &ip)) {
         *out = tval_str(address);
         return true;
     }

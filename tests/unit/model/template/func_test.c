@@ -149,6 +149,8 @@ static void template_functions_run_queries_and_build_links(void **state)
         { "{{ graphLink \"a b\" }} {{ tableLink \"c\" }}",
           "/graph?g0.expr=a+b&g0.tab=0 /graph?g0.expr=c&g0.tab=1", NULL },
         { "{{ externalURL }}{{ pathPrefix }}", "http://p/x/x", NULL },
+        { "{{ stripDomain \"[fe80::7%bond0.42]:9100\" }} {{ stripDomain \"web%1.example\" }}",
+          "[fe80::7%bond0.42]:9100 web%1", NULL },
         { "{{ stripPort \"[::1]:80\" }} {{ stripDomain \"a.b.c:80\" }} {{ stripDomain "
           "\"10.0.0.1:80\" }}",
           "::1 a:80 10.0.0.1:80", NULL },
