@@ -666,7 +666,9 @@ def test_ui_query_is_typed_run_and_shared(w, b):
         "return document.querySelector('.editor').shadowRoot.querySelector(arguments[0])?.textContent ?? ''",
         css,
     )
-    keys("sum(scrape_dur")
+    keys("integ")
+    wait_for("a function", lambda: "integral" in editor(".cm-tooltip-autocomplete"), 20)
+    keys(Keys.BACKSPACE * 5 + "sum(scrape_dur")
     wait_for(
         "a name to be offered",
         lambda: "scrape_duration_seconds" in editor(".cm-tooltip-autocomplete"),

@@ -1,6 +1,7 @@
 /* The expression editor: CodeMirror with the PromQL extension. It is mounted in a shadow root,
  * where the Content-Security-Policy permits its style sheets. */
 import {
+  type Completion,
   type CompletionContext,
   autocompletion,
   closeBrackets,
@@ -62,6 +63,17 @@ const client: PrometheusClient = {
   flags: async () => ({}),
 };
 
+/* The functions that the server has and the grammar of the PromQL extension lacks. */
+const NEWER_FUNCTIONS: Completion[] = [
+  {
+    label: "integral",
+    type: "function",
+    detail: "function",
+    info: "Area under the samples of a range, with time in seconds (experimental)",
+  },
+];
+const NEWER_CALL = new RegExp(`\\b(${NEWER_FUNCTIONS.map((fn) => fn.label).join("|")})\\s*\\(`);
+
 const highlighting = HighlightStyle.define([
   { tag: tags.keyword, color: "var(--link)" },
   { tag: tags.function(tags.variableName), color: "var(--link)" },
@@ -79,12 +91,22 @@ export function createEditor(host: HTMLElement, text: string, run: (text: string
     .activateCompletion(true)
     .activateLinter(true)
     .setComplete({ remote: client });
-  /* A truncated list may lack matches for further input, so it must not be reused. */
+  /* The linter would report a newer function as a syntax error. */
+  const lint = promql.getLinter().promQL();
+  promql.setLinter({
+    promQL: () => (target) => (NEWER_CALL.test(target.state.doc.toString()) ? [] : lint(target)),
+  });
   const complete = async (context: CompletionContext) => {
+    if (!context.explicit && context.matchBefore(/\)/)) return null;
     const found = await promql.getComplete().promQL(context);
-    return found && found.options.length >= Number(NAMES_MAX)
-      ? { ...found, validFor: undefined }
-      : found;
+    if (!found) return null;
+    const offersFunctions = found.options.some((o) => o.type === "function" && o.label === "rate");
+    return {
+      ...found,
+      options: offersFunctions ? [...found.options, ...NEWER_FUNCTIONS] : found.options,
+      /* A truncated list may lack matches for further input, so it must not be reused. */
+      validFor: found.options.length >= Number(NAMES_MAX) ? undefined : found.validFor,
+    };
   };
   const view = new EditorView({
     parent: shadow,
