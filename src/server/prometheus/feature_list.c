@@ -66,6 +66,7 @@ static void add_server_features(struct feature_list *list, const struct options 
         { "prometheus", STR("auto_reload_config"),
           flags->config_auto_reload || feature_on(features, FEATURE_AUTO_RELOAD) },
         { "prometheus", STR("server_mode"), !flags->agent.enabled },
+        { "promql", STR("unquoted_utf8_names"), false },
         { "rules", STR("concurrent_rule_eval"),
           feature_on(features, FEATURE_CONCURRENT_RULE_EVAL) },
         { "rules", STR("keep_firing_for"), true },
