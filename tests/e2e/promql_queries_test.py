@@ -352,6 +352,25 @@ def test_queries_are_logged_to_the_configured_file():
     assert len(open(log, encoding="utf-8").readlines()) == 3
 
 
+def test_header_overrides_the_start_timestamp_feature():
+    """The expected results are those of Prometheus 3.16."""
+    features = "--enable-feature=promql-experimental-functions"
+    path = f"/api/v1/query?query=count(start_timestamp(x))&time={BASE + 130}"
+    header = "X-Prometheus-Use-Start-Timestamps"
+    for flag, default in ((features, 0), (features + ",use-start-timestamps", 1)):
+        server = Store(few_series(), extra=[flag])
+        for headers, series in (({}, default), ({header: "true"}, 1), ({header: "false"}, 0)):
+            body = call(server.port, "GET", path, headers=headers)[2]
+            assert len(json.loads(body)["data"]["result"]) == series, (flag, headers)
+        assert call(server.port, "GET", path, headers={header: "maybe"})[0] == 400
+
+
+def test_anchored_modifier_needs_no_feature_flag():
+    query = "increase(x[1m] anchored)"
+    status, response = Store(few_series()).send_request("query", query=query, time=BASE + 130)
+    assert status == 200 and len(response["data"]["result"]) == 200, response
+
+
 def test_query_sample_statistics_match_upstream_per_step():
     server = Store(few_series(), extra=["--enable-feature=promql-per-step-stats"])
     for query, each in (
