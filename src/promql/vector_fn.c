@@ -466,6 +466,7 @@ static bool emit_absent(struct eval *ev, const struct frame *frame, const struct
 
 /* The steps at which the argument of absent() or absent_over_time() has a sample. */
 struct marks {
+    struct eval *ev;
     const struct frame *frame;
     uint8_t *present;
     const struct promql_time_modifiers *modifiers;
@@ -490,19 +491,33 @@ bool fn_absent(struct eval *ev, const struct frame *frame, const struct promql_n
     return ok && emit_absent(ev, frame, node, marks.present, emit, arg);
 }
 
+/* The indexes [from, to) of the samples in a window that only moves forwards. */
+struct sliding_window {
+    size_t from, to;
+};
+
+/* Moves the window to (start, end] among n timestamps, and returns its size. */
+static size_t slide(struct sliding_window *window, const int64_t *t, size_t n, int64_t start,
+                    int64_t end)
+{
+    while (window->to < n && t[window->to] <= end)
+        window->to++;
+    while (window->from < window->to && t[window->from] <= start)
+        window->from++;
+    return window->to - window->from;
+}
+
 static bool mark_windows(void *arg, const struct range_series *s)
 {
     struct marks *marks = arg;
-    size_t next_float = 0, next_histogram = 0;
+    struct sliding_window floats = { 0 }, histograms = { 0 };
     for (size_t i = 0; i < marks->frame->n; i++) {
         int64_t end = modified_time(marks->frame, marks->modifiers, i);
         int64_t start = end - marks->range_ms;
-        while (next_float < s->n && s->t[next_float] <= start)
-            next_float++;
-        while (next_histogram < s->hn && s->ht[next_histogram] <= start)
-            next_histogram++;
-        if ((next_float < s->n && s->t[next_float] <= end) ||
-            (next_histogram < s->hn && s->ht[next_histogram] <= end))
+        size_t samples =
+            slide(&floats, s->t, s->n, start, end) + slide(&histograms, s->ht, s->hn, start, end);
+        eval_record_read(marks->ev, marks->frame, i, samples);
+        if (samples > 0)
             marks->present[i] = 1;
     }
     return true;
@@ -512,7 +527,7 @@ bool fn_absent_over_time(struct eval *ev, const struct frame *frame, const struc
                          column_emit *emit, void *arg)
 {
     const struct promql_node *range = promql_unparen(node->u.call.args[0]);
-    struct marks marks = { frame, eval_alloc(ev, frame->n, 1), range_modifiers(range),
+    struct marks marks = { ev, frame, eval_alloc(ev, frame->n, 1), range_modifiers(range),
                            range_length(range) };
     return extended_check(ev, node->u.call.fn->name, marks.modifiers) && marks.present &&
            range_each(ev, frame, range, mark_windows, &marks) &&
