@@ -74,7 +74,12 @@ static struct promql_node *parse_paren(struct parser *p)
     if (!parse_accept(p, T_RPAREN))
         return parse_unexpected(p, "subquery or range selector",
                                 "number, duration, step(), or range()");
-    return parse_finish_node(p, node, node->u.duration.lhs);
+
+    /* Repeated parentheses count as one pair. */
+    const struct promql_node *inner = node->u.duration.lhs;
+    if (inner->kind == NODE_DURATION && inner->u.duration.kind == DUR_PAREN)
+        node->u.duration.lhs = inner->u.duration.lhs;
+    return parse_finish_node(p, node, inner);
 }
 
 /* Applies a sign to inner. The sign of a literal is folded into its value. */

@@ -20,33 +20,18 @@ static void write_number(struct json_writer *w, struct str key, double v)
     buf_deinit(&b);
 }
 
-/* If the node is a number with only signs and parentheses around it, returns the literal and sets
- * *v, because Prometheus reports that as a plain number. Otherwise returns NULL. */
-static const struct promql_node *number_of(const struct promql_node *node, double *v)
-{
-    double sign = 1;
-    while (node && node->kind == NODE_DURATION && node->u.duration.kind >= DUR_NEG &&
-           node->u.duration.kind <= DUR_PAREN) {
-        sign = node->u.duration.kind == DUR_NEG ? -sign : sign;
-        node = node->u.duration.lhs;
-    }
-    if (!node || node->kind != NODE_NUMBER)
-        return NULL;
-    *v = sign * node->u.number.value;
-    return node;
-}
-
 static void write_operand(struct json_writer *w, struct str key, const struct promql_node *node);
 
 static void write_operation(struct json_writer *w, const struct promql_node *node, bool wrapped)
 {
     static const struct str names[] = {
-        [DUR_NEG] = STR_INIT("-"),      [DUR_POS] = STR_INIT("+"),
-        [DUR_STEP] = STR_INIT("step"),  [DUR_RANGE] = STR_INIT("range"),
-        [DUR_MIN] = STR_INIT("min_of"), [DUR_MAX] = STR_INIT("max_of")
+        [DUR_NEG] = STR_INIT("-"),       [DUR_POS] = STR_INIT("+"),
+        [DUR_PAREN] = STR_INIT("+"),     [DUR_STEP] = STR_INIT("step"),
+        [DUR_RANGE] = STR_INIT("range"), [DUR_MIN] = STR_INIT("min_of"),
+        [DUR_MAX] = STR_INIT("max_of")
     };
     enum promql_duration_op kind = node->u.duration.kind;
-    bool unary = kind == DUR_NEG || kind == DUR_POS;
+    bool unary = kind == DUR_NEG || kind == DUR_POS || kind == DUR_PAREN;
 
     jw_object(w);
     jw_kv(w, STR("type"), STR("durationExpr"));
@@ -57,38 +42,36 @@ static void write_operation(struct json_writer *w, const struct promql_node *nod
     jw_object_end(w);
 }
 
-/* Writes a duration expression, or null, under key. Parentheses become the "wrapped" flag. */
+/* Writes a duration expression, or null, under key. Parentheses become the "wrapped" flag. A
+ * literal has no such flag, so its parentheses become a wrapped unary plus. */
 static void write_operand(struct json_writer *w, struct str key, const struct promql_node *node)
 {
-    double v;
-    const struct promql_node *number = number_of(node, &v);
-    bool wrapped = !number && node && node->u.duration.kind == DUR_PAREN;
     jw_key(w, key);
-    if (number) {
+    if (!node) {
+        jw_null(w);
+        return;
+    }
+    if (node->kind == NODE_NUMBER) {
         jw_object(w);
         jw_kv(w, STR("type"), STR("numberLiteral"));
-        write_number(w, STR("val"), v);
-        jw_kv_bool(w, STR("duration"), number->u.number.is_duration);
+        write_number(w, STR("val"), node->u.number.value);
+        jw_kv_bool(w, STR("duration"), node->u.number.is_duration);
         jw_object_end(w);
         return;
     }
 
-    while (node && node->u.duration.kind == DUR_PAREN)
+    const bool wrapped = node->u.duration.kind == DUR_PAREN;
+    if (wrapped && node->u.duration.lhs->kind != NODE_NUMBER)
         node = node->u.duration.lhs;
-    if (node)
-        write_operation(w, node, wrapped);
-    else
-        jw_null(w);
+    write_operation(w, node, wrapped);
 }
 
 /* Writes a duration as milliseconds under key and as an expression under expr_key. */
 static void write_duration(struct json_writer *w, struct str key, struct str expr_key,
                            const struct promql_duration *d)
 {
-    double v;
-    bool is_number = number_of(d->expr, &v);
-    jw_kv_i64(w, key, is_number ? (int64_t)(v * 1000) : d->ms);
-    write_operand(w, expr_key, is_number ? NULL : d->expr);
+    jw_kv_i64(w, key, d->ms);
+    write_operand(w, expr_key, d->expr);
 }
 
 static void write_modifiers(struct json_writer *w, const struct promql_time_modifiers *modifiers)

@@ -128,11 +128,14 @@ static void promql_calls_at_maximum_depth_fit_the_stack(void **state)
     buf_deinit(&text);
 }
 
-/* The expected output is that of Prometheus 3.14. */
+/* The expected output is that of Prometheus 3.16. */
 static void promql_durations_are_printed_with_their_expressions(void **state)
 {
     static const char *const rows[][2] = {
-        { "m[5m] offset -(2m)",
+        { "m[((5m))]",
+          "\"range\":0,\"rangeExpr\":{\"type\":\"durationExpr\",\"op\":\"+\",\"lhs\":null,\"rhs\":{"
+          "\"type\":\"numberLiteral\",\"val\":\"300\",\"duration\":true},\"wrapped\":true}," },
+        { "m[5m] offset -2m",
           "\"range\":300000,\"rangeExpr\":null,\"offset\":-120000,\"offsetExpr\":null," },
         { "m[(1m + 2) * step()]",
           "\"range\":0,\"rangeExpr\":{\"type\":\"durationExpr\",\"op\":\"*\",\"lhs\":{\"type\":"
