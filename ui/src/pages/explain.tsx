@@ -61,7 +61,7 @@ const hasSeries = (node: Node): boolean =>
 /* Reports whether formatNode() can format the node. It does not support experimental syntax, so such
  * nodes get no count instead of a wrong one. */
 const canFormat = (node: Node): boolean =>
-  !(node.rangeExpr || node.stepExpr || node.offsetExpr || node.anchored || node.smoothed) &&
+  !(node.rangeExpr || node.stepExpr || node.offsetExpr) &&
   (node.matching?.fillValues?.lhs ?? node.matching?.fillValues?.rhs) == null &&
   childrenOf(node).every(canFormat);
 
@@ -72,11 +72,13 @@ const formatMatching = ({ matching }: Node) =>
     ? ` ${matching.on ? "on" : "ignoring"} ${formatNames(matching.labels)}`
     : "";
 
-/* Formats the @ and offset modifiers. */
+/* Formats the modifiers of a selector or subquery. */
 function formatModifiers(node: Node): string {
   let text = "";
-  if (node.startOrEnd) text = ` @ ${node.startOrEnd}()`;
-  else if (node.timestamp != null) text = ` @ ${node.timestamp / 1000}`;
+  if (node.anchored) text = " anchored";
+  if (node.smoothed) text = " smoothed";
+  if (node.startOrEnd) text += ` @ ${node.startOrEnd}()`;
+  else if (node.timestamp != null) text += ` @ ${node.timestamp / 1000}`;
   if (node.offset)
     text += ` offset ${node.offset < 0 ? "-" : ""}${formatExactDuration(Math.abs(node.offset))}`;
   return text;
@@ -156,10 +158,12 @@ function Branch({
   partner?: string | false;
 }) {
   while (node.type === "parenExpr") node = node.expr!;
+  /* last_over_time() accepts neither modifier. */
+  const plain = { ...node, anchored: false, smoothed: false };
   const text =
     hasSeries(node) &&
     canFormat(node) &&
-    (node.range ? `last_over_time(${formatNode(node)})` : formatNode(node));
+    (node.range ? `last_over_time(${formatNode(plain)})` : formatNode(node));
   const { count, error } = useCount(text, at),
     unmatchedCount = useCount(text && !!partner && `(${text}) unless${partner}`, at).count;
   const parts = childrenOf(node),
