@@ -11,6 +11,7 @@ The generator avoids the documented differences between the two versions:
 - The older version has bugs in count_values with unsorted labels, and in predict_linear of a range
   with the @ modifier.
 - tocsin reports two matches for one element as an error before a comparison drops one.
+- A quantile of infinite values, which an inner quantile can produce, was NaN before 3.16.
 - Date functions of NaN depend on the processor.
 - The order of the extrapolation limits changed. rate and increase therefore use counters that are
   far from zero at their start and around their gaps.
@@ -469,6 +470,8 @@ def difference(query, want, got):
             return f"times of {key}: {want_points[:3]} but {got_points[:3]}"
         # When large values cancel, the result keeps their absolute error.
         for (t, x), (_, y) in zip(want_points, got_points):
+            if x == "NaN" and y.endswith("Inf") and query.count("quantile") > 1:
+                continue
             if not close(x, y, 1) and not (y == "NaN" and "std" in query):
                 return f"{key} at {t}: {x} but {y}"
     return None
