@@ -27,13 +27,15 @@ static const char head[] =
     "- *template*: The value is a Go template that receives the notification.\n"
     "- *not active*: The key is validated but has no effect, and the server logs a warning.\n";
 
-static const char web_head[] = "# Web configuration\n"
-                               "\n"
-                               "The file of `--web.config.file`, or `--http.config` in the Thanos "
-                               "components, has the format of\n"
-                               "Prometheus with additional keys for [roles](roles.md). The server "
-                               "applies a change to the next\n"
-                               "request. Check a file with `tocsinctl check web-config FILE`.\n";
+static const char web_head[] =
+    "# Web configuration\n"
+    "\n"
+    "The file of `--web.config.file`, or `--http.config` in the Thanos "
+    "components, has the format of\n"
+    "Prometheus with additional keys for [roles](roles.md). The server "
+    "applies a change to the next\n"
+    "request. Check a file with `tocsinctl check web-config FILE`.\n"
+    "The additional keys can be in an [access file](roles.md#access-file) instead.\n";
 
 static const char routes_head[] =
     "# Roles by route\n"
@@ -206,7 +208,7 @@ static void write_keys(struct buf *out, const char *introduction, const struct b
 static void write_route(void *out, struct str base, const struct api_route *route)
 {
     buf_printf(out, "| %s | `%.*s%s` | %.*s | %s |\n", route->at.methods, STR_ARG(base),
-               route->at.pattern, STR_ARG(access_role_name(route->role)),
+               route->at.pattern, STR_ARG(access_role_name(route->role & ~(unsigned)ACCESS_RELOAD)),
                request_class_name(route->class));
 }
 

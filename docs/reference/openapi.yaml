@@ -152,7 +152,7 @@ paths:
                       type: object
                       required: [name, ok, at]
                       properties:
-                        name: {type: string, enum: [Alertmanager, Prometheus, Extensions]}
+                        name: {type: string, enum: [Alertmanager, Prometheus, Extensions, Access]}
                         ok: {type: boolean}
                         error: {type: string}
                         at: {type: string, format: date-time}

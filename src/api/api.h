@@ -82,7 +82,7 @@ struct api_route {
 
     /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write,
      * which other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are
-     * audited. */
+     * audited. ACCESS_RELOAD may be added as an alternative to the role. */
     enum access_role role;
 
     /* The priority and the threads of the request. A critical handler can run on a thread that

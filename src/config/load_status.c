@@ -14,6 +14,7 @@ static const struct {
     [LOAD_PART_ALERTMANAGER] = { "Alertmanager", "component", "alertmanager", CONFIG_ALERTMANAGER },
     [LOAD_PART_PROMETHEUS] = { "Prometheus", "component", "prometheus", CONFIG_PROMETHEUS },
     [LOAD_PART_EXTENSIONS] = { "Extensions", "file", "extensions", CONFIG_NEITHER },
+    [LOAD_PART_ACCESS] = { "Access", "file", "access", CONFIG_NEITHER },
 };
 
 struct load_status {
@@ -96,7 +97,8 @@ void load_status_set(struct load_status *status, enum load_part part, wall_ms no
     buf_reset(&status->errors[part]);
     if (error)
         append_without_urls(&status->errors[part], err_text(error));
-    status->changed(status->arg, status->failing);
+    if (component != CONFIG_NEITHER)
+        status->changed(status->arg, status->failing);
     mutex_unlock(&status->lock);
 }
 

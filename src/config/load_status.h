@@ -10,7 +10,13 @@
 #include "config/scope.h"
 
 /* The parts of the configuration that are loaded independently of each other. */
-enum load_part { LOAD_PART_ALERTMANAGER, LOAD_PART_PROMETHEUS, LOAD_PART_EXTENSIONS, LOAD_PARTS };
+enum load_part {
+    LOAD_PART_ALERTMANAGER,
+    LOAD_PART_PROMETHEUS,
+    LOAD_PART_EXTENSIONS,
+    LOAD_PART_ACCESS,
+    LOAD_PARTS
+};
 
 /* Returns the part that consists of the sections of a single component. */
 enum load_part load_part_of(enum config_scope component);
@@ -25,8 +31,9 @@ struct load_result {
 
 struct load_status;
 
-/* Creates a status and registers its metric. `changed` is called after each attempt with the
- * components that are failing. Its calls do not overlap, and it must not use the status. */
+/* Creates a status and registers its metric. `changed` is called after each attempt of a component,
+ * with the components that are failing. Its calls do not overlap, and it must not use the
+ * status. */
 struct load_status *load_status_new(struct metric_registry *registry,
                                     void (*changed)(void *arg, enum config_scope failing),
                                     void *arg);

@@ -216,7 +216,8 @@ static bool has_builtin_alerts(const struct app *app)
         return str_eq(choice, STR("on"));
 
     /* These setups keep running after a fault that no upstream alerting rule would report. */
-    return app_is_combined(app) || app->options.config_extensions_file.n > 0;
+    return app_is_combined(app) || app->options.config_extensions_file.n > 0 ||
+           app->options.web.access_file.n > 0;
 }
 
 static bool serve_monitor(void *arg, struct err *err)
@@ -295,6 +296,18 @@ static size_t choose_listeners(struct app *app, struct http_listener *out)
     return n;
 }
 
+/* Readers and receivers see this text. It omits the error, which can quote credentials. */
+static void report_access_file(void *arg, bool is_valid)
+{
+    const struct app *app = arg;
+    struct err err = { 0 };
+    err_set(&err, ERR_INVALID,
+            "%.*s is invalid or missing, so its last valid version applies; the log has the error",
+            STR_ARG(app->options.web.access_file));
+    load_status_set(app->process.load_status, LOAD_PART_ACCESS, clock_wall_ms(),
+                    is_valid ? NULL : &err);
+}
+
 /* Loads the web configuration and binds the HTTP ports. They serve no request yet. */
 static bool bind_listeners(struct app *app, struct err *err)
 {
@@ -304,9 +317,12 @@ static bool bind_listeners(struct app *app, struct err *err)
     if (n == 0)
         return err_set(err, ERR_INVALID, "no socket activation file descriptors found");
 
-    app->http.access = web_access_open(fs_posix(), app->options.web.config_file, err);
+    const struct web_access_paths paths = { app->options.web.config_file,
+                                            app->options.web.access_file };
+    app->http.access = web_access_open(fs_posix(), paths, err);
     app->process.web = app->http.access;
-    if (!app->http.access)
+    if (!app->http.access ||
+        !web_access_start_polling(app->http.access, report_access_file, app, err))
         return false;
     if (web_access_has_roles(app->http.access) && app->options.web.user_header.n)
         log_warn("--web.user-header has no effect while roles are enabled",

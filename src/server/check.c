@@ -354,7 +354,8 @@ static bool report_main_process(const struct config *config, const struct option
     if (config->extensions.path.n)
         printf("extensions: %.*s\n", STR_ARG(config->extensions.path));
 
-    struct web_access *web = web_access_open(fs_posix(), flags->web.config_file, err);
+    const struct web_access_paths paths = { flags->web.config_file, flags->web.access_file };
+    struct web_access *web = web_access_open(fs_posix(), paths, err);
     if (!web) {
         check_print_load_errors(err_text(err), err);
         return false;

@@ -145,10 +145,14 @@ static bool start_listener(void *arg, struct err *err)
     app->web.is_metrics_process = true;
 
     /* Only the gRPC port needs the web configuration. The main process authorizes HTTP requests. */
-    app->http.access = web_access_watch(
-        fs_posix(), app->options.grpc.address.n ? app->options.web.config_file : STR_EMPTY);
+    struct web_access_paths paths = { 0 };
+    if (app->options.grpc.address.n)
+        paths =
+            (struct web_access_paths){ app->options.web.config_file, app->options.web.access_file };
+    app->http.access = web_access_watch(fs_posix(), paths);
     app->process.web = app->http.access;
-    if (!http_url_parse(&app->arena, app->process.external_url, &url, err))
+    if (!web_access_start_polling(app->http.access, /*report=*/NULL, NULL, err) ||
+        !http_url_parse(&app->arena, app->process.external_url, &url, err))
         return false;
     app_set_route_prefix(app, url.path);
 

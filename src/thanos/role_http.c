@@ -109,7 +109,8 @@ static bool start_listener(void *arg, struct err *err)
 {
     struct role_http *http = arg;
     const struct role_options *options = http->context->options;
-    http->context->access = web_access_open(fs_posix(), options->http_config, err);
+    http->context->access = web_access_open(
+        fs_posix(), (struct web_access_paths){ .config_file = options->http_config }, err);
     if (!http->context->access)
         return err_wrap(err, "--http.config");
 

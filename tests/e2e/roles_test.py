@@ -900,3 +900,156 @@ def test_grpc_client_certificate_must_be_listed_for_that_port():
         certificate, key = ca.issue("querier", names)
         options = ["--http2", "--cacert", ca.crt, "--cert", certificate, "--key", key]
         assert grpc_status(port, GRPC_INFO, options=options, scheme="https") == expected, names
+
+
+# ---- The access file ----
+
+
+def with_access_file(content, web="", config=QUIET, flags=(), **more):
+    """Returns a server and the path of its access file. The operator's web configuration is empty."""
+    path = replace_file(scratch() + "/access.yml", content)
+    return Service(web, config, ["--web.access-file=" + path, *flags], **more), path
+
+
+def silence_status(service, headers, label="team"):
+    return service.status("POST", "/api/v2/silences", headers, silence({label: "x"}))
+
+
+def test_access_file_works_without_a_web_configuration():
+    content = with_tokens(
+        {"users": [{"name": "ann", "roles": ["silence"]}]},
+        basic_auth_users={"ann": SECRET},
+        silence_policy={"required_matchers": ["team"]},
+        unauthenticated_probes=True,
+    )
+    path = replace_file(scratch() + "/access.yml", content)
+    assert run([TOCSINCTL, "check", "access-file", path])[0] == 0
+    server = Server(QUIET, extra=["--web.access-file=" + path])
+
+    for headers, label, expected in (
+        ({}, "team", 401),
+        (bearer("read"), "team", 403),
+        (basic("ann", "wrong"), "team", 401),
+        (basic("ann"), "other", 400),
+        (basic("ann"), "team", 200),
+    ):
+        body = silence({label: "x"})
+        assert call(server.port, "POST", "/api/v2/silences", body, headers)[0] == expected
+
+
+def test_access_file_combines_with_the_web_configuration():
+    users = [{"name": name, "roles": ["silence"]} for name in ("ann", "bob")]
+    web = {"basic_auth_users": {"ann": SECRET, "bob": SECRET.replace("wdTr", "xxxx")}}
+    content = with_tokens({"users": users}, basic_auth_users={"bob": SECRET})
+    service, path = with_access_file(content, web)
+    assert [silence_status(service, basic(name)) for name in ("ann", "bob")] == [200, 200]
+
+    replace_file(service.web, "invalid")
+    assert silence_status(service, basic("bob")) == 500
+    replace_file(path, {**content, "audit_log": False})
+    assert silence_status(service, basic("bob")) == 500
+    replace_file(service.web, "")
+    assert [silence_status(service, basic(name)) for name in ("ann", "bob")] == [401, 200]
+
+
+def test_invalid_access_file_keeps_its_last_version_and_alerts():
+    sink = Sink()
+    config = {
+        "route": {
+            "receiver": "sink",
+            "group_by": ["alertname"],
+            "group_wait": "0s",
+            "group_interval": "1s",
+        },
+        "receivers": [{"name": "sink", "webhook_configs": [{"url": sink.url}]}],
+    }
+    service, path = with_access_file(with_tokens(), config=json.dumps(config))
+
+    def notified(status):
+        labels = {"alertname": "TocsinConfigInvalid"}
+        return [b for b in sink.bodies() if contains(b, status=status, groupLabels=labels)]
+
+    # No request is needed to notice the fault. The alert does not quote the file.
+    replace_file(path, {"access_control": {"tokens": [token("a", "misplaced-secret")]}})
+    text = json.dumps(wait_for("the alert", lambda: notified("firing"), DEADLINE))
+    assert path in text and "misplaced-secret" not in text
+    metrics = service.request("GET", "/metrics", bearer("read"))[2]
+    assert b'tocsin_config_load_successful{component="access"} 0' in metrics
+
+    unverified = with_tokens({"client_certificates": [{"name": "a", "roles": ["admin"]}]})
+    for content in ("", "{}", "access_control:", "acces_control: {}", "[", unverified, None):
+        if content is None:
+            os.remove(path)
+        else:
+            replace_file(path, content)
+        clients = ({}, bearer("read"), bearer("silence"))
+        assert [silence_status(service, c) for c in clients] == [401, 403, 200], content
+        assert service.status("POST", "/api/v2/alerts", bearer("send"), [alert("A")]) == 200
+        assert service.status("POST", "/-/reload", bearer("admin")) == 200
+    assert not notified("resolved")
+
+    replace_file(path, {"access_control": {"tokens": [token("read", "silence")]}})
+    wait_for("the resolution", lambda: notified("resolved"), DEADLINE)
+    assert [silence_status(service, bearer(name)) for name in ("read", "silence")] == [200, 401]
+
+
+def test_truncated_access_file_does_not_remove_passwords():
+    service, path = with_access_file({"basic_auth_users": {"ann": SECRET}})
+    replace_file(path, "basic_auth_users:\n")
+    assert [silence_status(service, client) for client in ({}, basic("ann"))] == [401, 200]
+
+
+@pytest.mark.parametrize(
+    "content, web, error",
+    [
+        (None, "", r"access\.yml"),
+        ("# Nothing.\n", "", r"access\.yml.*empty"),
+        ("audit_log: true\nacces_control: {}\n", "", r"access\.yml.*2.*acces_control"),
+        ("basic_auth_users: {ann: secret}", "", r"access\.yml.*bcrypt"),
+        (with_tokens(), with_tokens(), r"web\.yml.*access_control.*--web\.access-file"),
+    ],
+)
+def test_invalid_access_file_prevents_the_start(content, web, error):
+    path = scratch() + "/access.yml"
+    if content:
+        replace_file(path, content)
+    assert (run([TOCSINCTL, "check", "access-file", path])[0] == 0) == bool(web)
+
+    argv = [
+        TOCSIN,
+        "--config.file=" + replace_file(scratch() + "/tocsin.yml", QUIET),
+        "--web.config.file=" + replace_file(scratch() + "/web.yml", web),
+        "--web.access-file=" + path,
+        "--web.listen-address=127.0.0.1:0",
+        "--cluster.listen-address=",
+        "--storage.path=" + scratch(),
+    ]
+    for flags in ([], ["--config.check"]):
+        code, out, log = run(argv + flags)
+        assert code == 1 and re.search(error, out + log), out + log
+
+
+def test_local_reload_exemption_opens_no_other_route():
+    service, path = with_access_file(with_tokens(), flags=ALL_ENDPOINTS, prefix="/am")
+    assert service.status("POST", "/-/reload") == 401
+
+    replace_file(path, with_tokens(unauthenticated_local_reload=True))
+    statuses = {(r.method, r.path): service.status(r.method, r.path) for r in routes()}
+    served = {route: status for route, status in statuses.items() if status != 401}
+    assert served == {("POST", "/-/reload"): 200, ("PUT", "/-/reload"): 200}
+    assert service.status("POST", "/-/reload", CROSS_SITE) == 403
+    for headers in (bearer("unknown"), {"X-Forwarded-For": "::1"}, {"Forwarded": "for=unknown"}):
+        assert service.status("POST", "/-/reload", headers) == 401
+
+
+def test_grpc_port_follows_the_access_file():
+    port = free_port()
+    flags = [f"--grpc-address=127.0.0.1:{port}"]
+    _, path = with_access_file(with_tokens(), config=QUIET + METRICS, flags=flags)
+    wait_for_grpc(port)
+
+    renewed = {"access_control": {"tokens": [token("new", "read")]}}
+    for content, expected in (("invalid", "read"), (renewed, "new"), ("", "new")):
+        replace_file(path, content)
+        clients = ({}, bearer("read"), bearer("new"))
+        assert [c for c in clients if grpc_status(port, GRPC_INFO, c) == 0] == [bearer(expected)]

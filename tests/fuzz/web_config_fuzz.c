@@ -1,5 +1,6 @@
-/* Fuzzes the web configuration, and the identification of a client under an accepted one. The first
- * line of the input is the value of the request's headers, and the rest is the file. */
+/* Fuzzes the web configuration, the access file, and the identification of a client under an
+ * accepted policy. The first line of the input is the value of the request's headers, and the rest
+ * is the file. */
 #include "io/http/web_config.h"
 
 #include <stdint.h>
@@ -34,6 +35,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                                : access.identity.roles == 0);
         }
     }
+
+    struct web_access_file file;
+    struct web_config combined = { 0 };
+    if (web_access_file_parse(&arena, text, NULL, &file, &err) &&
+        web_config_add_access_file(&arena, &combined, &file, NULL, &err))
+        ASSERT(combined.users.n == file.users.n);
     arena_deinit(&arena);
     return 0;
 }

@@ -27,7 +27,7 @@ static _Atomic int64_t last_record_number;
 bool audit_is_required(const struct access *access, enum access_role role)
 {
     return access->policy && access->policy->audit_log &&
-           (role == ACCESS_SILENCE || role == ACCESS_ADMIN);
+           (role & (ACCESS_SILENCE | ACCESS_ADMIN)) != 0;
 }
 
 /* Threads that race at the start of a second can exceed the limit by a few records. */

@@ -1,7 +1,8 @@
-/* Reloads the web configuration file. One lock protects the authentication settings, the TLS
- * context and the record of the file. No other lock is acquired while it is held.
+/* Reloads the web configuration and the access file. The last valid version of each is kept, and a
+ * new version of one is validated together with that of the other. One lock protects those versions,
+ * the authentication settings and the TLS context. No other lock is acquired while it is held.
  *
- * Every request checks the file, and a changed size or modification time causes an immediate
+ * Every request checks the files, and a changed size or modification time causes an immediate
  * reload. Timestamps can be preserved (cp -p, restored backups, mounted secrets), so the contents
  * are also compared once per second. */
 #include "api/web/web_access.h"
@@ -17,34 +18,48 @@
 #include "io/net/tls.h"
 #include "io/net/web_tls.h"
 #include "io/os/clock_io.h"
+#include "io/os/periodic_task.h"
 
 #include <stdatomic.h>
 
 #define FILE_BYTES_MAX (1024 * 1024)
 #define READ_EVERY_MS  1000
 
-struct web_access {
-    struct fs *fs;
-    struct buf path;
-    struct mutex lock;
+struct watched_file {
+    struct buf path; /* Empty if the file is not used. */
     struct fs_stat last_stat;
     mono_ms read_at;
     uint8_t digest[SHA256_BYTES]; /* The hash of the text that was read last. */
+
+    struct arena arena;  /* Owns the last valid version. */
+    bool has_new_result; /* A load has succeeded or newly failed since the last poll. */
+    bool has_loaded;     /* Whether any version was valid. */
+
+    /* The last load failed. The file is then loaded again even if its contents are unchanged,
+     * because the cause can be in another file. */
+    bool broken;
+    struct err logged_error; /* The last error that was logged. */
+};
+
+struct web_access {
+    struct fs *fs;
+    struct mutex lock;
+    struct watched_file config_file, access_file;
+    struct web_config config;               /* The last valid version of config_file. */
+    struct web_access_file access_settings; /* The last valid version of access_file. */
     struct http_auth *auth;
     struct tls_server *tls;
     atomic_bool requires_auth;
     atomic_bool has_roles;
-    bool has_loaded; /* Whether any version of the file was valid. */
 
     /* Fixed at startup, because a listener cannot switch between HTTP and HTTPS. */
     bool tls_enabled;
     bool has_listener;
     bool notices_logged; /* After the first load, only warnings are logged again. */
 
-    /* The last load failed. The file is then reloaded every time, even if its contents are
-     * unchanged. */
-    bool broken;
-    struct err logged_error; /* The last error that was logged. */
+    struct periodic_task poller;
+    void (*report)(void *arg, bool is_valid);
+    void *report_arg;
 };
 
 static struct http_auth *make_auth(struct arena *arena, const struct web_config *config)
@@ -66,133 +81,193 @@ static struct http_auth *make_auth(struct arena *arena, const struct web_config 
                                   .policy = config->access });
 }
 
-/* Adds the file name to an error. The result is only for the
- * operator: it can contain a user name, so it must not be sent to a client. */
-static void explain_error(const struct web_access *access, struct err *err)
+static bool requires_certificate(const struct web_config *config)
 {
-    err_wrap(err, "%.*s", STR_ARG(buf_view(&access->path)));
+    return config->tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
+           config->tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
 }
 
-/* Parses the file. On success, the caller owns *auth and *tls. *tls is NULL without TLS. */
-static bool load(struct web_access *access, struct str text, struct http_auth **auth,
-                 struct tls_server **tls, struct err *err)
+/* Validates the combination of the two files, and makes it the settings for new requests. On failure,
+ * nothing changes. Warnings about the access file are added to notices, which may be NULL. */
+static bool apply(struct web_access *access, struct arena *arena, const struct web_config *config,
+                  const struct web_access_file *settings, struct notices *notices, struct err *err)
 {
-    struct arena arena;
-    struct web_config config = { 0 };
-    struct notices notices;
-    struct str path = buf_view(&access->path);
-
-    arena_init(&arena, ARENA_NO_LIMIT);
-    notices_init(&notices);
-    *auth = NULL;
-    *tls = NULL;
-
-    bool ok = web_config_parse(&arena, text, fs_dir_of(path), &notices, &config, err);
-    bool requires_certificate = config.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_ANY ||
-                                config.tls.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
-    if (ok && requires_certificate && access->has_listener && !access->tls_enabled)
-        ok = err_set(err, ERR_INVALID,
-                     "client certificates are required, but the listener was opened without TLS; a "
-                     "restart is needed");
-
-    if (ok && !config.access.control && atomic_load(&access->has_roles))
-        ok = err_set(err, ERR_INVALID,
-                     "access_control is missing; a restart is needed to disable roles");
-
-    if (ok && config.tls_enabled) {
-        *tls = web_tls_load(access->fs, &config.tls, err);
-        ok = *tls != NULL;
-    }
-    if (ok) {
-        *auth = make_auth(&arena, &config);
-        access->has_loaded = true;
-        atomic_store(&access->requires_auth,
-                     config.users.n > 0 || requires_certificate || config.access.control);
-        atomic_store(&access->has_roles, config.access.control != NULL);
-    }
-
-    for (size_t i = 0; ok && i < notices.n; i++)
-        if (!access->notices_logged || notices.v[i].kind == NOTICE_WARNING)
-            log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
-                     LOG_INT("line", notices.v[i].line), LOG_STR("notice", notices.v[i].text));
-    access->notices_logged = true;
-    notices_deinit(&notices);
-    arena_deinit(&arena);
-    return ok;
-}
-
-/* Reads the file and sets *same if its contents are unchanged since the last read. */
-static bool read_text(struct web_access *access, struct buf *text, bool *same, struct err *err)
-{
-    uint8_t digest[SHA256_BYTES];
-    access->read_at = clock_mono();
-    if (!access->fs->stat(access->fs, buf_view(&access->path), &access->last_stat, err) ||
-        !fs_read_file(access->fs, buf_view(&access->path), FILE_BYTES_MAX, text, err))
+    struct web_config combined = *config;
+    if (access->access_file.path.n &&
+        !web_config_add_access_file(arena, &combined, settings, notices, err))
         return false;
-    hash_sha256(buf_view(text), digest);
-    *same = memcmp(digest, access->digest, sizeof digest) == 0;
-    memcpy(access->digest, digest, sizeof digest);
+    if (!combined.access.control && atomic_load(&access->has_roles))
+        return err_set(err, ERR_INVALID,
+                       "access_control is missing; a restart is needed to disable roles");
+    if (!combined.access.control && combined.users.n == 0 && access->access_settings.users.n > 0)
+        return err_set(err, ERR_INVALID,
+                       "basic_auth_users is missing; a restart is needed to disable passwords");
+
+    http_auth_release(access->auth);
+    access->auth = make_auth(arena, &combined);
+    atomic_store(&access->requires_auth,
+                 combined.users.n > 0 || requires_certificate(config) || combined.access.control);
+    atomic_store(&access->has_roles, combined.access.control != NULL);
     return true;
 }
 
-static bool seems_unchanged(struct web_access *access)
+/* Parses and applies a version of one file. The arena is kept for as long as that version. */
+typedef bool load_function(struct web_access *access, struct arena *arena, struct str text,
+                           struct notices *notices, struct err *err);
+
+static bool load_config(struct web_access *access, struct arena *arena, struct str text,
+                        struct notices *notices, struct err *err)
+{
+    struct web_config config;
+    if (!web_config_parse(arena, text, fs_dir_of(buf_view(&access->config_file.path)), notices,
+                          &config, err))
+        return false;
+
+    const bool is_plain_http = access->has_listener && !access->tls_enabled;
+    if (is_plain_http && requires_certificate(&config))
+        return err_set(
+            err, ERR_INVALID,
+            "client certificates are required, but the listener was opened without TLS; a "
+            "restart is needed");
+
+    struct tls_server *tls = config.tls_enabled ? web_tls_load(access->fs, &config.tls, err) : NULL;
+    const bool ok = (tls || !config.tls_enabled) &&
+                    apply(access, arena, &config, &access->access_settings, /*notices=*/NULL, err);
+    if (ok)
+        access->config = config;
+
+    /* A listener cannot switch between HTTP and HTTPS. A plain one ignores new TLS settings, and a
+     * TLS one keeps its context if they are removed. */
+    if (ok && tls && !is_plain_http) {
+        tls_server_release(access->tls);
+        access->tls = tls_server_retain(tls);
+    }
+    tls_server_release(tls);
+    return ok;
+}
+
+static bool load_access_file(struct web_access *access, struct arena *arena, struct str text,
+                             struct notices *notices, struct err *err)
+{
+    struct web_access_file settings;
+    if (!web_access_file_parse(arena, text, notices, &settings, err) ||
+        !apply(access, arena, &access->config, &settings, notices, err))
+        return false;
+
+    access->access_settings = settings;
+    return true;
+}
+
+static bool load_text(struct web_access *access, struct watched_file *file, load_function *load,
+                      struct str text, struct err *err)
+{
+    struct arena arena;
+    struct notices notices;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    notices_init(&notices);
+
+    const bool ok = load(access, &arena, text, &notices, err);
+    for (size_t i = 0; ok && i < notices.n; i++)
+        if (!access->notices_logged || notices.v[i].kind == NOTICE_WARNING)
+            log_warn("Ignoring setting in the web configuration",
+                     LOG_STR("file", buf_view(&file->path)), LOG_INT("line", notices.v[i].line),
+                     LOG_STR("notice", notices.v[i].text));
+    access->notices_logged = true;
+    notices_deinit(&notices);
+    if (!ok) {
+        arena_deinit(&arena);
+        return false;
+    }
+
+    arena_deinit(&file->arena);
+    file->arena = arena;
+    file->has_loaded = true;
+    file->has_new_result = true;
+    file->broken = false;
+    return true;
+}
+
+/* Reads a file, and loads it unless this text is already in force. The error is only for the
+ * operator: it can quote a user name or a misplaced token, so it must not be sent to a client. */
+static bool load_file(struct web_access *access, struct watched_file *file, load_function *load,
+                      struct err *err)
+{
+    const struct str path = buf_view(&file->path);
+    if (path.n == 0)
+        return true;
+
+    struct buf text = { 0 };
+    file->read_at = clock_mono();
+    bool ok = access->fs->stat(access->fs, path, &file->last_stat, err) &&
+              fs_read_file(access->fs, path, FILE_BYTES_MAX, &text, err);
+    if (ok) {
+        uint8_t digest[SHA256_BYTES];
+        hash_sha256(buf_view(&text), digest);
+        if (file->broken || memcmp(digest, file->digest, sizeof digest) != 0)
+            ok = load_text(access, file, load, buf_view(&text), err);
+        memcpy(file->digest, digest, sizeof digest);
+    }
+    buf_deinit(&text);
+    return ok || err_wrap(err, "%.*s", STR_ARG(path));
+}
+
+static bool may_have_changed(struct web_access *access, const struct watched_file *file)
 {
     struct fs_stat st;
     struct err err;
-    return access->fs->stat(access->fs, buf_view(&access->path), &st, &err) &&
-           st.mtime_ms == access->last_stat.mtime_ms &&
-           st.size_bytes == access->last_stat.size_bytes &&
-           clock_mono().ms - access->read_at.ms < READ_EVERY_MS;
+    if (file->path.n == 0)
+        return false;
+    return !access->fs->stat(access->fs, buf_view(&file->path), &st, &err) ||
+           st.mtime_ms != file->last_stat.mtime_ms || st.size_bytes != file->last_stat.size_bytes ||
+           clock_mono().ms - file->read_at.ms >= READ_EVERY_MS;
 }
 
-/* Reloads the file if it or its certificates have changed. The lock must be held. */
-static void refresh(struct web_access *access)
+/* Marks the file as broken. It is loaded repeatedly, so this returns true only for a new error. */
+static bool record_failure(struct watched_file *file, const struct err *err)
 {
+    const bool is_new = !file->broken || !str_eq(err_text(err), err_text(&file->logged_error));
+    file->broken = true;
+    file->logged_error = *err;
+    file->has_new_result |= is_new;
+    return is_new;
+}
+
+static void refresh_access_file(struct web_access *access)
+{
+    struct watched_file *file = &access->access_file;
     struct err err = { 0 };
-    struct buf text = { 0 };
-    struct http_auth *auth;
-    struct tls_server *tls;
-    bool same = false, certificates_changed = access->tls && tls_server_changed(access->tls);
-    if (!access->broken && !certificates_changed && seems_unchanged(access))
+    if (!may_have_changed(access, file) || load_file(access, file, load_access_file, &err))
         return;
 
-    bool ok = read_text(access, &text, &same, &err);
-    if (ok && same && !access->broken && !certificates_changed) {
-        buf_deinit(&text);
+    if (record_failure(file, &err))
+        log_error("Failed to load access file, ignoring this version", LOG_ERR(&err));
+}
+
+static void refresh_config(struct web_access *access)
+{
+    struct watched_file *file = &access->config_file;
+    struct err err = { 0 };
+    if (access->tls && tls_server_changed(access->tls))
+        memset(file->digest, 0, sizeof file->digest); /* The same text must be loaded again. */
+    else if (!file->broken && !may_have_changed(access, file))
         return;
-    }
-
-    ok = ok && load(access, buf_view(&text), &auth, &tls, &err);
-    buf_deinit(&text);
-    if (ok) {
-        http_auth_release(access->auth);
-        access->auth = auth;
-        access->broken = false;
-
-        /* A listener cannot switch between HTTP and HTTPS. A plain one ignores new TLS settings,
-         * and a TLS one keeps its context if they are removed. */
-        if (tls && access->tls_enabled) {
-            tls_server_release(access->tls);
-            access->tls = tls;
-        } else if (tls) {
-            tls_server_release(tls);
-        }
-        return;
-    }
-
-    /* A broken file is loaded for every request, so each distinct error is logged only once. */
-    if (access->broken && str_eq(err_text(&err), err_text(&access->logged_error)))
+    if (load_file(access, file, load_config, &err))
         return;
 
-    struct err explained = err;
-    explain_error(access, &explained);
-    log_error("Failed to load web configuration, rejecting all requests until it is fixed",
-              LOG_ERR(&explained));
-    access->broken = true;
+    if (record_failure(file, &err))
+        log_error("Failed to load web configuration, rejecting all requests until it is fixed",
+                  LOG_ERR(&err));
     atomic_store(&access->requires_auth, true);
-    access->logged_error = err;
     http_auth_release(access->auth);
     access->auth = http_auth_new(&(struct http_auth_spec){ .broken = err_text(&err) });
+}
+
+/* Reloads the files and certificates that have changed. The lock must be held. */
+static void refresh(struct web_access *access)
+{
+    /* The web configuration comes last, because its failure overrides a valid access file. */
+    refresh_access_file(access);
+    refresh_config(access);
 }
 
 static struct http_auth *hook_auth(void *arg)
@@ -215,55 +290,90 @@ static struct tls_server *hook_tls(void *arg)
     return tls;
 }
 
-static struct web_access *create(struct fs *fs, struct str path)
+static struct web_access *create(struct fs *fs, struct web_access_paths paths)
 {
     struct web_access *access = MEM_NEW(struct web_access);
     access->fs = fs;
     mutex_init(&access->lock);
-    buf_str(&access->path, path);
+    buf_str(&access->config_file.path, paths.config_file);
+    buf_str(&access->access_file.path, paths.access_file);
+    arena_init(&access->config_file.arena, ARENA_NO_LIMIT);
+    arena_init(&access->access_file.arena, ARENA_NO_LIMIT);
     return access;
 }
 
-struct web_access *web_access_watch(struct fs *fs, struct str path)
+struct web_access *web_access_watch(struct fs *fs, struct web_access_paths paths)
 {
-    struct web_access *access = create(fs, path);
+    struct web_access *access = create(fs, paths);
     access->notices_logged = true; /* The main process has logged them. */
-    /* The hook is called only because it loads the file and logs any error. */
-    if (path.n)
-        http_auth_release(hook_auth(access));
+    refresh_config(access);
+    refresh_access_file(access);
     return access;
 }
 
-struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err)
+struct web_access *web_access_open(struct fs *fs, struct web_access_paths paths, struct err *err)
 {
-    struct web_access *access = create(fs, path);
-    if (path.n == 0)
-        return access;
-
-    struct buf text = { 0 };
-    bool same;
-    bool ok = read_text(access, &text, &same, err) &&
-              load(access, buf_view(&text), &access->auth, &access->tls, err);
-    buf_deinit(&text);
-    if (ok) {
-        access->tls_enabled = access->tls != NULL;
-        access->has_listener = true;
-        return access;
+    struct web_access *access = create(fs, paths);
+    if (!load_file(access, &access->config_file, load_config, err) ||
+        !load_file(access, &access->access_file, load_access_file, err)) {
+        web_access_close(access);
+        return NULL;
     }
-    explain_error(access, err);
-    web_access_close(access);
-    return NULL;
+
+    access->tls_enabled = access->tls != NULL;
+    access->has_listener = true;
+    return access;
+}
+
+static int64_t poll_files(void *arg)
+{
+    struct web_access *access = arg;
+    mutex_lock(&access->lock);
+    refresh(access);
+    const bool is_valid = !access->access_file.broken;
+    const bool is_new = access->access_file.has_new_result;
+    access->access_file.has_new_result = false;
+    mutex_unlock(&access->lock);
+
+    if (is_new && access->report)
+        access->report(access->report_arg, is_valid);
+    return READ_EVERY_MS;
+}
+
+bool web_access_start_polling(struct web_access *access, void (*report)(void *arg, bool is_valid),
+                              void *arg, struct err *err)
+{
+    if (access->access_file.path.n == 0)
+        return true;
+
+    access->report = report;
+    access->report_arg = arg;
+    return periodic_task_start(&access->poller, "access-file", poll_files, access, err);
+}
+
+static void watched_file_deinit(struct watched_file *file)
+{
+    buf_deinit(&file->path);
+    arena_deinit(&file->arena);
 }
 
 void web_access_close(struct web_access *access)
 {
     if (!access)
         return;
+    periodic_task_stop(&access->poller);
     http_auth_release(access->auth);
     tls_server_release(access->tls);
-    buf_deinit(&access->path);
+    watched_file_deinit(&access->config_file);
+    watched_file_deinit(&access->access_file);
     mutex_deinit(&access->lock);
     mem_free(access);
+}
+
+/* Returns the file that can enable roles. Its path is empty if neither file is used. */
+static const struct watched_file *policy_file(const struct web_access *access)
+{
+    return access->access_file.path.n ? &access->access_file : &access->config_file;
 }
 
 bool web_access_tls(const struct web_access *access)
@@ -285,15 +395,16 @@ bool web_access_identify_grpc(struct web_access *access, const struct access_grp
                               unsigned *roles)
 {
     *roles = ACCESS_ALL_ROLES | ACCESS_PROBE;
-    if (access->path.n == 0)
+    if (policy_file(access)->path.n == 0)
         return true;
 
     mutex_lock(&access->lock);
     refresh(access);
 
     /* If a valid version of the file has shown that roles are disabled, every client passes. */
-    bool is_authenticated = access->has_loaded && !atomic_load(&access->has_roles);
-    if (!is_authenticated && access->broken)
+    const bool has_policy = policy_file(access)->has_loaded;
+    bool is_authenticated = has_policy && !atomic_load(&access->has_roles);
+    if (!is_authenticated && (!has_policy || access->config_file.broken))
         *roles = 0;
     else if (!is_authenticated)
         is_authenticated = access_identify_grpc(http_auth_policy(access->auth), client, roles);
@@ -303,7 +414,7 @@ bool web_access_identify_grpc(struct web_access *access, const struct access_grp
 
 struct http_auth_hooks web_access_hooks(struct web_access *access)
 {
-    if (access->path.n == 0)
+    if (policy_file(access)->path.n == 0)
         return (struct http_auth_hooks){ 0 };
     return (struct http_auth_hooks){ .arg = access,
                                      .auth = hook_auth,

@@ -6,8 +6,11 @@
  * 500 until it is fixed. Once a file has enabled roles, a file without them counts as invalid, so
  * that a truncated file cannot open the server.
  *
- * Open and close on the main thread. The other functions and the hooks may be called on any thread.
- */
+ * If --web.access-file is set, that file holds the access policy and further users. It is reloaded
+ * in the same way, but its last valid version stays in force while it is invalid or missing.
+ *
+ * Open, start and close on the main thread. The other functions and the hooks may be called on any
+ * thread. */
 #ifndef TOCSIN_API_WEB_WEB_ACCESS_H
 #define TOCSIN_API_WEB_WEB_ACCESS_H
 
@@ -19,15 +22,28 @@
 
 struct web_access;
 
-/* Loads the file. An empty path means plain HTTP without authentication. Returns NULL with
- * ERR_INVALID or ERR_NOT_FOUND if the file is invalid or missing. Free the result with
+/* Either path may be empty. */
+struct web_access_paths {
+    struct str config_file, access_file;
+};
+
+/* Loads the files. Without any, the server uses plain HTTP without authentication. Returns NULL with
+ * ERR_INVALID or ERR_NOT_FOUND if a file is invalid or missing. Free the result with
  * web_access_close(). */
-MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err);
+MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct web_access_paths paths,
+                                              struct err *err);
 void web_access_close(struct web_access *access);
 
-/* Like web_access_open(), for the metrics process, which needs the file only for its gRPC port. An
+/* Like web_access_open(), for the metrics process, which needs the files only for its gRPC port. An
  * invalid file must not stop the rules, so this function logs the error instead of failing. */
-struct web_access *web_access_watch(struct fs *fs, struct str path);
+struct web_access *web_access_watch(struct fs *fs, struct web_access_paths paths);
+
+/* If there is an access file, starts a thread that checks it once a second until web_access_close().
+ * An idle process would otherwise miss both a fault and the last valid version before it. The thread
+ * passes each new result to report, which may be NULL. Fails if the thread cannot be created. */
+MUST_CHECK bool web_access_start_polling(struct web_access *access,
+                                         void (*report)(void *arg, bool is_valid), void *arg,
+                                         struct err *err);
 
 /* Returns true if the listeners use TLS. This is fixed at startup. */
 bool web_access_tls(const struct web_access *access);
@@ -39,8 +55,9 @@ bool web_access_requires_auth(const struct web_access *access);
 bool web_access_has_roles(const struct web_access *access);
 
 /* Sets *roles to the roles of a gRPC client, and returns true unless it has failed to authenticate.
- * Every client has all roles if roles are disabled. No client has any while the file is invalid,
- * unless an earlier version of the file has shown that roles are disabled. */
+ * Every client has all roles if roles are disabled. No client has any while the web configuration
+ * is invalid or the access file has never been valid, unless an earlier version has shown that
+ * roles are disabled. */
 bool web_access_identify_grpc(struct web_access *access, const struct access_grpc_client *client,
                               unsigned *roles);
 

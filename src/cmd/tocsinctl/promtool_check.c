@@ -220,7 +220,15 @@ int promtool_check_config(struct ctl *ctl)
     return promtool_exit_code(ctl, &outcome);
 }
 
-/* ---- check web-config ---- */
+/* ---- check web-config, check access-file ---- */
+
+static void print_warnings(struct ctl *ctl, struct str path, const struct notices *notices)
+{
+    for (size_t i = 0; i < notices->n; i++)
+        if (notices->v[i].kind == NOTICE_WARNING)
+            ctl_warn(ctl, arena_printf(ctl->arena, "%.*s: line %u: %.*s", STR_ARG(path),
+                                       notices->v[i].line, STR_ARG(notices->v[i].text)));
+}
 
 /* Parses a web configuration file and loads its TLS certificates. */
 static bool check_web_file(struct ctl *ctl, struct str path, struct err *err)
@@ -231,10 +239,7 @@ static bool check_web_file(struct ctl *ctl, struct str path, struct err *err)
     notices_init(&notices);
     const bool ok = ctl_read_file(ctl, path, &text, err) &&
                     web_config_parse(ctl->arena, text, fs_dir_of(path), &notices, &web, err);
-    for (size_t i = 0; i < notices.n; i++)
-        if (notices.v[i].kind == NOTICE_WARNING)
-            ctl_warn(ctl, arena_printf(ctl->arena, "%.*s: line %u: %.*s", STR_ARG(path),
-                                       notices.v[i].line, STR_ARG(notices.v[i].text)));
+    print_warnings(ctl, path, &notices);
     notices_deinit(&notices);
     if (!ok)
         return false;
@@ -244,18 +249,43 @@ static bool check_web_file(struct ctl *ctl, struct str path, struct err *err)
     return tls || !web.tls_enabled;
 }
 
-int promtool_check_web_config(struct ctl *ctl)
+static bool check_access_file(struct ctl *ctl, struct str path, struct err *err)
+{
+    struct str text;
+    struct web_access_file file;
+    struct notices notices;
+    notices_init(&notices);
+    const bool ok = ctl_read_file(ctl, path, &text, err) &&
+                    web_access_file_parse(ctl->arena, text, &notices, &file, err);
+    print_warnings(ctl, path, &notices);
+    notices_deinit(&notices);
+    return ok;
+}
+
+/* Prints one result for each file on the command line, and returns the exit code. */
+static int check_each_file(struct ctl *ctl,
+                           bool (*check)(struct ctl *ctl, struct str path, struct err *err))
 {
     int code = 0;
     for (size_t i = 0; i < ctl->flags.files.n; i++) {
         struct err err = { 0 };
-        bool ok = check_web_file(ctl, ctl->flags.files.v[i], &err);
+        bool ok = check(ctl, ctl->flags.files.v[i], &err);
         promtool_eprintf(ctl, "%.*s %s%s\n", STR_ARG(ctl->flags.files.v[i]),
                          ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
         if (!ok)
             code = 1;
     }
     return code;
+}
+
+int promtool_check_web_config(struct ctl *ctl)
+{
+    return check_each_file(ctl, check_web_file);
+}
+
+int promtool_check_access_file(struct ctl *ctl)
+{
+    return check_each_file(ctl, check_access_file);
 }
 
 /* ---- check healthy, check ready ---- */

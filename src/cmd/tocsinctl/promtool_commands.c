@@ -59,6 +59,10 @@ static const struct command_arg check_web_config_args[] = {
     ARG(files, "web-config-files", /*repeated=*/true, "Files for --web.config.file.",
         .required = true, .existing = true),
 };
+static const struct command_arg check_access_file_args[] = {
+    ARG(files, "access-files", /*repeated=*/true, "Files for --web.access-file.", .required = true,
+        .existing = true),
+};
 static const struct flag check_server_flags[] = { HTTP_CONFIG };
 static const struct flag check_rules_flags[] = { LINT("duplicate-rules"), IGNORE_UNKNOWN };
 static const struct command_arg check_rules_args[] = {
@@ -96,6 +100,15 @@ static const struct command check_commands[] = {
         ARGS(check_web_config_args),
         .help = "Validate TLS, authentication and role settings.",
         .examples = "% check web-config web.yml",
+    },
+    {
+        .name = "access-file",
+        .run = promtool_check_access_file,
+        ARGS(check_access_file_args),
+        .help =
+            "Validate the users, roles and silence policy of an access file.\n\n"
+            "To check it together with the web configuration, run the server with --config.check.",
+        .examples = "% check access-file access.yml",
     },
     {
         .name = "healthy",

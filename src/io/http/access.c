@@ -18,6 +18,8 @@ struct str access_role_name(enum access_role role)
         return STR("admin");
     case ACCESS_PROBE:
         return STR("probe");
+    case ACCESS_RELOAD:
+        return STR("reload");
     }
     return STR_EMPTY;
 }
@@ -123,9 +125,22 @@ static unsigned roles_of(const struct access_grant *grants, size_t count, struct
     return grant ? grant->roles : 0;
 }
 
-struct access_identity access_identify_anonymous(const struct access_policy *policy)
+/* A reverse proxy on the same host also connects from a loopback address, but for remote clients. */
+static bool is_local_request(const struct http_request *req)
 {
-    return identity_of(policy, ACCESS_BY_NOTHING, STR_EMPTY, 0);
+    struct ip address;
+    return proxy_auth_peer_address(req, &address) && ip_is_loopback(&address) &&
+           !http_request_has_header(req, STR("Forwarded")) &&
+           !http_request_has_header(req, STR("X-Forwarded-For"));
+}
+
+struct access_identity access_identify_anonymous(const struct access_policy *policy,
+                                                 const struct http_request *req)
+{
+    struct access_identity identity = identity_of(policy, ACCESS_BY_NOTHING, STR_EMPTY, 0);
+    if (policy->unauthenticated_local_reload && is_local_request(req))
+        identity.roles |= ACCESS_RELOAD;
+    return identity;
 }
 
 struct access_identity access_identify_user(const struct access_policy *policy, struct str name)
@@ -232,7 +247,7 @@ bool access_identify_grpc(const struct access_policy *policy,
     }
 
     const bool is_listed = is_listed_grpc_client(&policy->control->grpc, client);
-    *roles = is_listed ? ACCESS_READ | ACCESS_PROBE : access_identify_anonymous(policy).roles;
+    *roles = identity_of(policy, ACCESS_BY_NOTHING, STR_EMPTY, is_listed ? ACCESS_READ : 0).roles;
     return is_listed;
 }
 

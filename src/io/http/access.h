@@ -1,4 +1,4 @@
-/* Roles, identities and the access policy of the web configuration.
+/* Roles, identities and the access policy of the web configuration or the access file.
  *
  * A request passes two steps. The HTTP server first authenticates it, before it reads the body,
  * and stores the result in a struct access. The router then compares the identity's roles with the
@@ -30,6 +30,9 @@ enum access_role {
     /* The role of the health checks. It cannot be configured: every identity with another role has
      * it, and `unauthenticated_probes` gives it to all clients. */
     ACCESS_PROBE = 16,
+
+    /* Permits a reload without ACCESS_ADMIN. Only `unauthenticated_local_reload` grants it. */
+    ACCESS_RELOAD = 32,
 };
 #define ACCESS_ALL_ROLES (ACCESS_READ | ACCESS_SEND | ACCESS_SILENCE | ACCESS_ADMIN)
 
@@ -87,6 +90,7 @@ struct access_policy {
     struct silence_policy silences;
     struct str_list allowed_origins;
     bool unauthenticated_probes;
+    bool unauthenticated_local_reload;
     bool audit_log;
 };
 
@@ -120,8 +124,10 @@ struct access {
 
 /* ---- Authentication ---- */
 
-/* Returns the identity of a client without credentials, which can at most use the health checks. */
-struct access_identity access_identify_anonymous(const struct access_policy *policy);
+/* Returns the identity of a client without credentials, which can at most use the health checks
+ * and request a reload. */
+struct access_identity access_identify_anonymous(const struct access_policy *policy,
+                                                 const struct http_request *req);
 
 /* Returns the identity of a basic authentication user. The caller verifies the password. */
 struct access_identity access_identify_user(const struct access_policy *policy, struct str name);
@@ -161,7 +167,7 @@ struct str access_challenge(const struct access_policy *policy);
 
 /* ---- Authorization ---- */
 
-/* Returns true if the web configuration has an `access_control` section. */
+/* Returns true if the policy has an `access_control` section. */
 bool access_has_roles(const struct access *access);
 
 /* Returns true if the client has at least one of the roles. */

@@ -1,8 +1,8 @@
-/* Parses and validates the access policy in the web configuration.
+/* Parses and validates the access policy in the web configuration or the access file.
  *
  * A mistake must not grant access. An empty `access_control` key is therefore an error, and so are
  * certificate roles without verification. An entry that merely has no effect is only a warning,
- * because an invalid file makes the server reject all requests, including alerts. */
+ * because an invalid web configuration makes the server reject all requests, including alerts. */
 #include "io/http/access_config_int.h"
 
 #include "base/base64.h"
@@ -246,6 +246,8 @@ static const struct bind policy_fields[] = {
               "a browser. `*` allows all."),
     BIND_BOOL(struct access_policy, unauthenticated_probes, "unauthenticated_probes",
               "Serve `/-/healthy` and `/-/ready` without credentials."),
+    BIND_BOOL(struct access_policy, unauthenticated_local_reload, "unauthenticated_local_reload",
+              "Serve `/-/reload` without credentials to clients at a loopback address."),
     BIND_BOOL(struct access_policy, audit_log, "audit_log",
               "Log silences, acknowledgements and administrative actions. The default is true if "
               "`access_control` is present."),
@@ -303,6 +305,15 @@ static bool check_proxy(const struct access_proxy *proxy, struct err *err)
            check_grants(proxy->groups, proxy->groups_count, "proxy.groups", err);
 }
 
+static bool check_control(const struct access_control *control, struct err *err)
+{
+    return check_grants(control->users, control->users_count, "users", err) &&
+           check_grants(control->tokens, control->tokens_count, "tokens", err) &&
+           check_grants(control->certificates, control->certificates_count, "client_certificates",
+                        err) &&
+           (!control->proxy || check_proxy(control->proxy, err));
+}
+
 /* Without a CA of its own, the server would accept a certificate from any public CA. */
 static bool verifies_clients(const struct web_config *config)
 {
@@ -312,15 +323,12 @@ static bool verifies_clients(const struct web_config *config)
             tls->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY);
 }
 
-static bool check_control(const struct web_config *config, struct notices *notices, struct err *err)
+bool access_config_check_credentials(const struct web_config *config, struct notices *notices,
+                                     struct err *err)
 {
     const struct access_control *control = config->access.control;
-    if (!check_grants(control->users, control->users_count, "users", err) ||
-        !check_grants(control->tokens, control->tokens_count, "tokens", err) ||
-        !check_grants(control->certificates, control->certificates_count, "client_certificates",
-                      err) ||
-        (control->proxy && !check_proxy(control->proxy, err)))
-        return false;
+    if (!control)
+        return true;
 
     if (control->certificates_count && !verifies_clients(config))
         return err_set(err, ERR_INVALID,
@@ -359,10 +367,17 @@ static unsigned line_of(const struct yaml_node *root, struct str key)
     return node ? node->line : root->line;
 }
 
-bool access_config_check(struct web_config *config, const struct yaml_node *root,
-                         struct notices *notices, struct err *err)
+struct str access_config_find_key(const struct yaml_node *root)
 {
-    struct access_policy *policy = &config->access;
+    for (size_t i = 0; i < ARRAY_LEN(policy_fields); i++)
+        if (yaml_get(root, str_c(policy_fields[i].key)))
+            return str_c(policy_fields[i].key);
+    return STR_EMPTY;
+}
+
+bool access_config_check(struct access_policy *policy, const struct yaml_node *root,
+                         struct err *err)
+{
     if (!root)
         return true;
 
@@ -371,7 +386,7 @@ bool access_config_check(struct web_config *config, const struct yaml_node *root
                        "line %u: access_control: the section is empty; list the clients, or remove "
                        "it to disable roles",
                        line_of(root, STR("access_control")));
-    if (policy->control && !check_control(config, notices, err))
+    if (policy->control && !check_control(policy->control, err))
         return false;
 
     for (size_t i = 0; i < policy->allowed_origins.n; i++)

@@ -73,13 +73,18 @@ static struct str to_valid_utf8(struct arena *arena, struct str name)
     return arena_str_take(arena, &text);
 }
 
-bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req)
+bool proxy_auth_peer_address(const struct http_request *req, struct ip *address)
 {
     struct str host, port;
     const char *why;
+    return host_port_split(req->peer, &host, &port, &why) && ip_parse(host, address);
+}
+
+bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req)
+{
     struct ip ip;
-    return auth->header.n && host_port_split(req->peer, &host, &port, &why) &&
-           ip_parse(host, &ip) && proxy_networks_contain(&auth->from, &ip);
+    return auth->header.n && proxy_auth_peer_address(req, &ip) &&
+           proxy_networks_contain(&auth->from, &ip);
 }
 
 struct str proxy_auth_user(const struct proxy_auth *auth, const struct http_request *req)

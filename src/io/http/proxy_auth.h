@@ -34,6 +34,9 @@ struct proxy_auth { /* A zeroed struct disables proxy authentication. */
 MUST_CHECK bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from,
                                 struct err *err);
 
+/* Sets *address to the remote IP address of the request's connection. Returns false if it has none. */
+bool proxy_auth_peer_address(const struct http_request *req, struct ip *address);
+
 /* Returns true if the request's connection comes from a trusted address. Headers such as
  * X-Forwarded-For play no part. */
 bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req);

@@ -395,7 +395,8 @@ bool web_config_parse(struct arena *arena, struct str text, struct str base,
             report_section(&binding, root, STR("tls_server_config"), &problem);
         ok = bind_errors_check(&binding.errors, err);
     }
-    ok = ok && access_config_check(out, root, notices, err);
+    ok = ok && access_config_check(&out->access, root, err) &&
+         access_config_check_credentials(out, notices, err);
 
     if (ok) {
         warn_about_unused_tls(out, root, notices);
@@ -403,10 +404,67 @@ bool web_config_parse(struct arena *arena, struct str text, struct str base,
         copy_map(arena, &out->http.headers);
         copy_map(arena, &out->users);
         out->access = access_policy_copy(arena, &out->access);
+        out->access_key = access_config_find_key(root);
         tls_resolve(&out->tls, base, arena);
     }
     yaml_doc_deinit(&doc);
     return ok;
+}
+
+static const struct bind access_file_fields[] = {
+    BIND_STR_MAP(struct web_access_file, users, "basic_auth_users",
+                 "Users and the bcrypt hashes of their passwords.", .secret = true),
+    BIND_INLINE(struct web_access_file, policy, &access_policy_bind),
+};
+static const struct bind_type access_file_bind =
+    BIND_TYPE(struct web_access_file, access_file_fields, .title = "access file");
+
+bool web_access_file_parse(struct arena *arena, struct str text, struct notices *notices,
+                           struct web_access_file *out, struct err *err)
+{
+    struct yaml_doc doc = { 0 };
+    const struct yaml_node *root = NULL;
+    *out = (struct web_access_file){ 0 };
+
+    struct binding binding = { .arena = arena, .notices = notices };
+    bool ok = parse_file(&binding, text, &access_file_bind, out, &root, &doc, err);
+    if (root) {
+        check_users(&binding, root, &out->users);
+        ok = bind_errors_check(&binding.errors, err);
+    }
+    if (ok && (!root || bind_is_null(root)))
+        ok = err_set(err, ERR_INVALID, "the file is empty; write {} to restrict nothing");
+    ok = ok && access_config_check(&out->policy, root, err);
+
+    if (ok) {
+        copy_map(arena, &out->users);
+        out->policy = access_policy_copy(arena, &out->policy);
+    }
+    yaml_doc_deinit(&doc);
+    return ok;
+}
+
+bool web_config_add_access_file(struct arena *arena, struct web_config *config,
+                                const struct web_access_file *file, struct notices *notices,
+                                struct err *err)
+{
+    if (config->access_key.n)
+        return err_set(err, ERR_INVALID, "%.*s: move this key to the file of --web.access-file",
+                       STR_ARG(config->access_key));
+
+    struct str_pair *users =
+        arena_alloc_array(arena, file->users.n + config->users.n, sizeof *users);
+    size_t count = 0;
+    for (size_t i = 0; i < file->users.n; i++)
+        users[count++] = file->users.v[i];
+    for (size_t i = 0; i < config->users.n; i++)
+        if (!str_map_has(&file->users, config->users.v[i].key))
+            users[count++] = config->users.v[i];
+    str_map_sort(users, count);
+
+    config->users = (struct str_map){ users, count };
+    config->access = file->policy;
+    return access_config_check_credentials(config, notices, err);
 }
 
 struct cluster_file {

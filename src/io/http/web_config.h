@@ -1,6 +1,7 @@
-/* Parses and validates the web configuration (--web.config.file) and the cluster TLS configuration
- * (--cluster.tls-config). The servers enforce them elsewhere. Results live in the caller's arena,
- * and file names are resolved against the directory of the configuration file. */
+/* Parses and validates the web configuration (--web.config.file), the access file
+ * (--web.access-file) and the cluster TLS configuration (--cluster.tls-config). The servers enforce
+ * them elsewhere. Results live in the caller's arena, and file names are resolved against the
+ * directory of the configuration file. */
 #ifndef TOCSIN_IO_HTTP_WEB_CONFIG_H
 #define TOCSIN_IO_HTTP_WEB_CONFIG_H
 
@@ -54,12 +55,31 @@ struct web_config {
     struct str_map users; /* Maps user names to bcrypt hashes. */
     struct web_rate_limit rate_limit;
     struct access_policy access; /* The keys that tocsin adds to the format. */
+    struct str access_key;       /* One of those keys that the file contains, or empty. */
 };
 
 /* Parses a web configuration. base is the file's directory, and *out is allocated in the arena. An
  * empty text disables all features. Errors in the keys of exporter-toolkit match its errors. */
 MUST_CHECK bool web_config_parse(struct arena *arena, struct str text, struct str base,
                                  struct notices *notices, struct web_config *out, struct err *err);
+
+/* Everything that roles need, for deployments in which a tool generates the web configuration. */
+struct web_access_file {
+    struct str_map users; /* Maps user names to bcrypt hashes. */
+    struct access_policy policy;
+};
+
+/* Parses an access file, and allocates *out in the arena. An empty text is invalid, because it is
+ * what an interrupted write leaves. Fails with ERR_INVALID or ERR_LIMIT. */
+MUST_CHECK bool web_access_file_parse(struct arena *arena, struct str text, struct notices *notices,
+                                      struct web_access_file *out, struct err *err);
+
+/* Gives *config the policy and the users of an access file, whose password applies if a user is in
+ * both. *config then borrows from the file and the arena. Fails with ERR_INVALID if config has a
+ * policy of its own, or does not verify the certificates that the file lists. */
+MUST_CHECK bool web_config_add_access_file(struct arena *arena, struct web_config *config,
+                                           const struct web_access_file *file,
+                                           struct notices *notices, struct err *err);
 
 struct cluster_tls_config {
     struct web_tls_config server;

@@ -217,10 +217,10 @@ enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct htt
     case ACCESS_CHECK_PASSWORD:
         return check_password(auth, req, check);
     case ACCESS_NO_CREDENTIALS:
-        /* The router rejects this identity unless the route really is a health check. */
-        check->identity = access_identify_anonymous(policy);
-        return check->identity.roles && facts->may_be_probe ? BASIC_AUTH_PASS
-                                                            : BASIC_AUTH_UNAUTHORIZED;
+        /* The router rejects this identity unless the route is exempt. */
+        check->identity = access_identify_anonymous(policy, req);
+        return check->identity.roles && facts->may_be_exempt ? BASIC_AUTH_PASS
+                                                             : BASIC_AUTH_UNAUTHORIZED;
     case ACCESS_WRONG_CREDENTIALS:
         break;
     }

@@ -38,7 +38,7 @@ struct password_check { /* One password check. It is embedded in the exchange th
 /* What the server knows about a request in addition to its headers. */
 struct request_facts {
     struct str_list certificate_names; /* The names in a verified client certificate. */
-    bool may_be_probe;                 /* It has no body, so it can be a health check. */
+    bool may_be_exempt;                /* It has no body, like a health check or a reload. */
 };
 
 /* Applies the rate limit and authentication to a request whose headers are complete. now_ns is

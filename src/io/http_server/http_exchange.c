@@ -1004,7 +1004,7 @@ static void apply_auth_result(struct exchange *exchange, enum basic_auth_result 
 
 static struct request_facts gather_facts(struct exchange *exchange)
 {
-    struct request_facts facts = { .may_be_probe = announced_bytes(&exchange->pub.request) == 0 };
+    struct request_facts facts = { .may_be_exempt = announced_bytes(&exchange->pub.request) == 0 };
     if (exchange->conn->handshake)
         facts.certificate_names = tls_accept_client_names(exchange->conn->handshake);
     return facts;

@@ -48,6 +48,10 @@ static const struct flag flags[] = {
     F(STR, web.config_file, "web.config.file", "",
       "YAML file with the TLS settings, users and roles of the HTTP server.",
       .placeholder = "FILE"),
+    F(STR, web.access_file, "web.access-file", "",
+      "YAML file with users, roles and the silence policy, which keeps them out of "
+      "--web.config.file. While it is invalid, its last valid version applies.",
+      .placeholder = "FILE"),
     F(STR, web.external_url, "web.external-url", "",
       "URL that users open to reach this server, for example through a reverse proxy. Links in "
       "notifications start with it, and its path is the default route prefix.",
@@ -126,7 +130,7 @@ static const struct flag flags[] = {
     F(ENUM, alerting.builtin_alerts, "alerts.builtin", "auto",
       "Whether the server sends alerts about its own faults, such as a crash of the metrics "
       "process or a nearly full disk. With auto, it does so in combined mode and with "
-      "--config.extensions-file.",
+      "--config.extensions-file or --web.access-file.",
       .choices = "auto,on,off"),
     F(PROM_DURATION, alerting.builtin_keep_firing_ms, "alerts.builtin-keep-firing-for", "5m",
       "How long a built-in alert keeps firing after its cause has ended."),

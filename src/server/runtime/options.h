@@ -17,6 +17,7 @@ struct web_flag_values {
     struct str_list listen_addresses; /* If empty, each component uses its default port. */
     bool systemd_socket;
     struct str config_file;
+    struct str access_file;
     struct str external_url;
     struct str route_prefix;
     struct str user_header;

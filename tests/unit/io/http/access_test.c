@@ -21,6 +21,28 @@ static void route_without_a_role_is_closed_to_everyone(void **state)
     assert_false(access_permits(&unidentified, ACCESS_ALL_ROLES | ACCESS_PROBE));
 }
 
+static void local_reload_needs_a_loopback_address(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *peer;
+        unsigned roles;
+    } cases[] = {
+        { "127.0.0.1:1", ACCESS_RELOAD },
+        { "[::1]:1", ACCESS_RELOAD },
+        { "[::ffff:127.0.0.1]:1", ACCESS_RELOAD },
+        { "192.0.2.1:1", 0 },
+        { "[2001:db8::1]:1", 0 },
+        { "", 0 },
+    };
+    const struct access_policy policy = { .unauthenticated_local_reload = true };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const struct http_request req = { .peer = str_c(cases[i].peer) };
+        assert_int_equal(access_identify_anonymous(&policy, &req).roles, cases[i].roles);
+    }
+}
+
 static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
 {
     (void)state;
@@ -87,6 +109,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(route_without_a_role_is_closed_to_everyone),
+        cmocka_unit_test(local_reload_needs_a_loopback_address),
         cmocka_unit_test(origin_is_compared_with_the_host_before_a_proxy),
         cmocka_unit_test(cross_site_is_detected_by_fetch_metadata_or_by_origin),
     };
