@@ -547,3 +547,31 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
     }
     assert len(requested) >= 8
     assert requested <= known, f"nobody exposes {sorted(requested - known)}"
+
+
+def test_kube_prometheus_stack_values_are_a_valid_configuration(tmp_path):
+    """tests/kubernetes/operator_test.py installs these values on a cluster."""
+    with open(os.path.join(ROOT, "deploy/kube-prometheus-stack/values.yaml"), encoding="utf-8") as f:
+        text = f.read()
+
+    def check():
+        values, argv = yaml.safe_load(text), [TOCSIN, "--config.check"]
+        for flag, content in (
+            ("config.file", values["alertmanager"]["config"]),
+            ("config.extensions-file", values["tocsin"]["extensions"]),
+            ("web.access-file", values["tocsin"]["access"]),
+        ):
+            (tmp_path / flag).write_text(yaml.safe_dump(content))
+            argv.append(f"--{flag}={tmp_path / flag}")
+        return run(argv, cwd=tmp_path)
+
+    # The file has no default credentials, so it is invalid until every placeholder is replaced.
+    for placeholder, value in (
+        ("PROMETHEUS_TOKEN_HASH", "a" * 64),
+        ("GRAFANA_TOKEN_HASH", "b" * 64),
+        ("ONCALL_PASSWORD_HASH", "$2y$10$" + "c" * 53),
+    ):
+        assert check()[0] == 1
+        text = text.replace(placeholder, value)
+    code, _, error = check()
+    assert code == 0, error

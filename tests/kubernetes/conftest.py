@@ -19,6 +19,7 @@ signal.signal(signal.SIGTERM, signal.default_int_handler)
 def pytest_addoption(parser):
     parser.addoption("--kubeconfig", help="the kubeconfig whose current context the tests use")
     parser.addoption("--image", help="a tocsin image that the cluster can pull, as NAME:TAG")
+    parser.addoption("--stack-chart", help="the chart kube-prometheus-stack, as helm takes it")
 
 
 def pytest_configure(config):

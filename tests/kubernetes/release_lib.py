@@ -90,7 +90,7 @@ class Release:
 
     def describe(self):
         """Returns the state of the pods and the end of their logs, for a failure report."""
-        selector = "--selector=app.kubernetes.io/name=tocsin"
+        selector = "--selector=app.kubernetes.io/name in (tocsin, alertmanager)"
         try:
             pods = self.kubectl("get", "pods")
             return pods + self.kubectl("logs", selector, "--prefix", "--tail=20", "--ignore-errors")
@@ -128,10 +128,12 @@ class Release:
     def shell(self, script, pod="client"):
         return self.kubectl("exec", pod, "--", "sh", "-c", script)
 
-    def request(self, address, path, body=None):
+    def request(self, address, path, body=None, authorization=None):
         """Returns the decoded JSON response to a GET request, or to a POST request with `body`."""
         command = ["timeout", "30", "wget", "-q", "-O", "-", f"http://{address}{path}"]
-        if self.token:
+        if authorization:
+            command += ["--header", "Authorization: " + authorization]
+        elif self.token:
             command += ["--header", "Authorization: Bearer " + self.token]
         if body is not None:
             command += [
@@ -147,13 +149,13 @@ class Release:
         response = self.request(address, "/api/v1/query?query=" + urllib.parse.quote(expression))
         return [series["metric"] for series in response["data"]["result"]]
 
-    def notified(self, alertname):
+    def notified(self, alertname, receiver=None):
         """Returns the labels of the firing alerts of that name, once for each notification."""
         text = self.shell('for f in /tmp/notification-*; do [ ! -e "$f" ] || cat "$f"; echo; done')
         return [
             alert["labels"]
             for line in text.splitlines()
-            if line
+            if line and receiver in (None, json.loads(line)["receiver"])
             for alert in json.loads(line)["alerts"]
             if alert["status"] == "firing" and alert["labels"]["alertname"] == alertname
         ]
