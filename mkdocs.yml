@@ -50,6 +50,7 @@ nav:
   - guides/backtest.md
   - guides/acknowledge.md
   - guides/escalation.md
+  - guides/resolve-muted-alerts.md
   - guides/extensions-file.md
 - Operation:
   - guides/operate.md

@@ -83,6 +83,7 @@ struct alert_local {
     wall_ms pending_until;   /* A rule is pending or failing, and reports again by this time. */
     bool pending_throughout; /* The rule has been so without a break since the alert last fired. */
     bool withheld;           /* Alertmanager may have notified an end that this replica has not. */
+    bool resolution_held;    /* A group keeps the alert to notify its resolution later. */
     bool is_restored;        /* The newest report was read from the disk. */
     bool is_reevaluated; /* Its rule has been removed, or evaluated on fresh samples, since then. */
     bool is_private;     /* The newest report could not be dated, so peers do not get it. */

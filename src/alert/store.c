@@ -1143,10 +1143,13 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
 
 /* ---- Garbage collection ---- */
 
-/* Returns true if a flush has yet to stop one of the alert's escalation timers. Until then the
- * alert stays listed, or its next incident would inherit the timer. */
-static bool is_escalating(const struct alert_reports *set)
+/* Returns true if a resolved alert must stay listed for a later flush. A reload or restart would
+ * otherwise lose a resolution that is held back, and the next incident would inherit an escalation
+ * timer that is still running. */
+static bool awaits_flush(const struct alert_reports *set)
 {
+    if (set->local.resolution_held)
+        return true;
     for (size_t i = 0; i < set->escalations_count; i++)
         if (set->escalations[i].started_at)
             return true;
@@ -1162,7 +1165,7 @@ bool alert_store_gc(struct alert_store *store, enum alert_gc which, struct wire_
         if (slot->listed && which == ALERT_GC_ALL && alert_slot_state(slot, now) == ALERT_FIRING)
             alert_reports_prune(slot->reports, now);
         if (!slot->listed || alert_slot_state(slot, now) != ALERT_RESOLVED ||
-            (slot->refs > 0 && (which == ALERT_GC_UNUSED || is_escalating(slot->reports))))
+            (slot->refs > 0 && (which == ALERT_GC_UNUSED || awaits_flush(slot->reports))))
             continue;
         slot_unlist(store, now, slot);
         store->version++;

@@ -86,8 +86,9 @@ struct api_node { /* The status of one replica. */
 
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */
     struct str key;
-    wall_ms at;     /* out: the time of the last notification by any replica, or 0. */
-    bool has_alert; /* out: that notification included the alert as firing. */
+    wall_ms at;         /* out: the time of the last notification by any replica, or 0. */
+    bool has_alert;     /* out: that notification included the alert as firing. */
+    bool is_unresolved; /* out: only an earlier one did, and no resolution has followed. */
 };
 struct api_alert_route { /* One alert on one of its matching routes. */
     uint64_t alert;      /* labels_nflog_hash() */

@@ -42,6 +42,9 @@ static const struct bind receiver_fields[] = {
                  "Labels of the receiver. The label `name` is always added."),
     BIND_POINTER(struct config_receiver, fallback, "fallback",
                  "Another receiver to notify while delivery to this one fails.", &fallback_bind),
+    RECEIVER_MUTE_ACTION(
+        struct config_receiver, mute_action,
+        "Whether a notified alert is resolved while it is muted. By default it is not."),
     RECEIVERS(KIND)
 };
 
@@ -843,6 +846,15 @@ const void *config_receiver_integration(const struct config_receiver *receiver,
 {
     ASSERT(i < receiver->kinds[kind].n);
     return (const char *)receiver->kinds[kind].v + i * receiver_types[kind]->bind.size;
+}
+
+bool config_receiver_resolves_muted(const struct config_receiver *receiver,
+                                    const struct receiver_common *integration)
+{
+    const enum mute_action action = integration->mute_action == MUTE_ACTION_UNSET
+                                        ? receiver->mute_action
+                                        : integration->mute_action;
+    return integration->send_resolved && action == MUTE_ACTION_SEND_RESOLVED;
 }
 
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name)

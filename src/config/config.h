@@ -80,12 +80,18 @@ struct config_receiver {
     struct labels labels; /* Includes the "name" label. */
     bool used;            /* Whether a route reaches it, also by escalation or fallback. */
     struct delayed_receiver *fallback; /* NULL if there is none. */
+    enum mute_action mute_action;
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 
 /* Returns the i-th integration of a kind. i must be in range. */
 const void *config_receiver_integration(const struct config_receiver *receiver,
                                         enum receiver_kind kind, size_t i);
+
+/* Returns true if an integration of the receiver is sent the resolutions of muted alerts. That
+ * needs send_resolved, and send_resolved_when_muted as its own or its inherited mute_action. */
+bool config_receiver_resolves_muted(const struct config_receiver *receiver,
+                                    const struct receiver_common *integration);
 
 /* Describes what config_extend() has added. All fields are empty without an extensions file. */
 struct config_extensions {

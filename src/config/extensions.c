@@ -13,6 +13,7 @@ struct receiver_extension {
     struct delayed_receiver *fallback;
     struct delayed_receiver *escalation;
     size_t escalation_count;
+    enum mute_action mute_action;
     bool has_route; /* It has steps, and a route notifies the receiver. */
 };
 
@@ -37,6 +38,8 @@ static const struct bind receiver_fields[] = {
                  "Another receiver to notify while delivery to this one fails.", &fallback_bind),
     BIND_LIST(struct receiver_extension, escalation, "escalation",
               "Steps of the routes that notify this receiver.", &escalation_step_bind),
+    RECEIVER_MUTE_ACTION(struct receiver_extension, mute_action,
+                         "Whether a notified alert is resolved while it is muted."),
 };
 static const struct bind_type receiver_bind =
     BIND_TYPE(struct receiver_extension, receiver_fields,
@@ -216,6 +219,11 @@ static void extend_receiver(struct loader *loader, struct config *config,
         warn_of_override(loader, fallback->line, "fallback");
     else if (fallback && resolve_receiver(loader, config, fallback->receiver, fallback->line))
         receiver->fallback = fallback;
+
+    if (receiver->mute_action == MUTE_ACTION_UNSET)
+        receiver->mute_action = entry->mute_action;
+    else if (entry->mute_action != MUTE_ACTION_UNSET)
+        warn_of_override(loader, entry->line, "mute_action");
 
     size_t kept = 0;
     for (size_t i = 0; i < entry->escalation_count; i++) {

@@ -281,6 +281,7 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
             start_timers(dispatcher, group);
         break;
     case NOTIFY_PROGRESS_WITHHELD:
+    case NOTIFY_PROGRESS_ADDITIONAL:
         break;
     case NOTIFY_PROGRESS_NEEDED:
         if (has_steps(group))

@@ -606,7 +606,7 @@ bool dispatch_is_active(const struct dispatch *dispatcher)
 }
 
 /* Queues the groups whose timers have expired, and starts a slice of the queued flushes. */
-static void flush_slice(struct dispatch *dispatcher)
+static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
 {
     ASSERT(dispatcher->retired_count == 0 && dispatcher->old_inhibitors_count == 0); /* D1 */
 
@@ -615,8 +615,15 @@ static void flush_slice(struct dispatch *dispatcher)
         struct timer_entry *expired = timer_pop(&dispatcher->timers, dispatcher->now);
         if (!expired)
             break;
-        dispatch_group_make_due(dispatcher, container_of(expired, struct group, timer),
-                                expired->deadline);
+
+        /* A new alert must not wait for a delivery that Alertmanager would not make. The next flush
+         * takes over the resolutions. */
+        struct group *group = container_of(expired, struct group, timer);
+        if (group->flush && group->fired_since_flush && notify_flush_is_additional(group->flush)) {
+            notifier_abandon(dispatcher->notifier, group->flush, out);
+            group->flush = NULL;
+        }
+        dispatch_group_make_due(dispatcher, group, expired->deadline);
     }
 
     size_t work = 0;
@@ -678,7 +685,7 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
         unrouted_slice(dispatcher);
     collect_inhibitor_garbage(dispatcher);
     if (dispatch_is_active(dispatcher))
-        flush_slice(dispatcher);
+        flush_slice(dispatcher, out);
 
     notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
     notifier_step(dispatcher->notifier, now, wall, SLICE, out);

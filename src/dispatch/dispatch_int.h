@@ -39,9 +39,11 @@ struct group {
      * from a sender, and flush it after group_wait. */
     bool exists_upstream;
 
-    /* The last flush had nothing but uncertain alerts to keep, or withheld the notification of one.
-     * The group is flushed early when an alert starts or resumes firing. */
+    /* The last flush had nothing but uncertain alerts to keep, withheld the notification of one, or
+     * was additional (notify_flush_is_additional()). The group is flushed early when an alert
+     * starts or resumes firing. */
     bool awaits_firing;
+    bool fired_since_flush; /* An alert has started firing since the last flush began. */
 
     /* restored_tick is valid; cleared by the first flush after a restart. */
     bool has_restored_tick;

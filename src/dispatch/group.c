@@ -317,6 +317,13 @@ static void flush_like_new_group(struct dispatch *dispatcher, struct group *grou
 {
     const bool starts_firing = change == ALERT_NEW || change == ALERT_FIRES_AGAIN;
     const bool is_awaited = group->awaits_firing && starts_firing;
+    group->fired_since_flush |= starts_firing;
+
+    /* The timer ends an additional flush (see flush_slice()), so it has to fire once more. */
+    if (starts_firing && group->due && group->flush && notify_flush_is_additional(group->flush)) {
+        group->due = false;
+        timer_arm(&dispatcher->timers, &group->timer, group->tick);
+    }
 
     /* Alertmanager would create the group only for an alert that a sender has posted to it. */
     const bool creates_upstream = !group->exists_upstream && origin != ALERT_FROM_PEER &&
@@ -528,7 +535,8 @@ static void note_uncertain_alerts(struct dispatch *dispatcher, struct group *gro
 void dispatch_group_progress(void *arg, void *owner, enum notify_progress progress)
 {
     struct group *group = owner;
-    group->awaits_firing |= progress == NOTIFY_PROGRESS_WITHHELD;
+    group->awaits_firing |=
+        progress == NOTIFY_PROGRESS_WITHHELD || progress == NOTIFY_PROGRESS_ADDITIONAL;
     dispatch_derived_progress(arg, group, progress);
 }
 
@@ -540,6 +548,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     const struct route *route = group->route;
     group->due = false;
     group->flushed = true;
+    group->fired_since_flush = false;
 
     /* Return to the schedule from before the restart (G5). late_ms is negative if this flush is
      * early. */
@@ -663,14 +672,17 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     /* After a success, remove the resolved alerts that were not updated during the flush. */
     for (size_t i = 0; notify_flush_ok(flush) && i < n; i++) {
         struct alert_slot *slot = alerts[i].slot;
-        if (alerts[i].state != ALERT_RESOLVED ||
+        if (alerts[i].state != ALERT_RESOLVED || alerts[i].resolution_held ||
             alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED || was_updated(&alerts[i]))
             continue;
         if (!is_member(dispatcher, group, slot))
             continue;
         remove_member(dispatcher, group, slot);
+        if (slot->listed && dispatch_route_cache_get(dispatcher, slot)->groups == 0)
+            slot->reports->local.resolution_held = false;
 
-        /* A muted resolution was not sent. As in Alertmanager, a reload gives it another chance. */
+        /* A muted resolution was not sent, except with mute_action. As in Alertmanager, a reload
+         * gives it another chance. */
         if (alerts[i].muted || group->muted_by_count) {
             note_muted_resolution(slot);
             continue;

@@ -23,6 +23,7 @@ receivers:
 - name: pager
   fallback: {receiver: chat, after: 1h}
   escalation: [{after: 1s, receiver: manager}]
+  mute_action: send_resolved_when_muted
 heartbeats: [{name: cron, matchers: [job=~cron.*], timeout: 1s}]
 """
 STEP = "receivers: [{name: pager, escalation: [{after: 1s, receiver: %s}]}]\n"
@@ -85,7 +86,7 @@ def test_every_extension_works_with_a_main_file_that_amtool_accepts():
         wait_notified(sink, receiver, "HeartbeatMissed")
 
     original = get_json(server.port, "/api/v2/status")["config"]["original"]
-    assert not any(key in original for key in ("escalation", "fallback", "heartbeats"))
+    assert not any(key in original for key in ("escalation", "fallback", "heartbeats", "mute_action"))
     code, out, err = run([require_program("amtool"), "check-config", server.config_path])
     assert code == 0, out + err
 

@@ -95,7 +95,9 @@ static struct notify_receiver make_receiver(struct arena *a, const struct config
             v[n++] = (struct notify_integration){ .config = c,
                                                   .name = receiver_types[k]->name,
                                                   .idx = u32_from_size(i),
-                                                  .send_resolved = c->send_resolved };
+                                                  .send_resolved = c->send_resolved,
+                                                  .resolves_muted =
+                                                      config_receiver_resolves_muted(r, c) };
         }
     return (struct notify_receiver){ r->name, v, n, r->fallback };
 }

@@ -39,7 +39,7 @@ struct integration_state { /* The newest attempt of each kind for one integratio
     struct str group, name;
     const struct route *route; /* NULL if the alert no longer matches the route. */
     const struct api_nflog_entry *logged;
-    bool omits_resolved;
+    bool omits_resolved, resolves_muted, is_muted_by_interval;
     struct attempt last; /* The last delivered notification, with or without the alert. */
 
     /* Delivered before the current firing period, and may have included the alert. */
@@ -300,7 +300,9 @@ static void route_path_init(struct why *why, struct route_path *path, const stru
                                  receiver->v[i].idx),
             .route = route,
             .logged = &path->lookup.logged[i],
-            .omits_resolved = !receiver->v[i].send_resolved
+            .omits_resolved = !receiver->v[i].send_resolved,
+            .resolves_muted = receiver->v[i].resolves_muted,
+            .is_muted_by_interval = path->muted_by_interval.n > 0
         };
     }
 }
@@ -614,6 +616,13 @@ static void append_template_error(struct buf *text, const struct attempt *sent)
         buf_printf(text, ", %.*s", STR_ARG(sent->event.text));
 }
 
+/* Returns true if the integration has yet to get the resolution, and muting does not prevent it. */
+static bool awaits_resolution(const struct integration_state *integration)
+{
+    return integration->resolves_muted &&
+           (integration->logged->has_alert || integration->logged->is_unresolved);
+}
+
 /* Describes whether the resolution was sent, and returns the outcome of that step. */
 static enum outcome describe_resolution(const struct integration_state *integration,
                                         struct buf *text)
@@ -632,6 +641,9 @@ static enum outcome describe_resolution(const struct integration_state *integrat
         buf_printf(text, "the resolution was not delivered: %.*s",
                    STR_ARG(integration->resolved_failed.event.text));
         return STOPS;
+    } else if (awaits_resolution(integration)) {
+        buf_c(text, "the resolution is pending, and waits while the notified alerts that still "
+                    "fire in its group are all muted (mute_action)");
     } else {
         buf_c(text, integration->omits_resolved
                         ? "the resolution is not sent (send_resolved: false)"
@@ -799,6 +811,17 @@ static void describe_resolved_alert(const struct subject *subject, struct buf *t
         buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
 }
 
+static void describe_muted_resolutions(const struct subject *subject, struct buf *text)
+{
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (awaits_resolution(integration) &&
+            (subject->muted_by.n || integration->is_muted_by_interval))
+            buf_printf(text,
+                       "%.*s gets the resolution even while the alert is muted (mute_action). ",
+                       STR_ARG(integration->name));
+}
+
 /* Writes the summary, most important fact first. Every sentence ends with a space. */
 static void write_summary(struct why *why, const struct subject *subject, struct buf *text)
 {
@@ -809,6 +832,7 @@ static void write_summary(struct why *why, const struct subject *subject, struct
              integration = integration->next)
             if (was_notified(subject, integration))
                 buf_printf(text, "%.*s was notified earlier. ", STR_ARG(integration->name));
+        describe_muted_resolutions(subject, text);
         return;
     }
 
@@ -836,6 +860,8 @@ static void write_summary(struct why *why, const struct subject *subject, struct
     for (size_t i = 0; i < subject->paths_count; i++)
         if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
             describe_route_delay(why, subject, &subject->paths[i], text);
+    if (subject->firing)
+        describe_muted_resolutions(subject, text);
     describe_next_escalation(why, subject, text);
 }
 

@@ -1,7 +1,7 @@
 /* The subcommand `config diff`. It routes the server's current alerts with the running
  * configuration and with a file, and lists the alerts that would be routed differently. If the
- * receivers are the same but grouping, timing, escalation steps or fallbacks differ, the output
- * shows those settings. */
+ * receivers are the same but grouping, timing, escalation steps, fallbacks or mute_action differ,
+ * the output shows those settings. */
 #include "cmd/tocsinctl/alerts_int.h"
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
@@ -85,12 +85,29 @@ static void write_delayed(struct buf *out, const char *kind, const struct delaye
     duration_write(out, delayed->after_ms);
 }
 
-static void write_fallbacks(struct buf *out, const struct config *config, struct str name)
+/* Lists the integrations that are sent the resolutions of muted alerts. */
+static void write_mute_action(struct buf *out, const struct config_receiver *receiver)
+{
+    const char *prefix = " send_resolved_when_muted ";
+    for (enum receiver_kind kind = 0; kind < RECEIVER_KINDS; kind++)
+        for (size_t i = 0; i < receiver->kinds[kind].n; i++) {
+            const struct receiver_common *common = config_receiver_integration(receiver, kind, i);
+            if (!config_receiver_resolves_muted(receiver, common))
+                continue;
+            buf_printf(out, "%s%s[%zu]", prefix, receiver_types[kind]->name, i);
+            prefix = ",";
+        }
+}
+
+/* Writes the settings of a receiver and of its chain of fallbacks. */
+static void write_receiver(struct buf *out, const struct config *config, struct str name)
 {
     const struct config_receiver *receiver = config_receiver_find(config, name);
+    write_mute_action(out, receiver);
     while (receiver->fallback) {
         write_delayed(out, "fallback", receiver->fallback);
         receiver = config_receiver_find(config, receiver->fallback->receiver);
+        write_mute_action(out, receiver);
     }
 }
 
@@ -110,11 +127,11 @@ static void write_settings(struct buf *out, const struct side *side, const struc
     buf_c(out, " repeat ");
     duration_write(out, route->repeat_interval_ms);
 
-    write_fallbacks(out, side->config, route->receiver);
+    write_receiver(out, side->config, route->receiver);
     const struct route_config *steps = side->steps[route->index];
     for (size_t i = 0; i < steps->escalation_count; i++) {
         write_delayed(out, "escalation", &steps->escalation[i]);
-        write_fallbacks(out, side->config, steps->escalation[i].receiver);
+        write_receiver(out, side->config, steps->escalation[i].receiver);
     }
     buf_byte(out, ')');
 }

@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
+#include "base/num.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -99,6 +100,10 @@ enum {
 enum { RECEIVER_NAME = 1, RECEIVER_INTEGRATION = 2, RECEIVER_INDEX = 3 };
 enum { DATA_KEY = 1, DATA_VALUE = 2 };
 enum { VALUE_STRING = 1, VALUE_INT = 2, VALUE_DOUBLE = 3 };
+
+/* The key of the receiver data that holds nflog_entry.unresolved, as hexadecimal hashes. */
+#define UNRESOLVED_KEY "tocsin.unresolved"
+enum { HASH_DIGITS = 16 };
 
 /* ---- Records: reading ---- */
 
@@ -256,23 +261,39 @@ static const uint64_t *read_list(struct arena *arena, struct str body, uint32_t 
     return list;
 }
 
-static const struct nflog_value *read_data(struct arena *arena, struct str body, size_t *count)
+/* Decodes the value of UNRESOLVED_KEY, and skips what is not a hash. */
+static void read_unresolved(struct arena *arena, struct str text, struct nflog_entry *entry)
+{
+    uint64_t *hashes = arena_alloc_array(arena, text.n / HASH_DIGITS, sizeof *hashes);
+    entry->unresolved = hashes;
+    entry->unresolved_count = 0;
+    for (size_t at = 0; at + HASH_DIGITS <= text.n; at += HASH_DIGITS)
+        if (num_parse_u64(str_of(text.p + at, HASH_DIGITS), 16, &hashes[entry->unresolved_count]))
+            entry->unresolved_count++;
+}
+
+static void read_data(struct arena *arena, struct str body, struct nflog_entry *entry)
 {
     struct pb_reader reader = { .rest = body };
     struct nflog_value *values =
                            arena_alloc_array(arena, pb_count(body, ENTRY_DATA), sizeof *values),
                        value;
-    *count = 0;
+    entry->data = values;
+    entry->data_count = 0;
     for (struct str message;
          pb_next_bytes(&reader, ENTRY_DATA, &message) && parse_data(message, &value);) {
+        if (str_eq(value.key, STR(UNRESOLVED_KEY))) {
+            read_unresolved(arena, value.s, entry);
+            continue;
+        }
+
         size_t at = 0; /* The field is a map, so the last duplicate key wins. */
-        while (at < *count && !str_eq(values[at].key, value.key))
+        while (at < entry->data_count && !str_eq(values[at].key, value.key))
             at++;
         values[at] = value;
-        if (at == *count)
-            (*count)++;
+        if (at == entry->data_count)
+            entry->data_count++;
     }
-    return values;
 }
 
 /* ---- Records: writing ---- */
@@ -307,6 +328,21 @@ static void write_data(struct buf *out, const struct nflog_value *item)
     pb_end(out, entry);
 }
 
+static void write_unresolved(struct buf *out, const struct nflog_entry *entry)
+{
+    if (entry->unresolved_count == 0 || entry->data_count >= NFLOG_DATA_MAX)
+        return;
+
+    struct buf text = { 0 };
+    for (size_t i = 0; i < entry->unresolved_count; i++)
+        buf_printf(&text, "%0*llx", HASH_DIGITS, (unsigned long long)entry->unresolved[i]);
+    const struct nflog_value value = { .key = STR(UNRESOLVED_KEY),
+                                       .kind = NFLOG_STR,
+                                       .s = buf_view(&text) };
+    write_data(out, &value);
+    buf_deinit(&text);
+}
+
 static void write_record(struct buf *out, const struct nflog_entry *entry)
 {
     size_t entry_mark = pb_begin(out, RECORD_ENTRY);
@@ -333,6 +369,7 @@ static void write_record(struct buf *out, const struct nflog_entry *entry)
     write_list(out, ENTRY_RESOLVED, entry->resolved, entry->resolved_count);
     for (size_t i = 0; i < entry->data_count; i++)
         write_data(out, &entry->data[i]);
+    write_unresolved(out, entry);
     pb_end(out, entry_mark);
 
     pb_write_time(out, RECORD_EXPIRES_AT, entry->expires_at);
@@ -380,6 +417,11 @@ struct nflog_stats *nflog_stats(struct nflog *log)
 size_t nflog_count(const struct nflog *log)
 {
     return log->by_key.count;
+}
+
+int64_t nflog_retention_ms(const struct nflog *log)
+{
+    return log->retention_ms;
 }
 
 void nflog_on_merge(struct nflog *log, void (*merged)(void *arg, struct str key), void *arg)
@@ -488,6 +530,18 @@ void nflog_entry_set_unordered(struct nflog_entry *entry)
     entry->resolved_count = 0;
 }
 
+static void add_firing_to_unresolved(struct arena *arena, struct nflog_entry *entry)
+{
+    uint64_t *hashes =
+        arena_alloc_array(arena, entry->unresolved_count + entry->firing_count, sizeof *hashes);
+    for (size_t i = 0; i < entry->unresolved_count; i++)
+        hashes[i] = entry->unresolved[i];
+    for (size_t i = 0; i < entry->firing_count; i++)
+        if (entry->firing[i] != nflog_no_alert)
+            hashes[entry->unresolved_count++] = entry->firing[i];
+    entry->unresolved = hashes;
+}
+
 bool nflog_query(struct nflog *log, struct arena *arena, struct str key, struct nflog_entry *entry)
 {
     struct stopwatch watch = stopwatch_start();
@@ -503,9 +557,11 @@ bool nflog_query(struct nflog *log, struct arena *arena, struct str key, struct 
         entry->received_at = stored->received_at;
         entry->firing = read_list(arena, parsed.body, ENTRY_FIRING, &entry->firing_count);
         entry->resolved = read_list(arena, parsed.body, ENTRY_RESOLVED, &entry->resolved_count);
-        entry->data = read_data(arena, parsed.body, &entry->data_count);
-        if (stored->origin == ORIGIN_UNORDERED)
+        read_data(arena, parsed.body, entry);
+        if (stored->origin == ORIGIN_UNORDERED) {
+            add_firing_to_unresolved(arena, entry);
             nflog_entry_set_unordered(entry);
+        }
     } else {
         counter_add(&log->stats.query_errors, 1);
     }

@@ -49,6 +49,11 @@ struct nflog_entry {
     const struct nflog_value *data;
     size_t data_count;
     wall_ms received_at; /* When this process wrote or merged it, or INT64_MAX if it was loaded. */
+
+    /* Alerts that were notified as firing and have left `firing` without a resolved notification.
+     * They are encoded as receiver data, but do not appear in `data`. */
+    const uint64_t *unresolved;
+    size_t unresolved_count;
 };
 
 /* Returns the time of an entry by the local clock, given that the clock of its writer may be behind
@@ -80,6 +85,9 @@ void nflog_free(struct nflog *log);
 struct nflog_stats *nflog_stats(struct nflog *log);
 size_t nflog_count(const struct nflog *log);
 
+/* Returns the retention with which the log was created. */
+int64_t nflog_retention_ms(const struct nflog *log);
+
 /* Sets a callback that receives the key of each entry that a peer's record added or replaced. The
  * pipeline uses it to check waiting deliveries again. NULL removes the callback. */
 void nflog_on_merge(struct nflog *log, void (*merged)(void *arg, struct str key), void *arg);
@@ -89,7 +97,8 @@ void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_r
 
 /* Decodes the entry for key into *entry. Returns false if there is none. An expired entry is
  * returned until it is garbage collected. If a record from the future has replaced a different
- * notification of this replica, *entry is as after nflog_entry_set_unordered(). */
+ * notification of this replica, *entry is as after nflog_entry_set_unordered(), and lists the
+ * firing alerts of the record as unresolved. */
 MUST_CHECK bool nflog_query(struct nflog *log, struct arena *arena, struct str key,
                             struct nflog_entry *entry);
 

@@ -3,6 +3,8 @@
  * qsort() would block the thread for 8 ms. */
 #include "dispatch/notify/notifier_int.h"
 
+#include <stdlib.h>
+
 static const size_t INSERTION_MAX = 32;
 
 static void sort_few(uint64_t *v, size_t n)
@@ -56,4 +58,15 @@ void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n)
 
     if (from != v)
         memcpy(v, from, n * sizeof *v);
+}
+
+static int compare_hashes(const void *a, const void *b)
+{
+    const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+    return x < y ? -1 : x > y;
+}
+
+bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash)
+{
+    return n && bsearch(&hash, sorted, n, sizeof hash, compare_hashes);
 }

@@ -435,7 +435,6 @@ static void create_deliveries(struct notify_flush *flush, mono_ms now)
 {
     struct notifier *notifier = flush->notifier;
     ASSERT(flush->stage == AT_WAIT && !flush->deliveries);
-    ASSERT(flush->unmuted_count > 0); /* Otherwise a stage would have ended the flush. */
 
     flush->deliveries_count = flush->deliveries_open = flush->receiver->n;
     flush->deliveries = mem_alloc_array(flush->deliveries_count, sizeof *flush->deliveries);
@@ -473,6 +472,17 @@ static void create_deliveries(struct notify_flush *flush, mono_ms now)
     }
 }
 
+/* Skips the remaining per-flush stages after one has found nothing to notify. The time stage does
+ * not mark the alerts that it mutes. */
+static void mute_all(struct notify_flush *flush)
+{
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        flush->alerts[i].muted = true;
+    flush->unmuted_count = 0;
+    flush->hashes.taken = flush->taken;
+    flush->stage = AT_WAIT;
+}
+
 /* Runs the per-flush stages until one waits or ends the flush. Creates the deliveries once all have
  * passed. */
 static void flush_step(struct stage_call *call, struct notify_flush *flush)
@@ -492,6 +502,10 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
 
     while (flush->stage < AT_WAIT) {
         enum stage_result result = notify_stages[flush->stage].flush(call, flush);
+        if (result == STAGE_END && notify_mute_action_applies(flush)) {
+            mute_all(flush);
+            break;
+        }
         if (result == STAGE_MORE)
             notify_work_push(&call->notifier->flushes, &flush->work);
         else if (result == STAGE_END)
@@ -502,7 +516,8 @@ static void flush_step(struct stage_call *call, struct notify_flush *flush)
         flush->cursor = 0;
     }
 
-    notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);
+    if (flush->unmuted_count > 0)
+        notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);
 
     /* From here on, each delivery checks the deadline itself. */
     timer_disarm(&call->notifier->flush_timers, &flush->timer);
@@ -600,7 +615,7 @@ void notifier_abandon(struct notifier *notifier, struct notify_flush *flush, str
 
 bool notify_flush_detach(struct notify_flush *flush)
 {
-    if (!flush->deliveries)
+    if (!flush->deliveries || flush->is_additional)
         return false;
     flush->owner = NULL;
     flush->inhibitor = NULL;
@@ -644,6 +659,11 @@ bool notify_flush_ok(const struct notify_flush *flush)
 {
     ASSERT(flush->finished);
     return flush->ok;
+}
+
+bool notify_flush_is_additional(const struct notify_flush *flush)
+{
+    return flush->is_additional;
 }
 
 const struct str *notify_flush_muted_by(const struct notify_flush *flush, size_t *count, bool *ran)

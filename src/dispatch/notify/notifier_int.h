@@ -116,6 +116,14 @@ struct integration_load {
     struct delivery_queue first_attempts, retries;
 };
 
+/* How mute_action changes a delivery. A zeroed struct changes nothing. */
+struct mute_decision {
+    /* The notification would resolve the group too early. At most the log entry is updated. */
+    bool is_held;
+    const uint64_t *resolved; /* The muted alerts to send as resolved, in ascending order. */
+    size_t resolved_count;
+};
+
 /* The delivery of one flush to one integration. */
 struct delivery {
     struct work work;
@@ -148,6 +156,7 @@ struct delivery {
     struct buf last_error;         /* Last error before the deadline; empty if none. */
     enum notify_reason notify_reason;
     const struct hash_lists *hashes;
+    struct mute_decision mute;
 
     /* Timestamp of the log entry that last caused the alert states to be read again. */
     struct wire_time refreshed_for;
@@ -198,6 +207,7 @@ struct notify_flush {
     struct str *muted_by;
     size_t muted_by_count, muted_by_capacity;
     bool time_stage_ran;
+    bool is_additional;       /* See notify_flush_is_additional(). */
     struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
     struct wire_time taken;   /* When the alert states were read. */
     struct delivery *deliveries;
@@ -283,6 +293,9 @@ extern const struct stage notify_stages[STAGES];
 const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
                                            size_t n);
 
+/* Returns the state in which the delivery last read alert i of its flush. */
+enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
+
 /* Returns true if the log entry already covers everything that the attempt in flight sends. */
 bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
 
@@ -294,6 +307,9 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
 /* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
  * scratch. */
 void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n);
+
+/* Returns true if hash is one of n hashes in ascending order. */
+bool notify_has_hash(const uint64_t *sorted, size_t n, uint64_t hash);
 
 /* Returns the timestamp of the log entry for key, or WIRE_TIME_ZERO if there is none. */
 static inline struct wire_time notify_entry_time(const struct notifier *notifier, struct str key)
@@ -325,6 +341,29 @@ void notify_set_error(struct stage_call *call, struct delivery *delivery, enum s
 
 /* Returns the length of a backoff that follows `earlier` others, with jitter. */
 int64_t notify_backoff_ms(struct notifier *notifier, uint32_t earlier);
+
+/* ---- Resolutions of muted alerts (mute_action.c) ---- */
+
+/* Returns true if the flush needs deliveries even if all of its alerts are muted. */
+bool notify_mute_action_applies(const struct notify_flush *flush);
+
+/* Revises *reason, which is the reason to notify without mute_action, and marks the alerts whose
+ * resolution has to wait. The lists of entry must be sorted. The result is valid as long as the
+ * scratch arena. */
+struct mute_decision notify_mute_action_decide(struct stage_call *call,
+                                               const struct delivery *delivery,
+                                               const struct nflog_entry *entry,
+                                               enum notify_reason *reason);
+
+/* Copies a decision to the delivery, and discards a notification that was built for another. */
+void notify_mute_action_adopt(struct delivery *delivery, struct mute_decision decision);
+
+/* Sets the resolved and unresolved alerts of the entry that is about to replace `previous`, whose
+ * lists must be sorted. See nflog_entry_set_unordered() for is_unordered. The new lists are in the
+ * scratch arena. */
+void notify_mute_action_record(struct stage_call *call, const struct delivery *delivery,
+                               const struct nflog_entry *previous, bool is_unordered,
+                               struct nflog_entry *entry);
 
 /* ---- Taking turns (turn.c) ---- */
 

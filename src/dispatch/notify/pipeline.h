@@ -45,6 +45,7 @@ struct notify_integration {
     const char *name;   /* Integration name, for example "webhook". */
     uint32_t idx;       /* Index among the receiver's integrations of this kind. */
     bool send_resolved;
+    bool resolves_muted; /* send_resolved_when_muted applies. This implies send_resolved. */
     uint64_t alerts_max; /* Maximum number of alerts per message; 0 means no limit. */
 };
 struct delayed_receiver;
@@ -234,6 +235,9 @@ struct notify_alert {
     bool muted;       /* A stage has inhibited or silenced the alert, or has not selected it. */
     bool ended_later; /* A delivery has read the alert again and found it resolved. */
 
+    /* An integration gets the resolution from a later flush, so the group must keep the alert. */
+    bool resolution_held;
+
     /* For an escalation step, a notification from before this time belongs to an earlier run of the
      * steps. Otherwise it is 0. */
     wall_ms restarted_at;
@@ -244,8 +248,9 @@ enum notify_progress {
     NOTIFY_PROGRESS_FILTERED, /* Muting has been applied, and some alerts remain. */
     NOTIFY_PROGRESS_WITHHELD, /* An uncertain alert would have been notified if it were firing. */
     NOTIFY_PROGRESS_NEEDED, /* A delivery has something to send. This may be reported repeatedly. */
-    NOTIFY_PROGRESS_REJECTED, /* An attempt has failed with a permanent error. */
-    NOTIFY_PROGRESS_SENT,     /* An attempt has succeeded. */
+    NOTIFY_PROGRESS_REJECTED,   /* An attempt has failed with a permanent error. */
+    NOTIFY_PROGRESS_SENT,       /* An attempt has succeeded. */
+    NOTIFY_PROGRESS_ADDITIONAL, /* notify_flush_is_additional() has become true. */
 };
 
 /* Returns true if the alert is a reason to notify now. It is called before every attempt. */
@@ -284,7 +289,7 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
 
-/* Gives up a flush on reload or shutdown; the caller must not use the flush again. Attempts in
+/* Gives up a flush, such as on a reload; the caller must not use the flush again. Attempts in
  * flight continue. Their success is still recorded, and a new attempt for the same key waits a few
  * seconds for them. */
 void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
@@ -292,7 +297,7 @@ void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
 
 /* Separates a flush from its owner and its inhibitor, which are about to be freed. The flush
  * continues without callbacks until notify_flush_attach() or notifier_abandon(). Returns false and
- * changes nothing if it has not begun its deliveries. */
+ * changes nothing if it has not begun its deliveries, or is additional. */
 bool notify_flush_detach(struct notify_flush *flush);
 
 /* Gives a detached flush a new owner. */
@@ -346,6 +351,10 @@ mono_ms notifier_next_dedup_time(const struct notifier *notifier);
 struct notify_flush *notifier_done(struct notifier *notifier);
 void *notify_flush_owner(const struct notify_flush *flush);
 bool notify_flush_ok(const struct notify_flush *flush);
+
+/* Returns true if the flush has no firing alert to send, and resolves the group only because of
+ * mute_action. Alertmanager may have deleted the group already. */
+bool notify_flush_is_additional(const struct notify_flush *flush);
 
 /* Returns the names of the time intervals that muted the group. *ran is false if the time stage did
  * not run. */

@@ -5,6 +5,13 @@
 #include "base/url/ip.h"
 #include "base/url/url.h"
 
+const char *const receiver_mute_action_names[] = {
+    [MUTE_ACTION_UNSET] = "",
+    [MUTE_ACTION_IGNORE] = "ignore",
+    [MUTE_ACTION_SEND_RESOLVED] = "send_resolved_when_muted",
+    NULL,
+};
+
 /* ---- host:port ---- */
 
 static bool smarthost_read(struct binding *b, struct str text, void *out, struct err *err)

@@ -18,12 +18,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* What an integration is sent about muted alerts. */
+enum mute_action { MUTE_ACTION_UNSET, MUTE_ACTION_IGNORE, MUTE_ACTION_SEND_RESOLVED };
+extern const char *const receiver_mute_action_names[];
+
+/* The schema entry for a field of type enum mute_action. */
+#define RECEIVER_MUTE_ACTION(struct_, field_, doc_)                                                \
+    BIND_ENUM(struct_, field_, "mute_action", doc_, receiver_mute_action_names,                    \
+              "unknown mute_action ")
+
 /* The first member of every integration's configuration struct. */
 struct receiver_common {
     bool send_resolved;
     bool is_null;                           /* The list element was null, which is rejected. */
     uint32_t line;                          /* Line in the configuration file. */
     struct http_client_config *http_config; /* Own or inherited settings; NULL for email. */
+    enum mute_action mute_action;           /* If unset, that of the receiver applies. */
 };
 
 struct smtp_smarthost {
@@ -67,7 +77,9 @@ MUST_CHECK bool receiver_defaults_check(const struct receiver_defaults *d, struc
 /* Schema entries that nearly every integration starts with. */
 #define RECEIVER_SEND_RESOLVED(struct_, default_)                                                  \
     BIND_BOOL(struct_, common.send_resolved, "send_resolved",                                      \
-              "Whether resolved alerts are notified.", .fallback = (default_), .always = true)
+              "Whether resolved alerts are notified.", .fallback = (default_), .always = true),    \
+        RECEIVER_MUTE_ACTION(struct_, common.mute_action,                                          \
+                             "Overrides `mute_action` of the receiver.")
 #define RECEIVER_HTTP_CONFIG(struct_)                                                              \
     BIND_POINTER(struct_, common.http_config, "http_config",                                       \
                  "HTTP client settings. They replace the global settings entirely.",               \

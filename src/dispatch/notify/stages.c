@@ -17,8 +17,6 @@
 #include "model/matcher_effort.h"
 #include "silence/ack.h"
 
-#include <stdlib.h>
-
 /* Number of alerts added to a notification per step, which takes about 0.5 ms. Deduplication runs
  * again between steps. */
 static const size_t BUILD_SLICE = 8192;
@@ -49,12 +47,6 @@ static enum stage_result stage_settle(struct stage_call *call, struct notify_flu
     (void)flush;
     bool ready = call->notifier->settled && !call->notifier->held;
     return ready ? STAGE_PASS : STAGE_WAIT;
-}
-
-static int compare_hashes(const void *a, const void *b)
-{
-    const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return x < y ? -1 : x > y;
 }
 
 /* Sets flush->notified from the log entries of all integrations. */
@@ -88,14 +80,9 @@ static void read_notified(struct stage_call *call, struct notify_flush *flush)
     spend_budget(call, count / CHEAP_ITEMS_PER_ALERT);
 }
 
-static bool contains(const uint64_t *sorted, size_t n, uint64_t hash)
-{
-    return n && bsearch(&hash, sorted, n, sizeof hash, compare_hashes);
-}
-
 static bool was_notified(const struct notify_flush *flush, uint64_t hash)
 {
-    return contains(flush->notified, flush->notified_count, hash);
+    return notify_has_hash(flush->notified, flush->notified_count, hash);
 }
 
 static bool is_selected(const struct notify_flush *flush, const struct alert_slot *slot)
@@ -358,6 +345,11 @@ static bool read_entry(struct stage_call *call, const struct delivery *delivery,
         nflog_query(call->notifier->log, &call->notifier->scratch, delivery->key, entry);
     entry->firing = sorted_copy(&call->notifier->scratch, entry->firing, entry->firing_count);
     entry->resolved = sorted_copy(&call->notifier->scratch, entry->resolved, entry->resolved_count);
+    if (delivery->integration->resolves_muted)
+        entry->unresolved =
+            sorted_copy(&call->notifier->scratch, entry->unresolved, entry->unresolved_count);
+    else
+        entry->unresolved_count = 0;
     return has_entry;
 }
 
@@ -366,13 +358,21 @@ static bool is_omitted(const struct delivery *delivery, size_t i)
     return delivery->states && delivery->states[i] == STATE_OMITTED;
 }
 
-/* Returns the state in which the delivery last read alert i of its flush. */
-static enum alert_state state_seen(const struct delivery *delivery, size_t i)
+enum alert_state notify_state_seen(const struct delivery *delivery, size_t i)
 {
     if (is_omitted(delivery, i))
         return ALERT_UNCERTAIN;
     return delivery->states ? (enum alert_state)delivery->states[i]
                             : delivery->flush->alerts[i].state;
+}
+
+/* Returns true if alert i is muted, and mute_action does not add its resolution to the delivery. */
+static bool stays_muted(const struct delivery *delivery, size_t i)
+{
+    const struct notify_alert *alert = &delivery->flush->alerts[i];
+    return alert->muted && !(notify_state_seen(delivery, i) == ALERT_RESOLVED &&
+                             notify_has_hash(delivery->mute.resolved, delivery->mute.resolved_count,
+                                             alert->slot->value->nflog_hash));
 }
 
 /* Applies silences that were created after the flush began. A peer wait or retries can take
@@ -439,7 +439,7 @@ static void apply_logged_resolutions(struct stage_call *call, struct delivery *d
         const enum alert_state state = alert_slot_state(slot, call->wall);
         if (state == ALERT_RESOLVED || !slot->listed ||
             wire_time_to_ms(slot->updated_at) >= logged_at(call, entry) ||
-            !contains(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
+            !notify_has_hash(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
             continue;
 
         /* An entry has the time at which its delivery ended. One that was in progress when the alert
@@ -462,7 +462,7 @@ static uint8_t current_state(const struct stage_call *call, const struct deliver
                              size_t i, const struct nflog_entry *entry, bool reread)
 {
     const struct alert_slot *slot = delivery->flush->alerts[i].slot;
-    enum alert_state state = state_seen(delivery, i);
+    enum alert_state state = notify_state_seen(delivery, i);
     if (reread)
         state = alert_slot_state(slot, call->wall);
     else if (state != ALERT_FIRING && !delivery->attempt.number &&
@@ -473,7 +473,7 @@ static uint8_t current_state(const struct stage_call *call, const struct deliver
     const bool is_unselected =
         state == ALERT_FIRING && !delivery->flush->abandoned && !is_selected(delivery->flush, slot);
     if ((state == ALERT_UNCERTAIN || is_unselected) &&
-        !contains(entry->firing, entry->firing_count, slot->value->nflog_hash))
+        !notify_has_hash(entry->firing, entry->firing_count, slot->value->nflog_hash))
         return STATE_OMITTED;
     return (uint8_t)state;
 }
@@ -515,7 +515,7 @@ static void refresh_alerts(struct stage_call *call, struct delivery *delivery,
         /* The alert fires again before its resolution was sent. Alertmanager would send both, so
          * reopened_at makes sure that the new incident is notified. That does not apply to
          * escalation steps and fallbacks, which are the flushes with `select`. */
-        if (state_seen(delivery, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING &&
+        if (notify_state_seen(delivery, i) == ALERT_RESOLVED && states[i] == ALERT_FIRING &&
             slot->listed && !flush->select) {
             slot->reports->incident.reopened_at =
                 min_i64(slot->incident.seen_at, wire_time_to_ms(call->wall));
@@ -545,7 +545,7 @@ static const uint64_t *still_notified(struct stage_call *call, const struct deli
     size_t reopened_count = 0, capacity = 0;
     for (size_t i = 0; entry->firing_count && i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
-        if (alert->muted || state_seen(delivery, i) != ALERT_FIRING ||
+        if (alert->muted || notify_state_seen(delivery, i) != ALERT_FIRING ||
             !was_reopened_since(alert, notified_at) ||
             (!flush->abandoned && !is_selected(flush, alert->slot)))
             continue;
@@ -561,7 +561,7 @@ static const uint64_t *still_notified(struct stage_call *call, const struct deli
     uint64_t *kept = arena_alloc_array(&call->notifier->scratch, entry->firing_count, sizeof *kept);
     *count = 0;
     for (size_t i = 0; i < entry->firing_count; i++)
-        if (!contains(reopened, reopened_count, entry->firing[i]))
+        if (!notify_has_hash(reopened, reopened_count, entry->firing[i]))
             kept[(*count)++] = entry->firing[i];
     return kept;
 }
@@ -577,7 +577,7 @@ static bool withholds_alert(const struct stage_call *call, const struct delivery
         0;
     for (size_t i = 0;
          delivery->hashes->firing_count < flush->unmuted_count && i < flush->alerts_count; i++)
-        if (!flush->alerts[i].muted && state_seen(delivery, i) == ALERT_UNCERTAIN &&
+        if (!flush->alerts[i].muted && notify_state_seen(delivery, i) == ALERT_UNCERTAIN &&
             (repeat_is_due || is_omitted(delivery, i) ||
              was_reopened_since(&flush->alerts[i], logged_at(call, entry))))
             return true;
@@ -592,6 +592,9 @@ static enum notify_reason compare_with_entry(struct stage_call *call,
 {
     const struct notify_flush *flush = delivery->flush;
     const struct hash_lists *hashes = delivery->hashes;
+    if (hashes->log_firing_count == 0 && hashes->resolved_count == 0)
+        return NOTIFY_REASON_NONE;
+
     struct notify_dedup_input input = {
         .firing = hashes->firing,
         .firing_count = hashes->firing_count,
@@ -614,6 +617,18 @@ static enum notify_reason compare_with_entry(struct stage_call *call,
     return notify_decide(&input);
 }
 
+/* Revises the result of compare_with_entry() for an integration that has a mute_action. */
+static struct mute_decision apply_mute_action(struct stage_call *call,
+                                              const struct delivery *delivery,
+                                              const struct nflog_entry *entry,
+                                              enum notify_reason *reason)
+{
+    if (!delivery->integration->resolves_muted)
+        return (struct mute_decision){ 0 };
+    spend_budget(call, delivery->flush->alerts_count);
+    return notify_mute_action_decide(call, delivery, entry, reason);
+}
+
 bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
 {
     /* Other deliveries use decide(), which also refreshes the alerts. */
@@ -621,8 +636,12 @@ bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
 
     struct nflog_entry entry;
     delivery->needs_dedup = false;
-    return read_entry(call, delivery, &entry) &&
-           compare_with_entry(call, delivery, /*has_entry=*/true, &entry) == NOTIFY_REASON_NONE;
+    if (!read_entry(call, delivery, &entry))
+        return false;
+
+    enum notify_reason reason = compare_with_entry(call, delivery, /*has_entry=*/true, &entry);
+    apply_mute_action(call, delivery, &entry, &reason);
+    return reason == NOTIFY_REASON_NONE;
 }
 
 /* Passes the notification log record in notifier.text, if there is one, to the journal and the
@@ -643,7 +662,7 @@ static bool all_acknowledged(struct stage_call *call, const struct delivery *del
     const struct ack_index *acks = silencer_acks(call->notifier->silencer, call->wall);
     for (size_t i = 0; i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
-        if (!alert->muted && state_seen(delivery, i) == ALERT_FIRING &&
+        if (!alert->muted && notify_state_seen(delivery, i) == ALERT_FIRING &&
             is_selected(flush, alert->slot) &&
             !ack_index_find(acks, alert->slot->fp, alert->slot->incident.began_at, call->wall))
             return false;
@@ -727,14 +746,14 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     if (withholds_alert(call, delivery, entry))
         notify_report_progress(flush, NOTIFY_PROGRESS_WITHHELD);
 
-    const bool has_alerts = delivery->hashes->log_firing_count || delivery->hashes->resolved_count;
-    enum notify_reason reason =
-        has_alerts ? compare_with_entry(call, delivery, has_entry, entry) : NOTIFY_REASON_NONE;
+    enum notify_reason reason = compare_with_entry(call, delivery, has_entry, entry);
+    notify_mute_action_adopt(delivery, apply_mute_action(call, delivery, entry, &reason));
 
     /* Keep the entry from expiring if no repeat will replace it in time. Either the retention is
-     * too short, or all alerts are uncertain. Those are not repeated, but their resolution needs
-     * the entry. */
-    if (reason == NOTIFY_REASON_NONE && delivery->hashes->log_firing_count > 0 &&
+     * too short, or all alerts are uncertain or muted. Those are not repeated, but their resolution
+     * needs the entry. */
+    const bool is_open = delivery->hashes->log_firing_count > 0 || delivery->mute.is_held;
+    if (reason == NOTIFY_REASON_NONE && is_open &&
         (delivery->hashes->firing_count == 0 || expires_before_repeat(flush, entry)))
         extend_entry(call, delivery, entry);
     if (reason == NOTIFY_REASON_NONE ||
@@ -805,6 +824,8 @@ static void begin_build(struct delivery *delivery, const struct nflog_entry *ent
     struct notification *notification = notification_new();
     size_t count = delivery->integration->send_resolved ? flush->unmuted_count
                                                         : delivery->hashes->log_firing_count;
+    if (delivery->mute.resolved_count > 0)
+        count = flush->alerts_count;
     ASSERT(count > 0);
 
     notification->alerts =
@@ -842,8 +863,9 @@ static bool build_notification(struct stage_call *call, struct delivery *deliver
     spend_budget(call, (end - delivery->build_cursor) / CHEAP_ITEMS_PER_ALERT);
     for (; delivery->build_cursor < end; delivery->build_cursor++) {
         const struct notify_alert *alert = &flush->alerts[delivery->build_cursor];
-        bool resolved = state_seen(delivery, delivery->build_cursor) == ALERT_RESOLVED;
-        if (alert->muted || is_omitted(delivery, delivery->build_cursor) ||
+        bool resolved = notify_state_seen(delivery, delivery->build_cursor) == ALERT_RESOLVED;
+        if (stays_muted(delivery, delivery->build_cursor) ||
+            is_omitted(delivery, delivery->build_cursor) ||
             (resolved && !delivery->integration->send_resolved))
             continue;
         alerts[notification->alerts_count++] =
@@ -874,7 +896,7 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
 
     bool nothing_to_send =
         !delivery->integration->send_resolved && delivery->hashes->log_firing_count == 0;
-    if (nothing_to_send)
+    if (nothing_to_send || delivery->mute.is_held)
         return STAGE_PASS;
 
     /* A first notification does not inherit receiver data, such as the ID of a Slack message. */
@@ -945,7 +967,7 @@ static bool was_reopened_in_flight(const struct delivery *delivery)
     const struct notify_flush *flush = delivery->flush;
     for (size_t i = 0; delivery->hashes->uncertain_count && i < flush->alerts_count; i++)
         if (!flush->alerts[i].muted && !is_omitted(delivery, i) &&
-            state_seen(delivery, i) == ALERT_UNCERTAIN &&
+            notify_state_seen(delivery, i) == ALERT_UNCERTAIN &&
             flush->alerts[i].slot->incident.reopened_at >= wire_time_to_ms(delivery->hashes->taken))
             return true;
     return false;
@@ -979,10 +1001,16 @@ static enum stage_result stage_record(struct stage_call *call, struct delivery *
         .data_count = delivery->data_count,
     };
 
-    if (crossed_with_peer(call, delivery) || was_reopened_in_flight(delivery))
+    const bool is_unordered = crossed_with_peer(call, delivery) || was_reopened_in_flight(delivery);
+    if (is_unordered)
         nflog_entry_set_unordered(&entry);
+    if (delivery->integration->resolves_muted) {
+        struct nflog_entry previous;
+        read_entry(call, delivery, &previous);
+        notify_mute_action_record(call, delivery, &previous, is_unordered, &entry);
+    }
 
-    if (entry.firing_count > 0)
+    if (entry.firing_count > 0 || entry.unresolved_count > 0)
         entry.expires_at = wire_time_add_ms(sent_at, entry_min_life_ms(flush));
 
     buf_reset(&call->notifier->text);

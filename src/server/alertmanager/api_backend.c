@@ -254,6 +254,8 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
         logged->at = wire_time_to_ms(entry.timestamp);
         for (size_t k = 0; k < entry.firing_count; k++)
             logged->has_alert |= entry.firing[k] == route->alert;
+        for (size_t k = 0; k < entry.unresolved_count; k++)
+            logged->is_unresolved |= entry.unresolved[k] == route->alert;
     }
     arena_deinit(&arena);
 }

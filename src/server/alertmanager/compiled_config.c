@@ -68,6 +68,7 @@ static void build_receiver(struct compiled_config *compiled, const struct config
                 .name = receiver_types[kind]->name,
                 .idx = u32_from_size(i),
                 .send_resolved = common->send_resolved,
+                .resolves_muted = config_receiver_resolves_muted(from, common),
                 .alerts_max =
                     receiver_types[kind]->alerts_max ? receiver_types[kind]->alerts_max(config) : 0
             };
@@ -223,8 +224,29 @@ bool compiled_config_check_without_secret(const struct config *config, struct er
         STR_ARG(path), config->heartbeats[0].line);
 }
 
+/* Returns true if send_resolved_when_muted is set on an integration or a receiver that sends no
+ * resolutions. */
+static bool has_unused_mute_action(const struct config_receiver *receiver)
+{
+    bool sends_resolved = false;
+    for (enum receiver_kind kind = 0; kind < RECEIVER_KINDS; kind++)
+        for (size_t i = 0; i < receiver->kinds[kind].n; i++) {
+            const struct receiver_common *common = config_receiver_integration(receiver, kind, i);
+            if (common->mute_action == MUTE_ACTION_SEND_RESOLVED && !common->send_resolved)
+                return true;
+            sends_resolved |= common->send_resolved;
+        }
+    return receiver->mute_action == MUTE_ACTION_SEND_RESOLVED && !sends_resolved;
+}
+
 void compiled_config_log_warnings(const struct compiled_config *compiled)
 {
+    for (size_t i = 0; i < compiled->config->receivers_count; i++)
+        if (has_unused_mute_action(&compiled->config->receivers[i]))
+            log_warn("mute_action has no effect without send_resolved",
+                     LOG_STR("component", STR("configuration")),
+                     LOG_STR("receiver", compiled->config->receivers[i].name));
+
     for (size_t i = 0; i < compiled->config->receivers_count; i++)
         if (!compiled->config->receivers[i].used)
             log_info("Receiver is unused because no route names it",

@@ -92,7 +92,9 @@ static void look_up(struct api_alert_route *way)
     for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++)
         for (size_t i = 0; i < w.logged_count; i++)
             if (str_ends(l->key, w.logged[i].key))
-                *l = (struct api_nflog_entry){ l->key, w.logged[i].at, w.logged[i].has_alert };
+                *l = (struct api_nflog_entry){ .key = l->key,
+                                               .at = w.logged[i].at,
+                                               .has_alert = w.logged[i].has_alert };
 }
 
 static bool respond(struct api_op *q)
@@ -303,8 +305,9 @@ static void name(void)
 static void logged(void)
 {
     w.logged[w.logged_count++] =
-        (struct api_nflog_entry){ scenario_word(1), EPOCH_MS + scenario_ms(scenario_word(2)),
-                                  !scenario_has("without") };
+        (struct api_nflog_entry){ .key = scenario_word(1),
+                                  .at = EPOCH_MS + scenario_ms(scenario_word(2)),
+                                  .has_alert = !scenario_has("without") };
 }
 
 /* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=] [--problem=]

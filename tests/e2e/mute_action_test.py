@@ -1,0 +1,81 @@
+"""`mute_action` in running servers. The expected notifications follow from
+docs/guides/resolve-muted-alerts.md."""
+
+import pytest
+
+from cluster_lib import *
+
+pytestmark = pytest.mark.release
+
+CONFIG = """
+global: {resolve_timeout: 1h}
+route: {receiver: pager, group_by: [alertname], group_wait: 1s, group_interval: 1s}
+receivers:
+- {name: pager, webhook_configs: [{url: "%s"}], %s}
+"""
+ACTION = "mute_action: send_resolved_when_muted"
+
+
+def ctl(node, *arguments):
+    return run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{node.port}", *arguments])
+
+
+def wait_explained(node, matcher, text):
+    wait_for(text, lambda: text in ctl(node, "alert", "why", matcher)[1], 30, 0.2)
+
+
+def test_cluster_resolves_silenced_alert_once_after_sender_dies():
+    sink = Sink()
+    cluster = Cluster(*["tocsin"] * 3, sink=sink, config=CONFIG % (sink.url, ACTION))
+    sender, *others = sorted(cluster.nodes, key=lambda n: n.status()["name"])
+    cluster.fire(["Before", "After"])
+    cluster.expect_once(["Before", "After"], quiet=0)
+    for name in "Before", "After", "Unnotified":
+        post_silence(sender.port, silence({"alertname": name}))
+    for node in others:
+        wait_for("the silences replicate", lambda n=node: len(n.silences()) == 3, 30)
+        wait_explained(node, "After", "gets the resolution even while the alert is muted")
+
+    cluster.fire(["Unnotified"])
+    cluster.fire(["Before"], ends=time.time())
+    cluster.expect_once(["Before"], "resolved", quiet=2)
+    sender.kill()
+    cluster.fire(["After", "Unnotified"], ends=time.time())
+    cluster.expect_once(["After"], "resolved", quiet=4)
+    assert cluster.received() == cluster.received("resolved") == {"Before": 1, "After": 1}
+
+
+def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
+    sink = Sink()
+    extensions, proposed = tmp_path / "extensions.yml", tmp_path / "proposed.yml"
+    extensions.write_text("receivers: [{name: pager, %s}]" % ACTION)
+    server = Server(CONFIG % (sink.url, ""), extra=[f"--config.extensions-file={extensions}"])
+    started = time.time()
+    post_alerts(server.port, *[alert("Disk", {"host": host}, starts=started) for host in "ab"])
+    for host in "ab":
+        wait_explained(server, f"host={host}", "pager/webhook[0] was notified")
+    pages = len(sink.bodies())
+
+    proposed.write_text(CONFIG % (sink.url, "mute_action: ignore"))
+    code, out, _ = ctl(server, "config", "diff", str(proposed))
+    assert code == 1 and out.count("send_resolved_when_muted webhook[0]") == 2
+    proposed.write_text(CONFIG % (sink.url, ACTION))
+    assert ctl(server, "config", "diff", str(proposed))[0] == 0
+
+    post_silence(server.port, silence({"host": "a"}))
+    post_alerts(server.port, alert("Disk", {"host": "b"}, starts=started, ends=time.time()))
+    time.sleep(2)  # By default, the next flush would resolve the group.
+    wait_explained(server, "host=b", "the resolution is pending")
+    server.stop()
+    server.restart()
+    server.wait_ready()
+
+    post_alerts(server.port, alert("Disk", {"host": "a"}, starts=started, ends=time.time()))
+    [body] = wait_for("the resolution", lambda: sink.bodies()[pages:], 30)
+    assert [a["status"] for a in body["alerts"]] == ["resolved", "resolved"]
+
+
+def test_setting_without_send_resolved_logs_a_warning():
+    config = CONFIG % ("http://127.0.0.1:1/", ACTION)
+    server = Server(config.replace("{url", "{send_resolved: false, url"))
+    wait_for("the warning", lambda: "mute_action has no effect" in server.output())
