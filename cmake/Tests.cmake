@@ -146,6 +146,7 @@ endfunction()
 
 #                   name            quick sanitized optimized long
 register_simulation(replica_sim     10    50        1000      20000 --jobs 1)
+register_simulation(replica_sim.mute_action 3 10 200      5000  --mute-action --jobs 1)
 register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
 register_simulation(dispatch_peers  10    30        100       10000)
 register_simulation(dispatch_sim    100   300       10000     50000)

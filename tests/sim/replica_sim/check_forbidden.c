@@ -214,6 +214,28 @@ static bool is_only_disputed(const struct delivery *d, size_t alert, int64_t sin
            periods_cover(d->alerts[alert].unresolved, since_ms, sent_ms);
 }
 
+/* Returns true if mute_action may have held back a resolved notification since since_ms, because a
+ * firing alert of the message was muted. Alertmanager would have sent it, and would notify that
+ * alert again now. */
+static bool may_follow_held_resolution(const struct delivery *d, int64_t since_ms)
+{
+    const struct judge *j = d->judge;
+    const struct message *m = d->message;
+    bool was_muted = false, has_resolution = false;
+    FOR_EACH_REPLICA (j, node) {
+        FOR_EACH_ALERT (alert, UINT64_MAX) {
+            const struct alert_model *model = &j->replicas[node].alerts[alert];
+            if (j->history->alerts[alert].group != m->group)
+                continue;
+            if (m->firing & BIT(alert))
+                was_muted |= periods_touch(model->may_mute, since_ms, m->sent_ms);
+            else
+                has_resolution |= periods_touch(model->may_fire, 0, m->sent_ms);
+        }
+    }
+    return j->scenario->mute_action && was_muted && has_resolution;
+}
+
 /* Returns true if the message has a change, or an alert that may be a new incident. */
 static bool has_news(const struct delivery *d)
 {
@@ -225,6 +247,8 @@ static bool has_news(const struct delivery *d)
         return true;
 
     const int64_t since_ms = earlier(model_flushed_ms(j, previous), d->flushed_ms);
+    if (may_follow_held_resolution(d, since_ms))
+        return true;
 
     /* An end that only a peer has seen counts if the peer was cut off. Without send_resolved, it can
  * also have logged that end without a message. */

@@ -394,7 +394,9 @@ static void check_resolution(const struct subject *s, const struct message *page
 static void check_resolutions(const struct subject *s)
 {
     const struct judge *j = s->judge;
-    const struct periods closed = periods_without(j->arena, s->can_send, s->model->may_linger);
+    const struct periods may_wait =
+        periods_or(j->arena, s->model->may_linger, model_may_hold(j, s->node, s->alert, s->inbox));
+    const struct periods closed = periods_without(j->arena, s->can_send, may_wait);
     const struct message *page = NULL, *previous = NULL;
     FOR_EACH (m, s->route->messages[s->inbox]) {
         if (m->response != RESPONSE_ACCEPTED)

@@ -91,6 +91,7 @@ struct scenario {
     uint64_t failing_groups; /* One bit for each group. */
     bool stable_names;       /* Replicas keep their names, and thus their order, across restarts. */
     bool sticky_balancer;    /* The load balancer prefers the last replica. */
+    bool mute_action;        /* Every integration has send_resolved_when_muted. */
     int64_t pace;            /* Multiplies the durations of the run, its incidents and faults. */
 
     int64_t peer_timeout_ms, group_wait_ms, group_interval_ms, repeat_interval_ms;

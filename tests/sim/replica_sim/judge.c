@@ -80,6 +80,8 @@ bool judge_history(const struct history *h, const char *prefix, alert_set explai
     model_alerts(j);
     check_required(j);
     check_forbidden(j);
+    if (h->scenario.mute_action)
+        check_muted(j);
     FOR_EACH (silence, h->silences)
         check_confirmed_writes(j, silence);
 

@@ -9,6 +9,7 @@
  *      model_alerts.c      when alerts fire, are muted and are acknowledged
  *      check_required.c    notifications that are missing or late
  *      check_forbidden.c   notifications that are false, early or duplicates
+ *      check_muted.c       resolutions that mute_action requires or forbids
  *
  * The model follows Alertmanager's documented behaviour. It adds only what tocsin's manual promises
  * to users, such as that a report survives a restart and reaches connected replicas. */
@@ -114,11 +115,16 @@ struct period model_first_chance(const struct judge *j, size_t node, size_t grou
 /* Returns the earliest time of the flush whose state a message can describe. */
 int64_t model_flushed_ms(const struct judge *j, const struct message *m);
 
+/* Returns the periods in which mute_action may hold back the resolution of an alert, because another
+ * alert of its group may fire. */
+struct periods model_may_hold(const struct judge *j, size_t node, size_t alert, enum inbox inbox);
+
 /* Returns when a firing report expires on a replica that received it at received_ms. */
 int64_t model_expiry_ms(const struct judge *j, const struct report *r, int64_t received_ms);
 
 /* Run the checks. */
 void check_required(struct judge *j);
 void check_forbidden(struct judge *j);
+void check_muted(struct judge *j);
 
 #endif

@@ -4,6 +4,9 @@
  *      replica_sim [--seeds N] [--first-seed S] [--jobs J]     runs N seeds
  *      replica_sim --seed S [--alert NAME]...                  prints the trace of one seed
  *
+ * With --mute-action as the first argument, the receivers get the resolutions of muted alerts, and
+ * users write more silences.
+ *
  * A seed selects the size of the cluster, its settings and a set of fault kinds. Most seeds use few
  * kinds or none, because the judge tolerates more with each fault. A run has three phases:
  *
@@ -24,6 +27,7 @@
 
 /* The alerts that --alert names. */
 static alert_set selected_alerts;
+static bool has_mute_action;
 
 static void choose_short_timers(struct sim *s)
 {
@@ -81,6 +85,11 @@ static void choose_scenario(struct sim *s)
     c->network_delay_max_ms = c->network_delay_min_ms + PICK(s, 1, 20, 50);
     c->receiver_latency_ms = PICK(s, 20, 200, 2000);
     c->skew_max_ms = PICK(s, 3000, 60000, 600000);
+
+    /* Alertmanager rejects a configuration with mute_action. */
+    c->mute_action = has_mute_action;
+    if (c->mute_action)
+        c->plain = 0;
     s->history.scenario = *c;
 }
 
@@ -177,7 +186,14 @@ int main(int argc, char **argv)
         selected_alerts |= BIT(alert);
     }
 
+    has_mute_action = argc > 1 && str_eq(str_c(argv[1]), STR("--mute-action"));
+    if (has_mute_action) {
+        argc--;
+        argv++;
+    }
+
     crypto_init();
     log_configure(LOG_ERROR, LOG_LOGFMT);
-    return seeds_main(argc, argv, "replica_sim", 200, simulate);
+    return seeds_main(argc, argv, has_mute_action ? "replica_sim --mute-action" : "replica_sim",
+                      200, simulate);
 }

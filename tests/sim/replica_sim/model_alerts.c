@@ -500,3 +500,21 @@ void model_alerts(struct judge *j)
         }
     }
 }
+
+struct periods model_may_hold(const struct judge *j, size_t node, size_t alert, enum inbox inbox)
+{
+    struct periods result = { 0 };
+    FOR_EACH_ALERT (other, j->scenario->mute_action ? ~BIT(alert) : 0) {
+        if (j->history->alerts[other].group != j->history->alerts[alert].group)
+            continue;
+
+        /* An alert that the pager certainly gets as firing carries the resolution with it. */
+        const struct alert_model *model = &j->replicas[node].alerts[other];
+        struct periods holds = model->may_linger;
+        if (inbox == INBOX_PAGER)
+            holds = periods_without(j->arena, holds,
+                                    periods_without(j->arena, model->must_fire, model->may_mute));
+        result = periods_or(j->arena, result, holds);
+    }
+    return result;
+}

@@ -80,7 +80,7 @@ static void act(struct sim *s, struct event *e)
 
     if (count == SILENCES_MAX || (count && sim_one_in(s, 4)))
         change_silence(s, n, (size_t)rng_below(&s->rng, count));
-    else if (s->scenario.plain || sim_one_in(s, 3))
+    else if (s->scenario.plain || sim_one_in(s, 3) || (s->scenario.mute_action && sim_one_in(s, 2)))
         create_silence(s, n, (struct silence_history){ .alerts = BIT(alert) });
     else
         acknowledge(s, n, alert);

@@ -183,7 +183,7 @@ void workload_write_config(const struct sim *s, struct buf *yaml)
                "  equal: [team]\n"
                "receivers:\n"
                "- {name: nobody}\n"
-               "- {name: pager, webhook_configs: [&hook {url: 'http://hook/'}]}\n"
+               "- {name: pager, webhook_configs: [&hook {url: 'http://hook/'%s}]}\n"
                "- {name: step1, webhook_configs: [*hook]}\n"
                "- {name: step2, webhook_configs: [*hook]}\n"
                "- {name: fallback, webhook_configs: [*hook]}\n"
@@ -192,5 +192,7 @@ void workload_write_config(const struct sim *s, struct buf *yaml)
                "- name: guarded\n"
                "  webhook_configs: [*hook]\n"
                "  fallback: {receiver: fallback, after: %dms}\n",
-               (int)(muted.start / MINUTE_MS), (int)(muted.end / MINUTE_MS), (int)c->fallback_ms);
+               (int)(muted.start / MINUTE_MS), (int)(muted.end / MINUTE_MS),
+               c->mute_action ? ", mute_action: send_resolved_when_muted" : "",
+               (int)c->fallback_ms);
 }
