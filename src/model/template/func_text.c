@@ -158,12 +158,20 @@ bool func_join(struct tval_call *call, const struct tval *args, size_t args_coun
 {
     struct buf result;
     (void)args_count;
+    const struct tval *list = &args[1];
+    if (list->kind != TVAL_LIST && !tval_is_nil(list))
+        return tval_call_fail(err, "join expects a slice or array, got %.*s",
+                              STR_ARG(tval_type_name(list)));
+
     tval_call_buf(call, &result);
-    const struct str *items = args[1].v.ref.p;
-    for (size_t i = 0; i < args[1].v.ref.n; i++) {
+    const size_t count = list->kind == TVAL_LIST ? list->v.ref.n : 0;
+    for (size_t i = 0; i < count && !result.overflow; i++) {
+        struct str key;
+        struct tval item;
+        list->class->at(list, i, &key, &item);
         if (i > 0)
             buf_str(&result, args[0].v.s);
-        buf_str(&result, items[i]);
+        tval_print(&item, &result);
     }
     return tval_call_result(call, &result, out, err);
 }
@@ -271,7 +279,7 @@ FUNC(base64_decode_url)
 const struct func func_table_text[] = {
     { STR_INIT("base64decode"), FUNC_ALERTMANAGER, "s", base64_decode_url, FUNC_PLAIN },
     { STR_INIT("base64encode"), FUNC_ALERTMANAGER, "s", base64_encode_url, FUNC_PLAIN },
-    { STR_INIT("join"), FUNC_ALERTMANAGER, "sS", func_join, FUNC_PLAIN },
+    { STR_INIT("join"), FUNC_ALERTMANAGER, "sa", func_join, FUNC_PLAIN },
     { STR_INIT("match"), BOTH, "ss", match, FUNC_PLAIN },
     { STR_INIT("reReplaceAll"), BOTH, "sss", replace_all, FUNC_PLAIN },
     { STR_INIT("safeHtml"), BOTH, "s", safe_html, FUNC_PLAIN },

@@ -49,6 +49,16 @@ FUNC(since)
     return true;
 }
 
+/* Shifts a time by a Go duration, and returns Unix milliseconds. */
+FUNC(add_duration)
+{
+    int64_t shift_ns;
+    if (!go_duration_parse(args[0].v.s, &shift_ns, err))
+        return false;
+    *out = tval_int64(wire_time_to_ms(wire_time_add_ns(args[1].v.time.t, shift_ns)));
+    return true;
+}
+
 FUNC(must_to_date)
 {
     struct go_time time;
@@ -76,6 +86,7 @@ FUNC(parse_duration)
 }
 
 const struct func func_table_time[] = {
+    { STR_INIT("addDuration"), FUNC_ALERTMANAGER, "st", add_duration, FUNC_PLAIN },
     { STR_INIT("date"), FUNC_ALERTMANAGER, "st", date, FUNC_PLAIN },
     { STR_INIT("mustToDate"), FUNC_ALERTMANAGER, "ss", must_to_date, FUNC_PLAIN },
     { STR_INIT("now"), FUNC_ALERTMANAGER, "", now, FUNC_PLAIN },

@@ -255,8 +255,8 @@ static void alertmanager_template_functions_are_listed(void **state)
     template_list_functions(TEMPLATE_ALERTMANAGER, write_name, &names);
     assert_string_equal(names.p, "base64decode base64encode join match reReplaceAll safeHtml "
                                  "safeUrl stringSlice title toLower toUpper "
-                                 "trimSpace urlUnescape append dict list routeLabels toJson date "
-                                 "mustToDate now since toDate tz "
+                                 "trimSpace urlUnescape append dict list routeLabels toJson "
+                                 "addDuration date mustToDate now since toDate tz "
                                  "humanizeDuration ");
     buf_deinit(&names);
 }
