@@ -560,7 +560,7 @@ enum silence_state silence_state_at(const struct silence *silence, struct wire_t
      * comparisons do not depend on clock skew between replicas. */
     bool ended = wire_time_cmp(silence->ends_at, silence->updated_at) == 0;
     bool begun = wire_time_cmp(silence->starts_at, silence->updated_at) <= 0;
-    if (ended || wire_time_cmp(t, silence->ends_at) > 0)
+    if (ended || wire_time_cmp(t, silence->ends_at) >= 0)
         return SILENCE_EXPIRED;
     return begun || wire_time_cmp(t, silence->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;
 }

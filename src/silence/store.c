@@ -947,9 +947,7 @@ struct wire_time silence_store_next_transition(struct silence_store *store, stru
             continue;
         const struct silence *silence = store->entries[i]->value;
         consider_transition(store, now, silence->starts_at);
-
-        /* The end time itself still belongs to the silence. */
-        consider_transition(store, now, wire_time_add_ns(silence->ends_at, 1));
+        consider_transition(store, now, silence->ends_at);
     }
     return store->transition;
 }

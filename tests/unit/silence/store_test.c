@@ -101,9 +101,9 @@ static void new_silence_has_random_id_and_no_past_start(void **state)
     assert_int_equal(w.changes.v[0].kind, SILENCE_CREATED);
     assert_int_equal(silence_state_at(s, at(100)), SILENCE_ACTIVE);
 
-    /* The start and the end are both inclusive. */
-    assert_int_equal(silence_state_at(s, at(500)), SILENCE_ACTIVE);
-    assert_int_equal(silence_state_at(s, at(501)), SILENCE_EXPIRED);
+    /* The end is exclusive. */
+    assert_int_equal(silence_state_at(s, at(499)), SILENCE_ACTIVE);
+    assert_int_equal(silence_state_at(s, at(500)), SILENCE_EXPIRED);
     end(&w);
 }
 
@@ -737,8 +737,8 @@ static void next_transition_is_next_start_or_end(void **state)
     set(&w, 0, "", "x", 100, 500);
     set(&w, 0, "", "y", 0, 300);
     assert_int_equal(wire_time_cmp(silence_store_next_transition(w.st, at(0)), at(100)), 0);
-    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(100)), at(300)), 1);
-    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(301)), at(500)), 1);
+    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(100)), at(300)), 0);
+    assert_int_equal(wire_time_sub_ns(silence_store_next_transition(w.st, at(300)), at(500)), 0);
     assert_true(silence_store_next_transition(w.st, at(501)).s > at(1000000).s);
     end(&w);
 }
