@@ -118,6 +118,7 @@ struct api_flag {
 struct api {
     struct api_backend backend;
     enum matcher_mode mode;
+    struct regex *cors_origin; /* --web.cors.origin, anchored. NULL allows no other origin. */
 
     /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
     struct str version, revision;
@@ -152,8 +153,11 @@ struct api {
 };
 
 /* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
- * response carries the CORS and cache headers. */
+ * response carries the cache header, and the CORS headers if they are configured. */
 void api_v2_handle(struct api_call *call, struct str path);
+
+/* Returns true if --web.cors.origin matches the Origin of the request. It may be called on any thread. */
+bool api_v2_allows_origin(const struct api *api, const struct http_request *req);
 
 /* Returns the route table of /api/v2, whose entries are of type struct api_route. */
 struct http_routes api_v2_routes(void);

@@ -731,6 +731,15 @@ static bool load_first(struct app *app, enum config_scope component, struct conf
            err_wrap(err, "error loading configuration file");
 }
 
+/* Compiles the origins that may call /api/v2, if any. app_run() releases them. */
+static bool compile_cors_origin(struct app *app, struct err *err)
+{
+    if (!app->options.web.cors_origin_given || app->options.web.cors_origin.n == 0)
+        return true;
+    app->api.cors_origin = regex_compile(app->options.web.cors_origin, REGEX_ANCHORED, err);
+    return app->api.cors_origin != NULL || err_wrap(err, "web.cors.origin");
+}
+
 /* Chooses the data directories and checks the flags against the first configuration. */
 static bool check_setup(struct app *app, const struct config *loaded, struct err *err)
 {
@@ -738,7 +747,7 @@ static bool check_setup(struct app *app, const struct config *loaded, struct err
     return check_options(&app->options, &app->process.features, app->has_prometheus, err) &&
            (features_check_names(&app->process.features, app->has_prometheus, err) ||
             err_wrap(err, "error parsing the feature flag list")) &&
-           check_flags(loaded, &app->options, err);
+           check_flags(loaded, &app->options, err) && compile_cors_origin(app, err);
 }
 
 /* Implements --config.check. Each component is checked as its process would load it. */
@@ -853,6 +862,7 @@ int app_run(const struct options *options, const char *commit)
 
     server_broker_stop();
     file_snapshot_free(app->files);
+    regex_release(app->api.cors_origin);
     arena_deinit(&app->arena);
     mem_free(app);
     return code;

@@ -184,37 +184,6 @@ def test_prometheus_accepts_every_http_request_form():
                 assert got[0] < 300, (method, path, name, got)
 
 
-def test_alertmanager_allows_cross_origin_reads():
-    """As with the defaults of github.com/rs/cors, other origins may read and post. Other methods
-    are limited to the same origin.
-    """
-    server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
-    for method, headers, allowed in (
-        ("GET", {}, True),
-        ("OPTIONS", {}, True),
-        ("DELETE", {}, False),
-        ("OPTIONS", {"Access-Control-Request-Method": "POST"}, True),
-        ("OPTIONS", {"Access-Control-Request-Method": "DELETE"}, False),
-        ("GET", {"Origin": ""}, False),
-        (
-            "OPTIONS",
-            {"Access-Control-Request-Method": "GET", "Access-Control-Request-Headers": "origin"},
-            False,
-        ),
-    ):
-        got = call(
-            server.port,
-            method,
-            "/api/v2/alerts",
-            headers={"Origin": "http://other.example", **headers},
-        )[1]
-        assert got.get("access-control-allow-origin") == ("*" if allowed else None), (
-            method,
-            headers,
-            got,
-        )
-
-
 def test_prometheus_cors_matches_upstream():
     server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch()])
     for method, path, allowed in (

@@ -6,6 +6,7 @@
 #include "api/alertmanager/alerts_decode.h"
 #include "base/crypto/ids.h"
 #include "base/json/writer.h"
+#include "base/regex/regex.h"
 #include "base/utf8.h"
 #include "config/config.h"
 #include "io/http/header.h"
@@ -194,33 +195,22 @@ static const struct api_route routes[] = {
     { { "POST", "/tocsin/backup" }, api_post_backup, ACCESS_ADMIN, CLASS_WRITE, 0 },
 };
 
-static bool cors_method_allowed(struct str method)
+bool api_v2_allows_origin(const struct api *api, const struct http_request *req)
 {
-    return str_eq_nocase(method, STR("GET")) || str_eq_nocase(method, STR("POST")) ||
-           str_eq_nocase(method, STR("HEAD")) || str_eq_nocase(method, STR("OPTIONS"));
+    const struct str origin = http_request_header(req, STR("Origin"));
+    return api->cors_origin && origin.n && regex_match(api->cors_origin, origin);
 }
 
-static void add_cors_headers(const struct http_request *req, struct http_response *res)
+/* Adds Access-Control-Allow-Origin and returns true if the caller's origin may use the method. */
+static bool grant_cors(struct api_call *call, struct str method)
 {
-    http_response_set_header(res, STR("Cache-Control"), STR("no-store"));
-    http_response_header(res, STR("Vary"), STR("Origin"));
-    if (http_request_header(req, STR("Origin")).n && cors_method_allowed(req->method))
-        http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
-}
-
-static bool cors_headers_allowed(struct str list)
-{
-    static const struct str simple[] = { STR_INIT("accept"), STR_INIT("content-type"),
-                                         STR_INIT("x-requested-with") };
-    struct str name;
-    while (str_split(&list, ',', &name)) {
-        bool known = false;
-        name = str_trim(name);
-        for (size_t i = 0; i < ARRAY_LEN(simple); i++)
-            known = known || name.n == 0 || str_eq_nocase(name, simple[i]);
-        if (!known)
-            return false;
-    }
+    static const struct str methods[] = { STR_INIT("GET"), STR_INIT("POST"), STR_INIT("DELETE"),
+                                          STR_INIT("OPTIONS") };
+    if (!api_v2_allows_origin(call->api, call->req) ||
+        !str_among(methods, ARRAY_LEN(methods), method))
+        return false;
+    http_response_header(call->res, STR("Access-Control-Allow-Origin"),
+                         http_request_header(call->req, STR("Origin")));
     return true;
 }
 
@@ -236,12 +226,11 @@ static void respond_to_preflight(struct api_call *call)
         res, STR("Vary"),
         STR("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"));
 
-    bool allowed = cors_method_allowed(method);
-    if (http_request_header(req, STR("Origin")).n && allowed && cors_headers_allowed(headers)) {
-        http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
+    if (grant_cors(call, method)) {
         http_response_header(res, STR("Access-Control-Allow-Methods"), method);
         if (headers.n)
             http_response_header(res, STR("Access-Control-Allow-Headers"), headers);
+        http_response_header(res, STR("Access-Control-Max-Age"), STR("600"));
     }
     api_respond_empty(call, 204);
 }
@@ -348,13 +337,17 @@ void api_v2_handle(struct api_call *call, struct str requested)
 {
     struct arena *arena = call->req->arena;
     call->config = call->api->backend.config(call->api->backend.arg);
-    if (str_eq(call->req->method, STR("OPTIONS")) &&
+    if (call->api->cors_origin && str_eq(call->req->method, STR("OPTIONS")) &&
         http_request_header(call->req, STR("Access-Control-Request-Method")).n) {
         respond_to_preflight(call);
         return;
     }
 
-    add_cors_headers(call->req, call->res);
+    http_response_set_header(call->res, STR("Cache-Control"), STR("no-store"));
+    if (call->api->cors_origin) {
+        http_response_header(call->res, STR("Vary"), STR("Origin"));
+        grant_cors(call, call->req->method);
+    }
     enum http_route_result found = api_v2_find_route(call->req, requested, &call->route);
 
     /* go-openapi ignores Accept if the request has a body, because it offers the body's type for

@@ -867,6 +867,15 @@ static const struct api_route *identify_call(const struct web *web, struct api_c
     return route;
 }
 
+/* Returns true if --web.cors.origin admits the request. As in Alertmanager, that covers the writes of
+ * /api/v2. */
+static bool is_granted_by_cors(const struct web *web, struct api_call *call)
+{
+    struct str base = STR_EMPTY;
+    return web->api && api_v2_allows_origin(web->api, call->req) &&
+           find_declared_route(web, call, &base) && str_eq(base, STR("/api/v2"));
+}
+
 /* Returns true if the request may proceed, and otherwise fills in the response. A request without a
  * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any
  * role suffices. */
@@ -881,7 +890,8 @@ static bool authorize(const struct web *web, struct api_call *call, const struct
     }
 
     const bool is_write = route && route->role != ACCESS_READ && route->role != ACCESS_PROBE;
-    if (is_write && access_is_cross_site(&call->access, call->req, web->origin)) {
+    if (is_write && access_is_cross_site(&call->access, call->req, web->origin) &&
+        !is_granted_by_cors(web, call)) {
         counter_add_shared(&cross_site, 1);
         http_respond_error(call->res, 403,
                            STR("Cross-site requests are not allowed. To allow this origin, "

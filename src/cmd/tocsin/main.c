@@ -195,6 +195,7 @@ int main(int argc, char **argv)
         options.alerting.storage_path_on_command_line =
             command_line_given(&line, STR("storage.path"));
         options.tsdb.path_on_command_line = command_line_given(&line, STR("storage.tsdb.path"));
+        options.web.cors_origin_given = command_line_given(&line, STR("web.cors.origin"));
 
         if (options.agent.enabled)
             apply_agent_options(&options);

@@ -350,7 +350,7 @@ static bool read_features(struct ctl *ctl)
     static const struct str server_only[] = {
         STR_INIT("alert-names-in-metrics"), STR_INIT("receiver-name-in-metrics"),
         STR_INIT("group-key-in-metrics"),   STR_INIT("auto-gomemlimit"),
-        STR_INIT("event-recorder"),
+        STR_INIT("event-recorder"),         STR_INIT("muted-alerts-in-nflog"),
     };
     bool classic = false, utf8 = false;
     for (size_t i = 0; i < ctl->flags.enable_features.n; i++) {

@@ -308,7 +308,7 @@ static struct str first_element(const struct http_request *req, struct str name)
 }
 
 /* Returns whether the browser addressed the request to this host and port. A page of another origin
- * cannot forge the headers of a proxy, because no CORS response allows them. */
+ * cannot forge the headers of a proxy, because CORS allows them only where the origin may write anyway. */
 static bool is_addressed_to(const struct http_request *req, struct str authority)
 {
     const struct str host = http_request_header(req, STR("Host"));

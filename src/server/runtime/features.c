@@ -58,6 +58,7 @@ static const struct {
     { "fast-startup", NONE, NULL },
     { "histograms-st-encoding", NONE, NULL },
     { "metadata-wal-records", NONE, NULL },
+    { "muted-alerts-in-nflog", NONE, NULL },
     { "native-histograms", NONE,
       "This feature has no effect; the setting scrape_native_histograms has replaced it" },
     { "new-service-discovery-manager", NONE, NULL },

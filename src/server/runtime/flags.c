@@ -1,7 +1,7 @@
 /* The flags of the server, grouped by topic. Parsing, --help and the man page derive from this
  * table.
  *
- * Flags that Alertmanager 0.34 or Prometheus 3.16 also have keep their names and defaults. A flag
+ * Flags that Alertmanager 0.35 or Prometheus 3.16 also have keep their names and defaults. A flag
  * that is accepted without effect is marked inactive, gives the reason as its help text, and is
  * listed in docs/compatibility/. Two flags that share a field have no default, because the default
  * of one would overwrite the value of the other. */
@@ -70,8 +70,9 @@ static const struct flag flags[] = {
       "is ignored in requests from other clients.",
       .placeholder = "CIDR,..."),
     F(STR, web.cors_origin, "web.cors.origin", ".*",
-      "Regular expression for the origins whose pages may call /api/v1 from a browser. It must "
-      "match the whole origin.",
+      "Regular expression for the origins whose pages may call the APIs from a browser. It must "
+      "match the whole origin. The default applies only to /api/v1. If the flag is given, these "
+      "origins may also read and write through /api/v2.",
       .placeholder = "REGEX"),
     F(I64, web.get_concurrency, "web.get-concurrency", "0",
       "Respond with 503 to a GET request for the Alertmanager API while this many are in progress. "
@@ -400,6 +401,22 @@ static const struct flag flags[] = {
       .choice = "log format"),
 
     /* The help lists inactive flags under a heading of their own. */
+    F(I64, inactive.connect_unary_concurrency, "api.connect.unary-concurrency", "0",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(I64, inactive.connect_stream_concurrency, "api.connect.stream-concurrency", "0",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(GO_DURATION, inactive.connect_unary_timeout_ns, "api.connect.unary-timeout", "0s",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(GO_DURATION, inactive.connect_stream_idle_timeout_ns, "api.connect.stream-idle-timeout", "0s",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(GO_DURATION, inactive.connect_stream_lifetime_ns, "api.connect.stream-lifetime", "0s",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(I64, inactive.connect_read_max_bytes, "api.connect.read-max-bytes", "0",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(I64, inactive.connect_send_max_bytes, "api.connect.send-max-bytes", "0",
+      "tocsin has no ConnectRPC API.", .inactive = true),
+    F(I64, inactive.connect_max_request_body_bytes, "api.connect.max-request-body-bytes", "0",
+      "tocsin has no ConnectRPC API.", .inactive = true),
     F(BOOL, inactive.auto_gomaxprocs, "auto-gomaxprocs", "true", "tocsin has no Go runtime.",
       .inactive = true),
     F(BOOL, inactive.auto_gomemlimit, "auto-gomemlimit", "true",

@@ -1,4 +1,4 @@
-/* The parsed command line of `tocsin`, which combines the flags of Alertmanager 0.34 and Prometheus
+/* The parsed command line of `tocsin`, which combines the flags of Alertmanager 0.35 and Prometheus
  * 3.16. The table in flags.c describes each field.
  *
  * Strings live as long as the process. Fields that end in _ns are parsed as Go durations, and those
@@ -32,6 +32,7 @@ struct web_flag_values {
     struct str_list remote_write_messages;
     bool enable_otlp_receiver;
     struct str cors_origin;
+    bool cors_origin_given; /* The default applies only to the Prometheus API. */
 };
 
 /* The Alertmanager component. */
@@ -177,6 +178,14 @@ struct grpc_flag_values {
 struct inactive_flag_values {
     double auto_gomemlimit_ratio;
     int64_t dispatch_maintenance_interval_ns;
+    int64_t connect_unary_concurrency;
+    int64_t connect_stream_concurrency;
+    int64_t connect_unary_timeout_ns;
+    int64_t connect_stream_idle_timeout_ns;
+    int64_t connect_stream_lifetime_ns;
+    int64_t connect_read_max_bytes;
+    int64_t connect_send_max_bytes;
+    int64_t connect_max_request_body_bytes;
     int64_t web_read_timeout_ms;
     int64_t web_max_notifications_subscribers;
     struct str web_user_assets;

@@ -6,6 +6,7 @@
 #include "api/prometheus/v1.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/regex/regex.h"
 #include "lib/alert_fixture.h"
 #include "lib/config_fixture.h"
 #include "lib/rules_fixture.h"
@@ -363,11 +364,14 @@ static void cluster(void)
                                       .misconfigurations_count = misconfiguration.n > 0 };
 }
 
-/* set [--classic] [--route-labels] */
+/* set [--classic] [--route-labels] [--origin=REGEX] */
 static void set(void)
 {
     w.api.mode = scenario_has("classic") ? MATCHER_CLASSIC : MATCHER_FALLBACK;
     w.api.route_labels = scenario_has("route-labels") ? route_labels : NULL;
+    if (scenario_has("origin"))
+        w.api.cors_origin =
+            regex_compile(scenario_option("origin"), REGEX_ANCHORED, &(struct err){ 0 });
 }
 
 static void rules(void)
@@ -430,6 +434,7 @@ static void begin(void)
 
 static void end(void)
 {
+    regex_release(w.api.cors_origin);
     rule_list_release(w.rules);
     spy_store_end();
     history_free(w.history);
