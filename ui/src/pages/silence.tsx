@@ -276,7 +276,6 @@ export function SilenceForm({
       <label class="field">
         Creator{" "}
         <input
-          required
           value={author}
           readOnly={!!session.user}
           onInput={(e) => setAuthor(e.currentTarget.value)}
