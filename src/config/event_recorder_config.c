@@ -2,22 +2,29 @@
  * is left out of the dump. Its description states the default. */
 #include "config/event_recorder_config.h"
 
+#include "base/map.h"
+#include "base/utf8.h"
 #include "io/http/config_types.h"
 #include "model/config_types.h"
 
+#define NAME(type_) BIND_STR(type_, id.name, "name", "Identifies the output in metrics and logs.")
+
 static const struct bind file_fields[] = {
+    NAME(struct event_file_output),
     BIND_STR(struct event_file_output, path, "path",
              "File of JSON lines. It is reopened after it has been moved.",
              .required = "event_recorder file output requires a path"),
 };
 static const struct bind_type file_bind =
-    BIND_TYPE(struct event_file_output, file_fields, .title = "file_outputs");
+    BIND_TYPE(struct event_file_output, file_fields, .title = "file_outputs",
+              .line_offset = offsetof(struct event_file_output, id.line));
 
 #define WEBHOOK(kind_, field_, ...) kind_(struct event_webhook_output, field_, #field_, __VA_ARGS__)
 #define DURATION(field_, ...)                                                                      \
     BIND_SCALAR(struct event_webhook_output, field_##_ms, #field_, __VA_ARGS__)
 
 static const struct bind webhook_fields[] = {
+    NAME(struct event_webhook_output),
     WEBHOOK(BIND_SECRET, url, "URL that receives the events.",
             .required = "event_recorder webhook output requires a url"),
     WEBHOOK(BIND_POINTER, http_config, "HTTP client settings.", &http_client_config_bind,
@@ -55,13 +62,14 @@ static bool webhook_check(struct binding *binding, void *object, struct err *err
     return true;
 }
 
-static const struct bind_type webhook_bind =
-    BIND_TYPE(struct event_webhook_output, webhook_fields, .title = "webhook_outputs",
-              .check = webhook_check);
+static const struct bind_type webhook_bind = BIND_TYPE(
+    struct event_webhook_output, webhook_fields, .title = "webhook_outputs",
+    .line_offset = offsetof(struct event_webhook_output, id.line), .check = webhook_check);
 
 #define KAFKA(kind_, field_, ...) kind_(struct event_kafka_output, field_, #field_, __VA_ARGS__)
 
 static const struct bind kafka_fields[] = {
+    NAME(struct event_kafka_output),
     KAFKA(BIND_STRS, brokers, "Brokers, host:port."),
     KAFKA(BIND_STR, topic, "Topic.", .required = "event_recorder kafka output requires a topic"),
     KAFKA(BIND_STR, client_id, "Client identifier. Defaults to alertmanager."),
@@ -114,13 +122,14 @@ static bool kafka_check(struct binding *binding, void *object, struct err *err)
 
 static const struct bind_type kafka_bind =
     BIND_TYPE(struct event_kafka_output, kafka_fields, .title = "kafka_outputs",
-              .check = kafka_check, .line_offset = offsetof(struct event_kafka_output, line));
+              .line_offset = offsetof(struct event_kafka_output, id.line), .check = kafka_check);
 
 static const struct bind stdout_fields[] = {
-    BIND_BOOL(struct event_stdout_output, present, "", "No keys.", .never = true),
+    NAME(struct event_stdout_output),
 };
 static const struct bind_type stdout_bind =
-    BIND_TYPE(struct event_stdout_output, stdout_fields, .title = "stdout_outputs");
+    BIND_TYPE(struct event_stdout_output, stdout_fields, .title = "stdout_outputs",
+              .line_offset = offsetof(struct event_stdout_output, id.line));
 
 static const struct bind fields[] = {
     BIND_LIST(struct event_recorder_config, file_outputs, "file_outputs", "Files.", &file_bind),
@@ -132,6 +141,40 @@ static const struct bind fields[] = {
               &stdout_bind),
 };
 
+/* Checks the name of one output, and adds it to `seen` together with its kind. */
+static bool check_name(struct binding *binding, struct map *seen, const char *kind,
+                       const struct event_output_id *id, struct err *err)
+{
+    if (id->name.n == 0) {
+        notice_add(binding->notices, NOTICE_WARNING, id->line, /*fields=*/NULL, /*fields_count=*/0,
+                   "event_recorder %s output has no name, which Alertmanager 0.35 requires", kind);
+        return true;
+    }
+    if (!utf8_valid(id->name))
+        return err_set(err, ERR_INVALID, "event_recorder %s output name must be valid UTF-8", kind);
+    if (map_put(seen, arena_printf(binding->arena, "%s:%.*s", kind, STR_ARG(id->name)), seen))
+        return err_set(err, ERR_INVALID, "event_recorder output name %s is duplicated for type %s",
+                       bind_quote(id->name).text, kind);
+    return true;
+}
+
+static bool check_names(struct binding *binding, void *object, struct err *err)
+{
+    const struct event_recorder_config *config = object;
+    struct map seen = { 0 };
+    bool ok = true;
+    for (size_t i = 0; ok && i < config->file_outputs_count; i++)
+        ok = check_name(binding, &seen, "file", &config->file_outputs[i].id, err);
+    for (size_t i = 0; ok && i < config->webhook_outputs_count; i++)
+        ok = check_name(binding, &seen, "webhook", &config->webhook_outputs[i].id, err);
+    for (size_t i = 0; ok && i < config->kafka_outputs_count; i++)
+        ok = check_name(binding, &seen, "kafka", &config->kafka_outputs[i].id, err);
+    for (size_t i = 0; ok && i < config->stdout_outputs_count; i++)
+        ok = check_name(binding, &seen, "stdout", &config->stdout_outputs[i].id, err);
+    map_deinit(&seen);
+    return ok;
+}
+
 const struct bind_type event_recorder_config_bind =
-    BIND_TYPE(struct event_recorder_config, fields, .title = "event_recorder",
+    BIND_TYPE(struct event_recorder_config, fields, .title = "event_recorder", .check = check_names,
               .line_offset = offsetof(struct event_recorder_config, line));

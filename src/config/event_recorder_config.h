@@ -5,10 +5,16 @@
 #include "base/yaml/bind.h"
 #include "io/http/client_config.h"
 
+struct event_output_id {
+    struct str name; /* Empty, or unique among the outputs of one kind. */
+    uint32_t line;
+};
 struct event_file_output {
+    struct event_output_id id;
     struct str path; /* Resolved against the directory of the configuration file. */
 };
 struct event_webhook_output {
+    struct event_output_id id;
     struct str url; /* This value is a secret. */
     struct http_client_config *http_config;
     int64_t timeout_ms;
@@ -19,14 +25,14 @@ struct event_webhook_output {
     int64_t batch_flush_interval_ms;
 };
 struct event_kafka_output {
+    struct event_output_id id;
     struct str_list brokers;
     struct str topic, client_id, format, acks, compression;
     int64_t buffer_size;
     struct http_tls_config *tls_config;
-    uint32_t line;
 };
 struct event_stdout_output {
-    bool present;
+    struct event_output_id id;
 };
 struct event_recorder_config {
     struct event_file_output *file_outputs;

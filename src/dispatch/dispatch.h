@@ -234,7 +234,7 @@ struct dispatch_group_row {
     struct str key;
     const uint32_t *alerts; /* Indexes in dispatch_view.alerts. */
     size_t alerts_count;
-    const struct str *muted_by; /* Time intervals that muted the last flush. */
+    const struct str *muted_by; /* Time intervals that mute the route at the time of the view. */
     size_t muted_by_count;
 };
 

@@ -608,8 +608,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
 }
 
 /* Replaces the names of the time intervals that mute the group with a copy of `names`. */
-static void set_muted_by(struct dispatch *dispatcher, struct group *group, const struct str *names,
-                         size_t n)
+static void set_muted_by(struct group *group, const struct str *names, size_t n)
 {
     ASSERT(!group->muted_by == !group->muted_by_count);
     if (n == 0 && !group->muted_by)
@@ -618,7 +617,6 @@ static void set_muted_by(struct dispatch *dispatcher, struct group *group, const
     mem_free(group->muted_by);
     group->muted_by = NULL;
     group->muted_by_count = n;
-    dispatcher->version++;
     if (n == 0)
         return;
 
@@ -662,7 +660,7 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     size_t n;
     const struct str *names = notify_flush_muted_by(flush, &n, &ran);
     if (ran)
-        set_muted_by(dispatcher, group, names, n);
+        set_muted_by(group, names, n);
 
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
     if (group->route->kind == ROUTE_CONFIGURED)

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - V1: A view is rebuilt only when a store or the groups have changed, or when `valid_until` has
- *   passed because an alert ended or a silence started or ended.
+ *   passed because an alert ended, or a silence or time interval may have started or ended.
  * - V2: A view never points into the dispatcher. It copies silence IDs and retains the alerts,
  *   group identities, routing tree, receivers and the router, which owns the route sets.
  * - V3: A view does not change while anything other than the dispatcher holds it. If only the
@@ -49,6 +49,7 @@ struct view_builder {
     struct wire_time now, valid_until;
     struct str ids[SILENCER_IDS_MAX];
     uint32_t *row_of; /* Slot index to row index; NULL if groups were not requested. */
+    const struct dispatch_group_row **first_group_of; /* By route index, during set_groups(). */
 };
 
 static struct view_cache *cache_of(struct dispatch_view *view)
@@ -198,6 +199,35 @@ static void release_groups(struct view_cache *cache)
     cache->view.groups_count = 0;
 }
 
+/* Lists the time intervals that mute the row's route: all active intervals if none of them applies,
+ * and then each mute interval once for each of its items that applies. */
+static void set_muted_by(struct view_builder *builder, struct dispatch_group_row *row)
+{
+    const struct route *route = row->route;
+    if (route->active_count == 0 && route->mute_count == 0)
+        return;
+
+    size_t capacity = route->active_count, active_matches = 0;
+    for (size_t i = 0; i < route->mute_count; i++)
+        capacity += route->mute[i].n;
+    for (size_t i = 0; i < route->active_count; i++)
+        active_matches += notify_window_count_matches(&route->active[i], builder->now);
+
+    struct arena *arena = &builder->cache->view.arena;
+    struct str *names = arena_alloc_array(arena, capacity, sizeof *names);
+    for (size_t i = 0; active_matches == 0 && i < route->active_count; i++)
+        names[row->muted_by_count++] = arena_str(arena, route->active[i].name);
+    for (size_t i = 0; i < route->mute_count; i++)
+        for (size_t n = notify_window_count_matches(&route->mute[i], builder->now); n > 0; n--)
+            names[row->muted_by_count++] = arena_str(arena, route->mute[i].name);
+    row->muted_by = names;
+
+    /* Time intervals start and end on whole minutes (V1). */
+    const struct wire_time next_minute = { (builder->now.s / 60 + 1) * 60, 0 };
+    if (wire_time_cmp(next_minute, builder->valid_until) < 0)
+        builder->valid_until = next_minute;
+}
+
 static void set_group(struct view_builder *builder, size_t i, const struct group *group)
 {
     struct arena *arena = &builder->cache->view.arena;
@@ -219,11 +249,14 @@ static void set_group(struct view_builder *builder, size_t i, const struct group
             alerts[row->alerts_count++] = builder->row_of[slot->index];
     row->alerts = alerts;
 
-    struct str *names = arena_alloc_array(arena, group->muted_by_count, sizeof *names);
-    for (size_t k = 0; k < group->muted_by_count; k++)
-        names[k] = arena_str(arena, group->muted_by[k]);
-    row->muted_by = names;
-    row->muted_by_count = group->muted_by_count;
+    const struct dispatch_group_row *first = builder->first_group_of[group->route->index];
+    if (first) {
+        row->muted_by = first->muted_by;
+        row->muted_by_count = first->muted_by_count;
+    } else {
+        set_muted_by(builder, row);
+        builder->first_group_of[group->route->index] = row;
+    }
 }
 
 static void set_groups(struct view_builder *builder)
@@ -233,9 +266,12 @@ static void set_groups(struct view_builder *builder)
     ASSERT(!cache->view.groups && !cache->identities);
     cache->view.groups = mem_alloc_array(dispatcher->groups_count, sizeof *cache->view.groups);
     cache->identities = mem_alloc_array(dispatcher->groups_count, sizeof(struct group_identity *));
+    builder->first_group_of =
+        mem_alloc_array(route_tree_count(cache->view.routes), sizeof(struct dispatch_group_row *));
     for (size_t i = 0; i < dispatcher->groups_count; i++)
         if (dispatcher->groups[i]->route->kind == ROUTE_CONFIGURED)
             set_group(builder, cache->view.groups_count++, dispatcher->groups[i]);
+    mem_free(builder->first_group_of);
 }
 
 /* ---- Views ---- */

@@ -140,7 +140,8 @@ static const struct bind_scalar location_scalar = {
 static const struct bind interval_fields[] = {
     BIND_LIST(struct interval_config, times, "times", "Times of day.", &time_bind),
     BIND_SCALARS(struct interval_config, weekdays, "weekdays",
-                 "Names of days, or ranges such as monday:friday.", &weekdays_scalar, .flow = true),
+                 "Names of days, or ranges such as monday:friday or friday:monday.",
+                 &weekdays_scalar, .flow = true),
     BIND_SCALARS(struct interval_config, days_of_month, "days_of_month",
                  "1 to 31, negative from the month's end, or ranges.", &days_scalar, .flow = true),
     BIND_SCALARS(struct interval_config, months, "months", "Names or numbers of months, or ranges.",

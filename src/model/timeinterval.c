@@ -116,12 +116,7 @@ static bool parse_range(struct str text, bound_reader *read, struct interval_ran
 
 bool interval_parse_weekdays(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_weekday, range, err))
-        return false;
-    /* The message has the order backwards, but it is Alertmanager's. */
-    if (range->begin > range->end)
-        return err_set(err, ERR_INVALID, "start day cannot be before end day");
-    return true;
+    return parse_range(text, read_weekday, range, err);
 }
 
 static bool check_day(int64_t day, struct err *err)
@@ -150,21 +145,27 @@ bool interval_parse_days_of_month(struct str text, struct interval_range *range,
     return true;
 }
 
+static bool check_month(int64_t month, struct err *err)
+{
+    if (month < 1 || month > 12)
+        return err_set(err, ERR_INVALID, "%lld is not a valid month: out of range",
+                       (long long)month);
+    return true;
+}
+
 bool interval_parse_months(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_month, range, err))
+    if (!parse_range(text, read_month, range, err) || !check_month(range->begin, err) ||
+        !check_month(range->end, err))
         return false;
     if (range->begin <= range->end)
         return true;
 
     struct buf message = { 0 };
     buf_c(&message, "end month ");
-    append_lower(&message,
-                 range->end >= 1 && range->end <= 12 ? go_month_name((int)range->end) : STR_EMPTY);
+    append_lower(&message, go_month_name((int)range->end));
     buf_c(&message, " is before start month ");
-    append_lower(&message, range->begin >= 1 && range->begin <= 12
-                               ? go_month_name((int)range->begin)
-                               : STR_EMPTY);
+    append_lower(&message, go_month_name((int)range->begin));
 
     err_set(err, ERR_INVALID, "%s", message.p);
     buf_deinit(&message);
@@ -192,6 +193,17 @@ static bool in_ranges(const struct interval_ranges *ranges, int64_t from, int64_
     return false;
 }
 
+/* Counts days from the start of each range, so that a range may continue into the next week. */
+static bool in_weekdays(const struct interval_ranges *ranges, int weekday)
+{
+    for (size_t i = 0; i < ranges->n; i++) {
+        const struct interval_range range = ranges->v[i];
+        if ((weekday - range.begin + 7) % 7 <= (range.end - range.begin + 7) % 7)
+            return true;
+    }
+    return !ranges->present;
+}
+
 static bool in_days_of_month(const struct interval_ranges *ranges, const struct civil *civil)
 {
     if (!ranges->present)
@@ -217,7 +229,7 @@ bool time_interval_contains(const struct time_interval *interval, int64_t unix_s
     return in_ranges(&interval->times, minute, minute + 1) &&
            in_days_of_month(&interval->days_of_month, &civil) &&
            in_ranges(&interval->months, civil.month, civil.month) &&
-           in_ranges(&interval->weekdays, civil.weekday, civil.weekday) &&
+           in_weekdays(&interval->weekdays, civil.weekday) &&
            in_ranges(&interval->years, civil.year, civil.year);
 }
 

@@ -1,4 +1,4 @@
-/* Checks that the server prints a configuration exactly as Alertmanager 0.34 does
+/* Checks that the server prints a configuration exactly as Alertmanager 0.35 does
  * (alertmanager/configs/dumps.jsonl). For every valid file, the printed configuration must also
  * load and print identically. */
 #include "config/config.h"

@@ -55,7 +55,8 @@ def test_event_recorder_writes_to_every_output():
     notified = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"][
         "notification"
     ]
-    assert {a["details"]["name"] for a in notified["alerts"]} == {"ToNotify", "Source"}, notified
+    names = {a["fingerprint"]: a["details"]["name"] for a in notified["alerts"]}
+    assert {names[a["fingerprint"]] for a in notified["firingAlerts"]} == {"ToNotify", "Source"}
     assert (
         len(notified["mutedAlerts"]) == 2
         and notified["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION"
@@ -75,14 +76,15 @@ def test_event_recorder_writes_to_every_output():
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
 
 
-def test_event_recorder_webhook_metric_labels_omit_secrets():
+def test_unnamed_output_warns_and_is_labelled_by_index():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
     named = wait_for(
         "the first event", lambda: [name for name in samples(s.port) if "webhook:" in name]
     )
-    assert all(f'"webhook:{hook.url}in"' in name for name in named), named
+    assert all('"webhook:0"' in name for name in named), named
+    assert "webhook output has no name" in s.output()
 
 
 class Kafka:

@@ -1061,7 +1061,7 @@ def test_secrets_are_hidden_and_other_values_are_shown():
             "{name: none, webhook_configs: [{url: 'http://h/hidden', http_config: {bearer_token: hidden}}]}",
         )
         + f"remote_write: [{{url: 'http://shown1@127.0.0.1:1/shown2?shown3', headers: {{X-A: shown4}}}}]\n"
-        f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}shown5'}}]}}\n"
+        f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}hidden'}}]}}\n"
         "scrape_configs: [{job_name: j, consul_sd_configs: [{server: 'u:shown6@127.0.0.1:1'}]}]\n"
     )
     server = with_a_store(
@@ -1093,7 +1093,7 @@ def test_secrets_are_hidden_and_other_values_are_shown():
             )
         )
     )
-    assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("1234567"), set(
+    assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("123467"), set(
         re.findall(r"shown\d|.{40}hidden", seen)
     )
     write(server.config_path, QUIET + "pasword_quoted: x\n")

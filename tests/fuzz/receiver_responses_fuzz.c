@@ -20,7 +20,8 @@ static const char *const configs[RECEIVER_KINDS] = {
     [RECEIVER_OPSGENIE] = "api_key: k\nupdate_alerts: true\n",
     [RECEIVER_WECHAT] = "corp_id: c\napi_secret: s\nto_user: u\n",
     [RECEIVER_SLACK] = "api_url: https://slack.com/api/chat.postMessage\nhttp_config: "
-                       "{authorization: {credentials: t}}\nchannel: c\nupdate_message: true\n",
+                       "{authorization: {credentials: t}}\nchannel: c\nupdate_message: true\n"
+                       "post_updates_to_thread: true\n",
     [RECEIVER_VICTOROPS] = "api_key: k\nrouting_key: r\n",
     [RECEIVER_PUSHOVER] = "user_key: u\ntoken: t\n",
     [RECEIVER_SNS] = "topic_arn: t\nsigv4: {region: r, role_arn: o}\n",

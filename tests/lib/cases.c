@@ -113,6 +113,22 @@ json_t *cases_json(const char *relative)
     return value;
 }
 
+/* Edits a string field of a case. `change` is [old, new], and every occurrence of old is replaced. */
+static void replace_in_field(json_t *recorded, const char *key, const json_t *change)
+{
+    const struct str old = str_c(json_string_value(json_array_get(change, 0)));
+    struct str rest = cases_get_str(recorded, key);
+    struct buf edited = { 0 };
+    for (size_t at = str_find(rest, old); at != STR_NPOS; at = str_find(rest, old)) {
+        buf_str(&edited, str_sub(rest, 0, at));
+        buf_c(&edited, json_string_value(json_array_get(change, 1)));
+        rest = str_from(rest, at + old.n);
+    }
+    buf_str(&edited, rest);
+    json_object_set_new(recorded, key, json_stringn(edited.p, edited.n));
+    buf_deinit(&edited);
+}
+
 /* Replaces the expectations of a case that tocsin changes on purpose. */
 static void apply_overrides(const json_t *overrides, const char *relative, json_t *recorded)
 {
@@ -123,8 +139,11 @@ static void apply_overrides(const json_t *overrides, const char *relative, json_
         json_t *wanted;
         json_object_foreach (json_object_get(entry, "match"), key, wanted)
             matches = matches && json_equal(json_object_get(recorded, key), wanted);
-        if (matches)
-            json_object_update(recorded, json_object_get(entry, "expect"));
+        if (!matches)
+            continue;
+        json_object_update(recorded, json_object_get(entry, "expect"));
+        json_object_foreach (json_object_get(entry, "replace"), key, wanted)
+            replace_in_field(recorded, key, wanted);
     }
 }
 

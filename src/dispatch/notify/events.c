@@ -66,41 +66,26 @@ static void write_number(struct json_writer *writer, const char *key, uint64_t v
     write_quoted_u64(writer, v);
 }
 
-static void write_label(struct json_writer *writer, struct label l)
-{
-    jw_object(writer);
-    write_string(writer, "key", l.name);
-    write_string(writer, "value", l.value);
-    jw_object_end(writer);
-}
-
 static void write_alert_labels(struct json_writer *writer, const char *key, struct alert_walk walk)
 {
-    struct label l;
-    bool any = false;
+    struct label label;
+    if (!alert_walk_next(&walk, &label))
+        return;
 
     jw_key_object(writer, str_c(key));
-    while (alert_walk_next(&walk, &l)) {
-        if (!any)
-            jw_key_array(writer, STR("labels"));
-        any = true;
-        write_label(writer, l);
-    }
-
-    if (any)
-        jw_array_end(writer);
+    do
+        jw_kv(writer, label.name, label.value);
+    while (alert_walk_next(&walk, &label));
     jw_object_end(writer);
 }
 
 static void write_labels(struct json_writer *writer, const char *key, struct labels labels)
 {
+    if (labels.n == 0)
+        return;
     jw_key_object(writer, str_c(key));
-    if (labels.n)
-        jw_key_array(writer, STR("labels"));
     for (size_t i = 0; i < labels.n; i++)
-        write_label(writer, labels.v[i]);
-    if (labels.n)
-        jw_array_end(writer);
+        jw_kv(writer, labels.v[i].name, labels.v[i].value);
     jw_object_end(writer);
 }
 
@@ -146,17 +131,40 @@ static void write_alert(struct json_writer *writer, const char *key, const struc
     jw_object_end(writer);
 }
 
-static void write_hashes(struct json_writer *writer, const char *key, const uint64_t *v, size_t n)
+enum alert_list { LIST_FIRING, LIST_RESOLVED, LIST_MUTED };
+
+static enum alert_list list_of(const struct event_alert *alert)
 {
-    if (n == 0)
-        return;
-    jw_key_array(writer, str_c(key));
-    for (size_t i = 0; i < n; i++) {
+    if (alert->muted)
+        return LIST_MUTED;
+    return alert->resolved ? LIST_RESOLVED : LIST_FIRING;
+}
+
+static void write_fingerprints(struct json_writer *writer, const char *key,
+                               const struct event_notification *sent, enum alert_list list)
+{
+    bool is_open = false;
+    for (size_t i = 0; i < sent->alerts_count; i++) {
+        if (list_of(&sent->alerts[i]) != list)
+            continue;
+        if (!is_open)
+            jw_key_array(writer, str_c(key));
+        is_open = true;
         jw_object(writer);
-        write_number(writer, "hash", v[i]);
+        write_number(writer, "fingerprint", sent->alerts[i].alert->fp);
         jw_object_end(writer);
     }
-    jw_array_end(writer);
+    if (is_open)
+        jw_array_end(writer);
+}
+
+static void write_notified_alert(struct json_writer *writer, const struct event_alert *member)
+{
+    jw_object(writer);
+    write_number(writer, "fingerprint", member->alert->fp);
+    write_alert(writer, "details", member->alert,
+                member->resolved ? member->ends_at : WIRE_TIME_ZERO, member->resolved);
+    jw_object_end(writer);
 }
 
 static void write_group(struct json_writer *writer, const struct event_group *group)
@@ -179,8 +187,7 @@ static void write_silence(struct json_writer *writer, const struct silence *sile
     write_string(writer, "id", silence->id);
     if (silence->sets_count)
         write_matchers(writer, "matchers", &silence->sets[0]);
-    if (silence->annotations.n)
-        write_labels(writer, "annotations", silence->annotations);
+    write_labels(writer, "annotations", silence->annotations);
 
     jw_time(writer, STR("startsAt"), silence->starts_at);
     jw_time(writer, STR("endsAt"), silence->ends_at);
@@ -235,8 +242,7 @@ static void end_event(struct event_lines *events, struct line *line)
 {
     jw_object_end(&line->writer);
     jw_object_end(&line->writer);
-    if (events->position)
-        jw_kv_u64(&line->writer, STR("clusterPosition"), events->position);
+    write_number(&line->writer, "clusterPosition", events->position);
     jw_object_end(&line->writer);
     buf_byte(&events->lines, '\n');
     put_be32((uint8_t *)events->lines.p + line->start + 1,
@@ -278,7 +284,7 @@ static void write_group_event(struct event_lines *events, struct wire_time now,
 {
     struct line line = begin_event(events, now, type);
     jw_key_object(&line.writer, STR("alert"));
-    write_number(&line.writer, "hash", alert->nflog_hash);
+    write_number(&line.writer, "fingerprint", alert->fp);
     write_alert(&line.writer, "details", alert, ends_at,
                 type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
     jw_object_end(&line.writer);
@@ -322,19 +328,17 @@ void events_notification(struct event_lines *events, struct wire_time now,
     struct buf interval = { 0 };
 
     jw_key_array(&line.writer, STR("alerts"));
-    for (size_t i = 0; i < sent->notification->alerts_count; i++) {
-        const struct notification_alert *a = &sent->notification->alerts[i];
-        jw_object(&line.writer);
-        write_number(&line.writer, "hash", a->alert->nflog_hash);
-        write_alert(&line.writer, "details", a->alert, a->resolved ? a->ends_at : WIRE_TIME_ZERO,
-                    a->resolved);
-        jw_object_end(&line.writer);
-    }
+    for (size_t i = 0; i < sent->alerts_count; i++)
+        if (!sent->alerts[i].muted)
+            write_notified_alert(&line.writer, &sent->alerts[i]);
+    for (size_t i = 0; i < sent->alerts_count; i++)
+        if (sent->alerts[i].muted)
+            write_notified_alert(&line.writer, &sent->alerts[i]);
     jw_array_end(&line.writer);
 
-    write_hashes(&line.writer, "firingAlerts", sent->firing, sent->firing_count);
-    write_hashes(&line.writer, "resolvedAlerts", sent->resolved, sent->resolved_count);
-    write_hashes(&line.writer, "mutedAlerts", sent->muted, sent->muted_count);
+    write_fingerprints(&line.writer, "firingAlerts", sent, LIST_FIRING);
+    write_fingerprints(&line.writer, "resolvedAlerts", sent, LIST_RESOLVED);
+    write_fingerprints(&line.writer, "mutedAlerts", sent, LIST_MUTED);
     write_group(&line.writer, &sent->group);
 
     buf_printf(&interval, "%lld", (long long)(sent->repeat_interval_ms / 1000));
@@ -343,7 +347,7 @@ void events_notification(struct event_lines *events, struct wire_time now,
     buf_byte(&interval, 's');
     write_string(&line.writer, "repeatInterval", buf_view(&interval));
 
-    write_string(&line.writer, "reason", str_c(reasons[sent->notification->reason]));
+    write_string(&line.writer, "reason", str_c(reasons[sent->reason]));
     write_number(&line.writer, "flushId", sent->flush);
     jw_key_object(&line.writer, STR("integration"));
     write_string(&line.writer, "name", str_c(sent->integration));

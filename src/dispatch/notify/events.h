@@ -1,4 +1,4 @@
-/* Encodes events in the JSON format of Alertmanager's event recorder (eventrecorder.proto).
+/* Encodes events in the JSON format of Alertmanager's event recorder (schema events/v2).
  *
  * Each events_* writer appends one event to a buffer. The owner of the buffer forwards the events
  * to the configured outputs. If the buffer is NULL, a writer returns at once. A buffer must be used
@@ -49,12 +49,19 @@ struct event_group {
     const struct matchers *matchers; /* Matchers of the route, or NULL to omit them. */
 };
 
+/* An alert of a notified group, whether or not the notification included it. */
+struct event_alert {
+    const struct alert *alert;
+    struct wire_time ends_at; /* Used only if the alert is resolved. */
+    bool resolved, muted;
+};
+
 /* Describes a notification that was sent successfully. */
 struct event_notification {
     struct event_group group;
-    const struct notification *notification;
-    const uint64_t *firing, *resolved, *muted; /* Alert hashes, as in the notification log. */
-    size_t firing_count, resolved_count, muted_count;
+    const struct event_alert *alerts;
+    size_t alerts_count;
+    enum notify_reason reason;
     int64_t repeat_interval_ms;
     uint64_t flush; /* Flush ID; increases with each flush. */
     const char *integration;

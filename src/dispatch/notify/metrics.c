@@ -77,6 +77,12 @@ static const struct str reasons[SEND_REASONS] = {
     [SEND_REASON_DEADLINE] = STR_INIT("contextDeadlineExceeded"),
     [SEND_REASON_AUTH] = STR_INIT("authError"),
     [SEND_REASON_RATE_LIMITED] = STR_INIT("rateLimited"),
+    [SEND_REASON_TEMPLATE] = STR_INIT("templateError"),
+    [SEND_REASON_FILE_READ] = STR_INIT("fileReadError"),
+    [SEND_REASON_CONFIG] = STR_INIT("configError"),
+    [SEND_REASON_REQUEST] = STR_INIT("requestError"),
+    [SEND_REASON_ENCODING] = STR_INIT("encodingError"),
+    [SEND_REASON_MISSING_CONTEXT] = STR_INIT("missingContext"),
 };
 
 /* Returns the failure counter for an integration and reason. The reason is the second or third

@@ -858,29 +858,20 @@ static void record_notification_event(struct notifier *notifier, struct wire_tim
                                       const struct delivery *delivery)
 {
     const struct notify_flush *flush = delivery->flush;
-    uint64_t *muted = mem_alloc_array(flush->alerts_count, sizeof *muted);
-    size_t n = 0;
-    for (size_t i = 0; i < flush->alerts_count; i++)
-        if (flush->alerts[i].muted)
-            muted[n++] = flush->alerts[i].slot->value->nflog_hash;
-    ASSERT(n + flush->unmuted_count == flush->alerts_count);
+    struct event_alert *alerts = mem_alloc_array(flush->alerts_count, sizeof *alerts);
 
     const struct event_notification event = {
         .group = { flush->group_key, flush->receiver->name, flush->group_labels, flush->matchers },
-        .notification = delivery->notification,
-        .firing = delivery->hashes->log_firing,
-        .firing_count = delivery->hashes->log_firing_count,
-        .resolved = delivery->hashes->log_resolved,
-        .resolved_count = delivery->hashes->resolved_count,
-        .muted = muted,
-        .muted_count = n,
+        .alerts = alerts,
+        .alerts_count = notify_list_event_alerts(delivery, alerts),
+        .reason = delivery->notification->reason,
         .repeat_interval_ms = flush->repeat_interval_ms,
         .flush = (uint64_t)wire_time_to_ms(flush->tick),
         .integration = delivery->integration->name,
         .index = delivery->integration->idx,
     };
     events_notification(notifier->options.events, wall, &event);
-    mem_free(muted);
+    mem_free(alerts);
 }
 
 void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wall,

@@ -299,6 +299,12 @@ enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
 /* Returns true if the log entry already covers everything that the attempt in flight sends. */
 bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
 
+struct event_alert;
+
+/* Describes the alerts of a delivery for the event recorder, and returns their number. `out` must have
+ * room for all alerts of the flush, and borrows from them. */
+size_t notify_list_event_alerts(const struct delivery *delivery, struct event_alert *out);
+
 /* Appends a notice about the flush to out. delivery may be NULL. The strings are copied. */
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
                    const struct notify_flush *flush, const struct delivery *delivery,

@@ -456,10 +456,15 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
     if (outcome != SEND_DONE && response && response->status == 429) {
         outcome = SEND_RETRY;
         why.reason = SEND_REASON_RATE_LIMITED;
+
+        /* A date in Retry-After refers to the receiver's clock. */
+        const wall_ms receiver_now =
+            http_date_ms(http_header_get(response->headers, response->headers_count, STR("Date")),
+                         wire_time_to_ms(state->send.now));
         if (why.retry_after_ms == 0)
             why.retry_after_ms = http_retry_after_ms(
                 http_header_get(response->headers, response->headers_count, STR("Retry-After")),
-                wire_time_to_ms(state->send.now));
+                receiver_now);
     }
     finish_attempt(attempt, outcome, &why);
 }

@@ -76,6 +76,9 @@ struct notify_window {
     size_t n;
 };
 
+/* Returns how many of the window's intervals contain t. It may be called on any thread. */
+size_t notify_window_count_matches(const struct notify_window *window, struct wire_time t);
+
 /* ---- Effects ---- */
 
 /* An instruction to render a notification and send it to the integration before the deadline. The

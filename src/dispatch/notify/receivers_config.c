@@ -119,7 +119,7 @@ const struct bind_type receiver_defaults_bind =
 bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name,
                    struct err *err)
 {
-    /* A configuration copied from the status page shows both settings if one was inherited. */
+    /* The status page of Alertmanager before 0.35 shows both settings if one was inherited. */
     if (a.n == 0 || b.n == 0 || str_eq(a, STR(BIND_SECRET_TEXT)))
         return true;
     return err_set(err, ERR_INVALID, "at most one of %s & %s must be configured", a_name, b_name);
@@ -196,15 +196,6 @@ void receiver_inherit_pair(struct str *inline_, struct str *file, struct str glo
         return;
     *inline_ = global_inline;
     *file = global_file;
-}
-
-void receiver_inherit_members(struct str *inline_, struct str *file, struct str global_inline,
-                              struct str global_file)
-{
-    if (inline_->n == 0)
-        *inline_ = global_inline;
-    if (file->n == 0)
-        *file = global_file;
 }
 
 struct str receiver_url_with_slash(struct arena *arena, struct str url)

@@ -114,9 +114,4 @@ MUST_CHECK bool receiver_inherit_url(struct str *url, struct str global, const c
 void receiver_inherit_pair(struct str *inline_, struct str *file, struct str global_inline,
                            struct str global_file);
 
-/* Inherits a credential and its file name independently, as Opsgenie, VictorOps and Rocket.Chat do.
- */
-void receiver_inherit_members(struct str *inline_, struct str *file, struct str global_inline,
-                              struct str global_file);
-
 #endif

@@ -352,7 +352,8 @@ static void labels_member(struct json_writer *writer, struct str key, struct lab
     render_labels_json(writer, labels);
 }
 
-struct str send_data_body(struct send_render *render, const char *version, size_t truncated)
+struct str send_data_body(struct send_render *render, const char *version, size_t truncated,
+                          struct labels metadata)
 {
     const struct notification *notification = render->attempt->notification;
     const struct render_data *data = &render->data;
@@ -371,6 +372,8 @@ struct str send_data_body(struct send_render *render, const char *version, size_
     jw_kv(writer, STR("version"), str_c(version));
     jw_kv(writer, STR("groupKey"), notification->group_key);
     jw_kv_u64(writer, STR("truncatedAlerts"), truncated);
+    if (metadata.n > 0)
+        labels_member(writer, STR("metadata"), metadata);
     return send_object_end(render->attempt, writer);
 }
 

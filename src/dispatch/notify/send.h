@@ -122,8 +122,9 @@ void send_json_optional(struct json_writer *writer, struct str key, struct str v
 void send_json_flag(struct json_writer *writer, struct str key, bool value);
 
 /* Returns the webhook payload for the alerts in render. The incident.io integration also uses
- * it. */
-struct str send_data_body(struct send_render *render, const char *version, size_t truncated);
+ * it, and adds `metadata`, which is omitted if it is empty. */
+struct str send_data_body(struct send_render *render, const char *version, size_t truncated,
+                          struct labels metadata);
 
 /* ---- Requests ---- */
 

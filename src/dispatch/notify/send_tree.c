@@ -2,7 +2,8 @@
  * templates.
  *
  * If a rendered string parses in YAML 1.1 as a number, boolean, null, list or map, that value
- * replaces it and is not rendered again. Keys are rendered but never parsed. As with Go maps, keys
+ * replaces it and is not rendered again. A JSON string, as toJson writes it, loses its quotes.
+ * Keys are rendered but never parsed. As with Go maps, keys
  * are written in sorted order and the last duplicate wins. YAML_DEPTH_MAX bounds the recursion. */
 #include "dispatch/notify/send.h"
 
@@ -79,6 +80,16 @@ static bool is_decodable(const struct yaml_node *node)
     return true;
 }
 
+static bool is_json_string(struct str text)
+{
+    if (!str_starts(str_trim(text), STR("\"")))
+        return false;
+    json_t *value = js_parse(text, &(struct err){ 0 });
+    const bool is_string = json_is_string(value);
+    json_decref(value);
+    return is_string;
+}
+
 /* Renders text and writes it as a string or as the YAML value that it represents. */
 static bool write_rendered(struct send_render *render, struct str text, struct json_writer *writer,
                            struct err *err)
@@ -91,7 +102,7 @@ static bool write_rendered(struct send_render *render, struct str text, struct j
     struct err ignored = { 0 };
     bool ok = true;
     if (!yaml_parse(&doc, s, &ignored) ||
-        (doc.root && (is_text(doc.root) || !is_decodable(doc.root))))
+        (doc.root && ((is_text(doc.root) && !is_json_string(s)) || !is_decodable(doc.root))))
         jw_str(writer, s);
     else
         ok = write_value(render, doc.root, /*is_template=*/false, writer, err);

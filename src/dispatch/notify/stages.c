@@ -225,7 +225,7 @@ static enum stage_result stage_silence(struct stage_call *call, struct notify_fl
                          is_silenced_in_turn);
 }
 
-static size_t items_containing(const struct notify_window *window, struct wire_time t)
+size_t notify_window_count_matches(const struct notify_window *window, struct wire_time t)
 {
     size_t count = 0;
     for (size_t i = 0; i < window->n; i++)
@@ -252,12 +252,12 @@ static enum stage_result stage_time(struct stage_call *call, struct notify_flush
 
     bool inactive = flush->active_count != 0;
     for (size_t i = 0; inactive && i < flush->active_count; i++)
-        inactive = !items_containing(&flush->active[i], flush->tick);
+        inactive = !notify_window_count_matches(&flush->active[i], flush->tick);
     for (size_t i = 0; inactive && i < flush->active_count; i++)
         add_muted_by(flush, &flush->active[i]);
 
     for (size_t i = 0; !inactive && i < flush->mute_count; i++)
-        for (size_t n = items_containing(&flush->mute[i], flush->tick); n > 0; n--)
+        for (size_t n = notify_window_count_matches(&flush->mute[i], flush->tick); n > 0; n--)
             add_muted_by(flush, &flush->mute[i]);
 
     if (flush->muted_by_count == 0)
@@ -373,6 +373,23 @@ static bool stays_muted(const struct delivery *delivery, size_t i)
     return alert->muted && !(notify_state_seen(delivery, i) == ALERT_RESOLVED &&
                              notify_has_hash(delivery->mute.resolved, delivery->mute.resolved_count,
                                              alert->slot->value->nflog_hash));
+}
+
+size_t notify_list_event_alerts(const struct delivery *delivery, struct event_alert *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++) {
+        const struct notify_alert *alert = &delivery->flush->alerts[i];
+        const bool muted = stays_muted(delivery, i);
+        if (!muted && is_omitted(delivery, i))
+            continue;
+        const enum alert_state state = muted ? alert->state : notify_state_seen(delivery, i);
+        out[count++] = (struct event_alert){ .alert = alert->slot->value,
+                                             .ends_at = alert->slot->ends_at,
+                                             .resolved = state == ALERT_RESOLVED,
+                                             .muted = muted };
+    }
+    return count;
 }
 
 /* Applies silences that were created after the flush began. A peer wait or retries can take

@@ -64,8 +64,8 @@ static void log_notice(const struct notify_notice *notice)
     case NOTIFY_NOTICE_FLUSH_CANCELLED:
         LOG_AT(notice->kind == NOTIFY_NOTICE_FLUSH_FAILED ? LOG_ERROR : LOG_DEBUG,
                "Notify for alerts failed", LOG_STR("component", STR("dispatcher")),
-               LOG_INT("num_alerts", notice->alerts), LOG_STR("aggrGroup", notice->group_key),
-               LOG_STR("err", notice->err));
+               LOG_STR("receiver", notice->receiver), LOG_INT("num_alerts", notice->alerts),
+               LOG_STR("aggrGroup", notice->group_key), LOG_STR("err", notice->err));
         return;
     case NOTIFY_NOTICE_RETRY:
         log_warn("Notify attempt failed, will retry later", LOG_STR("component", STR("dispatcher")),

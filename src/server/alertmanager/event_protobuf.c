@@ -104,6 +104,19 @@ static bool write_value(struct buf *out, const ProtobufCFieldDescriptor *field, 
     return ok || err_set(err, ERR_INVALID, "the field %s has an invalid value", field->name);
 }
 
+/* Writes a map of strings, which is encoded as a list of messages with a key and a value. */
+static void write_map(struct buf *out, const ProtobufCFieldDescriptor *field, json_t *map)
+{
+    const char *key;
+    json_t *value;
+    json_object_foreach (map, key, value) {
+        const size_t mark = pb_begin(out, field->id);
+        pb_write_str(out, 1, str_c(key));
+        pb_write_str(out, 2, str_of(json_string_value(value), json_string_length(value)));
+        pb_end(out, mark);
+    }
+}
+
 static bool write_fields(struct buf *out, const ProtobufCMessageDescriptor *type, json_t *object,
                          struct err *err)
 {
@@ -113,6 +126,11 @@ static bool write_fields(struct buf *out, const ProtobufCMessageDescriptor *type
         const ProtobufCFieldDescriptor *field = find_field(type, key);
         if (!field)
             return err_set(err, ERR_INVALID, "%s has no field %s", type->name, key);
+
+        if (field->label == PROTOBUF_C_LABEL_REPEATED && json_is_object(value)) {
+            write_map(out, field, value);
+            continue;
+        }
 
         const bool is_list = json_is_array(value);
         for (size_t i = 0; i < (is_list ? json_array_size(value) : 1); i++)

@@ -8,7 +8,6 @@
 #include "base/backoff.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/minmax.h"
 #include "base/version.h"
 #include "dispatch/notify/events.h"
 #include "io/http_client/http_client.h"
@@ -315,19 +314,6 @@ static bool produce(struct output *output, struct str json, size_t *bytes)
     return ok;
 }
 
-/* Formats the output's name, for example "kafka:a:9092,b:9092/topic". */
-static void name_kafka(struct buf *name, const struct event_kafka_output *kafka)
-{
-    struct str *brokers = mem_alloc_array(kafka->brokers.n, sizeof *brokers);
-    memcpy(brokers, kafka->brokers.v, kafka->brokers.n * sizeof *brokers);
-    str_sort(brokers, kafka->brokers.n);
-    buf_c(name, "kafka:");
-    for (size_t i = 0; i < kafka->brokers.n; i++)
-        buf_printf(name, "%s%.*s", i ? "," : "", STR_ARG(brokers[i]));
-    buf_printf(name, "/%.*s", STR_ARG(kafka->topic));
-    mem_free(brokers);
-}
-
 /* ---- files, standard output ---- */
 
 static bool append_to_file(struct event_recorder *recorder, struct str path, struct str text,
@@ -392,54 +378,32 @@ static void write_lines(struct output *output, struct str lines)
 
 /* ---- outputs ---- */
 
-/* Formats the output's name. It omits the user, password, query and fragment, which may be secret.
- */
-static void name_webhook(struct buf *name, struct str url)
-{
-    size_t end = str_find_byte(url, '?'), fragment = str_find_byte(url, '#');
-    url = str_sub(url, 0, min_size(end, fragment));
-    size_t host = str_find(url, STR("://"));
-    host = host == STR_NPOS ? 0 : host + strlen("://");
-    size_t slash = str_find_byte(str_from(url, host), '/');
-    struct str authority = str_sub(url, host, slash);
-    size_t at = str_find_byte(authority, '@');
-    buf_printf(name, "webhook:%.*s%.*s", (int)host, url.p,
-               STR_ARG(str_from(url, at == STR_NPOS ? host : host + at + 1)));
-}
-
-/* Adds an output. At most one of the three settings is given, and none selects standard output. */
+/* Adds an output, for which the caller sets the destination. If it has no name, its index in the list
+ * of its kind identifies it. */
 static struct output *add_output(struct event_recorder *recorder, const struct config *config,
-                                 const struct event_file_output *file,
-                                 const struct event_webhook_output *webhook,
-                                 const struct event_kafka_output *kafka)
+                                 const char *kind, struct str name, size_t index)
 {
     struct output *output = MEM_NEW(struct output);
     *output = (struct output){ .next = recorder->outputs,
                                .recorder = recorder,
                                .config = config_retain(config),
-                               .file = file,
-                               .webhook = webhook,
                                .flush_timer = { .fire = flush_post, .arg = output } };
     output->waiting_tail = &output->waiting;
     recorder->outputs = output;
 
-    if (file)
-        buf_printf(&output->name_text, "file:%.*s", STR_ARG(file->path));
-    else if (webhook)
-        name_webhook(&output->name_text, webhook->url);
-    else if (kafka)
-        name_kafka(&output->name_text, kafka);
+    if (name.n)
+        buf_printf(&output->name_text, "%s:%.*s", kind, STR_ARG(name));
     else
-        buf_str(&output->name_text, STR("stdout"));
+        buf_printf(&output->name_text, "%s:%zu", kind, index);
     output->name = buf_view(&output->name_text);
     return output;
 }
 
 /* Adds a Kafka output. If its producer cannot be created, the output is logged and removed. */
 static void add_kafka(struct event_recorder *recorder, const struct config *config,
-                      const struct event_kafka_output *kafka)
+                      const struct event_kafka_output *kafka, size_t index)
 {
-    struct output *output = add_output(recorder, config, /*file=*/NULL, /*webhook=*/NULL, kafka);
+    struct output *output = add_output(recorder, config, "kafka", kafka->id.name, index);
     struct err err = { 0 };
     const struct kafka_producer_options options = {
         .brokers = kafka->brokers,
@@ -478,14 +442,21 @@ static void configure(struct event_recorder *recorder, const struct config *conf
 {
     const struct event_recorder_config *section = config->event_recorder;
     close_outputs(recorder);
-    for (size_t i = 0; section && i < section->file_outputs_count; i++)
-        add_output(recorder, config, &section->file_outputs[i], /*webhook=*/NULL, /*kafka=*/NULL);
-    for (size_t i = 0; section && i < section->webhook_outputs_count; i++)
-        add_output(recorder, config, /*file=*/NULL, &section->webhook_outputs[i], /*kafka=*/NULL);
-    for (size_t i = 0; section && i < section->kafka_outputs_count; i++)
-        add_kafka(recorder, config, &section->kafka_outputs[i]);
-    for (size_t i = 0; section && i < section->stdout_outputs_count; i++)
-        add_output(recorder, config, /*file=*/NULL, /*webhook=*/NULL, /*kafka=*/NULL);
+    if (!section)
+        return;
+
+    for (size_t i = 0; i < section->file_outputs_count; i++) {
+        const struct event_file_output *file = &section->file_outputs[i];
+        add_output(recorder, config, "file", file->id.name, i)->file = file;
+    }
+    for (size_t i = 0; i < section->webhook_outputs_count; i++) {
+        const struct event_webhook_output *webhook = &section->webhook_outputs[i];
+        add_output(recorder, config, "webhook", webhook->id.name, i)->webhook = webhook;
+    }
+    for (size_t i = 0; i < section->kafka_outputs_count; i++)
+        add_kafka(recorder, config, &section->kafka_outputs[i], i);
+    for (size_t i = 0; i < section->stdout_outputs_count; i++)
+        add_output(recorder, config, "stdout", section->stdout_outputs[i].id.name, i);
 }
 
 /* ---- messages ---- */

@@ -179,10 +179,10 @@ static void receivers_inherit_global_defaults(void **state)
                             "  mattermost_configs: [{webhook_url: 'http://mm/'}]\n"
                             "  rocketchat_configs: [{token_file: tf}]\n"
                             "  email_configs: [{to: x, auth_password: p, headers: {x-y: z}}]\n");
-    assert_true(message(c, RECEIVER_OPSGENIE, "api_key", "g") &&
+    assert_true(message(c, RECEIVER_OPSGENIE, "api_key", "") &&
                 message(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
     assert_true(message(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
-    assert_true(message(c, RECEIVER_ROCKETCHAT, "token", "t") &&
+    assert_true(message(c, RECEIVER_ROCKETCHAT, "token", "") &&
                 message(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
     assert_true(message(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
     assert_true(message(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
@@ -368,8 +368,9 @@ static void config_settings_without_effect_produce_warnings(void **state)
     struct err err;
     notices_init(&notices);
     assert_true(load_with(
-        MINIMAL "tracing: {endpoint: x}\ninhibit_rules: [{name: a}, {name: a}]\n"
-                "event_recorder: {kafka_outputs: [{topic: t, brokers: [b], format: protobuf}]}\n",
+        MINIMAL
+        "tracing: {endpoint: x}\ninhibit_rules: [{name: a}, {name: a}]\n"
+        "event_recorder: {kafka_outputs: [{name: k, topic: t, brokers: [b], format: protobuf}]}\n",
         &options, &c, &notices, &err));
     struct buf text = { 0 };
     for (size_t i = 0; i < notices.n; i++) {
@@ -475,7 +476,8 @@ static void config_dump_with_inherited_values_can_be_loaded(void **state)
     struct buf one = { 0 }, two = { 0 };
     config_dump(c, &one);
     config_release(c);
-    assert_non_null(strstr(one.p, "    api_key: <secret>\n    api_key_file: f\n"));
+    assert_non_null(strstr(one.p, "    api_key_file: f\n"));
+    assert_null(strstr(one.p, "    api_key: <secret>\n    api_key_file: f\n"));
     assert_null(strstr(one.p, "{}"));
     c = load(one.p);
     config_dump(c, &two);

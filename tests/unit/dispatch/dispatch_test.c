@@ -1242,10 +1242,10 @@ static void alert_lifecycle_events_are_recorded(void **state)
     size_t with_muted = 0;
     for (struct str rest = buf_view(&lines.lines), json; events_next(&rest, &type, &json);) {
         buf_printf(&got, "%.*s ", STR_ARG(event_type_name(type)));
-        const struct str hash = arena_printf(
-            &w.arena, "{\"hash\":\"%llu\"}",
-            (unsigned long long)alert_fixture_slot(&w, "n=silenced")->value->nflog_hash);
-        with_muted += str_contains(json, STR("\"mutedAlerts\"")) && str_contains(json, hash);
+        const struct str muted =
+            arena_printf(&w.arena, "{\"fingerprint\":\"%llu\"}",
+                         (unsigned long long)alert_fixture_slot(&w, "n=silenced")->value->fp);
+        with_muted += str_contains(json, STR("\"mutedAlerts\"")) && str_contains(json, muted);
     }
     assert_string_equal(
         got.p,
@@ -1364,14 +1364,14 @@ static void view_matches_stores_with_new_or_reused_rows(void **state)
     dispatch_view_release(kept);
 }
 
-static void group_muted_by_reflects_last_flush(void **state)
+static void group_muted_by_changes_without_a_flush(void **state)
 {
     (void)state;
     struct alert_fixture w;
     alert_fixture_init(&w, 1);
     alert_fixture_configure(
         &w,
-        "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: "
+        "route: {receiver: r, group_wait: 0s, group_interval: 1h, routes: [{mute_time_intervals: "
         "[two, one]}]}\n"
         "receivers: [{name: r}]\ntime_intervals:\n"
         "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
@@ -1385,7 +1385,7 @@ static void group_muted_by_reflects_last_flush(void **state)
         dispatch_view_release(v);
     }
     const uint64_t version = view_version(&w, 0, true);
-    alert_fixture_run(&w, 60000);
+    alert_fixture_run(&w, 59000);
     assert_int_equal(view_version(&w, 0, true), version);
     alert_fixture_deinit(&w);
 }
@@ -1816,7 +1816,7 @@ int main(void)
         cmocka_unit_test(alert_lifecycle_events_are_recorded),
         cmocka_unit_test(api_view_is_built_once_per_change),
         cmocka_unit_test(view_matches_stores_with_new_or_reused_rows),
-        cmocka_unit_test(group_muted_by_reflects_last_flush),
+        cmocka_unit_test(group_muted_by_changes_without_a_flush),
         cmocka_unit_test(alert_leaves_each_group_after_notified_resolution),
         cmocka_unit_test(alert_with_fingerprint_collision_leaves_its_group),
         cmocka_unit_test(group_id_is_fnv_of_route_and_labels),

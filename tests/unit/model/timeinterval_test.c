@@ -22,7 +22,6 @@ static void time_interval_errors_match_alertmanager(void **state)
     (void)state;
     error_is(interval_parse_weekdays, "Funday", "funday is not a valid weekday");
     error_is(interval_parse_weekdays, "1", "1 is not a valid weekday");
-    error_is(interval_parse_weekdays, "friday:monday", "start day cannot be before end day");
     error_is(interval_parse_weekdays, "Monday:friday:sunday",
              "couldn't parse range monday:friday:sunday, invalid format");
     error_is(interval_parse_days_of_month, "0", "0 is not a valid day of the month: out of range");
@@ -37,7 +36,8 @@ static void time_interval_errors_match_alertmanager(void **state)
     error_is(interval_parse_months, "Jan", "jan is not a valid month");
     error_is(interval_parse_months, "May:13:1", "couldn't parse range may:13:1, invalid format");
     error_is(interval_parse_months, "may:JANUARY", "end month january is before start month may");
-    error_is(interval_parse_months, "14:13", "end month  is before start month ");
+    error_is(interval_parse_months, "14:13", "14 is not a valid month: out of range");
+    error_is(interval_parse_months, "0", "0 is not a valid month: out of range");
     error_is(interval_parse_years, "2021:2020", "end year 2020 is before start year 2021");
     struct interval_range r;
     struct err err = { 0 };

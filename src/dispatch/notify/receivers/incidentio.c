@@ -14,6 +14,7 @@ struct incidentio_config {
     struct str alert_source_token_loaded;                   /* File contents, read by load(). */
     uint64_t max_alerts;                                    /* 0 means no limit. */
     int64_t timeout_ns;                                     /* 0 means no timeout. */
+    struct str_map metadata;                                /* Templates. */
 };
 
 static const struct bind fields[] = {
@@ -30,6 +31,8 @@ static const struct bind fields[] = {
              "Maximum number of alerts per message; 0 means no limit.", .always = true),
     BIND_GO_NS(struct incidentio_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
                .always = true),
+    BIND_STR_MAP(struct incidentio_config, metadata, "metadata",
+                 "Additional names and values for the payload.", .templated = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -96,6 +99,16 @@ static bool load(void *config, const struct receiver_env *env, struct arena *are
                                 &c->alert_source_token_loaded, err);
 }
 
+static struct labels render_metadata(struct send_render *render, const struct str_map *templates)
+{
+    struct label *rendered =
+        arena_alloc_array(render->attempt->arena, templates->n, sizeof *rendered);
+    for (size_t i = 0; i < templates->n; i++)
+        rendered[i] =
+            (struct label){ templates->v[i].key, send_text(render, templates->v[i].value) };
+    return (struct labels){ rendered, templates->n };
+}
+
 static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
@@ -110,15 +123,19 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 
     struct send_render render;
     send_render_init(&render, attempt, (size_t)min_u64(config->max_alerts, SIZE_MAX));
+    const struct labels metadata = render_metadata(&render, &config->metadata);
+    if (render.failed)
+        return send_template_failed(why, &render, "failed to render metadata templates: ");
+
     size_t truncated = attempt->notification->alerts_count - render.data.alerts_count;
-    struct str body = send_data_body(&render, PAYLOAD_VERSION, truncated);
+    struct str body = send_data_body(&render, PAYLOAD_VERSION, truncated, metadata);
     if (body.n > BODY_BYTES_MAX) {
         log_warn("Notification exceeds the size limit of incident.io, sending only the first alert",
                  LOG_CSTR("integration", attempt->type->name),
                  LOG_STR("group_key", attempt->notification->group_key),
                  LOG_INT("original_size", body.n));
         render.data.alerts_count = min_size(render.data.alerts_count, 1);
-        body = send_data_body(&render, PAYLOAD_VERSION, truncated);
+        body = send_data_body(&render, PAYLOAD_VERSION, truncated, metadata);
     }
 
     if (!send_secret(attempt, &url, config->url_file, /*trim=*/true, "read url_file", why))

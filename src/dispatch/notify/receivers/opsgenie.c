@@ -125,8 +125,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
         return false;
 
     c->api_url = receiver_url_with_slash(a, c->api_url);
-    receiver_inherit_members(&c->api_key, &c->api_key_file, global->opsgenie_api_key,
-                             global->opsgenie_api_key_file);
+    receiver_inherit_pair(&c->api_key, &c->api_key_file, global->opsgenie_api_key,
+                          global->opsgenie_api_key_file);
     if (c->api_key.n == 0 && c->api_key_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no global OpsGenie API Key set either inline or in a file");

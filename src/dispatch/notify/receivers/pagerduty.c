@@ -324,19 +324,17 @@ static enum send_outcome check_response(struct send_attempt *attempt,
                                         const struct pagerduty_config *config,
                                         const struct send_response *res, struct send_error *why)
 {
-    enum send_outcome outcome;
     if (!res->arrived) {
-        outcome = send_transport_failed(res, why, "pagerduty", config->timeout_ns);
+        const enum send_outcome outcome =
+            send_transport_failed(res, why, "pagerduty", config->timeout_ns);
+        why->reason = res->timed_out ? SEND_REASON_DEADLINE : SEND_REASON_REQUEST;
         err_wrap(&why->err, is_v1(config) ? "failed to post message to PagerDuty v1"
                                           : "failed to post message to PagerDuty");
         return outcome;
     }
 
     /* Version 1 of the API signals rate limiting with status 403. */
-    outcome = send_check_status(res, is_v1(config) ? 403 : 429, error_detail(attempt, res), why);
-    if (is_v1(config))
-        why->reason = SEND_REASON_OTHER;
-    return outcome;
+    return send_check_status(res, is_v1(config) ? 403 : 429, error_detail(attempt, res), why);
 }
 
 static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
@@ -351,14 +349,14 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 
     send_render_init(&event.render, attempt, /*alerts_max=*/0);
     if (!render_details(attempt, config, &event, &err))
-        return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
+        return send_fail(why, SEND_REASON_TEMPLATE, "failed to render details: %s", err.text);
 
     const char *key_kind = uses_v1 ? "service" : "routing";
     if (event.key.n == 0 &&
         !send_read_file(attempt, uses_v1 ? config->service_key_file : config->routing_key_file,
                         /*trim=*/true, &event.key, &err))
-        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", key_kind,
-                         err.text);
+        return send_fail(why, SEND_REASON_FILE_READ, "failed to read %s key from file: %s",
+                         key_kind, err.text);
 
     event.writer = send_object(attempt);
     if (uses_v1)
@@ -367,10 +365,10 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         write_v2(attempt, config, &event);
     struct str body = send_object_end(attempt, event.writer);
     if (event.render.failed)
-        return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s",
+        return send_fail(why, SEND_REASON_TEMPLATE, "failed to template PagerDuty v%d message: %s",
                          uses_v1 ? 1 : 2, event.render.err.text);
     if (event.key.n == 0)
-        return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", key_kind);
+        return send_fail(why, SEND_REASON_CONFIG, "%s key cannot be empty", key_kind);
 
     send_post_json(attempt, next, uses_v1 ? STR(V1_URL) : config->url,
                    body.n > BODY_BYTES_MAX ? without_details(attempt, &event, body) : body);

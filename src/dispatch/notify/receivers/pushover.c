@@ -122,9 +122,9 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     struct send_render render;
     struct str user = config->user_key, token = config->token;
     send_render_init(&render, attempt, /*alerts_max=*/0);
-    if (!send_secret(attempt, &user, config->user_key_file, /*trim=*/false, "read user_key_file",
+    if (!send_secret(attempt, &user, config->user_key_file, /*trim=*/true, "read user_key_file",
                      why) ||
-        !send_secret(attempt, &token, config->token_file, /*trim=*/false, "read token_file", why))
+        !send_secret(attempt, &token, config->token_file, /*trim=*/true, "read token_file", why))
         return SEND_FAIL;
 
     user = send_text(&render, user);

@@ -19,10 +19,10 @@ struct rocketchat_config {
     struct receiver_common common;
     struct str api_url;
 
-    /* Secrets. If both the value and its file are set, the file is used. */
+    /* Secrets. Each is given either inline or as a file. */
     struct str token_id, token_id_file, token, token_file;
-    struct str token_id_loaded, token_loaded;           /* File contents, read by load(). */
-    struct str channel, color, title, title_link, text; /* Templates. */
+    struct str token_id_loaded, token_loaded; /* File contents, read by load(). */
+    struct str channel, color, title, title_link, text, message_text; /* Templates. */
     struct rocketchat_field *fields;
     size_t fields_count;
     bool short_fields;
@@ -89,6 +89,8 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, title_link, "Link of the title.", .templated = true,
           .fallback = TEMPLATE("titlelink")),
     FIELD(BIND_STR, text, "Text.", .templated = true, .fallback = TEMPLATE("text")),
+    FIELD(BIND_STR, message_text, "Text above the attachment, which push notifications show.",
+          .templated = true),
     FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind),
     FIELD(BIND_BOOL, short_fields, "Whether fields are shown side by side by default.",
           .always = true),
@@ -120,14 +122,14 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
                               "no global Rocketchat API URL set", err))
         return false;
 
-    receiver_inherit_members(&c->token_id, &c->token_id_file, global->rocketchat_token_id,
-                             global->rocketchat_token_id_file);
+    receiver_inherit_pair(&c->token_id, &c->token_id_file, global->rocketchat_token_id,
+                          global->rocketchat_token_id_file);
     if (c->token_id.n == 0 && c->token_id_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no global Rocketchat TokenID set either inline or in a file");
 
-    receiver_inherit_members(&c->token, &c->token_file, global->rocketchat_token,
-                             global->rocketchat_token_file);
+    receiver_inherit_pair(&c->token, &c->token_file, global->rocketchat_token,
+                          global->rocketchat_token_file);
     if (c->token.n == 0 && c->token_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no global Rocketchat Token set either inline or in a file");
@@ -181,6 +183,7 @@ static struct str build_body(struct send_attempt *attempt, const struct rocketch
     struct json_writer *w = send_object(attempt);
     send_json_optional(w, STR("channel"),
                        send_keep_channel(attempt, send_text(render, config->channel)));
+    send_json_optional(w, STR("text"), send_text(render, config->message_text));
     send_json_optional(w, STR("emoji"), send_text(render, config->emoji));
     send_json_optional(w, STR("avatar"), send_text(render, config->icon_url));
 

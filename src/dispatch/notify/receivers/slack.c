@@ -1,5 +1,6 @@
 /* Slack integration: sends a message with one attachment through an incoming webhook or
- * chat.postMessage. Later notifications can update the first message.
+ * chat.postMessage. Later notifications can update the first message, reply in its thread, or both.
+ * The notification log carries the identity of that message, so that any replica can continue.
  *
  * As in Alertmanager, a template error does not fail the attempt. The failing field keeps its
  * partial output, later fields are empty, and the message is sent. render_all() therefore renders
@@ -37,7 +38,7 @@ struct slack_config {
     struct str_list mrkdwn_in;
     struct slack_action *actions;
     size_t actions_count;
-    bool update_message;
+    bool update_message, post_updates_to_thread;
     int64_t timeout_ns;
 };
 
@@ -140,9 +141,33 @@ static const struct bind fields[] = {
     FIELD(BIND_LIST, actions, "Buttons.", &action_bind),
     FIELD(BIND_BOOL, update_message,
           "Change the message instead of sending another; needs a bot token.", .always = true),
+    FIELD(BIND_BOOL, post_updates_to_thread,
+          "Send a group's later notifications to the thread of its first; needs a bot token.",
+          .always = true),
     BIND_GO_NS(struct slack_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
                .always = true),
 };
+
+static bool follows_first_message(const struct slack_config *config)
+{
+    return config->update_message || config->post_updates_to_thread;
+}
+
+/* Rejects updates and threads with an incoming webhook, whose response does not identify the
+ * message. A URL that is redacted or not yet inherited passes. */
+static bool check_web_api(const struct slack_config *c, struct err *err)
+{
+    const char *key = c->update_message ? "update_message" : "post_updates_to_thread";
+    if (!follows_first_message(c) || str_eq(c->api_url, STR(POST_MESSAGE)) ||
+        str_eq(c->api_url, STR(BIND_SECRET_TEXT)))
+        return true;
+    if (c->api_url.n)
+        return err_set(err, ERR_INVALID,
+                       "%s can only be used with bot tokens. api_url must be set to " POST_MESSAGE,
+                       key);
+    return c->api_url_file.n == 0 ||
+           err_set(err, ERR_INVALID, "%s can't be used with api_url_file", key);
+}
 
 static bool check(struct binding *b, void *object, struct err *err)
 {
@@ -160,11 +185,7 @@ static bool check(struct binding *b, void *object, struct err *err)
         return err_set(
             err, ERR_INVALID,
             "at most one of api_url/api_url_file & app_token/app_token_file must be configured");
-    if (c->update_message && !str_eq(c->api_url, STR(POST_MESSAGE)))
-        return err_set(err, ERR_INVALID,
-                       "update_message can only be used with bot tokens. api_url must be set "
-                       "to " POST_MESSAGE);
-    return true;
+    return check_web_api(c, err);
 }
 
 /* Sets the app token as the Bearer authorization and directs messages to the app URL. */
@@ -213,13 +234,20 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     if (c->api_url.n == 0 && c->api_url_file.n == 0)
         return err_set(err, ERR_INVALID,
                        "no Slack API URL nor App token set either inline or in a file");
-    return true;
+    return check_web_api(c, err);
 }
 
 /* ---- Sending ---- */
 
 #define TITLE_RUNES_MAX 1024
 #define UPDATE_URL      "https://slack.com/api/chat.update"
+
+/* The keys of the first message's identity in the notification log, shared with Alertmanager. */
+#define KEY_TIMESTAMP STR("threadTs")
+#define KEY_CHANNEL   STR("channelId")
+
+/* The request in progress, kept in attempt->state. An update precedes a reply. */
+enum request_kind { REQUEST_NEW, REQUEST_UPDATE, REQUEST_REPLY };
 
 struct rendered_message {
     struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url,
@@ -330,14 +358,15 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
     jw_object_end(w);
 }
 
-/* Returns the request body. Slack identifies a message by its timestamp, which is empty for a new
- * one. */
+/* Returns the body of the request in progress. Slack identifies a message by its timestamp. */
 static struct str build_body(struct send_attempt *attempt, const struct slack_config *config,
-                             const struct rendered_message *message, struct str timestamp)
+                             const struct rendered_message *message)
 {
     struct json_writer *w = send_object(attempt);
     send_json_optional(w, STR("channel"), message->channel);
-    send_json_optional(w, STR("ts"), timestamp);
+    if (attempt->state != REQUEST_NEW)
+        jw_kv(w, attempt->state == REQUEST_UPDATE ? STR("ts") : STR("thread_ts"),
+              send_data_get(attempt, KEY_TIMESTAMP));
     send_json_optional(w, STR("username"), message->username);
     send_json_optional(w, STR("icon_emoji"), message->icon_emoji);
     send_json_optional(w, STR("icon_url"), message->icon_url);
@@ -351,8 +380,7 @@ static struct str build_body(struct send_attempt *attempt, const struct slack_co
 
 /* ---- The response ---- */
 
-/* Checks a response of the Web API. With update_message, it saves the identity of the message for
- * the notification log, so that any replica can update it. */
+/* Checks a response of the Web API, and saves the identity of a new message if it will be needed. */
 static enum send_outcome check_json_response(struct send_attempt *attempt,
                                              const struct send_response *res,
                                              struct send_error *why)
@@ -373,9 +401,10 @@ static enum send_outcome check_json_response(struct send_attempt *attempt,
         return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",
                          STR_ARG(error));
 
-    if (config->update_message && timestamp.n > 0 && channel.n > 0) {
-        send_data_set(attempt, STR("threadTs"), timestamp);
-        send_data_set(attempt, STR("channelId"), channel);
+    if (attempt->state == REQUEST_NEW && follows_first_message(config) && timestamp.n > 0 &&
+        channel.n > 0) {
+        send_data_set(attempt, KEY_TIMESTAMP, timestamp);
+        send_data_set(attempt, KEY_CHANNEL, channel);
     }
     return SEND_DONE;
 }
@@ -394,40 +423,61 @@ static enum send_outcome check_response(struct send_attempt *attempt,
                      STR_ARG(res->body));
 }
 
-static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
-                              struct send_request *next, struct send_error *why)
+/* ---- Requests ---- */
+
+static enum send_outcome start_request(struct send_attempt *attempt, enum request_kind kind,
+                                       struct send_request *next, struct send_error *why)
 {
     const struct slack_config *config = attempt->config;
-    if (res && !res->arrived)
-        return send_transport_failed(res, why, "slack", config->timeout_ns);
-    if (res)
-        return send_name_channel(attempt, why, check_response(attempt, res, why));
-
     struct send_render render;
     struct rendered_message message;
-    struct str url = config->api_url, timestamp = STR_EMPTY;
+    struct str url = kind == REQUEST_UPDATE ? STR(UPDATE_URL) : config->api_url;
     if (!send_secret(attempt, &url, config->api_url_file, /*trim=*/true, "read api_url_file", why))
         return SEND_FAIL;
 
     send_render_init(&render, attempt, /*alerts_max=*/0);
     render_all(&render, config, &message);
+    if (kind != REQUEST_NEW)
+        message.channel = send_data_get(attempt, KEY_CHANNEL);
+    else if (follows_first_message(config))
+        attempt->data_count = 0; /* The new message replaces the one in the log entry. */
 
-    /* A first notification starts a new message. Later ones update the message whose ID is in the
-     * log entry. */
-    if (config->update_message && attempt->notification->reason == NOTIFY_REASON_FIRST)
-        attempt->data_count = 0;
-    if (config->update_message && send_data_get(attempt, STR("threadTs")).n > 0 &&
-        send_data_get(attempt, STR("channelId")).n > 0) {
-        timestamp = send_data_get(attempt, STR("threadTs"));
-        message.channel = send_data_get(attempt, STR("channelId"));
-        url = STR(UPDATE_URL);
-    }
-
+    attempt->state = (int)kind;
     send_keep_channel(attempt, message.channel);
-    send_post_json(attempt, next, url, build_body(attempt, config, &message, timestamp));
+    send_post_json(attempt, next, url, build_body(attempt, config, &message));
     next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
+}
+
+static enum request_kind first_request_kind(const struct send_attempt *attempt)
+{
+    const struct slack_config *config = attempt->config;
+    if (!follows_first_message(config) || attempt->notification->reason == NOTIFY_REASON_FIRST ||
+        send_data_get(attempt, KEY_TIMESTAMP).n == 0 || send_data_get(attempt, KEY_CHANNEL).n == 0)
+        return REQUEST_NEW;
+    return config->update_message ? REQUEST_UPDATE : REQUEST_REPLY;
+}
+
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
+                              struct send_request *next, struct send_error *why)
+{
+    const struct slack_config *config = attempt->config;
+    if (!res)
+        return start_request(attempt, first_request_kind(attempt), next, why);
+    if (!res->arrived)
+        return send_transport_failed(res, why, "slack", config->timeout_ns);
+
+    const enum send_outcome outcome = check_response(attempt, res, why);
+    if (outcome == SEND_DONE && attempt->state == REQUEST_UPDATE && config->post_updates_to_thread)
+        return start_request(attempt, REQUEST_REPLY, next, why);
+
+    /* The first message may have been deleted, or its channel archived. Without a new message, all
+     * later notifications of the group would fail. */
+    const bool is_rejected = outcome == SEND_FAIL && res->status / 100 == 2;
+    if (is_rejected && attempt->state != REQUEST_NEW)
+        return start_request(attempt, REQUEST_NEW, next, why);
+    return send_name_channel(attempt, why, outcome);
 }
 
 const struct receiver_type slack_type = {

@@ -16,6 +16,7 @@ struct telegram_config {
     struct str message; /* Template. */
     bool disable_notifications;
     struct str parse_mode; /* Markdown, MarkdownV2, HTML or empty. */
+    int64_t timeout_ns;    /* 0 means no timeout. */
 };
 
 static const struct bind fields[] = {
@@ -36,6 +37,8 @@ static const struct bind fields[] = {
               "Deliver without a sound."),
     BIND_STR(struct telegram_config, parse_mode, "parse_mode",
              "Markdown, MarkdownV2, HTML or empty for plain text.", .fallback = "HTML"),
+    BIND_GO_NS(struct telegram_config, timeout_ns, "timeout",
+               "Timeout of one request; 0 means none.", .always = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -78,7 +81,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 /* ---- Sending ---- */
 
-#define MESSAGE_RUNES_MAX 4096
+#define MESSAGE_RUNES_MAX 4096  /* Of the text that the recipient sees. */
+#define HTML_BYTES_MAX    32768 /* Including the markup. */
 
 /* Replaces an HTML message that is too long. Truncation could split a tag, which Telegram rejects.
  */
@@ -126,6 +130,57 @@ static bool read_file(struct send_attempt *attempt, struct str file, struct str 
     return false;
 }
 
+/* Returns the size in bytes of the tag at the start of html, or 0 if there is no complete one. */
+static size_t tag_size(struct str html)
+{
+    if (html.n < 2 || (html.p[1] != '/' && !ascii_is_alpha(html.p[1])))
+        return 0;
+
+    char quote = 0;
+    for (size_t i = 1; i < html.n; i++) {
+        if (quote)
+            quote = html.p[i] == quote ? 0 : quote;
+        else if (html.p[i] == '"' || html.p[i] == '\'')
+            quote = html.p[i];
+        else if (html.p[i] == '>')
+            return i + 1;
+    }
+    return 0;
+}
+
+/* Returns the size in bytes of the character at the start of html, which may be an entity. The
+ * section "HTML style" of the Bot API lists the entities that Telegram decodes. */
+static size_t character_size(struct str html)
+{
+    static const struct str named[] = { STR_INIT("&lt"), STR_INIT("&gt"), STR_INIT("&amp"),
+                                        STR_INIT("&quot") };
+    const size_t semicolon = str_find_byte(str_sub(html, 0, strlen("&#x10FFFF;")), ';');
+    const struct str entity = semicolon == STR_NPOS ? STR_EMPTY : str_sub(html, 0, semicolon);
+
+    uint64_t code;
+    if (str_among(named, ARRAY_LEN(named), entity) ||
+        (str_starts(entity, STR("&#x")) && num_parse_u64(str_from(entity, 3), 16, &code)) ||
+        (str_starts(entity, STR("&#")) && num_parse_u64(str_from(entity, 2), 10, &code)))
+        return semicolon + 1;
+    return utf8_prefix(html, 1).n;
+}
+
+/* Counts the characters that the recipient sees. If the markup is malformed, all of it counts. */
+static size_t visible_length(struct str html)
+{
+    size_t length = 0;
+    for (struct str rest = html; rest.n > 0;) {
+        const bool is_tag = rest.p[0] == '<';
+        const size_t size = is_tag ? tag_size(rest) : character_size(rest);
+        if (size == 0)
+            return utf8_count(html);
+        if (!is_tag)
+            length++;
+        rest = str_from(rest, size);
+    }
+    return length;
+}
+
 static struct str render_message(struct send_attempt *attempt, const struct telegram_config *config,
                                  struct send_render *render)
 {
@@ -133,7 +188,8 @@ static struct str render_message(struct send_attempt *attempt, const struct tele
         return send_cut_runes(attempt, send_text(render, config->message), MESSAGE_RUNES_MAX,
                               "message");
     struct str html = send_html(render, config->message);
-    return utf8_count(html) > MESSAGE_RUNES_MAX ? STR(TOO_LONG) : html;
+    const bool fits = html.n <= HTML_BYTES_MAX && visible_length(html) <= MESSAGE_RUNES_MAX;
+    return fits ? html : STR(TOO_LONG);
 }
 
 static struct str build_body(struct send_attempt *attempt, const struct telegram_config *config,
@@ -157,7 +213,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 {
     const struct telegram_config *config = attempt->config;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, /*what=*/NULL, /*timeout_ns=*/0);
+        return send_transport_failed(res, why, "telegram", config->timeout_ns);
     if (res)
         return check_response(attempt, res, why);
 
@@ -185,6 +241,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         attempt, next,
         arena_printf(attempt->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
         build_body(attempt, config, chat_id, text));
+    next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
 }

@@ -23,8 +23,8 @@ static const struct bind fields[] = {
     BIND_SECRET(struct victorops_config, api_key, "api_key", "Key of the API.", .inherit = true),
     BIND_STR(struct victorops_config, api_key_file, "api_key_file", "File of the key.",
              .inherit = true),
-    BIND_SCALAR(struct victorops_config, api_url, "api_url", "API of VictorOps.", &http_url_scalar,
-                .inherit = true, .always = true),
+    BIND_SCALAR(struct victorops_config, api_url, "api_url", "API of Splunk On-Call.",
+                &http_url_scalar, .inherit = true, .always = true),
     BIND_STR(struct victorops_config, routing_key, "routing_key", "Team to route to.",
              .templated = true, .always = true,
              .required = "missing Routing key in VictorOps config"),
@@ -72,8 +72,8 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
         return false;
     c->api_url = receiver_url_with_slash(a, c->api_url);
 
-    receiver_inherit_members(&c->api_key, &c->api_key_file, global->victorops_api_key,
-                             global->victorops_api_key_file);
+    receiver_inherit_pair(&c->api_key, &c->api_key_file, global->victorops_api_key,
+                          global->victorops_api_key_file);
     if (c->api_key.n == 0 && c->api_key_file.n == 0)
         return err_set(err, ERR_INVALID, "no global VictorOps API Key set");
     return true;

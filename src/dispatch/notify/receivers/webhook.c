@@ -65,7 +65,8 @@ static bool build_body(struct send_render *render, const struct webhook_config *
     if (!config->payload) {
         *body =
             send_data_body(render, PAYLOAD_VERSION,
-                           render->attempt->notification->alerts_count - render->data.alerts_count);
+                           render->attempt->notification->alerts_count - render->data.alerts_count,
+                           /*metadata=*/(struct labels){ 0 });
         return true;
     }
 

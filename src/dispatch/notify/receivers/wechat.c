@@ -156,7 +156,7 @@ static enum send_outcome send_message(struct send_attempt *attempt,
     struct buf path = { 0 };
     struct str body = build_body(attempt, config, &state->render);
     if (state->render.failed)
-        return send_template_failed(why, &state->render, "templating error: ");
+        return send_fail(why, SEND_REASON_TEMPLATE, "templating error: %s", state->render.err.text);
 
     http_form_add(&path, "message/send?access_token", token);
     send_post_json(
@@ -192,7 +192,7 @@ static enum send_outcome start(struct send_attempt *attempt, const struct wechat
     state->secret = send_text(&state->render, secret);
     state->corp_id = send_text(&state->render, config->corp_id);
     if (state->render.failed)
-        return send_template_failed(why, &state->render, "templating error: ");
+        return send_fail(why, SEND_REASON_TEMPLATE, "templating error: %s", state->render.err.text);
     return request_token(attempt, config, next);
 }
 

@@ -50,18 +50,19 @@ static void recorded_alert_event_has_alertmanager_format(void **state)
         &ev, EVENT_ALERT_CREATED,
         "{\"@timestamp\":\"2025-12-24T16:00:00.5Z\",\"instance\":\"vm\",\"data\":{\"alertCreated\":"
         "{\"alert\":{"
-        "\"fingerprint\":\"5305427243949738608\",\"name\":\"ToNotify\",\"labels\":{\"labels\":[{"
-        "\"key\":\"alertname\",\"value\":"
-        "\"ToNotify\"}]},\"annotations\":{\"labels\":[{\"key\":\"summary\",\"value\":\"a<b\"}]},"
+        "\"fingerprint\":\"5305427243949738608\",\"name\":\"ToNotify\",\"labels\":{\"alertname\":"
+        "\"ToNotify\"},\"annotations\":{\"summary\":\"a<b\"},"
         "\"startsAt\":"
-        "\"2025-12-24T15:59:50Z\",\"endsAt\":\"2025-12-24T16:05:00Z\"}}},\"clusterPosition\":2}");
+        "\"2025-12-24T15:59:50Z\",\"endsAt\":\"2025-12-24T16:05:00Z\"}}},\"clusterPosition\":"
+        "\"2\"}");
     const struct event_group g = { .key = STR("{}:{alertname=\"ToNotify\"}"),
                                    .receiver = STR("pager") };
     events_alert_resolved(&ev, now, &g, reported, now);
     struct str rest = buf_view(&ev.lines), json;
     enum event_type type;
     assert_true(events_next(&rest, &type, &json));
-    assert_true(str_find(json, STR("\"hash\":\"1398906864708093671\"")) != STR_NPOS);
+    assert_true(str_find(json, STR("\"fingerprint\":\"5305427243949738608\",\"details\"")) !=
+                STR_NPOS);
     assert_true(str_find(json, STR("\"resolved\":true")) != STR_NPOS);
     assert_true(
         str_find(json,
@@ -95,11 +96,11 @@ static void disabled_event_recorder_records_nothing(void **state)
 
 /* ---- All event types; the expected JSON uses ' in place of " ---- */
 
-#define BARE_LABELS                                                                                \
-    "'labels':{'labels':[{'key':'alertname','value':'ToNotify'},{'key':'b','value':'c'}]}"
-#define STARTS    "'annotations':{},'startsAt':'2025-12-24T15:59:50Z'"
-#define NOW       "'2025-12-24T16:00:00.5Z'"
-#define DETAILS   "{'hash':'9','details':{'fingerprint':'7','name':'ToNotify'," BARE_LABELS "," STARTS
+#define BARE_LABELS "'labels':{'alertname':'ToNotify','b':'c'}"
+#define STARTS      "'startsAt':'2025-12-24T15:59:50Z'"
+#define NOW         "'2025-12-24T16:00:00.5Z'"
+#define DETAILS                                                                                    \
+    "{'fingerprint':'7','details':{'fingerprint':'7','name':'ToNotify'," BARE_LABELS "," STARTS
 #define MUTED     "'mutedAlert':{" BARE_LABELS ",'fingerprint':'7'}"
 #define EQUAL     "{'type':'TYPE_EQUAL','name':'a','pattern':'1','rendered':'a=\\'1\\''}"
 #define NOT_EQUAL "{'type':'TYPE_NOT_EQUAL','name':'b','rendered':'b!=\\'\\''}"
@@ -109,7 +110,7 @@ static void disabled_event_recorder_records_nothing(void **state)
     "pattern':'y','rendered':'d!~\\'y\\''}"
 #define GROUP_ID                                                                                   \
     "'groupId':'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'" /* SHA-256 of abc */
-#define BARE_GROUP "'groupInfo':{'groupKey':'abc','groupLabels':{}," GROUP_ID "}"
+#define BARE_GROUP "'groupInfo':{'groupKey':'abc'," GROUP_ID "}"
 
 static const struct label two[] = { { STR_INIT("alertname"), STR_INIT("ToNotify") },
                                     { STR_INIT("b"), STR_INIT("c") } };
@@ -123,7 +124,6 @@ static struct alert *bare_alert(void)
     struct alert *a = alert_new(
         NULL, &(struct alert_spec){ .labels = { two, 2 }, .starts_at = { 1766591990, 0 } });
     a->fp = 7;
-    a->nflog_hash = 9;
     return a;
 }
 
@@ -160,17 +160,16 @@ static void event_shows_ended_or_removed_alert_as_resolved(void **state)
                          &(struct event_group){
                              STR("abc"), STR("r"), { two + 1, 1 }, &(struct matchers){ four, 4 } },
                          a, later);
-    expect_data(
-        &ev, EVENT_ALERT_GROUPED,
-        "'alertGrouped':{'alert':" DETAILS
-        ",'endsAt':'2025-12-24T16:00:01Z'}},'groupInfo':{'groupKey':'abc','groupLabels':{'labels':["
-        "{'key':'b','value':'c'}]}," GROUP_ID ",'receiverName':'r','matchers':[" EQUAL "," NOT_EQUAL
-        "," REGEXES "]}}");
+    expect_data(&ev, EVENT_ALERT_GROUPED,
+                "'alertGrouped':{'alert':" DETAILS
+                ",'endsAt':'2025-12-24T16:00:01Z'}},'groupInfo':{'groupKey':'abc','groupLabels':{'"
+                "b':'c'}," GROUP_ID ",'receiverName':'r','matchers':[" EQUAL "," NOT_EQUAL
+                "," REGEXES "]}}");
     alert_release(a);
     buf_deinit(&ev.lines);
 }
 
-static void notification_event_has_alerts_hashes_and_reason(void **state)
+static void notification_event_has_alert_lists_and_reason(void **state)
 {
     (void)state;
     static const char *const reasons[] = { [NOTIFY_REASON_FIRST] = "FIRST_NOTIFICATION",
@@ -178,37 +177,37 @@ static void notification_event_has_alerts_hashes_and_reason(void **state)
                                            [NOTIFY_REASON_ALL_RESOLVED] = "ALL_ALERTS_RESOLVED",
                                            [NOTIFY_REASON_SOME_RESOLVED] = "NEW_RESOLVED_ALERTS",
                                            [NOTIFY_REASON_REPEAT] = "REPEAT_INTERVAL_ELAPSED" };
-    static const uint64_t hashes[] = { 1, 2, 3, UINT64_MAX };
     struct event_lines ev = { 0 };
     struct buf want = { 0 };
     struct alert *a = bare_alert();
-    struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false },
-                                                                       { a, now, true } },
-                              .alerts_count = 2 };
+    const struct event_alert alerts[] = { { a, now, .muted = true },
+                                          { a, now, .resolved = false },
+                                          { a, now, .resolved = true } };
     struct event_notification reported = {
-        { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1
+        { .key = STR("abc") }, alerts, 3, NOTIFY_REASON_NONE, 61005, 44, "slack", 1
     };
     events_notification(&ev, now, &reported);
     expect_data(
         &ev, EVENT_NOTIFICATION,
         "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}," DETAILS
-        ",'endsAt':" NOW ",'resolved':true}}],"
-        "'firingAlerts':[{'hash':'1'},{'hash':'2'}],'resolvedAlerts':[{'hash':'3'}],'mutedAlerts':["
-        "{'hash':'"
-        "18446744073709551615'}]," BARE_GROUP
+        ",'endsAt':" NOW ",'resolved':true}}," DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}],"
+        "'firingAlerts':[{'fingerprint':'7'}],'resolvedAlerts':[{'fingerprint':'7'}],"
+        "'mutedAlerts':[{'fingerprint':'7'}]," BARE_GROUP
         ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
     reported = (struct event_notification){ .group = reported.group,
-                                            .notification = &n,
+                                            .alerts = alerts + 1,
+                                            .alerts_count = 1,
                                             .repeat_interval_ms = 3600000,
                                             .integration = "slack" };
-    for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
-         n.reason++, buf_reset(&want)) {
+    for (reported.reason = NOTIFY_REASON_FIRST; reported.reason <= NOTIFY_REASON_REPEAT;
+         reported.reason++, buf_reset(&want)) {
         events_notification(&ev, now, &reported);
         buf_printf(
             &want,
-            "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}]," BARE_GROUP
+            "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}],"
+            "'firingAlerts':[{'fingerprint':'7'}]," BARE_GROUP
             ",'repeatInterval':'3600s','reason':'NOTIFY_REASON_%s','integration':{'name':'slack'}}",
-            reasons[n.reason]);
+            reasons[reported.reason]);
         expect_data(&ev, EVENT_NOTIFICATION, want.p);
     }
     alert_release(a);
@@ -245,8 +244,7 @@ static void silence_and_inhibit_events_include_matchers(void **state)
     events_silence(&ev, now, &s, true);
     expect_data(&ev, EVENT_SILENCE_UPDATED,
                 "'silenceUpdated':{'silence':{'id':'i','matchers':[" EQUAL
-                "],'annotations':{'labels':[{'key':'alertname','value':'ToNotify'},"
-                "{'key':'b','value':'c'}]}," TIMES
+                "],'annotations':{'alertname':'ToNotify','b':'c'}," TIMES
                 ",'createdBy':'me','comment':'why','matcherSets':[{'matchers':[" EQUAL
                 "]},{'matchers':[" NOT_EQUAL "]}]}}");
     events_inhibition_muted(&ev, now,
@@ -274,7 +272,7 @@ int main(void)
         cmocka_unit_test(recorded_alert_event_has_alertmanager_format),
         cmocka_unit_test(disabled_event_recorder_records_nothing),
         cmocka_unit_test(event_shows_ended_or_removed_alert_as_resolved),
-        cmocka_unit_test(notification_event_has_alerts_hashes_and_reason),
+        cmocka_unit_test(notification_event_has_alert_lists_and_reason),
         cmocka_unit_test(silence_and_inhibit_events_include_matchers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

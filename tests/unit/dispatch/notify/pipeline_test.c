@@ -1414,9 +1414,9 @@ static void mute_events_are_recorded_and_notification_lists_them(void **state)
     report_result(&w, 0, SEND_DONE, "");
     assert_string_equal(event_types(&ev, &last),
                         "issssssssssssssssn"); /* sixteen silences at most */
-    (void)snprintf(muted, sizeof muted, "\"mutedAlerts\":[{\"hash\":\"%llu\"},{\"hash\":\"%llu\"}]",
-                   (unsigned long long)v[0]->value->nflog_hash,
-                   (unsigned long long)v[2]->value->nflog_hash);
+    (void)snprintf(muted, sizeof muted,
+                   "\"mutedAlerts\":[{\"fingerprint\":\"%llu\"},{\"fingerprint\":\"%llu\"}]",
+                   (unsigned long long)v[0]->value->fp, (unsigned long long)v[2]->value->fp);
     assert_true(str_contains(last, str_c(muted)));
     assert_true(str_contains(last, STR("\"repeatInterval\":\"3600s\",\"reason\":\"NOTIFY_REASON_"
                                        "FIRST_NOTIFICATION\",\"flushId\":\"1767225600500\"")));

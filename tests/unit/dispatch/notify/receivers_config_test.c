@@ -178,20 +178,17 @@ static void global_config_rejects_mutually_exclusive_settings(void **state)
     arena_deinit(&a);
 }
 
-static void receiver_inherits_global_credentials_as_pair_or_singly(void **state)
+static void receiver_inherits_global_credentials_as_pair(void **state)
 {
     (void)state;
     for (int own = 0; own < 4; own++) {
         const struct str text = own & 1 ? STR("t") : STR_EMPTY,
                          file = own & 2 ? STR("f") : STR_EMPTY;
-        struct str whole[] = { text, file }, members[] = { text, file };
+        struct str whole[] = { text, file };
         struct err err = { 0 };
         receiver_inherit_pair(&whole[0], &whole[1], STR("T"), STR("F"));
-        receiver_inherit_members(&members[0], &members[1], STR("T"), STR("F"));
         assert_true(str_eq(whole[0], own ? text : STR("T")) &&
                     str_eq(whole[1], own ? file : STR("F")));
-        assert_true(str_eq(members[0], text.n ? text : STR("T")) &&
-                    str_eq(members[1], file.n ? file : STR("F")));
         assert_int_equal(receiver_one_of(text, "a", file, "b", &err), own == 1 || own == 2);
         assert_string_equal(err.text, own == 0   ? "one of a or b must be configured"
                                       : own == 3 ? "at most one of a & b must be configured"
@@ -219,7 +216,7 @@ int main(void)
         cmocka_unit_test(receiver_integration_registry_is_complete),
         cmocka_unit_test(receiver_api_url_path_gets_trailing_slash),
         cmocka_unit_test(global_config_rejects_mutually_exclusive_settings),
-        cmocka_unit_test(receiver_inherits_global_credentials_as_pair_or_singly),
+        cmocka_unit_test(receiver_inherits_global_credentials_as_pair),
         cmocka_unit_test(smtp_smarthost_is_omitted_only_if_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

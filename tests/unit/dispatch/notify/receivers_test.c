@@ -159,7 +159,8 @@ static void print_request(const struct send_request *q)
 static void print_outcome(enum send_outcome outcome)
 {
     static const char *const reasons[] = { "other",    "client", "server", "canceled",
-                                           "deadline", "auth",   "rate" };
+                                           "deadline", "auth",   "rate",   "template",
+                                           "file",     "config", "request" };
     if (outcome == SEND_REQUEST && w.d.next.smtp)
         print_mail(*w.d.next.smtp);
     else if (outcome == SEND_REQUEST)

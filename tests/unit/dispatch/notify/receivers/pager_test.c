@@ -77,7 +77,7 @@ static void pagerduty_uses_v1_api_with_a_service_key(void **state)
     assert_true(body_has(&d, "\"event_type\":\"resolve\",\"description\":\"d\",\"event_action\":"
                              "\"\",\"payload\":null,\"details\":{"));
     assert_int_equal(drive_respond(&d, 403, ""), SEND_RETRY);
-    assert_int_equal(d.why.reason, SEND_REASON_OTHER);
+    assert_int_equal(d.why.reason, SEND_REASON_AUTH);
     drive_end(&d);
 }
 
@@ -203,7 +203,7 @@ static void pushover_sends_parameters_in_query(void **state)
     assert_str(d.next.url,
                "https://api.pushover.net/1/"
                "messages.json?device=&expire=3600&html=1&message=%26lt%3B&priority=2"
-               "&retry=60&sound=&title=t&token=+from+file+%0A&ttl=90&url=u&url_title=&user=U");
+               "&retry=60&sound=&title=t&token=from+file&ttl=90&url=u&url_title=&user=U");
     assert_str(header_of(&d, "Content-Type"), "text/plain");
     assert_int_equal(d.next.body.n, 0);
     drive_end(&d);

@@ -115,7 +115,7 @@ static void webhook_payload_strings_are_decoded_after_rendering(void **state)
         { "'@x'", "\"@x\"" },
         { "'*x'", "\"*x\"" },
         { "'%x'", "\"%x\"" },
-        { "'\"quoted\" '", "\"\\\"quoted\\\" \"" },
+        { "'\"quoted\" '", "\"quoted\"" },
         { "\"text\\n\"", "\"text\\n\"" },
         { "\"L:\\n - a = b\\nL:\\n - c\\n\"", "{\"L\":[\"c\"]}" },
         { "[1, true, 1.5, ~, '{{ .Status }}']", "[1,true,1.5,null,\"firing\"]" },
