@@ -16,6 +16,7 @@ signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 def pytest_addoption(parser):
     """Adds the paths of the programs that ./dev does not install. Their tests skip by default."""
+    parser.addoption("--alertmanager", metavar="PATH", help="Alertmanager 0.35 or later")
     parser.addoption("--cortex", metavar="PATH", help="the program cortex")
     parser.addoption("--thanos", metavar="PATH", help="the program thanos")
     parser.addoption("--seaweedfs", metavar="PATH", help="the program weed of SeaweedFS")
@@ -29,6 +30,11 @@ def program_from_option(request, name):
     if not os.path.isfile(path) or not os.access(path, os.X_OK):
         pytest.fail(f"--{name}={path} is not an executable file", pytrace=False)
     return os.path.abspath(path)
+
+
+@pytest.fixture
+def alertmanager(request):
+    return program_from_option(request, "alertmanager")
 
 
 @pytest.fixture
