@@ -3,7 +3,7 @@
 #ifndef TOCSIN_BASE_VERSION_H
 #define TOCSIN_BASE_VERSION_H
 
-#define VERSION_OF_ALERTMANAGER "0.34.0"
+#define VERSION_OF_ALERTMANAGER "0.35.0"
 #define VERSION_OF_PROMETHEUS   "3.16.0"
 
 /* The CPU architecture, named as in GOARCH. */

@@ -1,5 +1,5 @@
 /* Cluster membership and message dissemination, compatible with the hashicorp/memberlist protocol
- * that Alertmanager 0.25 to 0.34 use. Membership follows SWIM and Lifeguard; see members.c and
+ * that Alertmanager 0.25 to 0.35 use. Membership follows SWIM and Lifeguard; see members.c and
  * probe.c. The module carries opaque bytes under keys and knows nothing about silences or alerts.
  *
  * The module is a state machine without I/O. Its owner (gossip_io.c or a simulator) calls

@@ -314,7 +314,7 @@ class OutputNormalizer:
         return found[0] if abs(offset) > 20 * 86400 else "<%+07d min>" % round(offset / 60)
 
     def __call__(self, text):
-        # amtool warns that its version (0.25) differs from the server's (0.34).
+        # amtool warns that its version (0.25) differs from the server's (0.35).
         text = re.sub(r"^Warning: \w+ version .* are different\.\n", "", text, flags=re.M)
         text = text.replace(f"127.0.0.1:{self.port}", "SERVER")
         text = re.sub(

@@ -846,7 +846,7 @@ def test_tocsinctl_warns_once_of_server_version_mismatch():
             assert (
                 code == 0
                 and err.count("Warning: ") == warnings
-                and (not warnings or "(0.34.0)" in err and "(0.25.0)" in err)
+                and (not warnings or "(0.35.0)" in err and "(0.25.0)" in err)
             ), err
 
 

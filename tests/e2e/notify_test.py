@@ -81,7 +81,7 @@ def test_webhook_gets_one_firing_and_one_resolved_notification():
     assert (
         path == "/"
         and headers["Content-Type"] == "application/json"
-        and headers["User-Agent"] == "Alertmanager/0.34.0"
+        and headers["User-Agent"] == "Alertmanager/0.35.0"
     ), headers
     fired, resolved = sink.bodies()[:2]
     common = {"alertname": "Down", **labels}
