@@ -767,8 +767,7 @@ static void schedule_retry(struct stage_call *call, struct delivery *delivery,
 {
     const mono_ms scheduled = notify_scheduled_time(delivery);
     const int64_t backoff_ms = notify_backoff_ms(call->notifier, delivery->backoffs++);
-    const mono_ms backoff_end =
-        mono_max(call->now, mono_add(delivery->attempt.started_at, backoff_ms));
+    const mono_ms backoff_end = mono_add(call->now, backoff_ms);
 
     /* While attempts are slow, the waits for those of peers must not add up, so the retry keeps
      * Alertmanager's schedule. Quick attempts only wait for their time slots, and making up for that

@@ -51,7 +51,7 @@ static void success_is_logged_and_not_repeated(void **state)
     end(&w);
 }
 
-static void retry_backoff_counts_from_attempt_start(void **state)
+static void retry_backoff_counts_from_attempt_end(void **state)
 {
     (void)state;
     struct fixture w;
@@ -65,8 +65,11 @@ static void retry_backoff_counts_from_attempt_start(void **state)
     advance(&w, 502);
     assert_int_equal(w.attempts_count, 2);
     assert_true(w.now.ms - first.ms <= 751);
-    w.now = mono_add(w.now, 5000); /* After a slow attempt, the next follows at once. */
+    w.now = mono_add(w.now, 5000); /* A slow attempt does not shorten the backoff. */
     report_result(&w, 1, SEND_RETRY, "unexpected status code 500");
+    advance(&w, 374);
+    assert_int_equal(w.attempts_count, 2);
+    advance(&w, 752);
     assert_int_equal(w.attempts_count, 3);
     assert_int_equal(w.notices_count, 1); /* The same error is not logged twice. */
     report_result(&w, 2, SEND_DONE, "");
@@ -914,10 +917,11 @@ static void stall_and_recovery_are_each_reported_once(void **state)
     for (size_t i = 0; i < 2; i++) {
         advance(&w, 16000);
         report_result(&w, i, SEND_RETRY, "no");
+        advance(&w, until_deadline(&w));
     }
     report_result(&w, 2, SEND_DONE, "");
-    EXPECT(&w, "@0 attempt 1; @15000 hangs; @16000 retry; attempt 2; @32000 attempt 3; answers "
-               "again; recovered; record");
+    EXPECT(&w, "@0 attempt 1; @15000 hangs; @16000 retry; @16601 attempt 2; @33366 attempt 3; "
+               "answers again; recovered; record");
     end(&w);
 }
 
@@ -953,9 +957,9 @@ static void backoff_grows_by_half_up_to_a_minute(void **state)
         const int64_t wait_ms = next_back_off(&w, interval_ms);
         advance(&w, 100);
         report_result(&w, i, SEND_RETRY, i < 14 ? "down" : "otherwise");
-        assert_int_equal(until_deadline(&w), wait_ms - 100);
+        assert_int_equal(until_deadline(&w), wait_ms);
         assert_int_equal(notifier_next_dedup_time(w.nt).ms, notifier_deadline(w.nt).ms);
-        advance(&w, wait_ms - 100);
+        advance(&w, wait_ms);
         assert_int_equal(w.attempts[i + 1].number, i + 2);
         assert_ptr_equal(w.attempts[i + 1].notification, w.attempts[0].notification);
         interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
@@ -1062,8 +1066,10 @@ static void retry_omits_newly_silenced_alerts(void **state)
         struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 1) };
         flush_with(&w, v, 2, NULL, NULL);
         silence_all(&w, "A");
-        advance(&w, ms);
+        const int64_t backoff_ms = next_back_off(&w, 500);
+        advance(&w, ms - backoff_ms);
         report_result(&w, 0, SEND_RETRY, "down");
+        advance(&w, backoff_ms);
         assert_int_equal(w.attempts[1].notification->alerts_count, ms < 1000 ? 2 : 1);
         assert_false(w.attempts[1]
                          .notification->alerts[w.attempts[1].notification->alerts_count - 1]
@@ -1864,7 +1870,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(success_is_logged_and_not_repeated),
-        cmocka_unit_test(retry_backoff_counts_from_attempt_start),
+        cmocka_unit_test(retry_backoff_counts_from_attempt_end),
         cmocka_unit_test(unrecoverable_error_ends_the_flush),
         cmocka_unit_test(deadline_ends_the_retries_with_the_last_error),
         cmocka_unit_test(deadline_without_error_reports_context_deadline),

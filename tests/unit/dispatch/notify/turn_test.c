@@ -334,7 +334,7 @@ static void slow_error_response_is_retried_without_a_handover(void **state)
     respond_because(w, 0, SEND_RETRY, SEND_REASON_SERVER, "503");
     advance(w, 200);
     assert_false(has_reported(w, SENDER_FAILED));
-    assert_in_range(attempt_time(w, 2), 4500, 5500);
+    assert_in_range(attempt_time(w, 2), 4750, 6250); /* The backoff, then the time slot. */
 }
 
 static void retry_waits_for_attempts_that_a_peer_cannot_list(void **state)
