@@ -296,6 +296,7 @@ void http_accept_check_workers(struct http_server *server, int64_t now_ms)
         uint64_t progress =
             worker->picked_up + atomic_load_explicit(&worker->handled, memory_order_relaxed);
         bool has_pending = worker->assigned > worker->picked_up;
+        bool has_pending_probe = worker->last_probe > worker->picked_up;
         bool has_progressed = progress != worker->last_progress;
         worker->last_progress = progress;
         pthread_t thread = worker->thread;
@@ -309,7 +310,10 @@ void http_accept_check_workers(struct http_server *server, int64_t now_ms)
         if (worker->blocked_ms >= server->config.limits.stuck_timeout_ms)
             abort_for_hung_worker(worker);
 
-        if (!has_pending && now_ms - worker->probed_at_ms >= PROBE_INTERVAL_MS) {
+        /* A probe also wakes the worker. If epoll_wait(2) returns exactly 128 events, libmicrohttpd
+         * waits for one more before it handles them. */
+        const bool is_due = has_pending || now_ms - worker->probed_at_ms >= PROBE_INTERVAL_MS;
+        if (is_blocked || (is_due && !has_pending_probe)) {
             worker->probed_at_ms = now_ms;
             send_probe(worker);
         }
