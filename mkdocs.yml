@@ -72,6 +72,7 @@ nav:
   - concepts/high-availability.md
   - concepts/guarantees.md
   - concepts/alert-status.md
+  - concepts/shadow.md
   - concepts/isolation.md
   - concepts/overload.md
   - concepts/connections.md
@@ -106,6 +107,7 @@ nav:
   - formats/journal.md
   - formats/alerts.md
   - formats/history.md
+  - formats/shadow-report.md
   - formats/gossip.md
   - formats/sender-order.md
   - formats/tsdb.md
