@@ -344,6 +344,65 @@ paths:
               schema: {type: object, additionalProperties: {type: array, items: {type: integer}}}
         "400": {$ref: "#/components/responses/Error"}
 
+  /shadow:
+    get:
+      summary: Compare the notifications of a shadow with those of production.
+      parameters:
+      - name: since
+        in: query
+        description: An RFC 3339 time or Unix seconds, rounded down to the minute.
+        schema: {type: string}
+      responses:
+        "200":
+          description: The report.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [result, since, pending, counts, findings, gaps, resources]
+                properties:
+                  result: {type: string, enum: [match, different, unknown]}
+                  since: {$ref: "#/components/schemas/Time"}
+                  lastPollAt: {$ref: "#/components/schemas/Time"}
+                  pending: {type: integer, description: Notifications without a verdict.}
+                  counts:
+                    type: object
+                    description: The number of notifications, by verdict.
+                    additionalProperties: {type: integer}
+                  findings:
+                    type: object
+                    description: The latest findings, by verdict and oldest first.
+                    additionalProperties:
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          at: {$ref: "#/components/schemas/Time"}
+                          receiver: {type: string}
+                          integration: {type: string}
+                          groupKey: {type: string}
+                          alert: {type: string, description: The labels of one alert. May be empty.}
+                          reason: {type: string}
+                  gaps:
+                    type: array
+                    description: The periods that were not observed.
+                    items:
+                      type: object
+                      properties:
+                        from: {$ref: "#/components/schemas/Time"}
+                        to: {$ref: "#/components/schemas/Time"}
+                        reason: {type: string}
+                  resources:
+                    type: object
+                    description: Covers all runs of the shadow, whatever the period.
+                    properties:
+                      runningSeconds: {type: number}
+                      cpuSeconds: {type: number}
+                      memoryBytes: {type: integer}
+                      memoryPeakBytes: {type: integer}
+        "400": {$ref: "#/components/responses/Error"}
+        "404": {$ref: "#/components/responses/Error"}
+
   /session:
     get:
       summary: Report the running components and the current user.
@@ -358,6 +417,7 @@ paths:
                 properties:
                   alerts: {type: boolean, description: The Alertmanager component runs.}
                   metrics: {type: boolean, description: The Prometheus component runs.}
+                  shadow: {type: boolean, description: Present if the server is a shadow.}
                   version: {type: string}
                   user: {type: [string, "null"]}
                   roles:

@@ -148,6 +148,10 @@ struct api {
     void (*send_test)(void *arg, const struct notify_attempt *attempt, struct test_report *report);
     atomic_uint tests_running;
 
+    /* Writes the report of a shadow for the period from `since` until now, as a JSON object. It is
+     * called with backend.arg, on any thread, and is NULL unless the server is a shadow. */
+    void (*write_shadow_report)(void *arg, wall_ms since, struct json_writer *writer);
+
     struct api_stats stats;
     atomic_int backups_running;
 };
@@ -291,6 +295,7 @@ void api_get_activity(struct api_call *call);
 void api_get_why(struct api_call *call);
 void api_post_backup(struct api_call *call); /* In backup.c. */
 void api_get_cluster(struct api_call *call);
+void api_get_shadow(struct api_call *call);
 void api_get_heartbeats(struct api_call *call);
 void api_post_heartbeat(struct api_call *call);
 

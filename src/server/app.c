@@ -36,6 +36,7 @@
 #include "server/runtime/flag_list.h"
 #include "server/sandbox.h"
 #include "server/self_monitor.h"
+#include "server/shadow_mode.h"
 #include "server/supervisor/supervisor.h"
 
 #include <limits.h>
@@ -259,6 +260,11 @@ static void send_test(void *arg, const struct notify_attempt *attempt, struct te
     alertmanager_send_test(((struct app *)arg)->alerts, attempt, report);
 }
 
+static void write_shadow_report(void *arg, wall_ms since, struct json_writer *writer)
+{
+    alertmanager_write_shadow_report(((struct app *)arg)->alerts, since, writer);
+}
+
 static bool is_ready(void *arg, struct buf *why)
 {
     struct app *app = arg;
@@ -471,6 +477,8 @@ void app_prepare_web(struct app *app)
     app->api.ack_max_age_ms = app->options.alerting.ack_max_age_ms;
     app->api.route_labels = alertmanager_route_labels;
     app->api.send_test = send_test;
+    if (options_is_shadow(&app->options))
+        app->api.write_shadow_report = write_shadow_report;
     app->api.flags = flag_list(&app->arena, &tocsin_command, &app->options, sizeof app->options,
                                &app->api.flags_count);
 
@@ -744,7 +752,9 @@ static bool compile_cors_origin(struct app *app, struct err *err)
 static bool check_setup(struct app *app, const struct config *loaded, struct err *err)
 {
     data_dirs_choose(&app->options, loaded, fs_posix());
-    return check_options(&app->options, &app->process.features, app->has_prometheus, err) &&
+    return shadow_mode_restrict_flags(&app->arena, &app->options, &app->process.features, loaded,
+                                      fs_posix(), err) &&
+           check_options(&app->options, &app->process.features, app->has_prometheus, err) &&
            (features_check_names(&app->process.features, app->has_prometheus, err) ||
             err_wrap(err, "error parsing the feature flag list")) &&
            check_flags(loaded, &app->options, err) && compile_cors_origin(app, err);

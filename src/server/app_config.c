@@ -16,6 +16,7 @@
 #include "server/extensions_file.h"
 #include "server/runtime/auto_reload.h"
 #include "server/sandbox.h"
+#include "server/shadow_mode.h"
 #include "server/supervisor/supervisor.h"
 
 /* ---- loading ---- */
@@ -132,10 +133,12 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
         check_same_components(app, config, err) &&
         (!app->options.agent.enabled || prometheus_config_check_agent(&config->prometheus, err)) &&
         (!app->options.sandbox || !options.fs || server_sandbox_check(config, fs, err));
-    if (ok)
+    if (ok) {
+        shadow_mode_restrict_config(&app->options, config);
         *out = config;
-    else
+    } else {
         config_release(config);
+    }
 
     if (!ok && app->options.config_check)
         check_print_load_errors(errors.n ? buf_view(&errors) : err_text(err), err);

@@ -96,6 +96,10 @@ static bool check_cluster(const struct config *config, const struct options *fla
 static bool report_cluster(const struct config *config, const struct options *flags,
                            struct web_access *web, struct err *err)
 {
+    if (options_is_shadow(flags)) {
+        printf("  cluster: followed as a shadow, %zu peers named\n", flags->shadow.peers.n);
+        return true;
+    }
     if (flags->cluster.listen_address.n == 0) {
         printf("  cluster: disabled\n");
         return true;

@@ -207,9 +207,14 @@ def test_openapi_lists_the_routes_of_the_server():
 def test_responses_match_the_openapi_schemas():
     spec = load_openapi()
     port = start_cluster()
+    shadow = Server(
+        "route: {receiver: r}\nreceivers: [{name: r}]\n", extra=["--shadow.peer=127.0.0.1:1"]
+    )
+    assert call(port, "GET", f"{API}/shadow")[0] == 404
 
     def request(method, path, query="", body=None, status=200):
-        code, _, text = call(port, method.upper(), f"{API}{path}?{query}", body)
+        target = shadow.port if path == "/shadow" else port
+        code, _, text = call(target, method.upper(), f"{API}{path}?{query}", body)
         assert code == status, f"{path}: {text}"
         response = resolve(spec, spec["paths"][path][method]["responses"][str(status)])
         value = json.loads(text)

@@ -18,6 +18,8 @@ void api_get_session(struct api_call *call)
     jw_object(&w);
     jw_kv_bool(&w, STR("alerts"), call->api != NULL);
     jw_kv_bool(&w, STR("metrics"), call->v1 != NULL);
+    if (call->api && call->api->write_shadow_report)
+        jw_kv_bool(&w, STR("shadow"), true);
     jw_kv(&w, STR("version"), STR(TOCSIN_VERSION));
     jw_key(&w, STR("user"));
     if (user.n)

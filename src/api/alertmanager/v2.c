@@ -192,6 +192,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/shadow" }, api_get_shadow, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/backup" }, api_post_backup, ACCESS_ADMIN, CLASS_WRITE, 0 },
 };
 
@@ -361,6 +362,10 @@ void api_v2_handle(struct api_call *call, struct str requested)
     else if (!has_body && !accepts_json(call->req))
         reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
+    else if (call->api->write_shadow_report && api_call_route(call)->role == ACCESS_SILENCE)
+        api_respond_string(call, 403,
+                           STR("this server is a shadow and only follows the silences of "
+                               "production; make the change on a production server"));
     else if (!has_body || check_content_type(call))
         api_call_dispatch(call);
 }

@@ -97,6 +97,7 @@ struct why {
     size_t subjects_count, matching_count;
     fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
     struct silence_view *silences;
+    bool is_shadow;
 };
 
 static void append_time(struct buf *text, const char *prefix, wall_ms t)
@@ -1051,6 +1052,11 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     struct buf text = { 0 };
     jw_object(out);
     write_summary(why, subject, &text);
+    if (why->is_shadow) {
+        if (!str_ends(buf_view(&text), STR(" ")))
+            buf_byte(&text, ' ');
+        buf_c(&text, "This server is a shadow, so its own notifications were not sent.");
+    }
     jw_kv(out, STR("summary"), str_trim(buf_view(&text)));
     buf_reset(&text);
     api_write_labels(out, STR("labels"), subject->labels);
@@ -1124,6 +1130,7 @@ static void on_notification_history(struct api_op *op)
 
     read_notifications(why, op->history);
     history_view_free(op->history);
+    why->is_shadow = call->api->write_shadow_report != NULL;
 
     api_body_begin(call, &out);
     jw_array(&out);

@@ -333,6 +333,28 @@ static const struct command cluster_commands[] = {
     },
 };
 
+/* ---- shadow ---- */
+
+static const struct flag shadow_report_flags[] = {
+    CTL_FLAG(GO_DURATION, within_ns, "since", 0, "30d", "Report on this period, which ends now."),
+    CTL_FLAG(I64, limit, "limit", 0, "20", "List at most this many findings of each verdict."),
+};
+
+static const struct command shadow_commands[] = {
+    {
+        .name = "report",
+        .run = ctl_shadow_report,
+        .is_default = true,
+        FLAGS(shadow_report_flags),
+        .help = "Compare the notifications of a shadow with those of production.\n\n"
+                "The output lists each difference with its reason. With -o extended it also lists "
+                "the other findings. The exit code is 0 if there is no difference, 1 if there is "
+                "one, and 2 after an error or if nothing could be compared.",
+        .examples = "% shadow report\n"
+                    "% shadow report --since=2d -o extended",
+    },
+};
+
 /* ---- config, check-config ---- */
 
 static const struct flag routes_flags[] = {
@@ -644,6 +666,13 @@ static const struct command commands[] = {
         COMMANDS(cluster_commands),
         .help = "Inspect the cluster and its members.",
         .examples = "% cluster -o extended",
+    },
+    {
+        .name = "shadow",
+        .is_extension = true,
+        COMMANDS(shadow_commands),
+        .help = "Inspect a server that runs with --shadow.peer.",
+        .examples = "% shadow report",
     },
     {
         .name = "config",

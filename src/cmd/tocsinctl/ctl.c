@@ -474,7 +474,9 @@ static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, 
     if (!command_line_parse(&line, ctl->program, argc, argv, &ctl->err)) {
         ctl->usage_error = true;
         ctl->hint = line.hint;
-        return 1;
+
+        /* The exit code 1 of this command means that it found differences. */
+        return line.depth > 0 && line.path[line.depth - 1]->run == ctl_shadow_report ? 2 : 1;
     }
 
     if (line.version) {

@@ -391,6 +391,7 @@ int ctl_config_diff(struct ctl *ctl);
 int ctl_cluster_show(struct ctl *ctl);
 int ctl_cluster_watch(struct ctl *ctl);
 int ctl_listen(struct ctl *ctl);
+int ctl_shadow_report(struct ctl *ctl);
 int ctl_backtest(struct ctl *ctl);
 int ctl_receiver_test(struct ctl *ctl);
 int ctl_bucket_ls(struct ctl *ctl);

@@ -437,6 +437,12 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
             outcome = SEND_DONE;
     }
 
+    if (outcome == SEND_REQUEST && attempt->io->options.render_only) {
+        outcome = attempt->report ? SEND_FAIL : SEND_DONE;
+        if (attempt->report)
+            err_set(&why.err, ERR_INVALID, "this server is a shadow and sends no notifications");
+    }
+
     if (outcome == SEND_REQUEST && state->withdrawn) {
         finish_cancelled(attempt);
         return;

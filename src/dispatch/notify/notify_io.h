@@ -17,6 +17,10 @@ struct notify_io;
 struct notify_io_options {
     struct str user_agent;
 
+    /* No request is ever started. An attempt succeeds once its first request is rendered, and a
+     * test notification fails unless it is a preview. */
+    bool render_only;
+
     /* Returns the environment of the configuration that r belongs to. */
     const struct receiver_env *(*env)(struct notify_receivers *r);
 

@@ -15,6 +15,7 @@
 #include "server/alertmanager/event_recorder.h"
 #include "server/alertmanager/gossip_thread.h"
 #include "server/alertmanager/send_thread.h"
+#include "server/alertmanager/shadow_thread.h"
 
 #include <unistd.h>
 
@@ -211,6 +212,8 @@ void alert_thread_step(struct alert_thread *thread, struct replica_event event)
     for (size_t i = 0; i < effects.n; i++)
         perform(thread, &effects.v[i]);
     history_log_catch_up(thread->history);
+    if (thread->shadow)
+        shadow_thread_observe(thread->shadow, &alert_engine_output(thread->engine)->notify);
 
     if (!thread->iteration_end_due) {
         thread->iteration_end_due = true;
@@ -616,11 +619,12 @@ static bool start(struct alert_thread *thread, struct err *err)
 
 struct alert_thread *alert_thread_start(const struct process *process, struct send_thread *send,
                                         struct gossip_thread *gossip,
-                                        struct event_recorder *recorder, struct err *err)
+                                        struct event_recorder *recorder,
+                                        struct shadow_thread *shadow, struct err *err)
 {
     struct alert_thread *thread = MEM_NEW(struct alert_thread);
     *thread = (struct alert_thread){
-        .process = process, .send = send, .gossip = gossip, .recorder = recorder
+        .process = process, .send = send, .gossip = gossip, .recorder = recorder, .shadow = shadow
     };
     thread->events.instance = process->hostname;
 

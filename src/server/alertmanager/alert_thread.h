@@ -20,15 +20,16 @@ struct alert_thread;
 struct event_recorder;
 struct gossip_thread;
 struct send_thread;
+struct shadow_thread;
 
 /* Restores the storage directory and starts the thread. Without a gossip thread, the node runs
- * standalone and is settled from the start. The recorder may also be NULL. Returns NULL with err
+ * standalone and is settled from the start. recorder and shadow may also be NULL. Returns NULL with err
  * set if replica_open() fails or a thread cannot be started. */
 MUST_CHECK struct alert_thread *alert_thread_start(const struct process *process,
                                                    struct send_thread *send,
                                                    struct gossip_thread *gossip,
                                                    struct event_recorder *recorder,
-                                                   struct err *err);
+                                                   struct shadow_thread *shadow, struct err *err);
 
 /* Activates a configuration. `applied` is called on the alert thread once all stored alerts are
  * routed. The caller keeps config alive until then, or until the thread has stopped. */

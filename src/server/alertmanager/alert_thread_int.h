@@ -16,6 +16,7 @@ struct alert_thread {
     struct send_thread *send;
     struct gossip_thread *gossip;    /* NULL if clustering is disabled. */
     struct event_recorder *recorder; /* NULL if the event recorder is disabled. */
+    struct shadow_thread *shadow;    /* NULL unless the server is a shadow. */
     struct loop *loop;
     struct thread thread;
     struct mailbox *inbox;

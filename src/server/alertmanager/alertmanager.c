@@ -14,6 +14,7 @@
 #include "server/alertmanager/event_recorder.h"
 #include "server/alertmanager/gossip_thread.h"
 #include "server/alertmanager/send_thread.h"
+#include "server/alertmanager/shadow_thread.h"
 
 #define IN_FLIGHT_POLL_MS 10
 
@@ -29,6 +30,7 @@ struct alertmanager {
     struct send_thread *send;
     struct gossip_thread *gossip;    /* NULL if clustering is disabled. */
     struct event_recorder *recorder; /* NULL if the feature is disabled. */
+    struct shadow_thread *shadow;    /* NULL unless the server is a shadow. */
     bool joined;
 
     /* The active configuration, and the one that the alert thread is applying. */
@@ -163,8 +165,11 @@ static bool start(struct alertmanager *am, struct err *err)
             return false;
     }
 
-    am->alerts = alert_thread_start(process, am->send, am->gossip, am->recorder, err);
-    return am->alerts != NULL;
+    if (options_is_shadow(process->options))
+        am->shadow = shadow_thread_new(process);
+
+    am->alerts = alert_thread_start(process, am->send, am->gossip, am->recorder, am->shadow, err);
+    return am->alerts && (!am->shadow || shadow_thread_start(am->shadow, am->alerts, err));
 }
 
 bool alertmanager_start(const struct process *process, const struct gossip_thread_options *gossip,
@@ -211,6 +216,12 @@ void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt
     send_thread_test(am->send, attempt, report);
 }
 
+void alertmanager_write_shadow_report(struct alertmanager *am, wall_ms since,
+                                      struct json_writer *writer)
+{
+    shadow_thread_write_report(am->shadow, since, writer);
+}
+
 /* A rolling update stops the next replica as soon as this one is ready. Without persistent storage,
  * silences survive only if this replica has joined the cluster first. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why)
@@ -246,6 +257,7 @@ void alertmanager_stop(struct alertmanager *am)
 {
     if (!am)
         return;
+    shadow_thread_stop(am->shadow);
     send_thread_stop(am->send);
 
     /* Peers may request state until this node has left, so the alert thread must still be running.
@@ -266,6 +278,7 @@ void alertmanager_free(struct alertmanager *am)
 {
     if (!am)
         return;
+    shadow_thread_free(am->shadow);
     alert_thread_free(am->alerts);
     compiled_config_release(am->active);
     compiled_config_release(am->next);

@@ -34,6 +34,10 @@ void alertmanager_submit(void *alertmanager, struct api_op *op);
 void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
                             struct test_report *report);
 
+/* Writes the report of a shadow; see api.h. It may be called on any thread. */
+void alertmanager_write_shadow_report(struct alertmanager *am, wall_ms since,
+                                      struct json_writer *writer);
+
 /* Returns true if the node has joined the cluster and accepts alerts. Otherwise it appends
  * the reason to why. It may be called on any thread. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why);

@@ -306,7 +306,11 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
         respond(op, /*ok=*/true);
         return;
     case API_NFLOG:
-        get_nflog(thread, op);
+        /* A server that restored the log of a shadow would skip notifications that nobody got. */
+        if (thread->shadow)
+            respond(op, /*ok=*/true);
+        else
+            get_nflog(thread, op);
         return;
     case API_HEARTBEATS:
         op->heartbeats =

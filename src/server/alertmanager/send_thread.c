@@ -85,6 +85,7 @@ struct send_thread *send_thread_start(const struct process *process,
     sender->io = notify_io_new(
         sender->loop,
         &(struct notify_io_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
+                                     .render_only = options_is_shadow(process->options),
                                      .env = env_of,
                                      .result = on_result,
                                      .arg = sender });

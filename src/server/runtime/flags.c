@@ -203,6 +203,16 @@ static const struct flag flags[] = {
     F(GO_DURATION, cluster.reconnect_timeout_ns, "cluster.reconnect-timeout", "6h0m0s",
       "Forget a failed peer after it has been unreachable for this long."),
 
+    FLAGS_HEADING("Shadow mode"),
+    F(STRS, shadow.peers, "shadow.peer", NULL,
+      "Gossip address of a production Alertmanager. The server follows its cluster without "
+      "joining, "
+      "sends nothing, and reports which notifications would have differed. A host name may resolve "
+      "to several members. Repeatable.",
+      .placeholder = "HOST:PORT"),
+    F(PROM_DURATION, shadow.poll_interval_ms, "shadow.poll-interval", "10s",
+      "How often a shadow fetches the silences and the notification log from each peer."),
+
     FLAGS_HEADING("Time series storage"),
     F(STR, tsdb.path, "storage.tsdb.path", "data/",
       "Directory for the TSDB: its blocks, head chunks and WAL. In combined mode it holds all "

@@ -79,6 +79,12 @@ struct cluster_flag_values {
     int64_t shard; /* The server starts only if the value fits into uint16_t. */
 };
 
+/* Shadow mode; see server/shadow_mode.h. */
+struct shadow_flag_values {
+    struct str_list peers; /* The server is a shadow if there is at least one. */
+    int64_t poll_interval_ms;
+};
+
 /* The storage of the Prometheus component. */
 struct tsdb_flag_values {
     bool path_on_command_line; /* See server/data_dirs.h. */
@@ -224,6 +230,7 @@ struct options {
     struct web_flag_values web;
     struct alerting_flag_values alerting;
     struct cluster_flag_values cluster;
+    struct shadow_flag_values shadow;
     struct tsdb_flag_values tsdb;
     struct agent_flag_values agent;
     struct scrape_flag_values scrape;
@@ -236,6 +243,12 @@ struct options {
     struct grpc_flag_values grpc;
     struct inactive_flag_values inactive;
 };
+
+/* Returns true if the server runs in shadow mode. */
+static inline bool options_is_shadow(const struct options *flags)
+{
+    return flags->shadow.peers.n > 0;
+}
 
 extern const struct command tocsin_command; /* Defined in flags.c. */
 

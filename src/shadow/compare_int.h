@@ -1,0 +1,85 @@
+/* The state of the comparison. compare.c records it, and judge.c derives verdicts from it. */
+#ifndef TOCSIN_SHADOW_COMPARE_INT_H
+#define TOCSIN_SHADOW_COMPARE_INT_H
+
+#include "base/map.h"
+#include "shadow/compare.h"
+
+/* An event can take one poll to be fetched, one to be sampled, and a poll may be late. */
+enum { LAG_POLLS = 3 };
+
+/* One log entry of one side. */
+struct logged {
+    struct logged *previous; /* The next older entry of the same side and timeline, or NULL. */
+    wall_ms at, expires_at;
+    struct shadow_route route;
+    bool is_initial; /* It is from before the first poll. */
+    bool is_pending;
+    size_t firing_count, resolved_count;
+    uint64_t hashes[]; /* The firing and then the resolved alerts. Each part is sorted. */
+};
+
+/* The entries for one group and integration. */
+struct timeline {
+    struct buf key;
+    struct buf group_key, receiver, integration;
+    struct logged *latest[SIDES];
+};
+
+/* A state that lasts until the next change. Before its first change, an alert has the state 0. */
+struct state_change {
+    wall_ms at;
+    unsigned state;
+};
+
+struct tracked_alert {
+    wall_ms began_at, sampled_at;
+    bool is_builtin;
+    struct buf labels, destinations;
+    struct state_change *changes; /* Oldest first, and never empty. */
+    size_t changes_count, changes_capacity;
+};
+
+struct period {
+    wall_ms from, to; /* Both are included. */
+};
+
+struct period_list {
+    struct period *v; /* Oldest first. */
+    size_t n, capacity;
+};
+
+struct shadow_compare {
+    struct shadow_compare_options options;
+    struct map timelines; /* By the key of the notification log. */
+    struct map64 alerts;  /* By hash. */
+    size_t logged_bytes;
+    int64_t flush_ms_max; /* The largest flush_ms of any entry so far. */
+
+    wall_ms first_poll_at, polled_at; /* 0 before the first successful poll. */
+    struct buf poll_error;
+    size_t members_count; /* The largest number so far. */
+    uint64_t members_hash;
+    struct period_list gaps;
+    struct period_list restarts; /* A member of production may have lacked alerts. */
+};
+
+/* The strings are static or belong to the arena that was passed to shadow_judge(). */
+struct judgement {
+    enum shadow_verdict verdict;
+    const char *reason;
+    const struct tracked_alert *alert; /* May be NULL. */
+};
+
+/* Orders two uint64_t values, for sorting and searching. */
+int shadow_hash_order(const void *a, const void *b);
+
+/* Returns true if two entries list the same alerts. */
+bool shadow_same_alerts(const struct logged *a, const struct logged *b);
+
+/* Returns the verdict on an entry of `side` that has no equal on the other side. */
+struct judgement shadow_judge(const struct shadow_compare *compare, const struct timeline *timeline,
+                              enum shadow_side side, const struct logged *entry,
+                              struct arena *arena);
+
+#endif

@@ -1,0 +1,369 @@
+/* Gives the verdict on a notification that has no equal on the other side.
+ *
+ * A notification either reports changes, which are alerts that are newly firing or newly resolved,
+ * or it repeats the previous one. Each alert is judged by itself, because the other side may have
+ * divided the same changes among its flushes differently. The notification gets the worst verdict
+ * of its alerts. */
+#include "shadow/compare_int.h"
+
+#include "base/minmax.h"
+
+#include <stdlib.h>
+
+/* A notification and its context. */
+struct subject {
+    const struct shadow_compare *compare;
+    const struct timeline *timeline;
+    const struct logged *entry;
+    const struct logged *others; /* The latest entry of the other side, or NULL. */
+    bool from_shadow;
+    int64_t window_ms;
+    struct period window; /* One window in each direction. */
+    struct period flush;  /* The samples in this period include the state that the flush saw. */
+    struct arena *arena;
+};
+
+static struct judgement verdict(enum shadow_verdict value, const char *reason)
+{
+    return (struct judgement){ .verdict = value, .reason = reason };
+}
+
+static struct judgement difference(const struct subject *subject, const char *reason)
+{
+    return verdict(subject->from_shadow ? SHADOW_EXTRA : SHADOW_MISSING, reason);
+}
+
+static bool overlaps(struct period a, struct period b)
+{
+    return a.from <= b.to && b.from <= a.to;
+}
+
+static bool any_overlaps(const struct period_list *list, struct period period)
+{
+    for (size_t i = 0; i < list->n; i++)
+        if (overlaps(list->v[i], period))
+            return true;
+    return false;
+}
+
+/* ---- Questions about entries ---- */
+
+int shadow_hash_order(const void *a, const void *b)
+{
+    const uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return left < right ? -1 : left > right;
+}
+
+bool shadow_same_alerts(const struct logged *a, const struct logged *b)
+{
+    return a->firing_count == b->firing_count && a->resolved_count == b->resolved_count &&
+           memcmp(a->hashes, b->hashes,
+                  (a->firing_count + a->resolved_count) * sizeof *a->hashes) == 0;
+}
+
+static bool lists_firing(const struct logged *entry, uint64_t hash)
+{
+    return entry &&
+           bsearch(&hash, entry->hashes, entry->firing_count, sizeof hash, shadow_hash_order);
+}
+
+static bool lists_resolved(const struct logged *entry, uint64_t hash)
+{
+    return entry && bsearch(&hash, entry->hashes + entry->firing_count, entry->resolved_count,
+                            sizeof hash, shadow_hash_order);
+}
+
+/* Returns the entry that was the latest at a time, or NULL. */
+static const struct logged *latest_at(const struct logged *entry, wall_ms at)
+{
+    while (entry && entry->at > at)
+        entry = entry->previous;
+    return entry;
+}
+
+/* Returns true if the other side listed an alert between `from` and the end of the window. */
+static bool other_side_notified(const struct subject *subject, wall_ms from,
+                                bool (*lists)(const struct logged *entry, uint64_t hash),
+                                uint64_t hash)
+{
+    for (const struct logged *other = latest_at(subject->others, subject->window.to);
+         other && other->at >= from; other = other->previous)
+        if (lists(other, hash))
+            return true;
+    return false;
+}
+
+/* ---- Questions about alerts ---- */
+
+/* The states of an alert in a period. */
+struct summary {
+    unsigned ever;      /* The bits of any state. */
+    unsigned always;    /* The bits of all states from the first firing one on. */
+    size_t starts;      /* How often it began to fire. */
+    int64_t unmuted_ms; /* The longest that it fired without being muted, also beyond the period. */
+};
+
+static struct summary summarize(const struct tracked_alert *alert, struct period period)
+{
+    struct summary summary = { .always = ~0u };
+    for (size_t i = 0; alert && i < alert->changes_count; i++) {
+        const unsigned state = alert->changes[i].state;
+        const struct period lasts = { alert->changes[i].at, i + 1 < alert->changes_count
+                                                                ? alert->changes[i + 1].at
+                                                                : INT64_MAX };
+        if (!overlaps(lasts, period))
+            continue;
+
+        summary.ever |= state;
+        if (summary.ever & SHADOW_FIRING)
+            summary.always &= state;
+        if (i > 0 && lasts.from >= period.from &&
+            (state & ~alert->changes[i - 1].state & SHADOW_FIRING))
+            summary.starts++;
+        if (state == SHADOW_FIRING)
+            summary.unmuted_ms = max_i64(summary.unmuted_ms, lasts.to - lasts.from);
+    }
+    return summary;
+}
+
+static bool is_routed_elsewhere(const struct subject *subject, const struct tracked_alert *alert)
+{
+    if (!alert || alert->destinations.n == 0)
+        return false;
+
+    struct buf destination = { 0 };
+    shadow_destinations_add(&destination, buf_view(&subject->timeline->receiver),
+                            buf_view(&subject->timeline->group_key));
+    const bool found = str_contains(buf_view(&alert->destinations), buf_view(&destination));
+    buf_deinit(&destination);
+    return !found;
+}
+
+/* ---- Verdicts on one alert. A judgement without a reason means that a rule does not apply. ---- */
+
+/* Checks that the shadow's configuration leads an alert to the integration that production used. */
+static struct judgement judge_route(const struct subject *subject,
+                                    const struct tracked_alert *alert)
+{
+    if (is_routed_elsewhere(subject, alert))
+        return difference(subject,
+                          arena_printf(subject->arena, "The shadow routes the alert to %.*s.",
+                                       STR_ARG(buf_view(&alert->destinations)))
+                              .p);
+    if (subject->entry->route.kind == SHADOW_ROUTE_ABSENT)
+        return difference(subject, "The shadow's configuration has no such route or integration.");
+    if (subject->entry->route.time_muted == SHADOW_MUTED_ALWAYS)
+        return difference(subject, "A time interval muted the route in the shadow.");
+    return (struct judgement){ 0 };
+}
+
+/* Checks that the shadow could have notified of an alert when production did. */
+static struct judgement judge_state(const struct subject *subject, struct summary states)
+{
+    if (!(states.ever & SHADOW_FIRING)) {
+        if (subject->entry->at < subject->compare->first_poll_at + SHADOW_RESEND_MS)
+            return verdict(SHADOW_UNOBSERVED,
+                           "The shadow had just started and had not received the alert yet.");
+        return difference(
+            subject,
+            "The alert was not firing in the shadow. Check that its sender lists the shadow.");
+    }
+    if (states.always & SHADOW_SILENCED)
+        return difference(subject, "The alert was silenced in the shadow.");
+    if (states.always & SHADOW_NEWLY_SILENCED)
+        return verdict(SHADOW_TIMING,
+                       "The alert had a new silence, which may not have reached every member yet.");
+    if (!(states.always & SHADOW_INHIBITED))
+        return (struct judgement){ 0 };
+    if (any_overlaps(&subject->compare->restarts, subject->flush))
+        return verdict(SHADOW_IMPROVEMENT,
+                       "The alert was inhibited in the shadow. A member of production had "
+                       "restarted, which loses the inhibiting alerts.");
+    return difference(subject, "The alert was inhibited in the shadow.");
+}
+
+/* Judges an alert that is newly firing, or is repeated after repeat_ms if that is not 0. */
+static struct judgement judge_firing(const struct subject *subject, uint64_t hash,
+                                     const struct tracked_alert *alert, int64_t repeat_ms)
+{
+    if (other_side_notified(subject, subject->window.from, lists_firing, hash))
+        return verdict(SHADOW_TIMING, "The other side notified of the alert in another flush.");
+
+    const struct summary states = summarize(alert, subject->flush);
+    if (!subject->from_shadow) {
+        const struct judgement judgement = judge_state(subject, states);
+        if (judgement.reason)
+            return judgement;
+    }
+
+    const struct logged *before = latest_at(subject->others, subject->window.from);
+    if (lists_firing(before, hash) &&
+        (repeat_ms == 0 || before->at >= subject->window.from - repeat_ms))
+        return verdict(
+            SHADOW_TIMING,
+            "The other side had already notified of the alert, and its repeat was not due.");
+    if (states.unmuted_ms < subject->window_ms)
+        return verdict(SHADOW_TIMING, "The alert was firing and not muted so briefly that it could "
+                                      "fall between two flushes.");
+    if (lists_firing(before, hash))
+        return difference(
+            subject, "The other side did not repeat the notification. Compare repeat_interval.");
+    if (subject->from_shadow)
+        return difference(
+            subject, "The alert was firing and not muted in the shadow. Production inhibited or "
+                     "muted it, routed it elsewhere, did not receive it, or failed to deliver it.");
+    return difference(subject, "The alert was firing and not muted, but the shadow did not notify. "
+                               "See the errors in this report and `tocsinctl alert why`.");
+}
+
+/* Returns true if mute_action may keep the shadow from resolving a group that production resolved. */
+static bool may_wait_for_muted_alert(const struct subject *subject)
+{
+    return subject->entry->route.resolves_muted && subject->entry->firing_count == 0;
+}
+
+/* Judges an alert that the previous notification listed as firing and this one as resolved. */
+static struct judgement judge_resolved(const struct subject *subject, uint64_t hash,
+                                       const struct tracked_alert *alert)
+{
+    if (other_side_notified(subject, subject->window.from, lists_resolved, hash))
+        return verdict(SHADOW_TIMING,
+                       "The other side notified of the resolution in another flush.");
+
+    /* A poll can miss production's resolution, but then its later entry lacks the alert. */
+    const wall_ms checked_at = subject->from_shadow ? subject->window.to : subject->entry->at;
+    if (!lists_firing(latest_at(subject->others, checked_at), hash))
+        return verdict(
+            SHADOW_TIMING,
+            "The other side did not list the alert as firing, so it had nothing to resolve.");
+
+    const struct summary states = summarize(alert, subject->window);
+    if (states.ever & SHADOW_UNCERTAIN)
+        return verdict(
+            SHADOW_IMPROVEMENT,
+            "The shadow delayed the resolution while the state of the alert was uncertain.");
+    if (states.ever & (SHADOW_INHIBITED | SHADOW_SILENCED | SHADOW_NEWLY_SILENCED))
+        return verdict(SHADOW_TIMING, "The alert was muted around the time of its resolution.");
+    if (summarize(alert, (struct period){ subject->flush.from, subject->window.to }).starts > 0)
+        return verdict(SHADOW_TIMING,
+                       "The alert fired again before the next flush of the other side.");
+    if (subject->from_shadow)
+        return difference(subject, "Production did not notify of the resolution.");
+    if (may_wait_for_muted_alert(subject))
+        return verdict(SHADOW_IMPROVEMENT,
+                       "With mute_action, the resolution of a group waits for its muted alerts.");
+
+    const struct judgement judgement = judge_state(subject, states);
+    return judgement.reason ? judgement
+                            : difference(subject, "The shadow did not notify of the resolution.");
+}
+
+/* Judges the alert at an index of the notification, and keeps the worse judgement in *worst. */
+static void judge_alert(const struct subject *subject, size_t index, int64_t repeat_ms,
+                        struct judgement *worst)
+{
+    const uint64_t hash = subject->entry->hashes[index];
+    const struct tracked_alert *alert = map64_get(&subject->compare->alerts, hash);
+
+    struct judgement judgement = { 0 };
+    if (hash == nflog_no_alert)
+        judgement =
+            verdict(SHADOW_TIMING, "The notification overlapped with another change of the group.");
+    else if (alert && alert->is_builtin)
+        judgement = verdict(SHADOW_IMPROVEMENT, "tocsin raised the alert itself.");
+    else if (!subject->from_shadow)
+        judgement = judge_route(subject, alert);
+
+    if (!judgement.reason && index < subject->entry->firing_count)
+        judgement = judge_firing(subject, hash, alert, repeat_ms);
+    else if (!judgement.reason)
+        judgement = judge_resolved(subject, hash, alert);
+
+    judgement.alert = alert;
+    if (judgement.verdict > worst->verdict)
+        *worst = judgement;
+}
+
+/* ---- Verdicts on a notification ---- */
+
+/* Judges a notification that reports no change and is not a due repeat. */
+static struct judgement judge_redundant(const struct subject *subject)
+{
+    const struct logged *entry = subject->entry;
+    for (size_t i = 0; i < entry->resolved_count; i++)
+        if (!lists_resolved(entry->previous, entry->hashes[entry->firing_count + i]))
+            return verdict(
+                SHADOW_TIMING,
+                "The notification only resolves alerts that the previous one did not list.");
+    if (!subject->from_shadow)
+        return verdict(SHADOW_DUPLICATE, "Production had already notified of these alerts.");
+
+    for (size_t i = 0; i < entry->firing_count; i++) {
+        const struct tracked_alert *alert = map64_get(&subject->compare->alerts, entry->hashes[i]);
+        if (summarize(alert, (struct period){ entry->previous->at, subject->flush.to }).starts > 0)
+            return (struct judgement){
+                SHADOW_IMPROVEMENT, "The alert had ended and fired again, which is a new incident.",
+                alert
+            };
+    }
+    return difference(subject, "The shadow had already notified of these alerts.");
+}
+
+static struct judgement judge_notification(const struct subject *subject)
+{
+    const struct logged *entry = subject->entry, *previous = entry->previous;
+    if (entry->route.kind == SHADOW_ROUTE_DERIVED)
+        return verdict(SHADOW_IMPROVEMENT,
+                       "The notification belongs to an escalation step or a fallback.");
+    if (entry->route.time_muted == SHADOW_MUTED_PARTLY)
+        return verdict(SHADOW_TIMING,
+                       "A time interval of the route began or ended within one window.");
+
+    struct judgement worst = { 0 };
+    for (size_t i = 0; i < entry->firing_count + entry->resolved_count; i++) {
+        const bool is_firing = i < entry->firing_count;
+        if (is_firing != lists_firing(previous, entry->hashes[i]))
+            judge_alert(subject, i, /*repeat_ms=*/0, &worst);
+    }
+    if (worst.reason)
+        return worst;
+    if (entry->firing_count == 0)
+        return judge_redundant(subject);
+
+    /* An entry lives for two repeat intervals, which shows if production has a shorter one. The
+     * shadow's log may have differed from an initial entry, so the time of that proves nothing. */
+    const int64_t repeat_ms = min_i64(entry->route.repeat_ms, (entry->expires_at - entry->at) / 2);
+    if (entry->at - previous->at < repeat_ms && !(subject->from_shadow && previous->is_initial))
+        return judge_redundant(subject);
+    for (size_t i = 0; i < entry->firing_count; i++)
+        judge_alert(subject, i, repeat_ms, &worst);
+    return worst;
+}
+
+struct judgement shadow_judge(const struct shadow_compare *compare, const struct timeline *timeline,
+                              enum shadow_side side, const struct logged *entry,
+                              struct arena *arena)
+{
+    const int64_t window_ms = shadow_compare_window_ms(compare, entry->route.flush_ms);
+    const struct subject subject = {
+        .compare = compare,
+        .timeline = timeline,
+        .entry = entry,
+        .others = timeline->latest[side == SIDE_SHADOW ? SIDE_PRODUCTION : SIDE_SHADOW],
+        .from_shadow = side == SIDE_SHADOW,
+        .window_ms = window_ms,
+        .window = { entry->at - window_ms, entry->at + window_ms },
+        .flush = { entry->at - shadow_compare_window_ms(compare, /*flush_ms=*/0),
+                   entry->at + LAG_POLLS * compare->options.poll_interval_ms },
+        .arena = arena,
+    };
+
+    struct judgement judgement = judge_notification(&subject);
+    if (shadow_verdict_is_difference(judgement.verdict) &&
+        any_overlaps(&compare->gaps, (struct period){ subject.flush.from, subject.window.to })) {
+        judgement.verdict = SHADOW_UNOBSERVED;
+        judgement.reason =
+            arena_printf(arena, "A part of the window was not observed. %s", judgement.reason).p;
+    }
+    return judgement;
+}

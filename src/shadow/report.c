@@ -1,0 +1,455 @@
+/* Stores the report of a shadow, and converts it to JSON and to and from its file.
+ *
+ * The counts are kept by the minute and apart from the findings, so that a flood of notifications
+ * can displace details but never a count. Each verdict has its own list of findings, so that
+ * matches cannot displace differences. */
+#include "shadow/report.h"
+
+#include "base/bytes.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "base/minmax.h"
+#include "base/wire/crc.h"
+#include "base/wire/varint.h"
+
+#include <sys/queue.h>
+
+#define FILE_MAGIC "tocsin shadow report 1\n"
+#define TIME_MAX   INT64_C(253402300799999) /* The end of the year 9999. */
+
+enum { MINUTE_MS = 60000, CRC_BYTES = 4, TEXT_BYTES_MAX = 1024, FINDING_TEXTS = 5 };
+enum { DIFFERENCES_MAX = 2000, OTHER_FINDINGS_MAX = 200, GAPS_MAX = 1000 };
+enum record_type { RECORD_MINUTE = 1, RECORD_FINDING, RECORD_GAP };
+
+struct minute {
+    wall_ms start;
+    uint64_t counts[SHADOW_VERDICTS];
+};
+
+struct stored_finding {
+    TAILQ_ENTRY(stored_finding) link;
+    struct shadow_finding finding; /* Its strings point into text. */
+    char text[];
+};
+
+struct finding_list {
+    TAILQ_HEAD(finding_queue, stored_finding) queue; /* Ordered by time. */
+    size_t count;
+};
+
+struct gap {
+    wall_ms from, to;
+    struct buf reason;
+};
+
+struct shadow_report {
+    wall_ms started_at;
+    struct shadow_progress progress;
+    uint64_t running_ms, cpu_ms, memory_bytes, memory_peak_bytes;
+    struct map64 minutes; /* By their start. */
+    struct finding_list findings[SHADOW_VERDICTS];
+    struct gap gaps[GAPS_MAX];
+    size_t gaps_count;
+};
+
+struct str shadow_verdict_name(enum shadow_verdict verdict)
+{
+    static const char *const names[SHADOW_VERDICTS] = {
+        [SHADOW_MATCHING] = "matching",     [SHADOW_DUPLICATE] = "duplicate",
+        [SHADOW_TIMING] = "timing",         [SHADOW_IMPROVEMENT] = "improvement",
+        [SHADOW_UNOBSERVED] = "unobserved", [SHADOW_MISSING] = "missing",
+        [SHADOW_EXTRA] = "extra",           [SHADOW_ERROR] = "error",
+    };
+    return str_c(names[verdict]);
+}
+
+bool shadow_verdict_is_difference(enum shadow_verdict verdict)
+{
+    return verdict >= SHADOW_MISSING;
+}
+
+/* ---- Storage ---- */
+
+struct shadow_report *shadow_report_new(wall_ms now)
+{
+    struct shadow_report *report = MEM_NEW(struct shadow_report);
+    report->started_at = now;
+    report->progress.compared_until = now;
+    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+        TAILQ_INIT(&report->findings[i].queue);
+    return report;
+}
+
+static void drop_oldest_finding(struct finding_list *list)
+{
+    struct stored_finding *oldest = TAILQ_FIRST(&list->queue);
+    TAILQ_REMOVE(&list->queue, oldest, link);
+    list->count--;
+    mem_free(oldest);
+}
+
+static void drop_oldest_gap(struct shadow_report *report)
+{
+    buf_deinit(&report->gaps[0].reason);
+    report->gaps_count--;
+    memmove(report->gaps, report->gaps + 1, report->gaps_count * sizeof *report->gaps);
+}
+
+static void drop_before(struct shadow_report *report, wall_ms limit)
+{
+    for (size_t i = 0; i < SHADOW_VERDICTS; i++) {
+        struct finding_list *list = &report->findings[i];
+        while (list->count > 0 && TAILQ_FIRST(&list->queue)->finding.at < limit)
+            drop_oldest_finding(list);
+    }
+    while (report->gaps_count > 0 && report->gaps[0].to < limit)
+        drop_oldest_gap(report);
+
+    struct map64 kept = { 0 };
+    struct minute *minute;
+    for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;) {
+        if (minute->start < limit)
+            mem_free(minute);
+        else
+            (void)map64_put(&kept, (uint64_t)minute->start, minute);
+    }
+    map64_deinit(&report->minutes);
+    report->minutes = kept;
+}
+
+void shadow_report_free(struct shadow_report *report)
+{
+    if (!report)
+        return;
+    drop_before(report, INT64_MAX);
+    mem_free(report);
+}
+
+static wall_ms start_of_minute(wall_ms at)
+{
+    return at - at % MINUTE_MS;
+}
+
+static struct minute *minute_of(struct shadow_report *report, wall_ms at)
+{
+    const wall_ms start = start_of_minute(at);
+    struct minute *minute = map64_get(&report->minutes, (uint64_t)start);
+    if (!minute) {
+        minute = MEM_NEW(struct minute);
+        minute->start = start;
+        (void)map64_put(&report->minutes, (uint64_t)start, minute);
+    }
+    return minute;
+}
+
+/* The strings of a finding, in the order of the file. */
+struct finding_texts {
+    struct str *v[FINDING_TEXTS];
+};
+
+static struct finding_texts texts_of(struct shadow_finding *finding)
+{
+    return (struct finding_texts){ { &finding->receiver, &finding->integration, &finding->group_key,
+                                     &finding->alert, &finding->reason } };
+}
+
+static void store_finding(struct shadow_report *report, struct shadow_finding finding)
+{
+    const struct finding_texts texts = texts_of(&finding);
+    size_t text_bytes = 0;
+    for (size_t i = 0; i < FINDING_TEXTS; i++) {
+        texts.v[i]->n = min_size(texts.v[i]->n, TEXT_BYTES_MAX);
+        text_bytes += texts.v[i]->n;
+    }
+
+    struct stored_finding *stored = mem_alloc(sizeof *stored + text_bytes);
+    char *next = stored->text;
+    for (size_t i = 0; i < FINDING_TEXTS; i++) {
+        if (texts.v[i]->n > 0)
+            memcpy(next, texts.v[i]->p, texts.v[i]->n);
+        texts.v[i]->p = next;
+        next += texts.v[i]->n;
+    }
+    stored->finding = finding;
+
+    /* Routes have different windows, so verdicts do not arrive in the order of time. */
+    struct finding_list *list = &report->findings[finding.verdict];
+    struct stored_finding *earlier = TAILQ_LAST(&list->queue, finding_queue);
+    while (earlier && earlier->finding.at > finding.at)
+        earlier = TAILQ_PREV(earlier, finding_queue, link);
+    if (earlier)
+        TAILQ_INSERT_AFTER(&list->queue, earlier, stored, link);
+    else
+        TAILQ_INSERT_HEAD(&list->queue, stored, link);
+    list->count++;
+
+    const size_t count_max =
+        shadow_verdict_is_difference(finding.verdict) ? DIFFERENCES_MAX : OTHER_FINDINGS_MAX;
+    if (list->count > count_max)
+        drop_oldest_finding(list);
+}
+
+void shadow_report_add(struct shadow_report *report, const struct shadow_finding *finding)
+{
+    minute_of(report, finding->at)->counts[finding->verdict]++;
+    store_finding(report, *finding);
+}
+
+void shadow_report_add_gap(struct shadow_report *report, wall_ms from, wall_ms to,
+                           struct str reason)
+{
+    if (report->gaps_count == 0 || report->gaps[report->gaps_count - 1].to < from) {
+        if (report->gaps_count == GAPS_MAX)
+            drop_oldest_gap(report);
+        report->gaps[report->gaps_count++] = (struct gap){ .from = from, .to = to };
+    }
+
+    struct gap *gap = &report->gaps[report->gaps_count - 1];
+    gap->from = min_i64(gap->from, from);
+    gap->to = max_i64(gap->to, to);
+    buf_reset(&gap->reason);
+    buf_append(&gap->reason, reason.p, min_size(reason.n, TEXT_BYTES_MAX));
+}
+
+void shadow_report_add_usage(struct shadow_report *report, uint64_t elapsed_ms, uint64_t cpu_ms,
+                             uint64_t memory_bytes)
+{
+    report->running_ms += elapsed_ms;
+    report->cpu_ms += cpu_ms;
+    report->memory_bytes = memory_bytes;
+    report->memory_peak_bytes = max_u64(report->memory_peak_bytes, memory_bytes);
+}
+
+void shadow_report_advance(struct shadow_report *report, wall_ms now,
+                           struct shadow_progress progress)
+{
+    if (progress.compared_until == 0)
+        progress.compared_until = report->progress.compared_until;
+    report->progress = progress;
+
+    const wall_ms limit = start_of_minute(now - SHADOW_RETENTION_MS);
+    if (report->started_at < limit) {
+        report->started_at = limit;
+        drop_before(report, limit);
+    }
+}
+
+wall_ms shadow_report_compared_until(const struct shadow_report *report)
+{
+    return report->progress.compared_until;
+}
+
+/* ---- JSON ---- */
+
+static void write_counts(const struct shadow_report *report, wall_ms since,
+                         struct json_writer *writer)
+{
+    uint64_t counts[SHADOW_VERDICTS] = { 0 };
+    const struct minute *minute;
+    for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;)
+        for (size_t i = 0; minute->start >= since && i < SHADOW_VERDICTS; i++)
+            counts[i] += minute->counts[i];
+
+    struct str result = counts[SHADOW_MATCHING] > 0 ? STR("match") : STR("unknown");
+    jw_key_object(writer, STR("counts"));
+    for (enum shadow_verdict verdict = 0; verdict < SHADOW_VERDICTS; verdict++) {
+        jw_kv_u64(writer, shadow_verdict_name(verdict), counts[verdict]);
+        if (counts[verdict] > 0 && shadow_verdict_is_difference(verdict))
+            result = STR("different");
+    }
+    jw_object_end(writer);
+    jw_kv(writer, STR("result"), result);
+}
+
+static void write_findings(const struct finding_list *list, wall_ms since,
+                           struct json_writer *writer)
+{
+    for (const struct stored_finding *stored = TAILQ_FIRST(&list->queue); stored;
+         stored = TAILQ_NEXT(stored, link)) {
+        const struct shadow_finding *finding = &stored->finding;
+        if (finding->at < since)
+            continue;
+        jw_object(writer);
+        jw_time(writer, STR("at"), wire_time_from_ms(finding->at));
+        jw_kv(writer, STR("receiver"), finding->receiver);
+        jw_kv(writer, STR("integration"), finding->integration);
+        jw_kv(writer, STR("groupKey"), finding->group_key);
+        jw_kv(writer, STR("alert"), finding->alert);
+        jw_kv(writer, STR("reason"), finding->reason);
+        jw_object_end(writer);
+    }
+}
+
+void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
+                              struct json_writer *writer)
+{
+    since = start_of_minute(since);
+    jw_object(writer);
+    jw_time(writer, STR("since"), wire_time_from_ms(max_i64(since, report->started_at)));
+    if (report->progress.polled_at)
+        jw_time(writer, STR("lastPollAt"), wire_time_from_ms(report->progress.polled_at));
+    jw_kv_u64(writer, STR("pending"), report->progress.pending);
+    write_counts(report, since, writer);
+
+    jw_key_object(writer, STR("findings"));
+    for (enum shadow_verdict verdict = 0; verdict < SHADOW_VERDICTS; verdict++) {
+        jw_key_array(writer, shadow_verdict_name(verdict));
+        write_findings(&report->findings[verdict], since, writer);
+        jw_array_end(writer);
+    }
+    jw_object_end(writer);
+
+    jw_key_array(writer, STR("gaps"));
+    for (size_t i = 0; i < report->gaps_count; i++) {
+        const struct gap *gap = &report->gaps[i];
+        if (gap->to < since)
+            continue;
+        jw_object(writer);
+        jw_time(writer, STR("from"), wire_time_from_ms(gap->from));
+        jw_time(writer, STR("to"), wire_time_from_ms(gap->to));
+        jw_kv(writer, STR("reason"), buf_view(&gap->reason));
+        jw_object_end(writer);
+    }
+    jw_array_end(writer);
+
+    jw_key_object(writer, STR("resources"));
+    jw_kv_f64(writer, STR("runningSeconds"), (double)report->running_ms / 1000);
+    jw_kv_f64(writer, STR("cpuSeconds"), (double)report->cpu_ms / 1000);
+    jw_kv_u64(writer, STR("memoryBytes"), report->memory_bytes);
+    jw_kv_u64(writer, STR("memoryPeakBytes"), report->memory_peak_bytes);
+    jw_object_end(writer);
+    jw_object_end(writer);
+}
+
+/* ---- The file ---- */
+
+static void encode_text(struct buf *out, struct str text)
+{
+    uvarint_write(out, text.n);
+    buf_str(out, text);
+}
+
+static void encode_finding(struct buf *out, struct shadow_finding finding)
+{
+    const struct finding_texts texts = texts_of(&finding);
+    uvarint_write(out, RECORD_FINDING);
+    varint_write(out, finding.at);
+    uvarint_write(out, finding.verdict);
+    for (size_t i = 0; i < FINDING_TEXTS; i++)
+        encode_text(out, *texts.v[i]);
+}
+
+void shadow_report_encode(const struct shadow_report *report, struct buf *out)
+{
+    const size_t start = out->n;
+    buf_c(out, FILE_MAGIC);
+    varint_write(out, report->started_at);
+    varint_write(out, report->progress.compared_until);
+    uvarint_write(out, report->running_ms);
+    uvarint_write(out, report->cpu_ms);
+    uvarint_write(out, report->memory_peak_bytes);
+
+    const struct minute *minute;
+    for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;) {
+        uvarint_write(out, RECORD_MINUTE);
+        varint_write(out, minute->start);
+        for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+            uvarint_write(out, minute->counts[i]);
+    }
+
+    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+        for (const struct stored_finding *stored = TAILQ_FIRST(&report->findings[i].queue); stored;
+             stored = TAILQ_NEXT(stored, link))
+            encode_finding(out, stored->finding);
+
+    for (size_t i = 0; i < report->gaps_count; i++) {
+        uvarint_write(out, RECORD_GAP);
+        varint_write(out, report->gaps[i].from);
+        varint_write(out, report->gaps[i].to);
+        encode_text(out, buf_view(&report->gaps[i].reason));
+    }
+    buf_le32(out, crc32c(0, out->p + start, out->n - start));
+}
+
+static bool decode_time(struct str *rest, wall_ms *at)
+{
+    return varint_take(rest, at) && *at >= 0 && *at <= TIME_MAX;
+}
+
+static bool decode_minute(struct shadow_report *report, wall_ms start, struct str *rest)
+{
+    struct minute *minute = minute_of(report, start);
+    for (size_t i = 0; i < SHADOW_VERDICTS; i++)
+        if (!uvarint_take(rest, &minute->counts[i]))
+            return false;
+    return true;
+}
+
+static bool decode_finding(struct shadow_report *report, wall_ms at, struct str *rest)
+{
+    uint64_t verdict;
+    if (!uvarint_take(rest, &verdict) || verdict >= SHADOW_VERDICTS)
+        return false;
+
+    struct shadow_finding finding = { .verdict = (enum shadow_verdict)verdict, .at = at };
+    const struct finding_texts texts = texts_of(&finding);
+    for (size_t i = 0; i < FINDING_TEXTS; i++)
+        if (!uvarint_take_str(rest, texts.v[i]))
+            return false;
+    store_finding(report, finding);
+    return true;
+}
+
+static bool decode_gap(struct shadow_report *report, wall_ms from, struct str *rest)
+{
+    wall_ms to;
+    struct str reason;
+    if (!decode_time(rest, &to) || !uvarint_take_str(rest, &reason))
+        return false;
+    shadow_report_add_gap(report, from, to, reason);
+    return true;
+}
+
+static bool decode_record(struct shadow_report *report, struct str *rest)
+{
+    uint64_t type;
+    wall_ms at;
+    if (!uvarint_take(rest, &type) || !decode_time(rest, &at))
+        return false;
+
+    switch (type) {
+    case RECORD_MINUTE:
+        return decode_minute(report, at, rest);
+    case RECORD_FINDING:
+        return decode_finding(report, at, rest);
+    case RECORD_GAP:
+        return decode_gap(report, at, rest);
+    default:
+        return false;
+    }
+}
+
+struct shadow_report *shadow_report_decode(struct str bytes, struct err *err)
+{
+    const struct str content = str_of(bytes.p, bytes.n - min_size(bytes.n, CRC_BYTES));
+    if (!str_starts(content, STR(FILE_MAGIC)) ||
+        crc32c(0, content.p, content.n) != get_le32((const uint8_t *)content.p + content.n)) {
+        err_set(err, ERR_CORRUPT, "the report has an unknown format or a wrong checksum");
+        return NULL;
+    }
+
+    struct shadow_report *report = shadow_report_new(0);
+    struct str rest = str_from(content, strlen(FILE_MAGIC));
+    bool ok = decode_time(&rest, &report->started_at) &&
+              decode_time(&rest, &report->progress.compared_until) &&
+              uvarint_take(&rest, &report->running_ms) && uvarint_take(&rest, &report->cpu_ms) &&
+              uvarint_take(&rest, &report->memory_peak_bytes);
+    while (ok && rest.n > 0)
+        ok = decode_record(report, &rest);
+    if (ok)
+        return report;
+
+    err_set(err, ERR_CORRUPT, "the report is malformed at byte %zu", content.n - rest.n);
+    shadow_report_free(report);
+    return NULL;
+}

@@ -1,0 +1,91 @@
+/* The report of a shadow: how many notifications got each verdict, the latest findings, the periods
+ * that were not observed, and the use of resources. docs/formats/shadow-report.md describes its
+ * file.
+ *
+ * The report does no I/O and reads no clock. One thread at a time may use it. */
+#ifndef TOCSIN_SHADOW_REPORT_H
+#define TOCSIN_SHADOW_REPORT_H
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "base/json/writer.h"
+
+#define SHADOW_REPORT_FILE      "shadow-report"
+#define SHADOW_REPORT_BYTES_MAX (64u << 20)
+#define SHADOW_RETENTION_MS     (INT64_C(30) * 24 * 3600 * 1000)
+
+/* See docs/concepts/shadow.md. A greater value is worse. The values are stored in the file. */
+enum shadow_verdict {
+    SHADOW_MATCHING,
+    SHADOW_DUPLICATE,
+    SHADOW_TIMING,
+    SHADOW_IMPROVEMENT,
+    SHADOW_UNOBSERVED,
+    SHADOW_MISSING, /* This verdict and the following ones are differences. */
+    SHADOW_EXTRA,
+    SHADOW_ERROR,
+    SHADOW_VERDICTS
+};
+
+/* Returns the name of a verdict in the API and in metrics. */
+struct str shadow_verdict_name(enum shadow_verdict verdict);
+
+/* Returns true if the verdict makes the report fail. */
+bool shadow_verdict_is_difference(enum shadow_verdict verdict);
+
+/* The verdict on one notification. */
+struct shadow_finding {
+    enum shadow_verdict verdict;
+    wall_ms at;
+    struct str receiver, integration, group_key; /* integration has the form "webhook[0]". */
+    struct str alert;  /* The labels of the alert that the reason refers to, or empty. */
+    struct str reason; /* One or more sentences. */
+};
+
+/* The state of the comparison at one time. */
+struct shadow_progress {
+    wall_ms compared_until; /* All earlier notifications have a verdict. 0 before the first poll. */
+    wall_ms polled_at;      /* The last successful poll of this process, or 0. */
+    size_t pending;         /* The number of notifications without a verdict. */
+};
+
+struct shadow_report;
+
+/* Returns an empty report that starts now. The caller frees it with shadow_report_free(), which
+ * accepts NULL. */
+struct shadow_report *shadow_report_new(wall_ms now);
+void shadow_report_free(struct shadow_report *report);
+
+/* Counts a finding and keeps a copy, in which long texts are cut. If the verdict has too many
+ * findings, the oldest one is dropped but stays counted. */
+void shadow_report_add(struct shadow_report *report, const struct shadow_finding *finding);
+
+/* Records a period that was not observed. If it touches the previous one, they are joined under the
+ * new reason, which is copied. */
+void shadow_report_add_gap(struct shadow_report *report, wall_ms from, wall_ms to,
+                           struct str reason);
+
+/* Records that the server has used cpu_ms of CPU time in elapsed_ms, and now uses memory_bytes. */
+void shadow_report_add_usage(struct shadow_report *report, uint64_t elapsed_ms, uint64_t cpu_ms,
+                             uint64_t memory_bytes);
+
+/* Records the progress, and drops everything that is older than SHADOW_RETENTION_MS. */
+void shadow_report_advance(struct shadow_report *report, wall_ms now,
+                           struct shadow_progress progress);
+
+/* Returns the time up to which the report is complete. */
+wall_ms shadow_report_compared_until(const struct shadow_report *report);
+
+/* Writes the body of GET /api/v2/tocsin/shadow, for the period that starts with the minute of
+ * `since`. */
+void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
+                              struct json_writer *writer);
+
+/* Appends the contents of the report's file to out. */
+void shadow_report_encode(const struct shadow_report *report, struct buf *out);
+
+/* Returns the report that a file contains, which the caller frees, or NULL with ERR_CORRUPT. */
+MUST_CHECK struct shadow_report *shadow_report_decode(struct str bytes, struct err *err);
+
+#endif

@@ -1,0 +1,400 @@
+/* Tests the verdicts of the comparison on a simulated clock, with Alertmanager's default intervals.
+ * The expected verdict is a difference where a receiver would have received something else, and
+ * none where two Alertmanagers could differ in the same way. */
+#include "shadow/compare.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+/* Each alert is one bit, which is also its hash. */
+enum { A = 1, B = 2 };
+enum { MINUTE = 60, HOUR = 3600, POLL_S = 10 };
+
+static struct world {
+    struct shadow_compare *compare;
+    wall_ms now;
+    struct shadow_route route;
+    struct shadow_sample alerts[B + 1];
+    const char *routed_to;
+    bool is_unreachable;
+    uint64_t members_hash;
+    int64_t logged_repeat_ms;
+    struct buf verdicts, reason;
+    int64_t gap_ms;
+} world;
+
+static void on_finding(void *arg, const struct shadow_finding *finding)
+{
+    (void)arg;
+    buf_printf(&world.verdicts, "%s%.*s", world.verdicts.n ? " " : "",
+               STR_ARG(shadow_verdict_name(finding->verdict)));
+    buf_reset(&world.reason);
+    buf_str(&world.reason, finding->reason);
+}
+
+static void on_gap(void *arg, wall_ms from, wall_ms to, struct str reason)
+{
+    (void)arg;
+    (void)reason;
+    world.gap_ms = to - from;
+}
+
+static void pass(int seconds)
+{
+    struct buf destinations = { 0 };
+    shadow_destinations_add(&destinations, str_c(world.routed_to), STR("{}:{}"));
+    for (; seconds > 0; seconds -= POLL_S) {
+        world.now += POLL_S * 1000;
+        for (uint64_t hash = A; hash <= B; hash++)
+            if (world.alerts[hash].hash &&
+                shadow_compare_sample_alert(world.compare, world.now, &world.alerts[hash]))
+                shadow_compare_describe_alert(world.compare, hash, STR("{a=\"b\"}"),
+                                              buf_view(&destinations));
+        (void)shadow_compare_step(world.compare, world.now);
+        if (!world.is_unreachable)
+            shadow_compare_polled(world.compare, world.now, 3, world.members_hash);
+    }
+    buf_deinit(&destinations);
+}
+
+/* Begins an incident in the shadow, and lets group_wait pass. */
+static void fire(uint64_t hash, unsigned muted)
+{
+    world.alerts[hash] = (struct shadow_sample){ .hash = hash,
+                                                 .began_at = world.now,
+                                                 .state = SHADOW_FIRING | muted };
+    pass(30);
+}
+
+static void notify(enum shadow_side side, unsigned firing, unsigned resolved)
+{
+    static const uint64_t sets[][2] = { { 0 }, { A }, { B }, { B, A } };
+    static const size_t counts[] = { 0, 1, 1, 2 };
+    const struct nflog_entry entry = { .group_key = STR("{}:{}"),
+                                       .receiver = { STR("pager"), STR("webhook"), 0 },
+                                       .timestamp = wire_time_from_ms(world.now),
+                                       .expires_at = wire_time_from_ms(world.now +
+                                                                       2 * world.logged_repeat_ms),
+                                       .firing = sets[firing],
+                                       .firing_count = counts[firing],
+                                       .resolved = sets[resolved],
+                                       .resolved_count = counts[resolved] };
+    shadow_compare_add_entry(world.compare, world.now, side, &entry, &world.route);
+}
+
+/* Lets all windows end, and checks the new verdicts and a part of the last reason. */
+static void expect(const char *verdicts, const char *reason)
+{
+    pass(8 * MINUTE);
+    buf_byte(&world.verdicts, '\0');
+    assert_string_equal(world.verdicts.p, verdicts);
+    assert_true(str_contains(buf_view(&world.reason), str_c(reason)));
+    buf_reset(&world.verdicts);
+}
+
+static void both_notify_of_a(void)
+{
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    pass(20);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("matching", "20.0 s earlier");
+}
+
+static void restart(size_t bytes_max)
+{
+    shadow_compare_free(world.compare);
+    world.compare =
+        shadow_compare_new(&(struct shadow_compare_options){ .poll_interval_ms = POLL_S * 1000,
+                                                             .peer_timeout_ms = 15000,
+                                                             .compared_until = world.now,
+                                                             .bytes_max = bytes_max,
+                                                             .finding = on_finding,
+                                                             .gap = on_gap });
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    world = (struct world){ .now = INT64_C(1800000000000),
+                            .routed_to = "pager",
+                            .logged_repeat_ms = 4 * HOUR * 1000,
+                            .route = { .kind = SHADOW_ROUTE_CONFIGURED,
+                                       .flush_ms = 5 * MINUTE * 1000,
+                                       .repeat_ms = 4 * HOUR * 1000,
+                                       .send_resolved = true } };
+    restart(SIZE_MAX);
+    pass(10 * MINUTE);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    shadow_compare_free(world.compare);
+    buf_deinit(&world.verdicts);
+    buf_deinit(&world.reason);
+    return 0;
+}
+
+static void alerts_divided_among_flushes_are_no_difference(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    fire(B, 0);
+    notify(SIDE_SHADOW, A | B, 0);
+    pass(5 * MINUTE);
+    notify(SIDE_PRODUCTION, A | B, 0);
+    expect("matching timing", "another flush");
+}
+
+static void duplicate_is_a_difference_only_from_the_shadow(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("duplicate", "Production");
+    notify(SIDE_SHADOW, A, 0);
+    expect("extra", "already notified");
+}
+
+static void lost_notification_is_missing(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "did not notify");
+}
+
+static void alert_that_never_arrived_is_missing(void **state)
+{
+    (void)state;
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "sender");
+}
+
+static void changed_route_is_missing_even_for_a_short_incident(void **state)
+{
+    (void)state;
+    world.routed_to = "chat";
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    world.alerts[A].state = 0;
+    expect("missing", "\"chat\"");
+}
+
+static void removed_integration_is_missing(void **state)
+{
+    (void)state;
+    world.route.kind = SHADOW_ROUTE_ABSENT;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "no such route");
+}
+
+static void added_time_interval_is_missing(void **state)
+{
+    (void)state;
+    world.route.time_muted = SHADOW_MUTED_ALWAYS;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "time interval");
+}
+
+static void added_inhibition_is_missing_within_a_notified_group(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    fire(B, SHADOW_INHIBITED);
+    notify(SIDE_SHADOW, A, 0);
+    pass(10);
+    notify(SIDE_PRODUCTION, A | B, 0);
+    expect("timing missing", "inhibited");
+}
+
+static void removed_inhibition_is_extra(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    fire(B, 0);
+    notify(SIDE_SHADOW, A | B, 0);
+    expect("extra", "Production inhibited");
+}
+
+static void inhibition_lost_in_a_restart_is_no_difference(void **state)
+{
+    (void)state;
+    fire(A, SHADOW_INHIBITED);
+    world.members_hash++;
+    pass(MINUTE);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("improvement", "restarted");
+}
+
+static void silenced_alert_is_missing_unless_the_silence_is_new(void **state)
+{
+    (void)state;
+    fire(A, SHADOW_NEWLY_SILENCED);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("timing", "new silence");
+    fire(B, SHADOW_SILENCED);
+    notify(SIDE_PRODUCTION, B, 0);
+    expect("missing", "silenced");
+}
+
+static void incident_between_two_flushes_is_no_difference(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    fire(B, 0);
+    notify(SIDE_PRODUCTION, A | B, 0);
+    world.alerts[B].state = 0;
+    expect("timing", "briefly");
+}
+
+static void lost_resolution_is_missing(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    world.alerts[A].state = 0;
+    pass(MINUTE);
+    notify(SIDE_PRODUCTION, 0, A);
+    expect("missing", "resolution");
+}
+
+static void false_resolution_is_extra(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    notify(SIDE_SHADOW, 0, A);
+    expect("extra", "resolution");
+}
+
+static void delayed_resolution_is_an_improvement(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    world.alerts[A].state = SHADOW_UNCERTAIN;
+    notify(SIDE_PRODUCTION, 0, A);
+    expect("improvement", "uncertain");
+}
+
+static void resolution_withheld_by_mute_action_is_an_improvement(void **state)
+{
+    (void)state;
+    world.route.resolves_muted = true;
+    both_notify_of_a();
+    world.alerts[A].state = 0;
+    notify(SIDE_PRODUCTION, 0, A);
+    expect("improvement", "mute_action");
+}
+
+static void unsent_resolution_gets_no_verdict(void **state)
+{
+    (void)state;
+    world.route.send_resolved = false;
+    both_notify_of_a();
+    notify(SIDE_PRODUCTION, 0, A);
+    expect("", "Both");
+}
+
+static void repeats_may_drift_but_not_stop(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    pass(4 * HOUR);
+    notify(SIDE_SHADOW, A, 0);
+    expect("extra", "repeat_interval");
+    pass(HOUR);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("timing", "not due");
+}
+
+static void longer_repeat_interval_is_missing(void **state)
+{
+    (void)state;
+    world.logged_repeat_ms = HOUR * 1000;
+    both_notify_of_a();
+    pass(HOUR);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "repeat_interval");
+}
+
+static void escalation_is_an_improvement(void **state)
+{
+    (void)state;
+    world.route.kind = SHADOW_ROUTE_DERIVED;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    expect("improvement", "escalation");
+}
+
+static void failed_polls_make_a_difference_unobserved(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    world.is_unreachable = true;
+    expect("unobserved", "not observed");
+    assert_int_equal(world.gap_ms, 8 * MINUTE * 1000);
+}
+
+static void entries_of_the_first_poll_start_both_sides(void **state)
+{
+    (void)state;
+    restart(SIZE_MAX);
+    notify(SIDE_PRODUCTION, A, 0);
+    fire(A, 0);
+    pass(HOUR);
+    world.alerts[A].state = 0;
+    notify(SIDE_PRODUCTION, 0, A);
+    expect("missing", "resolution");
+}
+
+static void memory_limit_causes_a_gap_and_no_difference(void **state)
+{
+    (void)state;
+    restart(1);
+    pass(10 * MINUTE);
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    expect("unobserved", "not observed");
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(alerts_divided_among_flushes_are_no_difference),
+        CASE(duplicate_is_a_difference_only_from_the_shadow),
+        CASE(lost_notification_is_missing),
+        CASE(alert_that_never_arrived_is_missing),
+        CASE(changed_route_is_missing_even_for_a_short_incident),
+        CASE(removed_integration_is_missing),
+        CASE(added_time_interval_is_missing),
+        CASE(added_inhibition_is_missing_within_a_notified_group),
+        CASE(removed_inhibition_is_extra),
+        CASE(inhibition_lost_in_a_restart_is_no_difference),
+        CASE(silenced_alert_is_missing_unless_the_silence_is_new),
+        CASE(incident_between_two_flushes_is_no_difference),
+        CASE(lost_resolution_is_missing),
+        CASE(false_resolution_is_extra),
+        CASE(delayed_resolution_is_an_improvement),
+        CASE(resolution_withheld_by_mute_action_is_an_improvement),
+        CASE(unsent_resolution_gets_no_verdict),
+        CASE(repeats_may_drift_but_not_stop),
+        CASE(longer_repeat_interval_is_missing),
+        CASE(escalation_is_an_improvement),
+        CASE(failed_polls_make_a_difference_unobserved),
+        CASE(entries_of_the_first_poll_start_both_sides),
+        CASE(memory_limit_causes_a_gap_and_no_difference),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
