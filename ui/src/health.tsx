@@ -75,6 +75,12 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
   const alerts = [...groups].sort((a, b) => isCritical(b.severities) - isCritical(a.severities));
   return (
     <aside class="banner" aria-label="Server problems" aria-live="polite">
+      {session.shadow && (
+        <Notice severity="info">
+          <b>This server is a shadow.</b> The notifications that it shows were not sent.{" "}
+          <a href="#/shadow">Compare them with production</a>
+        </Notice>
+      )}
       {(failed.length > 0 || runtime?.reloadConfigSuccess === false) && (
         <Notice severity="error">
           <b>

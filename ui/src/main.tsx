@@ -17,7 +17,7 @@ import { switchZone, zone } from "./time";
 
 interface Page {
   render: (props: { place: Place; session: Session }) => preact.ComponentChildren;
-  component?: "alerts" | "metrics"; // the component that must be enabled
+  component?: "alerts" | "metrics" | "shadow"; // the component or mode that must be enabled
   title: string;
   section?: string; // the menu item to highlight, if it differs from the title
   needsSilenceRole?: true;
@@ -90,6 +90,11 @@ const PAGES: Record<string, Page> = {
     component: "alerts",
     render: (props) => <LazyPage load={() => import("./pages/history")} {...props} />,
   },
+  shadow: {
+    title: "Shadow",
+    component: "shadow",
+    render: (props) => <LazyPage load={() => import("./pages/shadow")} {...props} />,
+  },
   query: {
     title: "Query",
     component: "metrics",
@@ -144,6 +149,7 @@ const PAGES: Record<string, Page> = {
   help: { title: "Shortcuts", render: () => <HelpPage /> },
 };
 const DISABLED_MESSAGES = {
+  shadow: "This server is not a shadow: it was started without --shadow.peer.",
   alerts: "The Alertmanager component is disabled: the configuration has no route.",
   metrics:
     "The Prometheus component is disabled: the configuration has no scrape_configs, rule_files or storage.",
@@ -396,7 +402,7 @@ function App() {
   );
   useKeyboardShortcuts();
   const session = live.data;
-  const maySilence = !!session?.roles.includes("silence");
+  const maySilence = !!session?.roles.includes("silence") && !session.shadow;
   const name = pageNameOf(place, session);
   const page = PAGES[name];
   useEffect(() => {
@@ -407,6 +413,8 @@ function App() {
       {(loadedSession) => {
         if (page.component && !loadedSession[page.component])
           return <Empty>{DISABLED_MESSAGES[page.component]}</Empty>;
+        if (page.needsSilenceRole && loadedSession.shadow)
+          return <Empty>A shadow only follows silences. Change them in production.</Empty>;
         if (page.needsSilenceRole && !maySilence)
           return <Empty>Creating and editing silences requires the silence role.</Empty>;
         return (

@@ -5,6 +5,7 @@ export type Labels = Record<string, string>;
 export interface Session {
   alerts: boolean; // the Alertmanager component is enabled
   metrics: boolean; // the Prometheus component is enabled
+  shadow?: true; // the server runs in shadow mode
   version: string;
   user: string | null; // the authenticated user
   roles: ("read" | "send" | "silence" | "admin")[]; // all four unless the server has roles enabled
