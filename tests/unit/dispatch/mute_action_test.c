@@ -183,6 +183,23 @@ static void group_stays_open_while_a_muted_alert_fires(void **state)
     assert_string_equal(until(f, 2000), "1010 pager a(resolved) b(resolved);");
 }
 
+static void resolution_survives_collection_before_it_is_held(void **state)
+{
+    struct fixture *f = *state;
+    alert_fixture_configure(&f->w, ROUTE PAGER);
+    fire(f, "n=a");
+    fire(f, "n=b");
+    assert_string_equal(until(f, 20), "10 pager a b;");
+    silence(f, "n=a", DAY_S);
+    resolve(f, "n=b");
+    assert_string_equal(until(f, 30), ""); /* Collects garbage before the next flush. */
+    assert_string_equal(until(f, 1000), "");
+    resolve(f, "n=a");
+    alert_fixture_configure(&f->w, ROUTE PAGER);
+    assert_string_equal(until(f, 2000), "1000 pager a(resolved) b(resolved);");
+    assert_int_equal(alert_store_count(f->w.alerts), 0);
+}
+
 static void held_resolution_survives_collection_and_reload(void **state)
 {
     struct fixture *f = *state;
@@ -347,6 +364,7 @@ int main(void)
         TEST(alert_that_was_never_notified_has_no_effect),
         TEST(resolution_accompanies_the_unmuted_alerts),
         TEST(group_stays_open_while_a_muted_alert_fires),
+        TEST(resolution_survives_collection_before_it_is_held),
         TEST(held_resolution_survives_collection_and_reload),
         TEST(end_of_silence_notifies_after_a_held_resolution),
         TEST(new_incident_notifies_after_a_held_resolution),
