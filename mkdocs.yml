@@ -48,6 +48,7 @@ nav:
   - guides/tocsinctl.md
   - guides/test-receiver.md
   - guides/backtest.md
+  - guides/check-routing.md
   - guides/acknowledge.md
   - guides/escalation.md
   - guides/resolve-muted-alerts.md

@@ -635,7 +635,7 @@ def test_config_diff_lists_alerts_whose_routing_would_change():
     assert code == 1 and "1 of 4 alerts" in out, out
     assert re.search(r'alertname="Load".*\s\sweb\s+everyone', out), out
     code, out, _ = ctl(s, "-o", "json", "config", "diff", "new.yml")
-    found = json.loads(out)
+    found = json.loads(out)["alerts"]
     assert (
         code == 1
         and len(found) == 1

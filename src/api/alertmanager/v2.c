@@ -4,6 +4,7 @@
 #include "api/api.h"
 
 #include "api/alertmanager/alerts_decode.h"
+#include "api/alertmanager/config_compare.h"
 #include "base/crypto/ids.h"
 #include "base/json/writer.h"
 #include "base/regex/regex.h"
@@ -188,6 +189,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/receivers/test" }, api_post_receiver_test, ACCESS_ADMIN, CLASS_WRITE, 0 },
+    { { "POST", "/tocsin/config/compare" }, api_post_config_compare, ACCESS_ADMIN, CLASS_WRITE, 0 },
     { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, CLASS_READ, 0 },

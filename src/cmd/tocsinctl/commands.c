@@ -367,6 +367,11 @@ static const struct flag routes_test_flags[] = {
              .placeholder = "NAME,..."),
     CTL_FLAG(BOOL, routes.tree, "tree", 0, "false",
              "Also draw the branches of the routing tree that match."),
+    CTL_FLAG(STRS, test_files, "test-file", 0, NULL,
+             "Run the routing tests in this file, and exit with 1 if any fails. Repeatable.",
+             .placeholder = "FILE"),
+    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
+             "Add this extensions file to --config.file for the routing tests."),
 };
 static const struct command_arg routes_test_args[] = {
     ARG(matchers, "label", /*repeated=*/true, "Label of the imaginary alert, as name=value."),
@@ -389,7 +394,8 @@ static const struct command routes_commands[] = {
                 "No alert is sent. Several receivers are separated by commas and appear in the "
                 "order of their routes.",
         .examples = "% config routes test team=storage severity=critical\n"
-                    "% config routes test --verify.receivers=on-call severity=critical",
+                    "% config routes test --verify.receivers=on-call severity=critical\n"
+                    "% config routes test --config.file=tocsin.yml --test-file=routing.yml",
     },
 };
 
@@ -426,11 +432,13 @@ static const struct command config_commands[] = {
         .is_extension = true,
         FLAGS(diff_flags),
         ARGS(diff_args),
-        .help = "Show how a new file would route current alerts.\n\n"
-                "The command routes the server's alerts with the running configuration and with "
-                "the file, and lists those whose receivers, grouping, timing, escalation steps or "
-                "fallbacks differ. It exits with 0 if nothing differs, 1 if something does, and 2 "
-                "after an error.",
+        .help =
+            "Show how a new file would change notifications.\n\n"
+            "The command lists the current alerts that would be treated differently, the changes "
+            "to "
+            "routes, receivers, inhibition, time intervals and heartbeats, and anything that it "
+            "could not compare. Secrets are never shown, and comparing them needs the admin role. "
+            "It exits with 0 if it finds no difference, 1 if it finds one, and 2 after an error.",
         .examples = "% config diff tocsin.new.yml",
     },
 };

@@ -2,6 +2,7 @@
  * configuration for other subcommands. */
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/route_tests_int.h"
 
 #include "config/extensions.h"
 #include "config/template_files.h"
@@ -18,8 +19,8 @@
 
 /* ---- Loading ---- */
 
-static struct config *load_text(struct ctl *ctl, struct str text, struct config_options options,
-                                struct notices *notices, struct err *err)
+struct config *ctl_load_config_text(struct ctl *ctl, struct str text, struct config_options options,
+                                    struct notices *notices, struct err *err)
 {
     struct config *config = NULL;
     options.matcher_mode = ctl->matcher_mode;
@@ -33,7 +34,7 @@ struct config *ctl_load_config_file(struct ctl *ctl, struct config_options optio
 {
     struct str text;
     return ctl_read_file(ctl, options.path, &text, err)
-               ? load_text(ctl, text, options, notices, err)
+               ? ctl_load_config_text(ctl, text, options, notices, err)
                : NULL;
 }
 
@@ -168,6 +169,17 @@ int ctl_config_show(struct ctl *ctl)
 
 /* ---- config routes ---- */
 
+struct config *ctl_load_config_dump(struct ctl *ctl, struct str dump, struct str extensions)
+{
+    const struct config_options options = { .path = STR(""), .fs = fs_posix() };
+    struct config *config = ctl_load_config_text(ctl, dump, options, /*notices=*/NULL, &ctl->err);
+    if (config && !config_extend(config, &(struct config_input){ .text = extensions }, &ctl->err)) {
+        config_release(config);
+        return NULL;
+    }
+    return config;
+}
+
 struct config *ctl_load_running_config(struct ctl *ctl)
 {
     struct str body;
@@ -175,18 +187,9 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     if (!status)
         return NULL;
     const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
-    const struct config_input extensions = { .text = js_copy(ctl->arena, js_at(status, "config"),
-                                                             "extensions") };
+    const struct str extensions = js_copy(ctl->arena, js_at(status, "config"), "extensions");
     json_decref(status);
-
-    struct config *config =
-        load_text(ctl, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
-                  /*notices=*/NULL, &ctl->err);
-    if (config && !config_extend(config, &extensions, &ctl->err)) {
-        config_release(config);
-        return NULL;
-    }
-    return config;
+    return ctl_load_config_dump(ctl, original, extensions);
 }
 
 /* Loads --config.file if it is given, and the server's configuration otherwise. */
@@ -256,8 +259,47 @@ static bool parse_labels(struct ctl *ctl, struct labels *out)
     return true;
 }
 
+/* Runs each --test-file. Returns true if all files are valid and all tests pass. */
+static bool run_test_files(struct ctl *ctl, const struct config *config,
+                           const struct route_tree *tree)
+{
+    struct routing routing;
+    routing_init(&routing, ctl->arena, config, tree);
+    struct route_test_totals totals = { 0 };
+    for (size_t i = 0; i < ctl->flags.test_files.n; i++) {
+        const struct str path = ctl->flags.test_files.v[i];
+        struct str text;
+        if (!ctl_read_file(ctl, path, &text, &ctl->err) ||
+            !route_tests_run(&routing, path, text, &ctl->out, &totals, &ctl->err))
+            return false;
+    }
+    return totals.failed == 0 || err_set(&ctl->err, ERR_INVALID, "%zu of %zu tests failed",
+                                         totals.failed, totals.passed + totals.failed);
+}
+
+static int test_routes_from_files(struct ctl *ctl)
+{
+    if (ctl->flags.matchers.n || ctl->flags.routes.verify_receivers.n || ctl->flags.routes.tree)
+        return ctl_failf(ctl,
+                         "--test-file cannot be used with labels, --verify.receivers or --tree");
+
+    struct config *config = load_file_or_running(ctl);
+    struct route_tree *tree = NULL;
+    if (config && (ctl->flags.extensions_file.n == 0 || ctl_extend_config(ctl, config, &ctl->err)))
+        tree = ctl_routes_of(ctl, config);
+    const bool ok = tree && run_test_files(ctl, config, tree);
+    route_tree_release(tree);
+    config_release(config);
+    return ok ? 0 : ctl_fail(ctl);
+}
+
 int ctl_routes_test(struct ctl *ctl)
 {
+    if (ctl->flags.extensions_file.n && !(ctl->flags.config_file.n && ctl->flags.test_files.n))
+        return ctl_failf(ctl, "--config.extensions-file needs --config.file and --test-file");
+    if (ctl->flags.test_files.n)
+        return test_routes_from_files(ctl);
+
     struct config *config = load_file_or_running(ctl);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     struct labels labels;

@@ -1,14 +1,16 @@
-/* The subcommand `config diff`. It routes the server's current alerts with the running
- * configuration and with a file, and lists the alerts that would be routed differently. If the
- * receivers are the same but grouping, timing, escalation steps, fallbacks or mute_action differ,
- * the output shows those settings. */
+/* The subcommand `config diff`. It compares a file with the running configuration in two ways. This
+ * file lists the server's current alerts that would be treated differently. config_changes.c lists
+ * the settings that differ, which also covers alerts that are not firing now.
+ *
+ * The client knows the running routes only from their dump, which omits empty values. The proposed
+ * configuration is dumped and loaded again as well, so that equal files give equal results. */
 #include "cmd/tocsinctl/alerts_int.h"
+#include "cmd/tocsinctl/config_changes_int.h"
 #include "cmd/tocsinctl/config_int.h"
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/routing_int.h"
 
-#include "base/json/writer.h"
 #include "config/extensions.h"
-#include "dispatch/route.h"
+#include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "model/duration.h"
 
@@ -16,17 +18,13 @@
 #define EXIT_DIFFERS 1
 #define EXIT_ERROR   2
 
-enum { RUNNING, PROPOSED, SIDES };
-
 /* One of the two configurations. */
 struct side {
-    struct config *config;
     struct route_tree *tree;
-    uint32_t *matched; /* Has capacity for every route in the tree. */
-    size_t count;
-
-    /* By route index, the route whose escalation steps apply. */
-    const struct route_config **steps;
+    struct routing routing;
+    const struct outline *outline;
+    const bool *inhibited;               /* By alert. */
+    const struct map *changed_receivers; /* NULL for the running side. */
 };
 
 struct difference {
@@ -36,89 +34,108 @@ struct difference {
     struct str shown[SIDES];
 };
 
-/* Fills in side->steps for the route at `index`, which was compiled from config, and for its
- * descendants. */
-static void find_steps(struct side *side, uint32_t index, const struct route_config *config,
-                       const struct route_config *inherited)
+struct diff {
+    struct config *proposed;
+    struct config *dumps[SIDES];
+    struct side sides[SIDES];
+    struct config_changes changes;
+    int64_t now_s;
+
+    size_t alerts_count;
+    struct difference *differences;
+    size_t differences_count;
+};
+
+/* ---- Loading ---- */
+
+static bool extend_proposed(struct ctl *ctl, struct diff *diff)
 {
-    const struct route *route = route_tree_at(side->tree, index);
-    side->steps[index] = config->escalation ? config : inherited;
-    for (size_t i = 0; i < config->routes_count; i++)
-        find_steps(side, route->children[i], &config->routes[i], side->steps[index]);
-}
-
-/* Builds the routing tree of side->config. */
-static bool open_side(struct ctl *ctl, struct side *side)
-{
-    side->tree = ctl_routes_of(ctl, side->config);
-    if (!side->tree)
-        return false;
-
-    const size_t count = route_tree_count(side->tree);
-    side->matched = arena_alloc_array(ctl->arena, count, sizeof *side->matched);
-    side->steps = arena_alloc_array(ctl->arena, count, sizeof(const struct route_config *));
-    find_steps(side, /*index=*/0, side->config->route, side->config->route);
-    return true;
-}
-
-/* Loads both configurations with their extensions. The caller releases them even on failure. */
-static bool load_sides(struct ctl *ctl, struct side sides[SIDES])
-{
-    const struct config_options options = { .path = ctl->flags.input_file, .fs = fs_posix() };
-    sides[PROPOSED].config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &ctl->err);
-    if (!sides[PROPOSED].config)
-        return false;
-    sides[RUNNING].config = ctl_load_running_config(ctl);
-    if (!sides[RUNNING].config)
-        return false;
-
     if (ctl->flags.extensions_file.n)
-        return ctl_extend_config(ctl, sides[PROPOSED].config, &ctl->err);
+        return ctl_extend_config(ctl, diff->proposed, &ctl->err);
     const struct config_input running = { .path = STR("extensions of the server"),
-                                          .text = sides[RUNNING].config->extensions.alerting };
-    return config_extend(sides[PROPOSED].config, &running, &ctl->err);
+                                          .text = diff->dumps[RUNNING]->extensions.alerting };
+    return config_extend(diff->proposed, &running, &ctl->err);
 }
 
-static void write_delayed(struct buf *out, const char *kind, const struct delayed_receiver *delayed)
+static bool load_configs(struct ctl *ctl, struct diff *diff)
 {
-    buf_printf(out, " %s %.*s after ", kind, STR_ARG(delayed->receiver));
+    /* The file is not in its final directory yet, so its relative paths must stay relative. */
+    const struct config_options options = { .path = fs_name_of(ctl->flags.input_file),
+                                            .fs = fs_posix(),
+                                            .excluded = CONFIG_PROMETHEUS };
+    struct str text;
+    if (!ctl_read_file(ctl, ctl->flags.input_file, &text, &ctl->err))
+        return false;
+    diff->proposed = ctl_load_config_text(ctl, text, options, /*notices=*/NULL, &ctl->err);
+    if (!diff->proposed)
+        return false;
+    diff->dumps[RUNNING] = ctl_load_running_config(ctl);
+    if (!diff->dumps[RUNNING] || !extend_proposed(ctl, diff))
+        return false;
+
+    struct buf dump = { 0 };
+    config_dump(diff->proposed, &dump);
+    diff->dumps[PROPOSED] = ctl_load_config_dump(ctl, arena_str_take(ctl->arena, &dump),
+                                                 diff->proposed->extensions.alerting);
+    return diff->dumps[PROPOSED] != NULL;
+}
+
+static bool open_sides(struct ctl *ctl, struct diff *diff)
+{
+    for (int i = 0; i < SIDES; i++) {
+        struct side *side = &diff->sides[i];
+        side->tree = ctl_routes_of(ctl, diff->dumps[i]);
+        if (!side->tree)
+            return false;
+        routing_init(&side->routing, ctl->arena, diff->dumps[i], side->tree);
+        side->outline = &diff->changes.outlines[i];
+    }
+    diff->sides[PROPOSED].changed_receivers = &diff->changes.receivers;
+
+    if (!config_changes_find(ctl, diff->proposed, diff->dumps, &diff->changes))
+        return false;
+    const struct side *running = &diff->sides[RUNNING];
+    return running->outline->count >= route_tree_count(running->tree) ||
+           err_set(&ctl->err, ERR_INVALID, "the server's configuration has changed; try again");
+}
+
+/* ---- The treatment of one alert ---- */
+
+static void write_receiver(struct buf *out, const struct side *side, struct str name)
+{
+    buf_str(out, name);
+    if (side->changed_receivers && map_get(side->changed_receivers, name))
+        buf_c(out, " [changed]");
+}
+
+static void write_delayed(struct buf *out, const struct side *side, const char *kind,
+                          const struct delayed_receiver *delayed)
+{
+    buf_printf(out, " %s ", kind);
+    write_receiver(out, side, delayed->receiver);
+    buf_c(out, " after ");
     duration_write(out, delayed->after_ms);
 }
 
-/* Lists the integrations that are sent the resolutions of muted alerts. */
-static void write_mute_action(struct buf *out, const struct config_receiver *receiver)
+static void write_fallbacks(struct buf *out, const struct side *side, struct str name)
 {
-    const char *prefix = " send_resolved_when_muted ";
-    for (enum receiver_kind kind = 0; kind < RECEIVER_KINDS; kind++)
-        for (size_t i = 0; i < receiver->kinds[kind].n; i++) {
-            const struct receiver_common *common = config_receiver_integration(receiver, kind, i);
-            if (!config_receiver_resolves_muted(receiver, common))
-                continue;
-            buf_printf(out, "%s%s[%zu]", prefix, receiver_types[kind]->name, i);
-            prefix = ",";
-        }
-}
-
-/* Writes the settings of a receiver and of its chain of fallbacks. */
-static void write_receiver(struct buf *out, const struct config *config, struct str name)
-{
-    const struct config_receiver *receiver = config_receiver_find(config, name);
-    write_mute_action(out, receiver);
+    const struct config_receiver *receiver = config_receiver_find(side->routing.config, name);
     while (receiver->fallback) {
-        write_delayed(out, "fallback", receiver->fallback);
-        receiver = config_receiver_find(config, receiver->fallback->receiver);
-        write_mute_action(out, receiver);
+        write_delayed(out, side, "fallback", receiver->fallback);
+        receiver = config_receiver_find(side->routing.config, receiver->fallback->receiver);
     }
 }
 
-static void write_settings(struct buf *out, const struct side *side, const struct route *route)
+static void write_settings(struct buf *out, const struct side *side,
+                           const struct routing_route *matched)
 {
-    buf_str(out, route->receiver);
+    /* Unlike the dump, the outline distinguishes an empty group_by from an inherited one. */
+    const struct route *route = matched->route;
+    const struct outline_setting *group_by =
+        outline_setting_find(side->outline->objects[route->index], STR("group_by"));
     buf_c(out, " (by ");
-    if (route->group_by_all)
-        buf_c(out, "...");
-    for (size_t i = 0; i < route->group_by_count; i++)
-        buf_printf(out, "%s%.*s", i ? "," : "", STR_ARG(route->group_by[i]));
+    if (group_by)
+        buf_str(out, group_by->value);
 
     buf_c(out, " wait ");
     duration_write(out, route->group_wait_ms);
@@ -127,97 +144,138 @@ static void write_settings(struct buf *out, const struct side *side, const struc
     buf_c(out, " repeat ");
     duration_write(out, route->repeat_interval_ms);
 
-    write_receiver(out, side->config, route->receiver);
-    const struct route_config *steps = side->steps[route->index];
-    for (size_t i = 0; i < steps->escalation_count; i++) {
-        write_delayed(out, "escalation", &steps->escalation[i]);
-        write_receiver(out, side->config, steps->escalation[i].receiver);
+    write_fallbacks(out, side, route->receiver);
+    for (size_t i = 0; i < matched->steps->escalation_count; i++) {
+        write_delayed(out, side, "escalation", &matched->steps->escalation[i]);
+        write_fallbacks(out, side, matched->steps->escalation[i].receiver);
     }
     buf_byte(out, ')');
 }
 
-/* Describes the matched routes by their receivers and, optionally, their settings. */
-static struct str side_text(struct ctl *ctl, const struct side *side, bool settings)
+/* Returns the settings of all matched routes. */
+static struct str settings_text(struct arena *arena, const struct side *side)
 {
     struct buf text = { 0 };
-    for (size_t i = 0; i < side->count; i++) {
-        const struct route *route = route_tree_at(side->tree, side->matched[i]);
+    for (size_t i = 0; i < side->routing.matched_count; i++)
+        write_settings(&text, side, &side->routing.routes[side->routing.matched[i]]);
+    return arena_str_take(arena, &text);
+}
+
+/* Describes the routes that the alert with this index has matched. */
+static struct str side_text(struct arena *arena, const struct side *side, size_t alert,
+                            int64_t now_s, bool with_settings)
+{
+    const struct routing *routing = &side->routing;
+    struct buf text = { 0 };
+    for (size_t i = 0; i < routing->matched_count; i++) {
+        const struct routing_route *matched = &routing->routes[routing->matched[i]];
         if (i)
             buf_byte(&text, ',');
-        if (settings)
-            write_settings(&text, side, route);
-        else
-            buf_str(&text, route->receiver);
+        write_receiver(&text, side, matched->route->receiver);
+        if (side->inhibited[alert])
+            buf_c(&text, " [inhibited]");
+        if (routing_is_muted(routing, matched, now_s))
+            buf_c(&text, " [muted]");
+        if (with_settings)
+            write_settings(&text, side, matched);
     }
-    return arena_str_take(ctl->arena, &text);
+    return arena_str_take(arena, &text);
 }
 
-static struct str_list side_receivers(struct ctl *ctl, const struct side *side)
+static bool have_same_names(struct str_list a, struct str_list b)
 {
-    struct str *names = arena_alloc_array(ctl->arena, side->count, sizeof *names);
-    for (size_t i = 0; i < side->count; i++)
-        names[i] = arena_str(ctl->arena, route_tree_at(side->tree, side->matched[i])->receiver);
-    return (struct str_list){ names, side->count };
+    bool is_same = a.n == b.n;
+    for (size_t i = 0; is_same && i < a.n; i++)
+        is_same = str_eq(a.v[i], b.v[i]);
+    return is_same;
 }
 
-/* Routes an alert with both configurations. Returns true and fills *difference if the results differ. */
-static bool compare(struct ctl *ctl, struct side sides[SIDES], const struct shown_alert *alert,
-                    struct difference *difference)
+/* Records a difference if the two sides treat the alert differently. */
+static void compare_alert(struct arena *arena, struct diff *diff, const struct shown_alert *alert,
+                          struct labels labels)
 {
-    struct label *copy = arena_alloc_array(ctl->arena, alert->labels.n, sizeof *copy);
-    if (alert->labels.n)
-        memcpy(copy, alert->labels.v, alert->labels.n * sizeof *copy);
-    struct labels labels = labels_normalize(copy, alert->labels.n);
+    struct side *sides = diff->sides;
+    struct difference difference = { .alert = alert->raw };
+    for (int i = 0; i < SIDES; i++) {
+        routing_match(&sides[i].routing, labels);
+        difference.receivers[i] = routing_receivers(&sides[i].routing, arena);
+    }
 
+    /* The settings are long, so they are shown only if they differ for the same receivers. */
+    const bool with_settings =
+        have_same_names(difference.receivers[RUNNING], difference.receivers[PROPOSED]) &&
+        !str_eq(settings_text(arena, &sides[RUNNING]), settings_text(arena, &sides[PROPOSED]));
     for (int i = 0; i < SIDES; i++)
-        sides[i].count = route_tree_match(sides[i].tree, labels, sides[i].matched,
-                                          route_tree_count(sides[i].tree));
+        difference.shown[i] =
+            side_text(arena, &sides[i], alert->position, diff->now_s, with_settings);
+    if (str_eq(difference.shown[RUNNING], difference.shown[PROPOSED]))
+        return;
 
-    struct str current = side_text(ctl, &sides[RUNNING], /*settings=*/false),
-               proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/false);
-    /* With the same receivers, compare again including the settings. */
-    if (str_eq(current, proposed)) {
-        current = side_text(ctl, &sides[RUNNING], /*settings=*/true);
-        proposed = side_text(ctl, &sides[PROPOSED], /*settings=*/true);
-        if (str_eq(current, proposed))
-            return false;
+    difference.text = alerts_labels_text(arena, alert->labels);
+    diff->differences[diff->differences_count++] = difference;
+}
+
+static bool compare_alerts(struct ctl *ctl, struct diff *diff)
+{
+    struct str body;
+    struct shown_alert *alerts;
+    size_t count;
+    if (!ctl_api_ok(ctl, "GET",
+                    STR("/alerts?active=true&inhibited=true&silenced=true&unprocessed=true"),
+                    /*body=*/STR_EMPTY, "/alerts", "getAlerts", &body) ||
+        !alerts_read(ctl, body, &alerts, &count))
+        return false;
+
+    struct labels *labels = arena_alloc_array(ctl->arena, count, sizeof *labels);
+    for (size_t i = 0; i < count; i++) {
+        struct label *copy = arena_alloc_array(ctl->arena, alerts[i].labels.n, sizeof *copy);
+        for (size_t k = 0; k < alerts[i].labels.n; k++)
+            copy[k] = alerts[i].labels.v[k];
+        labels[i] = labels_normalize(copy, alerts[i].labels.n);
     }
+    for (int i = 0; i < SIDES; i++)
+        diff->sides[i].inhibited =
+            routing_find_inhibited(&diff->sides[i].routing, ctl->arena, labels, count);
 
-    *difference = (struct difference){ .alert = alert->raw,
-                                       .text = alerts_labels_text(ctl->arena, alert->labels),
-                                       .shown = { current, proposed } };
-    difference->receivers[RUNNING] = side_receivers(ctl, &sides[RUNNING]);
-    difference->receivers[PROPOSED] = side_receivers(ctl, &sides[PROPOSED]);
+    diff->alerts_count = count;
+    diff->differences = arena_alloc_array(ctl->arena, count, sizeof *diff->differences);
+    for (size_t i = 0; i < count; i++)
+        compare_alert(ctl->arena, diff, &alerts[i], labels[i]);
     return true;
 }
 
-static void print_json(struct ctl *ctl, const struct difference *differences, size_t n)
+/* ---- Output ---- */
+
+static void print_json(struct ctl *ctl, const struct diff *diff)
 {
     static const struct str keys[SIDES] = { STR_INIT("now"), STR_INIT("new") };
     static const struct str route_keys[SIDES] = { STR_INIT("nowRoutes"), STR_INIT("newRoutes") };
     struct json_writer writer;
     json_writer_init(&writer, &ctl->out);
 
-    jw_array(&writer);
-    for (size_t i = 0; i < n; i++) {
+    jw_object(&writer);
+    jw_key_array(&writer, STR("alerts"));
+    for (size_t i = 0; i < diff->differences_count; i++) {
+        const struct difference *difference = &diff->differences[i];
         jw_object(&writer);
         jw_key(&writer, STR("alert"));
-        jw_raw(&writer, differences[i].alert);
+        jw_raw(&writer, difference->alert);
         for (int side = 0; side < SIDES; side++) {
             jw_key_array(&writer, keys[side]);
-            for (size_t k = 0; k < differences[i].receivers[side].n; k++)
-                jw_str(&writer, differences[i].receivers[side].v[k]);
+            for (size_t k = 0; k < difference->receivers[side].n; k++)
+                jw_str(&writer, difference->receivers[side].v[k]);
             jw_array_end(&writer);
-            jw_kv(&writer, route_keys[side], differences[i].shown[side]);
+            jw_kv(&writer, route_keys[side], difference->shown[side]);
         }
         jw_object_end(&writer);
     }
     jw_array_end(&writer);
+    config_changes_write_json(&writer, &diff->changes);
+    jw_object_end(&writer);
     buf_byte(&ctl->out, '\n');
 }
 
-static void print_table(struct ctl *ctl, const struct difference *differences, size_t n,
-                        size_t alerts)
+static void print_text(struct ctl *ctl, const struct diff *diff)
 {
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, /*columns=*/3);
@@ -225,54 +283,36 @@ static void print_table(struct ctl *ctl, const struct difference *differences, s
     ctl_table_cell(&table, STR("Current"));
     ctl_table_cell(&table, STR("New"));
 
-    for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&table, differences[i].text);
-        ctl_table_cell(&table, differences[i].shown[RUNNING]);
-        ctl_table_cell(&table, differences[i].shown[PROPOSED]);
+    for (size_t i = 0; i < diff->differences_count; i++) {
+        ctl_table_cell(&table, diff->differences[i].text);
+        ctl_table_cell(&table, diff->differences[i].shown[RUNNING]);
+        ctl_table_cell(&table, diff->differences[i].shown[PROPOSED]);
     }
 
-    if (n)
+    if (diff->differences_count)
         ctl_table_write(&table, &ctl->out);
-    buf_printf(&ctl->out, "%zu of %zu alerts would be routed differently.\n", n, alerts);
-}
-
-/* Fetches all alerts, prints those that are routed differently, and counts them in *different. */
-static bool diff(struct ctl *ctl, struct side sides[SIDES], size_t *different)
-{
-    struct str body;
-    struct shown_alert *alerts;
-    size_t n;
-    if (!ctl_api_ok(ctl, "GET",
-                    STR("/alerts?active=true&inhibited=true&silenced=true&unprocessed=true"),
-                    /*body=*/STR_EMPTY, "/alerts", "getAlerts", &body) ||
-        !alerts_read(ctl, body, &alerts, &n))
-        return false;
-
-    struct difference *differences = arena_alloc_array(ctl->arena, n, sizeof *differences);
-    *different = 0;
-    for (size_t i = 0; i < n; i++)
-        if (compare(ctl, sides, &alerts[i], &differences[*different]))
-            ++*different;
-
-    if (str_eq(ctl->flags.output, STR("json")))
-        print_json(ctl, differences, *different);
-    else
-        print_table(ctl, differences, *different, n);
-    return true;
+    buf_printf(&ctl->out, "%zu of %zu alerts would be routed differently.\n",
+               diff->differences_count, diff->alerts_count);
+    config_changes_print(ctl, &diff->changes);
 }
 
 int ctl_config_diff(struct ctl *ctl)
 {
-    struct side sides[SIDES] = { { .count = 0 }, { .count = 0 } };
-    size_t different = 0;
-    bool ok = load_sides(ctl, sides) && open_side(ctl, &sides[PROPOSED]) &&
-              open_side(ctl, &sides[RUNNING]) && diff(ctl, sides, &different);
-
-    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
-        route_tree_release(sides[i].tree);
-        config_release(sides[i].config);
+    struct diff diff = { .now_s = clock_wall().s };
+    int code = EXIT_ERROR;
+    if (load_configs(ctl, &diff) && open_sides(ctl, &diff) && compare_alerts(ctl, &diff)) {
+        if (str_eq(ctl->flags.output, STR("json")))
+            print_json(ctl, &diff);
+        else
+            print_text(ctl, &diff);
+        code = diff.differences_count || diff.changes.n ? EXIT_DIFFERS : EXIT_SAME;
     }
-    if (!ok)
-        return EXIT_ERROR;
-    return different ? EXIT_DIFFERS : EXIT_SAME;
+
+    config_changes_deinit(&diff.changes);
+    for (int i = 0; i < SIDES; i++) {
+        route_tree_release(diff.sides[i].tree);
+        config_release(diff.dumps[i]);
+    }
+    config_release(diff.proposed);
+    return code;
 }

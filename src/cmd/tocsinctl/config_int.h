@@ -11,6 +11,14 @@
 struct config *ctl_load_config_file(struct ctl *ctl, struct config_options options,
                                     struct notices *notices, struct err *err);
 
+/* Like ctl_load_config_file(), for text that has already been read. */
+struct config *ctl_load_config_text(struct ctl *ctl, struct str text, struct config_options options,
+                                    struct notices *notices, struct err *err);
+
+/* Loads the result of config_dump() and adds the text of an extensions file, which may be empty.
+ * Returns NULL and sets ctl->err on failure. */
+struct config *ctl_load_config_dump(struct ctl *ctl, struct str dump, struct str extensions);
+
 /* Adds --config.extensions-file, which must be set, to a configuration that was just loaded, and
  * prints its warnings to stderr. Returns false and sets err if the file has a mistake. */
 MUST_CHECK bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err);

@@ -1,0 +1,40 @@
+/* Compares the settings of a proposed configuration with those of the server, for `config diff`. */
+#ifndef TOCSIN_CMD_TOCSINCTL_CONFIG_CHANGES_INT_H
+#define TOCSIN_CMD_TOCSINCTL_CONFIG_CHANGES_INT_H
+
+#include "cmd/tocsinctl/ctl.h"
+#include "config/outline.h"
+
+enum { RUNNING, PROPOSED, SIDES };
+
+struct config_change {
+    struct str object;
+    struct str key;           /* Empty if the whole object was added or removed. */
+    const char *action;       /* "added", "removed" or "changed". */
+    struct str values[SIDES]; /* Empty if absent or hidden. */
+};
+
+struct config_changes {
+    struct outline outlines[SIDES];
+    struct config_change *v;
+    size_t n, capacity;
+    struct map receivers; /* The keys are the receivers whose integrations differ. */
+
+    const char *obstacle;  /* Why secrets cannot be compared, or NULL. */
+    struct str *omissions; /* Descriptions of what could not be compared. */
+    size_t omissions_count, omissions_capacity;
+};
+
+/* Fills in *changes, which must be zeroed and borrows from the configurations. `dumps` are both sides
+ * as loaded from config_dump(). They are compared instead of `proposed` if the server does not compare
+ * secrets for this client. Call config_changes_deinit() even on failure. */
+MUST_CHECK bool config_changes_find(struct ctl *ctl, const struct config *proposed,
+                                    struct config *const dumps[SIDES],
+                                    struct config_changes *changes);
+void config_changes_deinit(struct config_changes *changes);
+
+/* Appends the changes and the omissions, as text or as two members of an open JSON object. */
+void config_changes_print(struct ctl *ctl, const struct config_changes *changes);
+void config_changes_write_json(struct json_writer *writer, const struct config_changes *changes);
+
+#endif

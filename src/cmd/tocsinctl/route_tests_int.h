@@ -1,0 +1,16 @@
+/* The files of `config routes test --test-file`. docs/guides/check-routing.md describes them. */
+#ifndef TOCSIN_CMD_TOCSINCTL_ROUTE_TESTS_INT_H
+#define TOCSIN_CMD_TOCSINCTL_ROUTE_TESTS_INT_H
+
+#include "cmd/tocsinctl/routing_int.h"
+
+struct route_test_totals {
+    size_t passed, failed;
+};
+
+/* Runs the tests in a file's text, appends the results to out and adds them to *totals. path is used
+ * only in messages. If the file is invalid, no test runs, and the function fails with ERR_INVALID. */
+MUST_CHECK bool route_tests_run(struct routing *routing, struct str path, struct str text,
+                                struct buf *out, struct route_test_totals *totals, struct err *err);
+
+#endif
