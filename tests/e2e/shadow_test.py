@@ -168,6 +168,45 @@ receivers:
     wait_for("the outputs", lambda: outputs <= {path for _, path, _, _ in sink.calls}, 30)
 
 
+def test_email_templates_and_credential_files_are_checked():
+    sink, address, secret = Sink(), f"127.0.0.1:{free_port()}", Path(scratch(), "secret")
+    secret.write_text("secret")
+    start_member(short_config(sink), address)
+    oauth = {"client_id": "a", "token_url": sink.url}
+    http_configs = [
+        {"oauth2": {**oauth, "client_secret_file": str(secret)}},
+        {"oauth2": {**oauth, "client_secret_file": "absent"}},
+        {"authorization": {"credentials_file": "absent"}},
+        {"basic_auth": {"username": "a", "password_file": "absent"}},
+    ]
+    emails = [
+        {"auth_username": "a", "auth_password_file": str(secret)},
+        {"auth_username": "a", "auth_password_file": "absent"},
+        {"html": '{{ template "absent" }}'},
+        {"to": '{{ template "absent" }}'},
+    ]
+    receiver = {
+        "name": "pager",
+        "webhook_configs": [{"url": sink.url, "http_config": http} for http in http_configs],
+        "email_configs": [{"to": "a@example.org", **email} for email in emails],
+    }
+    config = {
+        "global": {"smtp_smarthost": f"127.0.0.1:{sink.port}", "smtp_from": "b@example.org"},
+        "route": {"receiver": "pager", "group_wait": "1s"},
+        "receivers": [receiver],
+    }
+    shadow = start_shadow(json.dumps(config), [address])
+    post_alerts(shadow.port, alert("Down"))
+
+    wait_for("the errors", lambda: report(shadow)["counts"]["error"] >= 6, 30, 0.1)
+    wait_for("the valid integrations", lambda: report(shadow)["pending"] >= 2, 30, 0.1)
+    errors = report(shadow)["findings"]["error"]
+    broken = {f"{kind}[{index}]" for kind in ("webhook", "email") for index in (1, 2, 3)}
+    assert {error["integration"] for error in errors} == broken
+    assert all("absent" in error["reason"] for error in errors), errors
+    assert shadow.stop() == 0 and sink.calls == []
+
+
 @pytest.mark.parametrize("protection", ["tls", "key"])
 def test_shadow_follows_a_protected_cluster(protection):
     config, address = short_config(Sink()), f"127.0.0.1:{free_port()}"

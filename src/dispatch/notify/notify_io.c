@@ -391,6 +391,47 @@ static void start_request(struct active_attempt *attempt)
     http_client_send(attempt->io->http, &state->http);
 }
 
+/* Renders an email, which the SMTP client otherwise does, and checks its secret files. */
+static bool check_email(struct smtp_job job, struct err *err)
+{
+    const struct str file_error =
+        job.auth_password_error.n > 0 ? job.auth_password_error : job.auth_secret_error;
+    if (job.auth_username.n > 0 && file_error.n > 0)
+        return err_set(err, ERR_IO, "%.*s", STR_ARG(file_error));
+    return (!job.render || job.render(job.render_arg, &job, err)) && smtp_check_envelope(&job, err);
+}
+
+static void finish_http_check(void *arg)
+{
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
+    struct send_error why = { .reason = SEND_REASON_OTHER };
+    const bool ok =
+        !state->files || http_client_check_files(state->request.http, state->files, &why.err);
+    file_set_free(state->files);
+    state->files = NULL;
+    finish_attempt(attempt, ok ? SEND_DONE : SEND_FAIL, &why);
+}
+
+/* Replaces start_request() with render_only. It finishes the attempt with the errors that the
+ * request would have without a connection. */
+static void check_request(struct active_attempt *attempt)
+{
+    struct attempt_state *state = attempt->state;
+    if (state->request.smtp) {
+        /* The integration reports an error in the body only after the delivery. */
+        struct smtp_result result = { 0 };
+        result.delivered = check_email(*state->request.smtp, &result.err);
+        smtp_done(attempt, &result);
+        return;
+    }
+
+    state->files =
+        http_client_read_files(attempt->io->loop, state->request.http, finish_http_check, attempt);
+    if (!state->files)
+        finish_http_check(attempt);
+}
+
 /* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client
  * cannot do that for every status, because the integration must still be able to parse the body. */
 static void mask_request_secrets(struct arena *arena, const struct send_request *request,
@@ -438,9 +479,12 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
     }
 
     if (outcome == SEND_REQUEST && attempt->io->options.render_only) {
-        outcome = attempt->report ? SEND_FAIL : SEND_DONE;
-        if (attempt->report)
-            err_set(&why.err, ERR_INVALID, "this server is a shadow and sends no notifications");
+        if (!attempt->report) {
+            check_request(attempt);
+            return;
+        }
+        outcome = SEND_FAIL;
+        err_set(&why.err, ERR_INVALID, "this server is a shadow and sends no notifications");
     }
 
     if (outcome == SEND_REQUEST && state->withdrawn) {

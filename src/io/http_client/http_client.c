@@ -804,7 +804,8 @@ void http_client_send(struct http_client *client, struct http_call *call)
         return;
     }
 
-    state->credentials.files = http_call_read_files(state, authorize_and_enqueue);
+    state->credentials.files =
+        http_client_read_files(client->loop, call->config, authorize_and_enqueue, state);
     if (!state->credentials.files)
         authorize_and_enqueue(state);
 }

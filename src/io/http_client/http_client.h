@@ -178,4 +178,15 @@ bool http_call_was_sent(const struct http_call *call);
 /* Cancels a call without calling done. Does nothing if the call is not in progress. */
 void http_client_cancel(struct http_client *client, struct http_call *call);
 
+struct file_set;
+
+/* Starts reading the credential and TLS files that a call with this configuration needs. config may
+ * be NULL. The result and the callback are those of file_set_read(). */
+struct file_set *http_client_read_files(struct loop *loop, const struct http_client_config *config,
+                                        void (*done)(void *arg), void *arg);
+
+/* Fails with the first read error of a finished set from http_client_read_files(). */
+MUST_CHECK bool http_client_check_files(const struct http_client_config *config,
+                                        const struct file_set *files, struct err *err);
+
 #endif

@@ -235,10 +235,6 @@ void http_watches_remove(struct connection_pool *pool);
 /* Configures state->transfer.easy for the current request. Errors lack the method and URL prefix. */
 MUST_CHECK bool http_call_setup(struct http_call_state *state, struct err *err);
 
-/* Starts reading the files that the call's configuration names. The result is that of
- * file_set_read(). */
-struct file_set *http_call_read_files(struct http_call_state *state, void (*done)(void *arg));
-
 /* Returns whether http_call_setup() may need the system's CAs for the current request. */
 bool http_call_needs_system_authorities(const struct http_call_state *state);
 

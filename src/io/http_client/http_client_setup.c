@@ -47,12 +47,12 @@ static void add_source(struct sources *sources, struct str inline_text, struct s
     sources->v[sources->n++] = (struct file_source){ .path = file };
 }
 
-struct file_set *http_call_read_files(struct http_call_state *state, void (*done)(void *arg))
+/* Returns the files that a request needs. The caller frees the array. */
+static struct sources list_sources(const struct http_client_config *config)
 {
-    const struct http_client_config *config = state->call->config;
     struct sources sources = { 0 };
     if (!config)
-        return NULL;
+        return sources;
 
     const struct http_oauth2_config *oauth = config->oauth2;
     if (oauth) {
@@ -75,10 +75,28 @@ struct file_set *http_call_read_files(struct http_call_state *state, void (*done
     add_source(&sources, tls->ca, tls->ca_file);
     add_source(&sources, tls->cert, tls->cert_file);
     add_source(&sources, tls->key, tls->key_file);
+    return sources;
+}
 
-    struct file_set *files = file_set_read(state->client->loop, sources.v, sources.n, done, state);
+struct file_set *http_client_read_files(struct loop *loop, const struct http_client_config *config,
+                                        void (*done)(void *arg), void *arg)
+{
+    const struct sources sources = list_sources(config);
+    struct file_set *files = file_set_read(loop, sources.v, sources.n, done, arg);
     mem_free(sources.v);
     return files;
+}
+
+bool http_client_check_files(const struct http_client_config *config, const struct file_set *files,
+                             struct err *err)
+{
+    const struct sources sources = list_sources(config);
+    struct str text;
+    bool ok = true;
+    for (size_t i = 0; ok && i < sources.n; i++)
+        ok = file_set_get(files, sources.v[i].path, &text, err);
+    mem_free(sources.v);
+    return ok || err_wrap(err, "http_config");
 }
 
 /* Sets *out to inline_text, or if that is empty to the contents of file, if there is one. */
