@@ -269,7 +269,7 @@ static void judge_alert(const struct subject *subject, size_t index, int64_t rep
     if (hash == nflog_no_alert)
         judgement =
             verdict(SHADOW_TIMING, "The notification overlapped with another change of the group.");
-    else if (alert && alert->is_builtin)
+    else if (subject->from_shadow && alert && alert->is_builtin)
         judgement = verdict(SHADOW_IMPROVEMENT, "tocsin raised the alert itself.");
     else if (!subject->from_shadow)
         judgement = judge_route(subject, alert);

@@ -171,6 +171,19 @@ static void lost_notification_is_missing(void **state)
     expect("missing", "did not notify");
 }
 
+static void builtin_name_excuses_only_a_notification_of_the_shadow(void **state)
+{
+    (void)state;
+    for (uint64_t hash = A; hash <= B; hash++)
+        world.alerts[hash] =
+            (struct shadow_sample){ .hash = hash, .state = SHADOW_FIRING, .is_builtin = true };
+    pass(30);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("missing", "did not notify");
+    notify(SIDE_SHADOW, B, 0);
+    expect("improvement", "itself");
+}
+
 static void alert_that_never_arrived_is_missing(void **state)
 {
     (void)state;
@@ -375,6 +388,7 @@ int main(void)
         CASE(alerts_divided_among_flushes_are_no_difference),
         CASE(duplicate_is_a_difference_only_from_the_shadow),
         CASE(lost_notification_is_missing),
+        CASE(builtin_name_excuses_only_a_notification_of_the_shadow),
         CASE(alert_that_never_arrived_is_missing),
         CASE(changed_route_is_missing_even_for_a_short_incident),
         CASE(removed_integration_is_missing),
