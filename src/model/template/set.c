@@ -158,6 +158,17 @@ static struct compiled *compile(struct template_set *set, struct str name, struc
     return compiled;
 }
 
+bool template_list_references(struct template_set *set, struct str text,
+                              template_reference_fn *visit, void *arg, struct err *err)
+{
+    struct compiled *compiled = compile(set, STR_EMPTY, text, err);
+    if (!compiled)
+        return false;
+    template_visit_references(&compiled->text, visit, arg);
+    compiled_free(compiled);
+    return true;
+}
+
 static void drop_regexes(struct template_renderer *renderer)
 {
     struct regex *re;

@@ -376,7 +376,7 @@ static inline bool enter_template(struct machine *machine, const struct definiti
     return false;
 }
 
-static const struct definition *find_template(const struct linked_text *text, struct str name)
+const struct definition *vm_find_template(const struct linked_text *text, struct str name)
 {
     if (str_eq(name, text->main->name))
         return text->main;
@@ -390,7 +390,7 @@ static bool call_template(struct machine *machine, const struct instruction *ins
                           const struct tval *argument)
 {
     struct arena *arena = machine->state->call.arena;
-    const struct definition *callee = find_template(machine->text, instruction->text);
+    const struct definition *callee = vm_find_template(machine->text, instruction->text);
     if (!callee)
         return tval_call_fail(machine->err, "template %s not defined",
                               go_quote_in(arena, instruction->text).p);

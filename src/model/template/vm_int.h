@@ -3,6 +3,7 @@
 #define TOCSIN_MODEL_TEMPLATE_VM_INT_H
 
 #include "model/template/program_int.h"
+#include "model/template/references.h"
 
 struct html_cache;
 struct route_label_state;
@@ -45,6 +46,13 @@ struct linked_text {
     struct map own;                /* Its other definitions. They hide those of the set. */
     const struct map *shared;      /* The definitions of the set. */
 };
+
+/* Returns the template that a call of `name` runs, or NULL if it is not defined. */
+const struct definition *vm_find_template(const struct linked_text *text, struct str name);
+
+/* Implements template_list_references() for a compiled text. */
+void template_visit_references(const struct linked_text *text, template_reference_fn *visit,
+                               void *arg);
 
 /* Runs text->main with state->run->data as the dot and appends the output to out, whose limit
  * bounds the output. Errors and partial output are as for template_render_text(). */

@@ -1,0 +1,32 @@
+/* Lists the names and strings that a template uses, without rendering it. Unlike a rendering, this
+ * covers every branch. */
+#ifndef TOCSIN_MODEL_TEMPLATE_REFERENCES_H
+#define TOCSIN_MODEL_TEMPLATE_REFERENCES_H
+
+#include "model/template/template.h"
+
+enum template_reference_kind {
+    TEMPLATE_REFERENCE_MEMBER,    /* A field, a map key or a method without arguments. */
+    TEMPLATE_REFERENCE_STRING,    /* A string literal. */
+    TEMPLATE_REFERENCE_BUILT_IN,  /* A call of a built-in template that is not redefined. */
+    TEMPLATE_REFERENCE_UNDEFINED, /* A call of a template that does not exist. */
+};
+
+struct template_reference {
+    enum template_reference_kind kind;
+    struct str text;   /* The name, or the value of the literal. */
+    struct str parent; /* For the member B of a chain .A.B, it is "A". Otherwise it is empty. */
+    struct str file;   /* The template file that has the reference; empty for the text itself. */
+    struct str before; /* The source up to the reference, from which a caller can count lines. */
+};
+
+/* The strings of `reference` are valid only during the call. */
+typedef void template_reference_fn(void *arg, const struct template_reference *reference);
+
+/* Calls `visit` once for each reference in the text and in the templates that it can reach. The
+ * built-in templates are followed, but their own references are left out. Fails with ERR_INVALID or
+ * ERR_LIMIT if the text cannot be parsed. May be called on any thread. */
+MUST_CHECK bool template_list_references(struct template_set *set, struct str text,
+                                         template_reference_fn *visit, void *arg, struct err *err);
+
+#endif
