@@ -52,6 +52,7 @@ nav:
   - guides/acknowledge.md
   - guides/escalation.md
   - guides/resolve-muted-alerts.md
+  - guides/check-config.md
   - guides/extensions-file.md
 - Operation:
   - guides/operate.md

@@ -2,7 +2,7 @@
  * of the server therefore does not know which file a setting came from.
  *
  * A new extension needs an entry in one of the tables below, and an assignment in the function that
- * extends its object. */
+ * extends its object. `check-config --rollback` then reports its inline key. */
 #include "config/extensions.h"
 
 #include "config/config_int.h"
@@ -78,6 +78,24 @@ static const struct bind file_fields[] = {
     { .kind = BIND_KIND_INLINE, .key = "", .doc = "", .type = &metrics_bind },
 };
 static const struct bind_type file_bind = BIND_TYPE(struct sections, file_fields);
+
+/* Returns true if one of the entries has the key and the type of `wanted`. The key alone is not
+ * enough: Slack's `fallback`, for example, is a text. */
+static bool has_equal_entry(const struct bind *entries, size_t count, const struct bind *wanted)
+{
+    for (const struct bind *entry = entries; entry < entries + count; entry++)
+        if (entry->kind == wanted->kind && entry->type == wanted->type &&
+            strcmp(entry->key, wanted->key) == 0)
+            return true;
+    return false;
+}
+
+bool config_is_alerting_extension(const struct bind *entry)
+{
+    /* The first entry of receiver_fields is the name, which only selects the receiver. */
+    return has_equal_entry(receiver_fields + 1, ARRAY_LEN(receiver_fields) - 1, entry) ||
+           has_equal_entry(alerting_fields, ARRAY_LEN(alerting_fields), entry);
+}
 
 /* ---- Reading the file ---- */
 

@@ -25,4 +25,8 @@ MUST_CHECK bool config_extend_strictly(struct config *config, const struct confi
  * layout and the settings of config->excluded do not count. */
 bool config_extensions_match(const struct config *config, const struct config_input *input);
 
+/* Returns true if an entry of the main configuration's binding tables is a key that Alertmanager
+ * does not have. Those are the alerting settings that an extensions file can hold. */
+bool config_is_alerting_extension(const struct bind *entry);
+
 #endif

@@ -2,32 +2,63 @@
  * configuration file together with the binding tables.
  *
  * The tree supplies line numbers and the tables say which fields are templates, so a new receiver
- * field is checked as soon as its table entry is marked `templated`. Templates are only parsed.
- * Errors that depend on the alerts, and calls of undefined templates, appear when a notification
- * is rendered. The YAML parser bounds the depth of the recursion and the number of nodes. */
-#include "config/lint.h"
+ * field is checked as soon as its table entry is marked `templated`. The YAML parser bounds the
+ * depth of the recursion and the number of nodes.
+ *
+ * This file has the checks that need only the tree. lint_routes.c and lint_templates.c have those
+ * that need the decoded configuration. */
+#include "config/lint_int.h"
 
 #include "base/glob.h"
 #include "base/url/url.h"
+#include "config/extensions.h"
 #include "model/template/template.h"
 
-struct linter {
-    const struct config_source *source;
-    struct fs *fs;
-    struct buf field; /* The path from the root of the document to the current node. */
-    config_finding_fn *report;
-    void *arg;
-};
+/* ---- Findings ---- */
 
-static void report_at(const struct linter *linter, const struct yaml_node *node,
-                      const struct err *err)
+void config_finding_write(struct buf *out, const struct config_finding *finding)
 {
-    const struct config_finding finding = { .file = linter->source->path,
-                                            .line = node->line,
-                                            .field = buf_view(&linter->field),
-                                            .message = err_text(err) };
-    linter->report(linter->arg, &finding);
+    buf_printf(out, "%.*s:%u: %.*s: %.*s\n  remedy: %s\n", STR_ARG(finding->file), finding->line,
+               STR_ARG(finding->field), STR_ARG(finding->message), finding->remedy);
 }
+
+void lint_report(const struct linter *linter, uint32_t line, const char *remedy, const char *fmt,
+                 ...)
+{
+    struct buf message = { 0 };
+    va_list args;
+    va_start(args, fmt);
+    buf_vprintf(&message, fmt, args);
+    va_end(args);
+
+    const struct config_finding finding = { .file = linter->source->path,
+                                            .line = line,
+                                            .field = buf_view(&linter->field),
+                                            .message = buf_view(&message),
+                                            .remedy = remedy };
+    linter->report(linter->arg, &finding);
+    buf_deinit(&message);
+}
+
+const struct yaml_node *lint_enter_section(struct linter *linter, const char *section)
+{
+    buf_reset(&linter->field);
+    buf_c(&linter->field, section);
+    for (size_t i = 0; i < linter->config->sources_count; i++) {
+        linter->source = &linter->config->sources[i];
+        const struct yaml_node *node = yaml_get(linter->source->doc.root, str_c(section));
+        if (node && !bind_is_null(node))
+            return node;
+    }
+    return NULL;
+}
+
+const struct yaml_node *lint_item(const struct yaml_node *list, size_t index)
+{
+    return list && list->kind == YAML_SEQUENCE && index < list->n ? list->items[index] : NULL;
+}
+
+/* ---- Templates and files ---- */
 
 static bool parse_template(struct str name, struct str text, struct err *err)
 {
@@ -46,11 +77,11 @@ static void check_template_text(struct linter *linter, const struct bind *entry,
 
     if (entry->secret) /* The parser's message may quote part of the value. */
         err_set(&err, ERR_INVALID, "the value is not a valid template");
-    report_at(linter, node, &err);
+    lint_report(linter, node->line, "correct the syntax of the template", "%s", err.text);
 }
 
-/* Appends the files that a path or pattern names to `names`, each followed by a NUL byte. Reports
- * a malformed pattern and returns false. */
+/* Appends the files that a path or pattern names to `names`, each followed by a NUL byte. Returns
+ * false for a malformed pattern, which config_lint() reports. */
 static bool list_files(struct linter *linter, const struct yaml_node *node, struct buf *pattern,
                        struct buf *names)
 {
@@ -61,8 +92,8 @@ static bool list_files(struct linter *linter, const struct yaml_node *node, stru
 
     struct err err = { 0 };
     bool ok = glob_list(linter->fs, buf_view(pattern), names, &err);
-    if (!ok)
-        report_at(linter, node, &err);
+    if (!ok && !linter->reviews)
+        lint_report(linter, node->line, "correct the pattern", "%s", err.text);
     return ok;
 }
 
@@ -76,7 +107,7 @@ static void check_template_files(struct linter *linter, const struct yaml_node *
         buf_reset(&text);
         if (!fs_read_file(linter->fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, &err) ||
             !parse_template(name, buf_view(&text), &err))
-            report_at(linter, node, &err);
+            lint_report(linter, node->line, "correct or remove that file", "%s", err.text);
     }
 
     buf_deinit(&pattern);
@@ -84,21 +115,35 @@ static void check_template_files(struct linter *linter, const struct yaml_node *
     buf_deinit(&text);
 }
 
-/* A pattern may match nothing: it usually names a directory to which rules are added later. */
-static void check_rule_file(struct linter *linter, const struct yaml_node *node)
+static bool is_pattern(struct str path)
 {
-    bool is_pattern = str_contains(node->text, STR("*")) || str_contains(node->text, STR("?")) ||
-                      str_contains(node->text, STR("["));
+    return str_contains(path, STR("*")) || str_contains(path, STR("?")) ||
+           str_contains(path, STR("["));
+}
+
+static void check_pattern(struct linter *linter, const struct yaml_node *node)
+{
+    struct buf pattern = { 0 }, names = { 0 };
+    list_files(linter, node, &pattern, &names);
+    buf_deinit(&pattern);
+    buf_deinit(&names);
+}
+
+static void check_files_exist(struct linter *linter, const struct yaml_node *node)
+{
     struct buf path = { 0 }, names = { 0 };
-    if (list_files(linter, node, &path, &names) && names.n == 0 && !is_pattern) {
-        struct err err = { 0 };
-        err_set(&err, ERR_NOT_FOUND, "file %s does not exist", bind_quote(buf_view(&path)).text);
-        report_at(linter, node, &err);
-    }
+    if (list_files(linter, node, &path, &names) && names.n == 0)
+        lint_report(linter, node->line,
+                    "correct or remove the path; a relative one starts at this file's directory",
+                    is_pattern(node->text) ? "pattern %s matches no file"
+                                           : "file %s does not exist",
+                    bind_quote(buf_view(&path)).text);
 
     buf_deinit(&path);
     buf_deinit(&names);
 }
+
+/* ---- Walking the tree ---- */
 
 /* Returns the table entry for `key`, searching inlined tables too, or NULL. */
 static const struct bind *find_entry(const struct bind_type *type, struct str key)
@@ -115,7 +160,13 @@ static const struct bind *find_entry(const struct bind_type *type, struct str ke
     return NULL;
 }
 
-/* Checks one string of the field that `entry` describes. */
+static bool is_section(const struct bind *entry, const char *name)
+{
+    return entry == find_entry(&config_bind, str_c(name));
+}
+
+/* Checks one string of the field that `entry` describes, for config_lint(). A pattern may match
+ * nothing, because it often names a directory to which files are added later. */
 static void check_string(struct linter *linter, const struct bind *entry,
                          const struct yaml_node *node)
 {
@@ -124,10 +175,37 @@ static void check_string(struct linter *linter, const struct bind *entry,
     if (entry->templated ||
         (entry->type && entry->type->fields_count && entry->type->fields[0].templated))
         check_template_text(linter, entry, node);
-    else if (entry == find_entry(&config_bind, STR("templates")))
+    else if (is_section(entry, "templates"))
         check_template_files(linter, node);
-    else if (entry == find_entry(&config_bind, STR("rule_files")))
-        check_rule_file(linter, node);
+    else if (is_section(entry, "rule_files") && !is_pattern(node->text))
+        check_files_exist(linter, node);
+    else if (is_section(entry, "rule_files"))
+        check_pattern(linter, node);
+}
+
+/* Reports the paths without a file that check_string() allows. */
+static void review_string(struct linter *linter, const struct bind *entry,
+                          const struct yaml_node *node)
+{
+    if (is_section(entry, "templates") || is_section(entry, "scrape_config_files") ||
+        (is_section(entry, "rule_files") && is_pattern(node->text)))
+        check_files_exist(linter, node);
+}
+
+/* Reports a key that Alertmanager does not know. `entry` describes the key, and
+ * `parent` is the table of its mapping. */
+static void review_key(const struct linter *linter, const struct bind_type *parent,
+                       const struct bind *entry, const struct yaml_node *key)
+{
+    const char *remedy = NULL;
+    if ((parent == &config_bind && !find_entry(&alertmanager_config_bind, key->text)) ||
+        (parent == &global_config_bind && !find_entry(&alertmanager_global_config_bind, key->text)))
+        remedy = "move it to a prometheus.yml, and pass that as a second --config.file";
+    else if (config_is_alerting_extension(entry))
+        remedy = "move it to the file of --config.extensions-file, or remove it";
+
+    if (remedy)
+        lint_report(linter, key->line, remedy, "Alertmanager rejects a file with this key");
 }
 
 static void walk(struct linter *linter, const struct bind *entry, const struct yaml_node *node);
@@ -149,6 +227,8 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
             continue;
 
         buf_printf(&linter->field, "%s%.*s", length ? "." : "", STR_ARG(pair->key->text));
+        if (linter->reviews & CONFIG_REVIEW_ROLLBACK)
+            review_key(linter, entry->type, child, pair->key);
         walk(linter, child, pair->value);
         buf_truncate(&linter->field, length);
     }
@@ -158,8 +238,10 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
 /* Visits the strings below `node`, which is the value of `entry` or a part of that value. */
 static void walk(struct linter *linter, const struct bind *entry, const struct yaml_node *node)
 {
-    if (node->kind == YAML_STRING)
+    if (node->kind == YAML_STRING && !linter->reviews)
         check_string(linter, entry, node);
+    else if (node->kind == YAML_STRING && (linter->reviews & CONFIG_REVIEW_STRUCTURE))
+        review_string(linter, entry, node);
     else if (node->kind == YAML_MAPPING && node->n)
         walk_mapping(linter, entry, node);
 
@@ -171,15 +253,61 @@ static void walk(struct linter *linter, const struct bind *entry, const struct y
     }
 }
 
-void config_lint(const struct config *config, struct fs *fs, config_finding_fn *report, void *arg)
+/* Reports the outputs of the event recorder that have no name. Each key of that section is a list
+ * of outputs. */
+static void review_output_names(struct linter *linter)
+{
+    const struct yaml_node *section = lint_enter_section(linter, "event_recorder");
+    const size_t length = linter->field.n;
+    for (size_t i = 0; i < event_recorder_config_bind.fields_count; i++) {
+        const char *key = event_recorder_config_bind.fields[i].key;
+        const struct yaml_node *outputs = yaml_get(section, str_c(key));
+        for (size_t k = 0; lint_item(outputs, k); k++) {
+            const struct yaml_node *name = yaml_get(outputs->items[k], STR("name"));
+            if (name && !bind_is_null(name) && name->text.n)
+                continue;
+            buf_printf(&linter->field, ".%s[%zu]", key, k);
+            lint_report(linter, outputs->items[k]->line, "add a name to the output",
+                        "Alertmanager 0.35 rejects an output without a name");
+            buf_truncate(&linter->field, length);
+        }
+    }
+}
+
+static void walk_sources(struct linter *linter)
 {
     static const struct bind document = { .kind = BIND_KIND_OBJECT,
                                           .key = "",
                                           .type = &config_bind };
-    struct linter linter = { .fs = fs, .report = report, .arg = arg };
-    for (linter.source = config->sources; linter.source < config->sources + config->sources_count;
-         linter.source++)
-        if (linter.source->doc.root)
-            walk(&linter, &document, linter.source->doc.root);
+    for (size_t i = 0; i < linter->config->sources_count; i++) {
+        linter->source = &linter->config->sources[i];
+        if (linter->source->doc.root)
+            walk(linter, &document, linter->source->doc.root);
+    }
+}
+
+void config_lint(const struct config *config, struct fs *fs, config_finding_fn *report, void *arg)
+{
+    struct linter linter = { .config = config, .fs = fs, .report = report, .arg = arg };
+    walk_sources(&linter);
+    buf_deinit(&linter.field);
+}
+
+void config_review(const struct config *config, const struct config_review_options *options,
+                   config_finding_fn *report, void *arg)
+{
+    ASSERT(options->reviews != 0);
+    struct linter linter = { .config = config,
+                             .reviews = options->reviews,
+                             .fs = options->fs,
+                             .report = report,
+                             .arg = arg };
+    walk_sources(&linter);
+    if (options->reviews & CONFIG_REVIEW_ROLLBACK)
+        review_output_names(&linter);
+    if (config->route && (options->reviews & CONFIG_REVIEW_STRUCTURE))
+        lint_routes(&linter);
+    if (config->route && (options->reviews & (CONFIG_REVIEW_RENDERING | CONFIG_REVIEW_ROLLBACK)))
+        lint_templates(&linter, options);
     buf_deinit(&linter.field);
 }

@@ -10,6 +10,7 @@
 #include "gossip/gossip.h"
 #include "io/os/fs_posix.h"
 #include "io/os/writable.h"
+#include "io/os/zones.h"
 #include "longterm/objstore/objstore_config.h"
 #include "longterm/remote/sender_io.h"
 #include "server/alertmanager/compiled_config.h"
@@ -229,6 +230,15 @@ static void print_finding(void *count, const struct config_finding *finding)
             STR_ARG(finding->field), STR_ARG(finding->message));
 }
 
+static void print_warning(void *arg, const struct config_finding *finding)
+{
+    (void)arg;
+    struct buf text = { 0 };
+    config_finding_write(&text, finding);
+    fprintf(stderr, "warning: %.*s", STR_ARG(buf_view(&text)));
+    buf_deinit(&text);
+}
+
 /* Most errors of the rule file parser begin with "line 3: ", which is printed as "file:3: ". */
 static void print_rule_error(void *count, struct str file, struct str error)
 {
@@ -246,6 +256,12 @@ static bool check_templates_and_rules(const struct config *config, const struct 
 {
     size_t count = 0;
     config_lint(config, fs_posix(), print_finding, &count);
+    const struct config_review_options review = {
+        .reviews = CONFIG_REVIEW_STRUCTURE | CONFIG_REVIEW_RENDERING,
+        .fs = fs_posix(),
+        .zone = zones_hook,
+    };
+    config_review(config, &review, print_warning, NULL);
 
     const struct rules_load_options options = { .fs = fs_posix(),
                                                 .features = prometheus_promql_features(features),

@@ -46,6 +46,10 @@ static void load_as_two_files(struct str text)
     struct err err = { 0 };
     if (config_load_files(inputs, ARRAY_LEN(inputs), &(struct config_options){ 0 }, &c, &err)) {
         config_lint(c, NULL, check_finding, NULL);
+        const struct config_review_options options = { .reviews = CONFIG_REVIEW_STRUCTURE |
+                                                                  CONFIG_REVIEW_RENDERING |
+                                                                  CONFIG_REVIEW_ROLLBACK };
+        config_review(c, &options, check_finding, NULL);
         config_release(c);
     }
 }

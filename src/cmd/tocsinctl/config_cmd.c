@@ -5,6 +5,7 @@
 #include "cmd/tocsinctl/route_tests_int.h"
 
 #include "config/extensions.h"
+#include "config/lint.h"
 #include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/route.h"
@@ -85,6 +86,33 @@ static bool print_result(struct ctl *ctl, bool ok, const char *error)
     return ok;
 }
 
+static void append_finding(void *out, const struct config_finding *finding)
+{
+    config_finding_write(out, finding);
+}
+
+/* Prints the findings of --lint and --rollback. Returns true if there are none. */
+static bool check_findings(struct ctl *ctl, const struct config *config)
+{
+    struct config_review_options options = { .fs = fs_posix(), .zone = zones_hook };
+    if (ctl->flags.check_config.lint)
+        options.reviews |= CONFIG_REVIEW_RENDERING | CONFIG_REVIEW_STRUCTURE;
+    if (ctl->flags.check_config.rollback)
+        options.reviews |= CONFIG_REVIEW_RENDERING | CONFIG_REVIEW_ROLLBACK;
+    if (!options.reviews)
+        return true;
+
+    struct buf findings = { 0 };
+    config_lint(config, options.fs, append_finding, &findings);
+    config_review(config, &options, append_finding, &findings);
+
+    const bool ok = findings.n == 0;
+    buf_c(&ctl->out, ok ? "No findings\n" : "Findings:\n");
+    buf_str(&ctl->out, buf_view(&findings));
+    buf_deinit(&findings);
+    return ok;
+}
+
 /* Checks one file and its templates. Prints the result to ctl->out and notices to stderr. */
 static bool check_file(struct ctl *ctl, struct str path)
 {
@@ -112,6 +140,7 @@ static bool check_file(struct ctl *ctl, struct str path)
         if (!print_result(ctl, ctl_extend_config(ctl, config, &err), err.text))
             ok = false;
     }
+    ok = ok && check_findings(ctl, config);
     config_release(config);
 
     print_notices(&notices, path);

@@ -80,6 +80,9 @@ struct ctl_flags {
         int64_t interval_ns, polls;
     } watch;
     struct {
+        bool lint, rollback;
+    } check_config;
+    struct {
         struct str address;
         int64_t count;
     } listen;

@@ -12,6 +12,7 @@
 #include "base/minmax.h"
 #include "base/version.h"
 #include "io/os/clock_io.h"
+#include "server/alertmanager/compiled_config.h"
 #include "server/alertmanager/event_recorder.h"
 #include "server/alertmanager/gossip_thread.h"
 #include "server/alertmanager/send_thread.h"
@@ -181,6 +182,21 @@ static void perform_engine_effect(struct alert_thread *thread, struct engine_eff
     }
 }
 
+/* Logs what Alertmanager does not support when the first such peer joins. A member that announces
+ * no capability of tocsin counts as an Alertmanager. */
+static void update_alertmanager_peers(struct alert_thread *thread)
+{
+    const struct replica_view *view = replica_view(thread->replica);
+    bool found = false;
+    for (size_t i = 0; i < view->members_count; i++)
+        if (view->members[i].capabilities == 0 && !str_eq(view->members[i].name, view->name))
+            found = true;
+
+    if (found && !thread->has_alertmanager_peers && thread->config)
+        compiled_config_log_rollback_findings(thread->config);
+    thread->has_alertmanager_peers = found;
+}
+
 static void perform(struct alert_thread *thread, const struct replica_effect *effect)
 {
     switch (effect->kind) {
@@ -197,6 +213,7 @@ static void perform(struct alert_thread *thread, const struct replica_effect *ef
         history_log_members(thread->history, clock_wall_ms(), effect->members,
                             effect->display_names);
         thread->events.position = u32_from_size(effect->members->self);
+        update_alertmanager_peers(thread);
         break;
     case REPLICA_EFFECT_DELIVER:
         if (str_starts(effect->key, STR(HISTORY_GOSSIP_KEY)))
@@ -275,10 +292,14 @@ static void configure(struct alert_thread *thread, struct alert_message *message
     thread->applying = message;
 
     /* The recorder has no outputs before the first configuration. */
-    if (thread->recorder && !thread->is_configured)
+    if (thread->recorder && !thread->config)
         events_startup(&thread->events, clock_wall(), STR(VERSION_OF_ALERTMANAGER),
                        STR("(tocsin)"));
-    thread->is_configured = true;
+
+    compiled_config_release(thread->config);
+    thread->config = compiled_config_of(notify_receivers_retain(message->event.config->receivers));
+    if (thread->has_alertmanager_peers)
+        compiled_config_log_rollback_findings(thread->config);
     alert_thread_step(thread, message->event);
 }
 
@@ -668,6 +689,7 @@ void alert_thread_free(struct alert_thread *thread)
     mailbox_free(thread->inbox);
     loop_free(thread->loop);
     replica_free(thread->replica);
+    compiled_config_release(thread->config);
 
     mem_free(thread->groups_waiting);
     message_free(thread->applying);

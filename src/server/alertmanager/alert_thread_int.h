@@ -38,7 +38,8 @@ struct alert_thread {
 
     struct history_log *history;
     struct event_lines events;
-    bool is_configured; /* The first configuration has arrived. */
+    struct compiled_config *config; /* A reference to the latest one. NULL before the first. */
+    bool has_alertmanager_peers;
 
     /* API requests that wait until the dispatcher has routed all alerts. */
     struct api_op **groups_waiting;

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/version.h"
 #include "config/delivery_hash.h"
+#include "config/lint.h"
 #include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "io/net/tls.h"
@@ -15,6 +16,7 @@
 #include "io/os/zones.h"
 
 #define SECRET_FILE_BYTES_MAX (1024 * 1024)
+#define ROLLBACK_FINDINGS_MAX 20 /* Further ones are not logged. */
 
 static void destroy(void *context)
 {
@@ -154,6 +156,24 @@ static void build_inhibit_rules(struct compiled_config *compiled)
     compiled->dispatch.rules_count = config->inhibit_rules_count;
 }
 
+static void keep_rollback_finding(void *arg, const struct config_finding *finding)
+{
+    struct compiled_config *compiled = arg;
+    if (compiled->rollback_findings_count == ROLLBACK_FINDINGS_MAX)
+        return;
+
+    struct arena *arena = &compiled->arena;
+    ARENA_RESERVE(arena, compiled->rollback_findings, compiled->rollback_findings_capacity,
+                  compiled->rollback_findings_count + 1);
+    compiled->rollback_findings[compiled->rollback_findings_count++] = (struct config_finding){
+        .file = arena_str(arena, finding->file),
+        .line = finding->line,
+        .field = arena_str(arena, finding->field),
+        .message = arena_str(arena, finding->message),
+        .remedy = finding->remedy,
+    };
+}
+
 struct compiled_config *compiled_config_new(struct config *config,
                                             const struct compiled_config_options *options,
                                             struct err *err)
@@ -182,6 +202,12 @@ struct compiled_config *compiled_config_new(struct config *config,
     if (!ok) {
         compiled_config_release(compiled);
         return NULL;
+    }
+
+    if (!options->routing_only) {
+        const struct config_review_options review = { .reviews = CONFIG_REVIEW_ROLLBACK,
+                                                      .templates = compiled->templates };
+        config_review(config, &review, keep_rollback_finding, compiled);
     }
 
     compiled->dispatch.routes = compiled->routes;
@@ -263,5 +289,16 @@ void compiled_config_log_warnings(const struct compiled_config *compiled)
                      LOG_DUR("repeat_interval", route->repeat_interval_ms),
                      LOG_DUR("group_interval", route->group_interval_ms),
                      LOG_STR("route", route->key));
+    }
+}
+
+void compiled_config_log_rollback_findings(const struct compiled_config *compiled)
+{
+    for (size_t i = 0; i < compiled->rollback_findings_count; i++) {
+        const struct config_finding *finding = &compiled->rollback_findings[i];
+        log_warn("Alertmanager peers cannot use this configuration",
+                 LOG_STR("component", STR("configuration")), LOG_STR("file", finding->file),
+                 LOG_INT("line", finding->line), LOG_STR("field", finding->field),
+                 LOG_STR("err", finding->message), LOG_CSTR("remedy", finding->remedy));
     }
 }

@@ -24,6 +24,10 @@ struct compiled_config {
     struct dispatch_config dispatch;
     struct receiver_env env;
     struct arena arena;
+
+    /* The settings and templates that only tocsin supports; see CONFIG_REVIEW_ROLLBACK. */
+    struct config_finding *rollback_findings;
+    size_t rollback_findings_count, rollback_findings_capacity;
 };
 
 struct compiled_config_options {
@@ -50,5 +54,8 @@ MUST_CHECK bool compiled_config_check_without_secret(const struct config *config
 
 /* Logs unused receivers and intervals that will not behave as configured. */
 void compiled_config_log_warnings(const struct compiled_config *compiled);
+
+/* Logs the rollback findings, for a server that has Alertmanager peers. */
+void compiled_config_log_rollback_findings(const struct compiled_config *compiled);
 
 #endif

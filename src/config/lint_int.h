@@ -1,0 +1,34 @@
+/* The state that lint.c shares with the checks in lint_routes.c and lint_templates.c. */
+#ifndef TOCSIN_CONFIG_LINT_INT_H
+#define TOCSIN_CONFIG_LINT_INT_H
+
+#include "config/lint.h"
+
+struct linter {
+    const struct config *config;
+    unsigned reviews; /* A set of enum config_review. It is 0 for config_lint(). */
+    const struct config_source *source;
+    struct fs *fs;
+    struct buf field; /* The path from the root of the document to the current node. */
+    config_finding_fn *report;
+    void *arg;
+};
+
+/* Moves the linter to a top-level section, in the file that defines it. Returns the value of the
+ * section, or NULL if no file has one. */
+const struct yaml_node *lint_enter_section(struct linter *linter, const char *section);
+
+/* Returns an item of a list, or NULL if `list` is NULL or has no such item. */
+const struct yaml_node *lint_item(const struct yaml_node *list, size_t index);
+
+/* Reports a finding for the current field. fmt and its arguments give the message. */
+void lint_report(const struct linter *linter, uint32_t line, const char *remedy, const char *fmt,
+                 ...) PRINTF_LIKE(4, 5);
+
+/* Checks the routes, the use of receivers and the inhibition rules. There must be a route. */
+void lint_routes(struct linter *linter);
+
+/* Checks the templates of the routes and of the receivers in use. There must be a route. */
+void lint_templates(struct linter *linter, const struct config_review_options *options);
+
+#endif

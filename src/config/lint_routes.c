@@ -1,0 +1,260 @@
+/* Finds routes, receivers and inhibition rules that cannot do what they were written for.
+ *
+ * A finding must be certain, so the checks of matchers are incomplete. They all rest on one
+ * question: can any value of a label satisfy a list of matchers? The answer is no if the list has a
+ * matcher and its negation, or if one matcher allows a finite set of values and the others reject
+ * each of them. A list implies a matcher if it contradicts the negation of that matcher. Label
+ * values are assumed to have no line breaks, so that ".*" matches all of them. */
+#include "config/lint_int.h"
+
+#include "base/mem.h"
+
+/* Bounds the comparisons of matchers, whose number grows with the square of the sibling routes.
+ * It suffices for a few thousand siblings. Beyond it, all matchers count as satisfiable. */
+#define COMPARISONS_MAX (50 * 1000 * 1000)
+
+struct checker {
+    struct linter *linter;
+    struct matchers path; /* The matchers of the current route and its ancestors, borrowed. */
+    size_t path_capacity;
+    size_t comparisons;
+    struct map64 checked_steps; /* By address, because routes share the extensions file's steps. */
+};
+
+/* ---- Matchers ---- */
+
+static struct matcher negated(const struct matcher *matcher)
+{
+    static const enum match_op opposites[] = {
+        [MATCH_EQ] = MATCH_NE, [MATCH_NE] = MATCH_EQ, [MATCH_RE] = MATCH_NRE, [MATCH_NRE] = MATCH_RE
+    };
+    struct matcher result = *matcher;
+    result.op = opposites[matcher->op];
+    return result;
+}
+
+/* Returns true if the matcher is known to allow only a finite set of values, and stores the set. */
+static bool list_allowed_values(const struct matcher *matcher, struct str_list *values)
+{
+    /* The forms with anchors come from match_re. */
+    static const char *const any[] = { ".*", "^(?:.*)$", NULL };
+    static const char *const not_empty[] = { ".+", "^(?:.+)$", NULL };
+    static const struct str empty = STR_INIT("");
+
+    *values = (struct str_list){ 0 };
+    if (matcher->op == MATCH_NRE && str_is_one_of(matcher->value, any))
+        return true;
+
+    if (matcher->op == MATCH_NRE && str_is_one_of(matcher->value, not_empty))
+        *values = (struct str_list){ &empty, 1 };
+    else if (matcher->op == MATCH_EQ)
+        *values = (struct str_list){ &matcher->value, 1 };
+    else if (matcher->op == MATCH_RE)
+        values->n = regex_literals(matcher->re, &values->v);
+    return values->n > 0;
+}
+
+/* Accounts for one pass over the path. Returns false if the limit has been reached. */
+static bool spend_pass(struct checker *checker)
+{
+    checker->comparisons += checker->path.n;
+    return checker->comparisons < COMPARISONS_MAX;
+}
+
+static bool path_rejects(struct checker *checker, struct str name, struct str value)
+{
+    if (!spend_pass(checker))
+        return false;
+    for (size_t i = 0; i < checker->path.n; i++) {
+        const struct matcher *matcher = &checker->path.v[i];
+        if (str_eq(matcher->name, name) && !matcher_matches_value(matcher, value))
+            return true;
+    }
+    return false;
+}
+
+/* Appends a matcher to the path. Returns false if no value of its label can match any longer. */
+static bool path_add(struct checker *checker, struct matcher added)
+{
+    MEM_RESERVE(checker->path.v, checker->path_capacity, checker->path.n + 1);
+    checker->path.v[checker->path.n++] = added;
+    if (!spend_pass(checker))
+        return true;
+
+    const struct matcher opposite = negated(&added);
+    for (size_t i = 0; i < checker->path.n; i++) {
+        const struct matcher *matcher = &checker->path.v[i];
+        if (matcher_eq(matcher, &opposite))
+            return false;
+
+        struct str_list values;
+        if (!str_eq(matcher->name, added.name) || !list_allowed_values(matcher, &values))
+            continue;
+        for (size_t k = 0; k < values.n; k++)
+            if (!path_rejects(checker, added.name, values.v[k]))
+                return true;
+        return false;
+    }
+    return true;
+}
+
+/* Returns true if every alert that matches the path also matches `matchers`. */
+static bool path_implies(struct checker *checker, const struct matchers *matchers)
+{
+    for (size_t i = 0; i < matchers->n; i++) {
+        const bool can_differ = path_add(checker, negated(&matchers->v[i]));
+        checker->path.n--;
+        if (can_differ)
+            return false;
+    }
+    return true;
+}
+
+static void report_contradiction(const struct checker *checker, uint32_t line, struct str name)
+{
+    struct buf list = { 0 };
+    for (size_t i = 0; i < checker->path.n; i++) {
+        if (str_eq(checker->path.v[i].name, name)) {
+            buf_c(&list, list.n ? " and " : "");
+            matcher_write(&list, &checker->path.v[i]);
+        }
+    }
+    lint_report(checker->linter, line,
+                "remove or correct a matcher, or allow several values with one matcher such as "
+                "label=~\"a|b\"",
+                "no alert can match %.*s", STR_ARG(buf_view(&list)));
+    buf_deinit(&list);
+}
+
+/* Appends matchers to the path. Reports a contradiction and returns false if one arises. */
+static bool check_matchers(struct checker *checker, const struct matchers *matchers, uint32_t line)
+{
+    for (size_t i = 0; i < matchers->n; i++) {
+        if (!path_add(checker, matchers->v[i])) {
+            report_contradiction(checker, line, matchers->v[i].name);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- Receivers ---- */
+
+/* Checks an escalation step or a fallback. If the YAML object `owner` has no value for `key`, the
+ * setting comes from the extensions file. */
+static void check_delayed_receiver(const struct linter *linter, const struct yaml_node *owner,
+                                   const char *key, const struct delayed_receiver *delayed)
+{
+    const struct config_receiver *receiver =
+        config_receiver_find(linter->config, delayed->receiver);
+    for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
+        if (receiver->kinds[kind].n)
+            return;
+
+    const struct config_source extensions = { .path = linter->config->extensions.path };
+    const struct yaml_node *value = yaml_get(owner, str_c(key));
+    struct linter place = *linter;
+    place.field = (struct buf){ 0 };
+    if (extensions.path.n && (!value || bind_is_null(value)))
+        place.source = &extensions;
+    else
+        buf_printf(&place.field, "%.*s.", STR_ARG(buf_view(&linter->field)));
+    buf_c(&place.field, key);
+
+    lint_report(&place, delayed->line, "add an integration to that receiver, or name another one",
+                "the %s notifies nobody, because receiver %s has no integrations", key,
+                bind_quote(receiver->name).text);
+    buf_deinit(&place.field);
+}
+
+static void check_receivers(struct linter *linter)
+{
+    for (size_t i = 0; i < linter->config->receivers_count; i++) {
+        const struct config_receiver *receiver = &linter->config->receivers[i];
+        const struct yaml_node *node = lint_item(lint_enter_section(linter, "receivers"), i);
+        buf_printf(&linter->field, "[%zu]", i);
+        if (!receiver->used)
+            lint_report(linter, node ? node->line : receiver->line,
+                        "name it in a route, or remove it", "no route leads to receiver %s",
+                        bind_quote(receiver->name).text);
+        else if (receiver->fallback)
+            check_delayed_receiver(linter, node, "fallback", receiver->fallback);
+    }
+}
+
+/* ---- Routes ---- */
+
+/* Reports a route and returns false if an earlier sibling takes all its alerts. The path must
+ * include the route's matchers. */
+static bool check_reachable(struct checker *checker, const struct route_config *parent,
+                            const struct route_config *route)
+{
+    for (const struct route_config *earlier = parent->routes;
+         earlier < route && checker->comparisons < COMPARISONS_MAX; earlier++) {
+        checker->comparisons++;
+        if (!earlier->continues && path_implies(checker, &earlier->all_matchers)) {
+            lint_report(checker->linter, route->line,
+                        "move it above that route, or set continue: true on that route",
+                        "the route is unreachable, because the route at line %u takes all its "
+                        "alerts",
+                        earlier->line);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Checks a route and its descendants, except for those below a route that gets no alerts. */
+static void check_route(struct checker *checker, const struct route_config *route,
+                        const struct yaml_node *node)
+{
+    struct linter *linter = checker->linter;
+    for (size_t i = 0; i < route->escalation_count; i++)
+        if (!map64_put(&checker->checked_steps, (uintptr_t)&route->escalation[i], checker))
+            check_delayed_receiver(linter, node, "escalation", &route->escalation[i]);
+
+    const size_t field_length = linter->field.n, path_length = checker->path.n;
+    for (size_t i = 0; i < route->routes_count; i++) {
+        const struct route_config *child = &route->routes[i];
+        buf_printf(&linter->field, ".routes[%zu]", i);
+        if (check_matchers(checker, &child->all_matchers, child->line) &&
+            check_reachable(checker, route, child))
+            check_route(checker, child, lint_item(yaml_get(node, STR("routes")), i));
+        buf_truncate(&linter->field, field_length);
+        checker->path.n = path_length;
+    }
+}
+
+/* ---- Inhibition ---- */
+
+static void check_inhibit_rules(struct checker *checker)
+{
+    struct linter *linter = checker->linter;
+    for (size_t i = 0; i < linter->config->inhibit_rules_count; i++) {
+        const struct inhibit_rule_config *rule = &linter->config->inhibit_rules[i];
+        const struct yaml_node *node = lint_item(lint_enter_section(linter, "inhibit_rules"), i);
+        const uint32_t line = node ? node->line : rule->line;
+        buf_printf(&linter->field, "[%zu]", i);
+
+        check_matchers(checker, &rule->source, line);
+        checker->path.n = 0;
+        check_matchers(checker, &rule->target, line);
+        checker->path.n = 0;
+        if (rule->target.n == 0)
+            lint_report(linter, line,
+                        "add target_matchers, or ['alertname=~\".*\"'] if all alerts are meant",
+                        "the rule has no target matchers, so every alert is a target");
+    }
+}
+
+void lint_routes(struct linter *linter)
+{
+    struct checker checker = { .linter = linter };
+    check_route(&checker, linter->config->route, lint_enter_section(linter, "route"));
+    check_receivers(linter);
+
+    checker.comparisons = 0;
+    check_inhibit_rules(&checker);
+    mem_free(checker.path.v);
+    map64_deinit(&checker.checked_steps);
+}

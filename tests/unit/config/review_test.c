@@ -1,0 +1,275 @@
+/* Tests the findings of config_review(). The expected results follow from Alertmanager's documented
+ * routing and template data, and the lines and fields are read off the inputs. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "config/extensions.h"
+#include "config/lint.h"
+#include "lib/memfs.h"
+
+#define RECEIVER "route: {receiver: r}\nreceivers:\n- name: r\n"
+#define ROUTES   "receivers: [{name: r}]\nroute:\n  receiver: r\n  routes:\n"
+#define SLACK    RECEIVER "  slack_configs:\n  - api_url: http://slack\n"
+
+#define TEXT(template) SLACK "    text: '" template "'\n"
+#define AT_TEXT        "/c.yml:6: receivers[0].slack_configs[0].text: "
+
+struct example {
+    const char *config;
+    const char *finding; /* Part of the only finding, or NULL if there must be none. */
+    const char *extensions;
+};
+
+struct findings {
+    struct buf text;
+    size_t count;
+};
+
+static void collect(void *arg, const struct config_finding *finding)
+{
+    struct findings *found = arg;
+    assert_true(finding->line > 0 && finding->remedy[0]);
+    config_finding_write(&found->text, finding);
+    found->count++;
+}
+
+static void check(enum config_review review, struct example example)
+{
+    struct memfs *fs = memfs_new();
+    memfs_put(fs, STR("/typo.tmpl"),
+              STR("{{ define \"slack.default.text\" }}\n{{ .Labels }}{{ end }}"));
+    memfs_put(fs, STR("/ack.tmpl"),
+              STR("{{ define \"slack.default.text\" }}\n{{ .AckURL }}{{ end }}"));
+    memfs_put(fs, STR("/own.tmpl"), STR("{{ define \"tocsin.groupURL\" }}x{{ end }}"));
+
+    struct config *config = NULL;
+    struct err err = { 0 };
+    if (!config_load(str_c(example.config), &(struct config_options){ .path = STR("/c.yml") },
+                     &config, NULL, &err))
+        fail_msg("%s", err.text);
+    if (example.extensions) {
+        const struct config_input input = { .path = STR("/e.yml"),
+                                            .text = str_c(example.extensions) };
+        assert_true(config_extend_strictly(config, &input, &err));
+    }
+
+    struct findings found = { 0 };
+    config_review(config, &(struct config_review_options){ .reviews = review, .fs = memfs_fs(fs) },
+                  collect, &found);
+    const struct str text = buf_view(&found.text);
+    const bool as_expected = example.finding
+                                 ? found.count == 1 && str_contains(text, str_c(example.finding))
+                                 : found.count == 0;
+    if (!as_expected)
+        fail_msg("%s\nhas the findings\n%.*s", example.config, STR_ARG(text));
+
+    buf_deinit(&found.text);
+    config_release(config);
+    memfs_free(fs);
+}
+
+static void assert_finding(enum config_review review, const char *config, const char *finding)
+{
+    check(review, (struct example){ .config = config, .finding = finding });
+}
+
+static void assert_clean(enum config_review review, const char *config)
+{
+    check(review, (struct example){ .config = config });
+}
+
+static void route_behind_a_wider_sibling_is_unreachable(void **state)
+{
+    (void)state;
+    static const char *const configs[] = {
+        ROUTES "  - {}\n  - matchers: [a=1]",
+        ROUTES "  - match_re: {b: .*}\n  - matchers: [a=1]",
+        ROUTES "  - match: {a: 1}\n  - {matchers: [a=1, b=2], routes: [{}, {}]}",
+        ROUTES "  - matchers: [a=~x.+]\n  - matchers: [a=~xa|xb]",
+        ROUTES "  - matchers: [a=~x.+]\n  - matchers: [a=~x.+]",
+        ROUTES "  - matchers: [a!=1]\n  - matchers: [a=2]",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(configs); i++)
+        assert_finding(
+            CONFIG_REVIEW_STRUCTURE, configs[i],
+            ":6: route.routes[1]: the route is unreachable, because the route at line 5");
+}
+
+static void route_that_gets_some_alerts_is_accepted(void **state)
+{
+    (void)state;
+    static const char *const configs[] = {
+        ROUTES "  - continue: true\n  - matchers: [a=1]\n  - {}",
+        ROUTES "  - matchers: [a=1, b=2]\n  - matchers: [a=1]",
+        ROUTES "  - matchers: [a=1]\n  - matchers: [a=~1|2]",
+        ROUTES "  - matchers: [a=~.+]\n  - matchers: [a!=1, a!=2]",
+        ROUTES "  - matchers: [a=x]\n  - matchers: ['a=~(?i)x']",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(configs); i++)
+        assert_clean(CONFIG_REVIEW_STRUCTURE, configs[i]);
+}
+
+static void contradictory_matchers_are_reported(void **state)
+{
+    (void)state;
+    assert_finding(CONFIG_REVIEW_STRUCTURE, ROUTES "  - matchers: [a=1, a=2]",
+                   ":5: route.routes[0]: no alert can match a=\"1\" and a=\"2\"");
+    assert_finding(CONFIG_REVIEW_STRUCTURE,
+                   ROUTES "  - matchers: [a=~x.*]\n    routes: [{matchers: [a=y]}]",
+                   ":6: route.routes[0].routes[0]: no alert");
+    assert_finding(CONFIG_REVIEW_STRUCTURE,
+                   RECEIVER "inhibit_rules: [{target_matchers: [a=1, a!=1]}]",
+                   ":4: inhibit_rules[0]: no alert");
+}
+
+static void inhibition_needs_target_matchers(void **state)
+{
+    (void)state;
+    assert_finding(CONFIG_REVIEW_STRUCTURE, RECEIVER "inhibit_rules: [{source_matchers: [a=1]}]",
+                   ":4: inhibit_rules[0]: the rule has no target matchers");
+    assert_clean(CONFIG_REVIEW_STRUCTURE,
+                 RECEIVER "inhibit_rules: [{source_matchers: [a=1], target_match: {a: 2}}]");
+}
+
+static void unused_and_empty_receivers_are_reported(void **state)
+{
+    (void)state;
+    assert_finding(CONFIG_REVIEW_STRUCTURE, RECEIVER "- name: s", ":4: receivers[1]: no route");
+    assert_finding(CONFIG_REVIEW_STRUCTURE, ROUTES "  - escalation: [{after: 1m, receiver: r}]",
+                   "/c.yml:5: route.routes[0].escalation: ");
+    assert_finding(CONFIG_REVIEW_STRUCTURE,
+                   RECEIVER "  fallback: {after: 1m, receiver: s}\n- name: s",
+                   "/c.yml:4: receivers[0].fallback: ");
+    check(CONFIG_REVIEW_STRUCTURE,
+          (struct example){ .config = ROUTES "  - {}",
+                            .extensions =
+                                "receivers:\n- {name: r, escalation: [{after: 1m, receiver: r}]}",
+                            .finding = "/e.yml:2: escalation: " });
+}
+
+static void pattern_without_files_is_reported(void **state)
+{
+    (void)state;
+    assert_finding(CONFIG_REVIEW_STRUCTURE, RECEIVER "templates: ['*.tmpl', '*.tpl']",
+                   ":4: templates[1]: pattern");
+    assert_finding(CONFIG_REVIEW_STRUCTURE, "rule_files: ['*.rules']",
+                   ":1: rule_files[0]: pattern");
+}
+
+static void failing_template_is_reported(void **state)
+{
+    (void)state;
+    static const char *const configs[] = {
+        TEXT("{{ .AckUrl }}"),
+        TEXT("{{ .Annotations.summary }}"),
+        TEXT("{{ if false }}{{ template \"nope\" . }}{{ end }}"),
+        TEXT("{{ if eq .CommonLabels.severity \"page\" }}{{ .Typo }}{{ end }}"),
+        TEXT("{{ if not .CommonLabels.team }}{{ .Typo }}{{ end }}"),
+        TEXT("{{ with .CommonAnnotations.runbook }}{{ .Status }}{{ end }}"),
+        TEXT("{{ if gt (len .Alerts) 1 }}{{ .Typo }}{{ end }}"),
+        TEXT("{{ reReplaceAll \"(\" \"\" .CommonLabels.a }}"),
+        TEXT("{{ index .Alerts.Firing 0 }}") "    send_resolved: true",
+        TEXT("{{ define \"a\" }}{{ template \"a\" }}{{ end }}{{ template \"a\" }}"),
+    };
+    for (size_t i = 0; i < ARRAY_LEN(configs); i++)
+        assert_finding(CONFIG_REVIEW_RENDERING, configs[i], AT_TEXT);
+}
+
+static void template_that_real_alerts_satisfy_is_accepted(void **state)
+{
+    (void)state;
+    static const char *const configs[] = {
+        TEXT("{{ .AckURL }}{{ template \"tocsin.groupURL\" . }}<a href=\""),
+        TEXT("{{ slice .CommonLabels.commit 0 7 }}"),
+        TEXT("{{ humanizeDuration .CommonAnnotations.seconds }} {{ routeLabels \"team\" }}"),
+        TEXT("{{ range .Alerts }}{{ tz .Labels.zone .StartsAt }}{{ end }}"),
+        TEXT("{{ index .Alerts.Firing 0 }}{{ index .GroupLabels.Values 2 }}"),
+        TEXT("{{ range 5000000 }}{{ end }}"),
+        RECEIVER "  opsgenie_configs: [{api_key: k, message: '{{ index .Alerts.Firing 0 }}'}]",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(configs); i++)
+        assert_clean(CONFIG_REVIEW_RENDERING, configs[i]);
+}
+
+static void templates_are_rendered_wherever_they_are(void **state)
+{
+    (void)state;
+    const enum config_review review = CONFIG_REVIEW_RENDERING;
+    assert_finding(review, SLACK "templates: [typo.tmpl]", "typo.tmpl:2:");
+    assert_finding(review, SLACK "    fields: [{title: a, value: '{{ .X }}'}]", "fields[0].value");
+    assert_finding(review, ROUTES "  - labels: {a: '{{ .X }}'}", ":5: route.routes[0].labels.a: ");
+    assert_finding(review,
+                   RECEIVER "  webhook_configs:\n  - url: http://a\n    payload: {a: ['{{ .X }}']}",
+                   ":6: receivers[0].webhook_configs[0].payload: ");
+    assert_finding(
+        review, RECEIVER "  telegram_configs: [{bot_token: t, chat_id: 1, message: '<a {{ 1 }}'}]",
+        "telegram_configs[0].message: ");
+    assert_finding(review,
+                   RECEIVER "  pushover_configs:\n"
+                            "  - {token: t, user_key: k, html: true, message: '<a {{ 1 }}'}",
+                   "pushover_configs[0].message: ");
+}
+
+static void finding_does_not_quote_a_secret(void **state)
+{
+    (void)state;
+    assert_finding(CONFIG_REVIEW_RENDERING,
+                   RECEIVER "  webhook_configs: [{url: 'http://a/{{ .hunter2 }}'}]",
+                   "url: the value cannot be rendered\n");
+}
+
+static void rollback_reports_keys_that_alertmanager_lacks(void **state)
+{
+    (void)state;
+    const enum config_review review = CONFIG_REVIEW_ROLLBACK;
+    assert_finding(review, ROUTES "  - escalation: []", ":5: route.routes[0].escalation: ");
+    assert_finding(review, RECEIVER "  fallback:", ":4: receivers[0].fallback: ");
+    assert_finding(review, RECEIVER "heartbeats: []", ":4: heartbeats: ");
+    assert_finding(review, RECEIVER "  mute_action: ignore", ":4: receivers[0].mute_action: ");
+    assert_finding(review, SLACK "    mute_action: ignore", "slack_configs[0].mute_action: ");
+    assert_finding(review, RECEIVER "scrape_configs: [{job_name: a}]", ":4: scrape_configs: ");
+    assert_finding(review, RECEIVER "global: {scrape_interval: 1m}", ":4: global.scrape_interval");
+    assert_finding(review, RECEIVER "event_recorder: {stdout_outputs: [{name: a}, {}]}",
+                   ":4: event_recorder.stdout_outputs[1]: ");
+    assert_clean(review, SLACK "    fallback: text\n  labels: {escalation: a}");
+}
+
+static void rollback_reports_templates_that_alertmanager_lacks(void **state)
+{
+    (void)state;
+    const enum config_review review = CONFIG_REVIEW_ROLLBACK;
+    assert_finding(review, TEXT("{{ range .Alerts }}{{ else }}{{ $.AckURL }}{{ end }}"), AT_TEXT);
+    assert_finding(review, TEXT("{{ template \"tocsin.groupURL\" . }}"), AT_TEXT);
+    assert_finding(review, SLACK "templates: [ack.tmpl]", "(ack.tmpl:2)");
+
+    assert_clean(review, TEXT("{{ .CommonAnnotations.AckURL }} .AckURL {{/* .AckURL */}}"));
+    assert_clean(review, TEXT("{{ template \"tocsin.groupURL\" . }}") "templates: [own.tmpl]");
+    assert_clean(review, TEXT("own") "templates: [ack.tmpl]");
+    check(review,
+          (struct example){
+              .config = RECEIVER "- {name: s, webhook_configs: [{url: 'http://a/{{ .AckURL }}'}]}",
+              .extensions = "receivers: [{name: r, fallback: {after: 1m, receiver: s}}]" });
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(route_behind_a_wider_sibling_is_unreachable),
+        cmocka_unit_test(route_that_gets_some_alerts_is_accepted),
+        cmocka_unit_test(contradictory_matchers_are_reported),
+        cmocka_unit_test(inhibition_needs_target_matchers),
+        cmocka_unit_test(unused_and_empty_receivers_are_reported),
+        cmocka_unit_test(pattern_without_files_is_reported),
+        cmocka_unit_test(failing_template_is_reported),
+        cmocka_unit_test(template_that_real_alerts_satisfy_is_accepted),
+        cmocka_unit_test(templates_are_rendered_wherever_they_are),
+        cmocka_unit_test(finding_does_not_quote_a_secret),
+        cmocka_unit_test(rollback_reports_keys_that_alertmanager_lacks),
+        cmocka_unit_test(rollback_reports_templates_that_alertmanager_lacks),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
