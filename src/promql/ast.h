@@ -141,6 +141,7 @@ enum promql_duration_op {
 
 struct promql_function; /* functions_int.h */
 struct cached;          /* eval_int.h */
+struct selection;       /* eval_int.h */
 
 struct promql_selector {
     struct str name;          /* The metric name outside the braces, if any. */
@@ -157,6 +158,8 @@ struct promql_selector {
     /* The innermost enclosing call or aggregation with no binary operator in between, or NULL. */
     const struct promql_node *enclosing;
     bool is_argument; /* The selector is a direct argument of that node. */
+
+    struct selection *selection; /* NULL unless the query lists its empty selectors. */
 };
 
 struct promql_node {

@@ -384,6 +384,7 @@ bool eval_vector(struct eval *ev, const struct frame *frame, const struct promql
 
     /* An earlier attempt may have ended with an error that a binary operator has postponed. */
     cached->vector.n = 0;
+    cached->evaluated = node;
     struct cache_filler filler = { ev, frame->n, cached, emit, arg };
     if (!eval_uncached(ev, frame, node, cache_and_emit, &filler))
         return false;
@@ -578,6 +579,8 @@ static bool plan_and_evaluate(struct eval *ev, const struct promql_expr *expr,
     result->stats.inner_s = stopwatch_seconds(inner);
     if (ok)
         report_warnings(ev, result);
+    if (ok && run->lists_empty_selectors)
+        result->empty_selectors = selector_list_empty(ev->arena, root);
     if (ev->querier)
         querier_close(ev->querier);
 

@@ -112,6 +112,13 @@ struct cached {
     int uses; /* Number of occurrences in the query. */
     enum { CACHED_NOT_YET, CACHED_READY, CACHED_TOO_LARGE } state;
     struct vector vector;
+    const struct promql_node *evaluated; /* The occurrence that fills the cache, or NULL. */
+};
+
+/* The best outcome of all reads of one selector in a query. */
+enum selection_outcome { SELECTION_UNREAD, SELECTION_EMPTY, SELECTION_FOUND };
+struct selection {
+    enum selection_outcome outcome;
 };
 
 /* One attempt to evaluate a part of a frame (slices.c). */
@@ -496,6 +503,17 @@ struct select_hints selector_hints(const struct frame *frame,
 /* Replaces the histograms with copies in the arena that have only a count, a sum and a reset hint.
  * Resets are detected first, while the buckets are still available. */
 void selector_strip_buckets(struct arena *arena, struct columns *samples);
+
+/* Records whether one read of the selector found a sample. */
+static inline void selector_record_read(const struct promql_selector *selector, bool found)
+{
+    if (selector->selection && selector->selection->outcome != SELECTION_FOUND)
+        selector->selection->outcome = found ? SELECTION_FOUND : SELECTION_EMPTY;
+}
+
+/* Returns promql_result.empty_selectors for an evaluated tree, allocated in the arena. The query
+ * must have lists_empty_selectors set. */
+struct str_list selector_list_empty(struct arena *arena, const struct promql_node *root);
 
 /* Evaluates an instant vector selector. */
 MUST_CHECK bool selector_eval(struct eval *ev, const struct frame *frame,

@@ -213,6 +213,8 @@ static struct promql_node *copy_node(struct eval *ev, const struct promql_node *
         node->u.selector.stats_only = context.stats == STATS_ON;
         node->u.selector.enclosing = context.enclosing;
         node->u.selector.is_argument = context.is_argument;
+        if (ev->run->lists_empty_selectors)
+            node->u.selector.selection = ARENA_NEW(ev->arena, struct selection);
         break;
     case NODE_MATRIX:
         ok = copy_into(ev, &node->u.matrix.selector, context) &&

@@ -41,6 +41,9 @@
 #define PROMQL_STEPS_MAX        11000 /* Limit on (end - start) / step in the HTTP API. */
 #define PROMQL_MEMORY_MAX       ((size_t)2 << 30)
 
+/* A result lists at most this many empty selectors. */
+#define PROMQL_EMPTY_SELECTORS_MAX 32
+
 /* As in Prometheus, a duration must fit into 64 bits of nanoseconds. */
 #define PROMQL_DURATION_MAX_S 9223372036.854775
 
@@ -130,6 +133,9 @@ struct promql_run {
     /* Optional (result_cache.h). The statistics then cover only the steps that were evaluated. */
     struct result_cache *cache;
 
+    /* Fill promql_result.empty_selectors. This must not be combined with a cache. */
+    bool lists_empty_selectors;
+
     /* These fields let tests compare the optimizations with plain evaluation. The first disables
      * time slices, the narrowing of operands and the cache. The second, if it is not 0, replaces
      * the size at which a time slice is split, and permits slices of only two steps. */
@@ -173,6 +179,10 @@ struct promql_result {
 
     /* Formatted annotations, including positions, in order of first appearance. */
     struct str_list warnings, infos;
+
+    /* On request, the distinct selectors that the expression needs and that found no sample at any
+     * step, in text order (empty_selectors.c). */
+    struct str_list empty_selectors;
     struct promql_stats stats;
     struct arena arena;
     struct memory_reservation memory;

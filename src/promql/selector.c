@@ -279,6 +279,7 @@ bool selector_eval(struct eval *ev, const struct frame *frame, const struct prom
     if (ok)
         set->may_reuse = true;
 
+    bool found = false;
     while (ok) {
         ok = series_set_next(set, &s, ev->err);
         if (!ok || !s)
@@ -290,6 +291,7 @@ bool selector_eval(struct eval *ev, const struct frame *frame, const struct prom
         if (!ok || cells == 0)
             continue;
 
+        found = true;
         reader.out->labels = s->labels;
         ev->samples.read += cells;
         if (frame == ev->samples.counted_frame)
@@ -298,6 +300,7 @@ bool selector_eval(struct eval *ev, const struct frame *frame, const struct prom
              slice_count_column(ev, frame, reader.out) && emit(arg, reader.out);
     }
 
+    selector_record_read(selector, found);
     columns_deinit(&reader.columns);
     return ok;
 }

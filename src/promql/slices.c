@@ -93,7 +93,7 @@ static void forget_shared_results(struct eval *ev)
     struct cached *c;
     size_t cursor = 0;
     while ((c = map_next(&ev->cache, &cursor)))
-        *c = (struct cached){ .key = c->key, .uses = c->uses };
+        *c = (struct cached){ .key = c->key, .uses = c->uses, .evaluated = c->evaluated };
 }
 
 /* Opens a querier for the time range that the node reads in the slice, if it reads anything. */

@@ -92,7 +92,7 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
         return err_wrap(ev->err, "expanding series");
     set->may_reuse = true;
 
-    bool ok = true;
+    bool ok = true, found = false;
     while (ok) {
         ok = series_set_next(set, &s, ev->err);
         if (!ok || !s)
@@ -106,6 +106,7 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
         if (selector->stats_only && samples.hn)
             selector_strip_buckets(columns_arena(&samples), &samples);
         drop_stale(&samples);
+        found |= samples.n + samples.hn > 0;
         const struct range_series input = { .labels = s->labels,
                                             .t = samples.t,
                                             .v = samples.v,
@@ -118,6 +119,7 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
         ok = visit(arg, &input);
     }
 
+    selector_record_read(selector, found);
     columns_deinit(&samples);
     return ok;
 }
