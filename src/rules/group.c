@@ -99,6 +99,7 @@ void rule_group_release(struct rule_group *group)
         template_renderer_free(rule->renderer);
         series_cache_deinit(&rule->written);
         alerting_deinit(rule);
+        mem_free((void *)(uintptr_t)rule->empty_selectors.v);
         mem_free((void *)(uintptr_t)rule->last_error.p);
     }
 
@@ -176,6 +177,7 @@ bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t 
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
     run.is_range = false;
+    run.lists_empty_selectors = expr == eval->rule->expr;
 
     eval->query_text = promql_text(expr);
     if (env->query_begins)
@@ -284,6 +286,45 @@ static void set_health(struct rule_group *group, struct rule *rule, const struct
     mutex_unlock(&group->lock);
 }
 
+/* Copies a list and its texts into one heap allocation. An empty list needs none. */
+static struct str_list copy_selectors(struct str_list selectors)
+{
+    if (selectors.n == 0)
+        return (struct str_list){ 0 };
+
+    size_t bytes = selectors.n * sizeof *selectors.v;
+    for (size_t i = 0; i < selectors.n; i++)
+        bytes += selectors.v[i].n;
+
+    struct str *copies = mem_alloc_array(bytes, 1);
+    char *text = (char *)(copies + selectors.n);
+    for (size_t i = 0; i < selectors.n; i++) {
+        memcpy(text, selectors.v[i].p, selectors.v[i].n);
+        copies[i] = str_of(text, selectors.v[i].n);
+        text += selectors.v[i].n;
+    }
+    return (struct str_list){ copies, selectors.n };
+}
+
+void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
+                              struct str_list selectors, rule_time now)
+{
+    const struct str_list previous = rule->empty_selectors;
+    bool same = selectors.n == previous.n;
+    for (size_t i = 0; same && i < selectors.n; i++)
+        same = str_eq(selectors.v[i], previous.v[i]);
+    if (same)
+        return;
+
+    const struct str_list copy = copy_selectors(selectors);
+    mutex_lock(&group->lock);
+    rule->empty_selectors = copy;
+    if (previous.n == 0)
+        rule->empty_since = now;
+    mutex_unlock(&group->lock);
+    mem_free((void *)(uintptr_t)previous.v);
+}
+
 /* Runs the query of one rule, processes the result, and updates its health and metrics. */
 static void evaluate_rule(struct rule_eval *eval)
 {
@@ -307,6 +348,8 @@ static void evaluate_rule(struct rule_eval *eval)
 
     if (rule->failed && err.code != ERR_CANCELLED)
         rule_report(eval, "Evaluating rule failed", &err, NULL);
+    if (result)
+        rule_set_empty_selectors(group, rule, result->empty_selectors, eval->tick->now);
     set_health(group, rule, ok ? NULL : &err);
 
     double seconds = stopwatch_seconds(watch);
@@ -504,6 +547,10 @@ void rule_group_inherit(struct rule_group *group, struct rule_group *from)
         old->written = (struct written_series){ 0 };
         if (rule->spec.is_alert && old->spec.is_alert)
             alerting_inherit(rule, old);
+        if (str_eq(rule->spec.expr, old->spec.expr)) {
+            rule->empty_selectors = copy_selectors(old->empty_selectors);
+            rule->empty_since = old->empty_since;
+        }
     }
     mutex_unlock(&from->lock);
 
@@ -593,6 +640,8 @@ void rule_group_read(struct rule_group *group, const struct rule_reader *reader)
             .evaluated_at = rule->evaluated_at,
             .alerts = (const struct rule_alert *const *)rule->active.v,
             .alerts_count = rule->active.n,
+            .empty_selectors = rule->empty_selectors,
+            .empty_since = rule->empty_since,
         };
         reader->rule(reader->arg, &v);
     }

@@ -8,7 +8,7 @@ struct rule_stats {
     struct histogram rule_duration, group_duration, rule_histogram, group_histogram;
     struct metric_vec *scheduled, *missed, *evaluations, *failures;
     struct metric_vec *interval, *last_evaluation, *last_duration, *rule_duration_sum,
-        *restore_duration, *rules, *samples;
+        *restore_duration, *rules, *samples, *without_series;
     struct counter expansions, expansion_failures;
 };
 
@@ -58,6 +58,9 @@ static const struct metric_desc descs[] = {
     GROUP_GAUGE(rules, "prometheus_rule_group_rules", "Recording and alerting rules in a group."),
     GROUP_GAUGE(samples, "prometheus_rule_group_last_evaluation_samples",
                 "Samples that a group's most recent evaluation produced."),
+    METRIC_VEC(GAUGE, struct rule_stats, without_series, "tocsin_rule_group_rules_without_series",
+               "Rules of a group that need a selector which currently matches no series.",
+               "rule_group"),
     METRIC(COUNTER, struct rule_stats, expansions, "prometheus_template_text_expansions_total",
            "Label and annotation templates of alerting rules that were executed."),
     METRIC(COUNTER, struct rule_stats, expansion_failures,
@@ -108,6 +111,7 @@ void rule_stats_group(struct rule_stats *stats, struct rule_group *group)
         .last_duration = metric_vec_gauge(stats->last_duration, &key),
         .rule_duration_sum = metric_vec_gauge(stats->rule_duration_sum, &key),
         .samples = metric_vec_gauge(stats->samples, &key),
+        .without_series = metric_vec_gauge(stats->without_series, &key),
     };
 
     gauge_set(metric_vec_gauge(stats->interval, &key), (double)group->spec.interval_ms / 1000);
@@ -122,7 +126,7 @@ void rule_stats_forget(struct rule_stats *stats, struct rule_group *group)
                                        stats->interval,         stats->last_evaluation,
                                        stats->last_duration,    stats->rule_duration_sum,
                                        stats->restore_duration, stats->rules,
-                                       stats->samples };
+                                       stats->samples,          stats->without_series };
 
     struct buf b = { 0 };
     struct str key = group_key(group, &b);
@@ -164,6 +168,12 @@ void rule_stats_record_group(struct rule_group *group, const struct rule_tick *t
     gauge_set(counters->last_duration, seconds);
     gauge_set(counters->rule_duration_sum, rules_seconds);
     gauge_set(counters->samples, (double)samples);
+
+    size_t without_series = 0;
+    for (size_t i = 0; i < group->spec.rules_count; i++)
+        if (group->rules[i].empty_selectors.n > 0)
+            without_series++;
+    gauge_set(counters->without_series, (double)without_series);
 }
 
 void rule_stats_record_restore(struct rule_group *group, double seconds)

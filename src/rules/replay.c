@@ -23,6 +23,7 @@ struct rule_replay {
     struct rule_replay_options options;
     size_t steps_next, steps_max;
     size_t recorded_bytes;
+    bool has_result; /* The query of the rule has succeeded at least once. */
 
     /* The window. Step i is at first_ms + i * interval, and has the elements from starts[i] up to
      * starts[i + 1]. */
@@ -43,15 +44,36 @@ struct rule_group_spec rule_group_spec_of(const struct rule_group *group, struct
     return spec;
 }
 
+/* Keeps the selectors that were empty in the latest query and in all earlier ones. */
+static void intersect_empty_selectors(struct rule_replay *replay, struct str_list latest)
+{
+    struct rule *rule = &replay->group->rules[0];
+    struct str kept[PROMQL_EMPTY_SELECTORS_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < latest.n; i++)
+        if (!replay->has_result || str_list_has(&rule->empty_selectors, latest.v[i]))
+            kept[count++] = latest.v[i];
+
+    replay->has_result = true;
+    rule_set_empty_selectors(replay->group, rule, (struct str_list){ kept, count },
+                             /*now=*/RULE_NEVER);
+}
+
+struct str_list rule_replay_empty_selectors(const struct rule_replay *replay)
+{
+    return replay->group->rules[0].empty_selectors;
+}
+
 /* Runs a query for `steps` evaluations from at_ms on, and groups its samples by step. On success,
  * *starts has steps + 1 offsets into *elements. Both are allocated in `arena`. */
-static bool query_steps(const struct rule_replay *replay, const struct promql_expr *expr,
-                        int64_t at_ms, size_t steps, struct arena *arena, size_t **starts,
+static bool query_steps(struct rule_replay *replay, const struct promql_expr *expr, int64_t at_ms,
+                        size_t steps, struct arena *arena, size_t **starts,
                         struct rule_element **elements, struct err *err)
 {
     const int64_t interval_ms = replay->group->spec.interval_ms;
     struct promql_run run = replay->options.env.query;
     run.is_range = steps > 1;
+    run.lists_empty_selectors = expr == replay->group->rules[0].expr;
     run.start_ms = at_ms;
     run.end_ms = at_ms + (int64_t)(steps - 1) * interval_ms;
     run.step_ms = run.is_range ? interval_ms : 0;
@@ -65,6 +87,9 @@ static bool query_steps(const struct rule_replay *replay, const struct promql_ex
         promql_result_free(result);
         return err_set(err, ERR_INVALID, "rule result is not a vector or scalar");
     }
+
+    if (run.lists_empty_selectors)
+        intersect_empty_selectors(replay, result->empty_selectors);
 
     const struct promql_series scalar = { .t = &at_ms, .v = &result->scalar, .n = 1 };
     const struct promql_series *first = result->type == PROMQL_SCALAR ? &scalar : result->series;

@@ -45,4 +45,8 @@ void rule_replay_free(struct rule_replay *replay);
 /* Evaluates the rule. Each call must be one group interval later than the previous one. */
 struct rule_replay_status rule_replay_evaluate(struct rule_replay *replay, wall_ms at_ms);
 
+/* Returns the selectors that found no series in every successful query so far (see
+ * promql_result.empty_selectors). The list is valid until the next evaluation. */
+struct str_list rule_replay_empty_selectors(const struct rule_replay *replay);
+
 #endif

@@ -228,6 +228,11 @@ struct rule_view {
     rule_time evaluated_at; /* RULE_NEVER before the first evaluation. */
     const struct rule_alert *const *alerts;
     size_t alerts_count;
+
+    /* The selectors that found no series in the last successful query (see promql_result), and the
+     * time since which there have been any. The list is always empty with remote queries. */
+    struct str_list empty_selectors;
+    rule_time empty_since;
 };
 struct rule_group_view {
     struct str file, name;

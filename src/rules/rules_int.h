@@ -92,7 +92,9 @@ struct rule {
     /* The following fields are visible to other threads. */
     struct active_alerts active;
     const char *health;
-    struct str last_error; /* Allocated on the heap. */
+    struct str last_error;           /* Allocated on the heap. */
+    struct str_list empty_selectors; /* One heap allocation holds the array and its texts. */
+    rule_time empty_since;
     double evaluation_s;
     rule_time evaluated_at;
 };
@@ -100,7 +102,7 @@ struct rule {
 struct rule_counters {
     struct rule_stats *all; /* NULL if the group exports no metrics. */
     struct counter *scheduled, *missed, *evaluations, *failures;
-    struct gauge *last_evaluation, *last_duration, *rule_duration_sum, *samples;
+    struct gauge *last_evaluation, *last_duration, *rule_duration_sum, *samples, *without_series;
 };
 
 struct rule_group {
@@ -164,6 +166,11 @@ void rule_report(const struct rule_eval *eval, const char *what, const struct er
 MUST_CHECK bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t at_ms,
                            struct promql_result **result, struct rule_elements *out,
                            struct err *err);
+
+/* Publishes a copy of the selectors of a rule that found no series at time `now`. Only
+ * the thread that owns the group may call it. */
+void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
+                              struct str_list selectors, rule_time now);
 
 /* Merges label sets. The last label with a given name wins, and an empty value removes the label.
  * The result is valid until the next call. */

@@ -206,6 +206,35 @@ def test_rule_that_reads_alerts_gets_a_warning():
     assert "rule Many can read ALERTS" in str(report["warnings"])
 
 
+def test_misspelled_metric_is_marked_in_the_report_and_by_the_command():
+    """`load` is missing at the start of the range, which is no reason to mark it."""
+    server, period = stored()
+    rules = (RULES % "0s").replace("load > 5", "laod > 5") + "  - {record: r, expr: sum(lod)}"
+    report = backtest(server, rules=rules, start=period["start"] - 7200)["report"]
+    marks = {
+        row["name"]: [row[side].get("emptySelectors") for side in ("current", "proposed")]
+        for row in report["alerts"]
+    }
+    assert marks == {"High": [None, ["laod"]], "Minor": [None, None]}
+    assert [text for text in report["warnings"] if "no series" in text] == [
+        "The proposed rule r selects no series in this range with: lod",
+        "The proposed rule High selects no series in this range with: laod",
+    ]
+
+    ctl = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "backtest"]
+    code, out, err = run([*ctl, "-", "--since=2h"], stdin=rules)
+    assert code == 0 and "High selects no series" in err, err
+    assert re.search(r"proposed +0 .*\n +no series: laod *$", out, re.M), out
+
+
+def test_selector_with_series_only_at_the_start_is_not_marked():
+    server, period = stored()
+    rules = "groups: [{name: g, rules: [{alert: A, expr: load offset -45m}]}]"
+    report = backtest(server, rules=rules, **period)["report"]
+    assert counts(report["alerts"]) == {"A": (None, 1)}
+    assert "emptySelectors" not in report["alerts"][0]["proposed"]
+
+
 def test_query_error_affects_only_its_own_evaluations():
     server, period = stored()
     twice = '(load > 5 or label_replace(load > 5, "copy", "1", "", ""))'

@@ -30,7 +30,9 @@ groups:
   rules:
   - {record: first, expr: vector(1)}
   - {record: ambiguous, expr: 'depth / on (x) depth'}
-""" % "\n".join(f"  - {{alert: Calm{i}, expr: depth < 0}}" for i in range(40))
+""" % "\n".join(
+    f"  - {{alert: Calm{i}, expr: {'depth' if i else 'dpeth'} < 0}}" for i in range(40)
+)
 
 # Makes the page's POST requests, which are its queries, wait until release() is called.
 HOLD_QUERIES = """
@@ -265,6 +267,14 @@ def test_rules_are_listed_by_group_with_problems_first(b, port):
     b.see("Calm39")
     b.load(port, "rules?search=calm39")
     b.see("Calm39")
+
+
+def test_rule_without_series_is_marked_and_can_be_filtered(b, port):
+    b.load(port, "rules")
+    b.click(".tools button", "without series")
+    wait_for("the filter", lambda: b.texts(".row .name b") == ["Calm0"], 20, 0.05)
+    b.see("No series: dpeth", "1 without series")
+    assert_usable(b)
 
 
 def test_banner_names_the_replicas_whose_reload_failed(b, replicas):

@@ -86,3 +86,8 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.press("summary", "All notifications")
     browser.see("1 firing and 0 resolved")
     check_page(browser, f"backtest {phone}")
+
+    fill(browser, "Rule file", rules % ("1m", "misspelled_metric_with_a_long_name_total > 1"))
+    browser.press("button", "Run backtest")
+    browser.see("Always selects no series", "No series: misspelled_metric")
+    check_page(browser, f"backtest without series {phone}")

@@ -157,6 +157,8 @@ export interface Rule {
   query: string;
   health: string;
   lastError?: string;
+  emptySelectors?: string[]; // absent unless a selector that the rule needs matches no series
+  emptySince?: string;
   lastEvaluation: string;
   evaluationTime: number;
   labels?: Labels;

@@ -33,7 +33,8 @@ struct rules_body {
     size_t next_group, groups_written;
     size_t limit; /* The groups on one page. 0 disables pagination. */
     bool begun, alerts_only;
-    size_t rules_written; /* In the current group. */
+    bool with_empty_selectors; /* This is opt-in, so that the default response is upstream's. */
+    size_t rules_written;      /* In the current group. */
     struct json_writer w;
 
     /* The external labels of a Thanos ruler, or NULL in a server. If it is set, the response has
@@ -116,6 +117,13 @@ static void write_rule(struct json_writer *w, const struct rules_body *body,
     jw_kv(w, STR("health"), rule->health);
     if (rule->last_error.n)
         jw_kv(w, STR("lastError"), rule->last_error);
+    if (body->with_empty_selectors && rule->empty_selectors.n > 0) {
+        jw_key_array(w, STR("emptySelectors"));
+        for (size_t i = 0; i < rule->empty_selectors.n; i++)
+            jw_str(w, rule->empty_selectors.v[i]);
+        jw_array_end(w);
+        write_time(w, STR("emptySince"), rule->empty_since);
+    }
     jw_kv_f64(w, STR("evaluationTime"), rule->evaluation_s);
     write_time(w, STR("lastEvaluation"), rule->evaluated_at);
     jw_kv(w, STR("type"), rule->is_alert ? STR("alerting") : STR("recording"));
@@ -408,6 +416,13 @@ static bool exclude_alerts_param(struct api_call *call, bool *out)
                           STR_ARG(text));
 }
 
+static bool empty_selectors_param(struct api_call *call, bool *out)
+{
+    const struct str text = v1_param(call, "empty_selectors");
+    return text.n == 0 || num_parse_bool(text, out) ||
+           v1_bad_request(call, "invalid parameter \"empty_selectors\": expected true or false");
+}
+
 /* Reads the pagination parameters and finds the first group of the page. body holds a reference to
  * the groups only on success. */
 static bool page_params(struct api_call *call, struct rules_body *body)
@@ -464,7 +479,8 @@ void v1_rules(struct api_call *call)
     body->filter.call = call;
     body->filter.params = &call->params;
     if (!v1_form_valid(call) || !match_params(call) || !type_param(call, &body->filter.types) ||
-        !exclude_alerts_param(call, &body->filter.no_alerts) || !page_params(call, body))
+        !exclude_alerts_param(call, &body->filter.no_alerts) ||
+        !empty_selectors_param(call, &body->with_empty_selectors) || !page_params(call, body))
         return;
 
     const struct matchers *sets = call->job->sets;

@@ -119,6 +119,18 @@ static struct str draw_timeline(struct ctl *ctl, const json_t *timeline, int64_t
 /* Adds one element of an array of the report to a table. */
 typedef bool add_row_fn(struct ctl *ctl, struct ctl_table *table, const json_t *row);
 
+/* Adds a line below the timeline for each selector that matched no series. */
+static void add_empty_selectors(struct ctl *ctl, struct ctl_table *table, const json_t *selectors)
+{
+    enum { COLUMNS_BEFORE_TIMELINE = 3 };
+    for (size_t i = 0; i < json_array_size(selectors); i++) {
+        const struct str selector = ctl_one_line(ctl->arena, js_text(json_array_get(selectors, i)));
+        for (size_t column = 0; column < COLUMNS_BEFORE_TIMELINE; column++)
+            ctl_table_cell(table, STR(""));
+        ctl_table_cell(table, arena_printf(ctl->arena, "no series: %.*s", STR_ARG(selector)));
+    }
+}
+
 static bool add_comparison(struct ctl *ctl, struct ctl_table *table, const json_t *row)
 {
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
@@ -128,6 +140,7 @@ static bool add_comparison(struct ctl *ctl, struct ctl_table *table, const json_
         ctl_table_cell(table, str_c(sides[i]));
         ctl_table_cell(table, count.n ? count : STR("-"));
         ctl_table_cell(table, draw_timeline(ctl, js_at(side, "timeline"), peak_of(row)));
+        add_empty_selectors(ctl, table, js_at(side, "emptySelectors"));
     }
     return true;
 }

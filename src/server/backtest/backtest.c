@@ -63,6 +63,7 @@ struct backtest {
     struct side sides[SIDES];
     struct task *tasks;
     size_t tasks_count, tasks_capacity;
+    size_t file_tasks_count; /* The tasks for the rules of the proposed file, which come first. */
     uint64_t evaluations, evaluations_done;
     size_t tasks_bytes;
     struct memory_reservation memory;
@@ -276,6 +277,7 @@ static void plan_tasks(struct backtest *backtest)
         add_tasks(backtest, &proposed[i], RECORDING_RULES, SIDE_BIT(SIDE_PROPOSED));
     for (size_t i = 0; i < proposed_count; i++)
         add_tasks(backtest, &proposed[i], ALERTING_RULES, SIDE_BIT(SIDE_PROPOSED));
+    backtest->file_tasks_count = backtest->tasks_count;
 
     /* With new recording rules the two sides read different data, so a shared rule runs twice. */
     for (size_t i = 0; i < loaded_count; i++) {
@@ -538,6 +540,29 @@ static bool run_tasks(struct backtest *backtest, struct err *err)
            advance_sides(backtest, backtest->input->end_ms + 1, err) && check_limits(backtest, err);
 }
 
+/* Marks the rows of a rule whose selectors matched no series. A rule of the proposed file also gets
+ * a warning. Loaded rules get none, because many of them may be for software that is not in use. */
+static void mark_empty_selectors(struct backtest *backtest, const struct task *task)
+{
+    const struct str_list selectors = rule_replay_empty_selectors(task->replay);
+    for (size_t i = 0; i < selectors.n; i++)
+        for (size_t side = 0; side < SIDES; side++)
+            if (task->figures[side])
+                report_empty_selector(&backtest->report, task->figures[side], selectors.v[i]);
+    if (selectors.n == 0 || (size_t)(task - backtest->tasks) >= backtest->file_tasks_count)
+        return;
+
+    struct buf text = { 0 };
+    buf_printf(&text, "The proposed rule %.*s selects no series in this range with: ",
+               STR_ARG(rule_of(task)->name));
+    for (size_t i = 0; i < selectors.n; i++) {
+        buf_c(&text, i > 0 ? ", " : "");
+        buf_str(&text, selectors.v[i]);
+    }
+    report_warning(&backtest->report, buf_view(&text));
+    buf_deinit(&text);
+}
+
 static void add_warnings(struct backtest *backtest)
 {
     int64_t oldest_ms;
@@ -570,6 +595,8 @@ bool backtest_run(const struct backtest_input *input, struct buf *out, struct er
     const bool ok = plan(&backtest, err) && run_tasks(&backtest, err);
     if (ok) {
         add_warnings(&backtest);
+        for (size_t i = 0; i < backtest.tasks_count; i++)
+            mark_empty_selectors(&backtest, &backtest.tasks[i]);
         report_write(&backtest.report, out);
     }
 

@@ -54,6 +54,19 @@ void report_firing(const struct report *report, struct report_figures *figures, 
         figures->timeline[i] = max_u64(figures->timeline[i], figures->firing);
 }
 
+void report_empty_selector(struct report *report, struct report_figures *figures,
+                           struct str selector)
+{
+    const size_t count = figures->empty_selectors_count;
+    if (count == REPORT_SELECTORS_MAX || str_among(figures->empty_selectors, count, selector))
+        return;
+
+    ARENA_RESERVE(&report->arena, figures->empty_selectors, figures->empty_selectors_capacity,
+                  count + 1);
+    figures->empty_selectors[count] = arena_str(&report->arena, selector);
+    figures->empty_selectors_count++;
+}
+
 void report_notification(struct report *report, enum backtest_side side, wall_ms at_ms,
                          const struct notify_attempt *attempt)
 {
@@ -102,6 +115,17 @@ size_t report_bytes(const struct report *report)
     return report->arena.used_bytes + report->notifications.n + report->warnings.n;
 }
 
+static void write_empty_selectors(struct json_writer *w, const struct report_figures *figures)
+{
+    if (figures->empty_selectors_count == 0)
+        return;
+
+    jw_key_array(w, STR("emptySelectors"));
+    for (size_t i = 0; i < figures->empty_selectors_count; i++)
+        jw_str(w, figures->empty_selectors[i]);
+    jw_array_end(w);
+}
+
 static void write_table(struct json_writer *w, struct str key, const struct report_table *table)
 {
     jw_key_array(w, key);
@@ -118,6 +142,7 @@ static void write_table(struct json_writer *w, struct str key, const struct repo
             for (size_t i = 0; i < REPORT_PERIODS; i++)
                 jw_u64(w, figures->timeline[i]);
             jw_array_end(w);
+            write_empty_selectors(w, figures);
             jw_object_end(w);
         }
         jw_object_end(w);

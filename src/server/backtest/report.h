@@ -15,12 +15,19 @@ enum backtest_side { SIDE_CURRENT, SIDE_PROPOSED, SIDES };
 /* Further notifications of a side are counted but not listed. */
 #define REPORT_LISTED_MAX 1000
 
+/* Further empty selectors of an alert name are not listed. */
+#define REPORT_SELECTORS_MAX 32
+
 /* The figures of one alert name or receiver on one side. */
 struct report_figures {
     bool present;
     uint64_t count;  /* Alerts that began to fire, or notifications. */
     uint64_t firing; /* The alerts that fire at the time of the last evaluation. */
     uint64_t timeline[REPORT_PERIODS]; /* The most alerts that fired at once, or notifications. */
+
+    /* The selectors of an alert's rules that matched no series in the whole range. */
+    struct str *empty_selectors;
+    size_t empty_selectors_count, empty_selectors_capacity;
 };
 
 struct report_row {
@@ -55,6 +62,10 @@ struct report_figures *report_figures(struct report *report, struct report_table
 /* Records that figures->firing alerts fire in the period from from_ms up to until_ms. */
 void report_firing(const struct report *report, struct report_figures *figures, wall_ms from_ms,
                    wall_ms until_ms);
+
+/* Adds a copy of a selector to the empty selectors of an alert name, unless it is listed. */
+void report_empty_selector(struct report *report, struct report_figures *figures,
+                           struct str selector);
 
 /* Counts a notification and lists it if there is room. */
 void report_notification(struct report *report, enum backtest_side side, wall_ms at_ms,

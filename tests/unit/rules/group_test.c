@@ -235,6 +235,50 @@ static void rule_sees_all_or_none_of_a_scrape(void **state)
     memory_storage_free(s.storage);
 }
 
+static void read_empty_since(void *arg, const struct rule_view *view)
+{
+    *(rule_time *)arg = view->empty_selectors.n ? view->empty_since : RULE_NEVER;
+}
+
+static void empty_since_lasts_until_series_appear_or_the_query_changes(void **state)
+{
+    (void)state;
+    /* The group is reloaded before each evaluation. `x` has one sample, at minute 10. */
+    static const struct {
+        const char *expr;
+        int minute, since_minute; /* 0 if the rule is not marked. */
+    } steps[] = { { "y", 1, 1 }, { "y", 2, 1 }, { "x", 3, 3 }, { "x", 10, 0 }, { "x", 20, 20 } };
+    const rule_time minute = 60 * RULE_NS_PER_SECOND;
+    const struct rule_env env = { .storage = memory_storage_new() };
+    const struct label name = { STR("__name__"), STR("x") };
+    const struct labels labels = { &name, 1 };
+    struct appender *appender;
+    struct err err = { 0 };
+    series_ref ref = 0;
+    assert_true(storage_appender(env.storage, NULL, &appender, &err));
+    assert_int_equal(append_sample(appender, &ref, &labels, 600000, 1), APPEND_OK);
+    assert_true(append_commit(appender, &err));
+
+    struct rule_group *previous = NULL;
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        const struct rule_spec rule = { .name = STR("r"), .expr = str_c(steps[i].expr) };
+        struct rule_group *group = group_of(&(struct rule_group_spec){
+            .name = STR("g"), .rules = &rule, .rules_count = 1, .interval_ms = 60000 });
+        if (previous)
+            rule_group_inherit(group, previous);
+        rule_group_release(previous);
+        previous = group;
+
+        const rule_time at = steps[i].minute * minute;
+        rule_time since = 0;
+        rule_group_evaluate(group, &env, &(struct rule_tick){ .at = at, .now = at });
+        rule_group_read(group, &(struct rule_reader){ .arg = &since, .rule = read_empty_since });
+        assert_true(since == (steps[i].since_minute ? steps[i].since_minute * minute : RULE_NEVER));
+    }
+    rule_group_release(previous);
+    memory_storage_free(env.storage);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -244,6 +288,7 @@ int main(void)
         cmocka_unit_test(template_query_counts_toward_step_limit),
         cmocka_unit_test(rule_group_with_invalid_expression_is_rejected),
         cmocka_unit_test(rule_sees_all_or_none_of_a_scrape),
+        cmocka_unit_test(empty_since_lasts_until_series_appear_or_the_query_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

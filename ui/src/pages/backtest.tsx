@@ -8,7 +8,8 @@ import type { Labels, Session } from "../types";
 
 const SIDES = ["current", "proposed"] as const;
 type Side = (typeof SIDES)[number];
-type Row = { name: string } & { [side in Side]?: { count: number; timeline: number[] } };
+type Figures = { count: number; timeline: number[]; emptySelectors?: string[] };
+type Row = { name: string } & { [side in Side]?: Figures };
 interface Report {
   start: string;
   end: string;
@@ -205,6 +206,11 @@ function Comparison({ report, rows, heading }: { report: Report; rows: Row[]; he
                 </td>
                 <td class={side}>
                   <Timeline values={row[side]?.timeline} peak={peak} />
+                  {row[side]?.emptySelectors?.map((selector) => (
+                    <div class="warn selectors">
+                      No series: <code>{selector}</code>
+                    </div>
+                  ))}
                 </td>
               </tr>
             ))}

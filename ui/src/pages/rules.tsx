@@ -24,6 +24,7 @@ const SHAPE: Record<string, string> = {
   inactive: "✓",
   unknown: "?",
   err: "✖",
+  "no-series": "∅",
 };
 function stateOf(rule: Rule): string {
   if (rule.health === "err") return "err";
@@ -31,7 +32,12 @@ function stateOf(rule: Rule): string {
 }
 const isActive = (rule: Rule) => rule.state === "firing" || rule.state === "pending";
 const ORDER = ["err", "firing", "pending", "unknown", "inactive"];
-const stateName = (state: string) => (state === "err" ? "failing" : state);
+/* A rule is counted under its state, and also under "no-series" if a selector matches no series. */
+const FILTERS = [...ORDER, "no-series"];
+const hasState = (rule: Rule, state: string) =>
+  state === "no-series" ? !!rule.emptySelectors : stateOf(rule) === state;
+const NAMES: Record<string, string> = { err: "failing", "no-series": "without series" };
+const stateName = (state: string) => NAMES[state] ?? state;
 const urgency = (rules: Rule[]) =>
   rules.reduce((least, rule) => Math.min(least, ORDER.indexOf(stateOf(rule))), ORDER.length);
 
@@ -52,7 +58,8 @@ export default function RulesPage({ place, session }: { place: Place; session: S
   const search = (place.params.get("search") ?? "").toLowerCase();
   const wanted = [...place.params.getAll("state"), ...place.params.getAll("health")];
   const live = useLive(
-    (signal) => getV1<{ groups: RuleGroup[] }>("rules?exclude_alerts=true", signal),
+    (signal) =>
+      getV1<{ groups: RuleGroup[] }>("rules?exclude_alerts=true&empty_selectors=true", signal),
     "rules",
   );
   const rules =
@@ -71,7 +78,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
       ? Number(counts?.find((series) => series.metric.alertname === rule.name)?.value?.[1] ?? 0)
       : 0;
   const matchesFilter = ({ rule, group }: { rule: Rule; group: RuleGroup }) =>
-    (!wanted.length || wanted.includes(stateOf(rule)) || wanted.includes(rule.health)) &&
+    (!wanted.length || wanted.some((state) => hasState(rule, state) || rule.health === state)) &&
     (!search ||
       `${rule.name} ${rule.query} ${group.name} ${group.file} ${JSON.stringify(rule.labels ?? {})}`
         .toLowerCase()
@@ -79,7 +86,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
   return (
     <>
       <div class="tools">
-        {ORDER.map((state) => (
+        {FILTERS.map((state) => (
           <button
             aria-pressed={wanted.includes(state)}
             onClick={() =>
@@ -94,7 +101,7 @@ export default function RulesPage({ place, session }: { place: Place; session: S
             }
           >
             <span aria-hidden="true">{SHAPE[state]}</span>{" "}
-            {live.data ? rules.filter((r) => stateOf(r.rule) === state).length : "–"}{" "}
+            {live.data ? rules.filter((r) => hasState(r.rule, state)).length : "–"}{" "}
             {stateName(state)}
           </button>
         ))}
@@ -161,8 +168,8 @@ function GroupSection({
         <span class="dim" title={group.file}>
           {group.file.split("/").pop()}
         </span>
-        {ORDER.map((state) => {
-          const count = group.rules.filter((rule) => stateOf(rule) === state).length;
+        {FILTERS.map((state) => {
+          const count = group.rules.filter((rule) => hasState(rule, state)).length;
           return (
             count > 0 && (
               <span class={`health ${state}`}>
@@ -250,6 +257,17 @@ function RuleRow({
         </span>
       </div>
       {rule.lastError && <div class="trouble">{rule.lastError}</div>}
+      {rule.emptySelectors && (
+        <div class="warn selectors">
+          No series:{" "}
+          {rule.emptySelectors.map((selector) => (
+            <>
+              <code>{selector}</code>,{" "}
+            </>
+          ))}
+          first noticed <Time at={rule.emptySince!} ago />
+        </div>
+      )}
       {open && (
         <div class="inside">
           <pre class="expr">{rule.query}</pre>
