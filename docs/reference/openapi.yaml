@@ -279,6 +279,7 @@ paths:
                           description: Values as strings. A hidden value is true if the request had its digest, and false otherwise.
                           additionalProperties: true
         "400": {$ref: "#/components/responses/Error"}
+        "429": {$ref: "#/components/responses/Error"}
 
   /receivers/test:
     post:

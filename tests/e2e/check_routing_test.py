@@ -140,6 +140,9 @@ def test_compare_endpoint_reveals_only_whether_one_guess_is_right():
     assert not confirms() and not confirms("wrong") and not confirms("hidden-smtp", "wrong")
     assert call(server.port, "POST", "/api/v2/tocsin/config/compare", {name: 1})[0] == 400
 
+    path = "/api/v2/tocsin/config/compare"
+    assert any(call(server.port, "POST", path, {name: {}})[0] == 429 for _ in range(300))
+
 
 def test_diff_as_a_reader_lists_secrets_as_not_compared():
     token = {"name": "ci", "sha256": hashlib.sha256(b"reader").hexdigest(), "roles": ["read"]}

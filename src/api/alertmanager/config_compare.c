@@ -5,6 +5,21 @@
 
 #include "config/outline.h"
 
+#include <stdatomic.h>
+
+/* Each request can test one guess for every secret, and a server without roles admits anybody. */
+enum { REQUESTS_PER_MINUTE_MAX = 120 };
+
+/* Counts a request, and returns false if the process has had too many in the current minute. */
+static bool is_within_rate_limit(struct wire_time now)
+{
+    static _Atomic int64_t counted_minute, requests;
+    const int64_t minute = now.s / 60;
+    if (atomic_exchange(&counted_minute, minute) != minute)
+        atomic_store(&requests, 0);
+    return atomic_fetch_add(&requests, 1) < REQUESTS_PER_MINUTE_MAX;
+}
+
 static void write_object(struct json_writer *writer, const struct outline_object *object)
 {
     jw_object(writer);
@@ -28,6 +43,11 @@ void api_post_config_compare(struct api_call *call)
 {
     if (!call->config || !call->config->route) {
         api_respond_string(call, 503, STR("no alerting configuration is loaded"));
+        return;
+    }
+
+    if (!is_within_rate_limit(call->now)) {
+        api_respond_string(call, 429, STR("too many comparisons; try again in a minute"));
         return;
     }
 
