@@ -221,7 +221,9 @@ def check_thread_after_failover(first_program, second_program):
 
 
 def has_sent(server):
-    return samples(server.port)['alertmanager_notification_latency_seconds_count{integration="slack"}']
+    return samples(server.port)[
+        'alertmanager_notification_latency_seconds_count{integration="slack"}'
+    ]
 
 
 def has_joined(server):

@@ -211,7 +211,9 @@ def test_routing_tests_report_each_unmet_expectation():
     code, out = run_tests(CONFIG, "tests:\n" + "".join(test % case[:2] for case in cases))
     assert code == 1 and "8 of 13 tests failed" in out, out
     for i, (team, _, failure) in enumerate(cases):
-        expected = f'file.yml:{i + 2}: {{team="{team}"}}: {failure}' if failure else f"PASS tests[{i}]"
+        expected = (
+            f'file.yml:{i + 2}: {{team="{team}"}}: {failure}' if failure else f"PASS tests[{i}]"
+        )
         assert expected in out, out
 
 

@@ -551,7 +551,9 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
 
 def test_kube_prometheus_stack_values_are_a_valid_configuration(tmp_path):
     """tests/kubernetes/operator_test.py installs these values on a cluster."""
-    with open(os.path.join(ROOT, "deploy/kube-prometheus-stack/values.yaml"), encoding="utf-8") as f:
+    with open(
+        os.path.join(ROOT, "deploy/kube-prometheus-stack/values.yaml"), encoding="utf-8"
+    ) as f:
         text = f.read()
 
     def check():

@@ -80,13 +80,16 @@ def ctl(server, *arguments):
 
 def test_every_extension_works_with_a_main_file_that_amtool_accepts():
     sink, _, server = start(
-        EVERY_EXTENSION, lambda n, path, body: 400 if json.loads(body)["receiver"] == "pager" else 200
+        EVERY_EXTENSION,
+        lambda n, path, body: 400 if json.loads(body)["receiver"] == "pager" else 200,
     )
     for receiver in "pager", "chat", "manager":
         wait_notified(sink, receiver, "HeartbeatMissed")
 
     original = get_json(server.port, "/api/v2/status")["config"]["original"]
-    assert not any(key in original for key in ("escalation", "fallback", "heartbeats", "mute_action"))
+    assert not any(
+        key in original for key in ("escalation", "fallback", "heartbeats", "mute_action")
+    )
     code, out, err = run([require_program("amtool"), "check-config", server.config_path])
     assert code == 0, out + err
 

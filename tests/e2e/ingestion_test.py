@@ -183,14 +183,22 @@ def test_scraped_exemplar_with_repeated_label_is_dropped():
 def test_empty_and_mixed_histograms_scrape_and_federate():
     def native(*counts):
         span = field(12, field(1, zigzag(2)) + field(2, len(counts)))
-        return double(6, 0.001) + double(4, sum(counts)) + double(2, 3 * sum(counts)) + span + doubles(14, counts)
+        return (
+            double(6, 0.001)
+            + double(4, sum(counts))
+            + double(2, 3 * sum(counts))
+            + span
+            + doubles(14, counts)
+        )
 
     def metric(name, histogram):
         return field(4, field(1, field(1, "job") + field(2, name)) + field(7, histogram))
 
     classic = field(1, 6) + double(2, 9) + field(3, field(1, 6) + double(2, 2))
     family = field(1, "wait") + field(3, 4) + metric("idle", native(0, 0))
-    family += metric("classic", classic) + metric("busy", native(1.5, 2)) + metric("slow", native(7))
+    family += (
+        metric("classic", classic) + metric("busy", native(1.5, 2)) + metric("slow", native(7))
+    )
     settings = {"scrape_native_histograms": True, "honor_labels": True}
     with ScrapeTarget(varint(len(family)) + family, PROTOBUF) as target:
         store = start(scrape_configs=[job("j", target.address, **settings)])
@@ -313,7 +321,9 @@ def test_custom_buckets_are_sent_as_classic_series(message):
         "queue_config": {"batch_send_deadline": "20ms", "min_shards": 2, "max_samples_per_send": 3},
     }
     sender, now = start(remote_write=[endpoint]), int(time.time()) + 60
-    exemplar = field(3, field(1, field(1, "id") + field(2, "a")) + double(2, 1) + field(3, now * 1000))
+    exemplar = field(
+        3, field(1, field(1, "id") + field(2, "a")) + double(2, 1) + field(3, now * 1000)
+    )
 
     def classic(count, buckets):
         return {"wait_sum": 50, "wait_count": count, "+Inf": count, **buckets}
@@ -369,7 +379,9 @@ def test_default_external_url_uses_https_with_tls():
     sink = Sink()
     config = {
         "rule_files": [factory.file(json.dumps(rules))],
-        "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{sink.port}"]}]}]},
+        "alerting": {
+            "alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{sink.port}"]}]}]
+        },
     }
     Process(
         [

@@ -286,7 +286,11 @@ def test_random_incidents_beside_three_alertmanagers(variant):
 
     # Whatever the seed, one alert of the team "db" is inhibited for long enough to be reported.
     faults.begin("Down", hosts, 90)
-    restart_order, silences, restarts = [cluster[0], equal, cluster[1], prometheus, cluster[2]], [], 0
+    restart_order, silences, restarts = (
+        [cluster[0], equal, cluster[1], prometheus, cluster[2]],
+        [],
+        0,
+    )
     for second in range(seconds):
         if second == 25:
             faults.begin("Slow", hosts, 50)
@@ -294,7 +298,9 @@ def test_random_incidents_beside_three_alertmanagers(variant):
             duration = rng.choice([rng.uniform(1, 15), rng.uniform(20, 90), rng.uniform(20, 90)])
             faults.begin(rng.choice(["Down", "Slow"]), rng.randrange(hosts), duration)
         if rng.random() < 0.08:
-            body = silence({"host": str(rng.randrange(hosts))}, ends=time.time() + rng.uniform(5, 90))
+            body = silence(
+                {"host": str(rng.randrange(hosts))}, ends=time.time() + rng.uniform(5, 90)
+            )
             member = rng.choice(cluster)
             silences.append((member, post_silence(member.port, body)))
         if silences and rng.random() < 0.03:

@@ -30,9 +30,7 @@ groups:
   rules:
   - {record: first, expr: vector(1)}
   - {record: ambiguous, expr: 'depth / on (x) depth'}
-""" % "\n".join(
-    f"  - {{alert: Calm{i}, expr: {'depth' if i else 'dpeth'} < 0}}" for i in range(40)
-)
+""" % "\n".join(f"  - {{alert: Calm{i}, expr: {'depth' if i else 'dpeth'} < 0}}" for i in range(40))
 
 # Makes the page's POST requests, which are its queries, wait until release() is called.
 HOLD_QUERIES = """
