@@ -295,6 +295,12 @@ static struct judgement judge_redundant(const struct subject *subject)
             return verdict(
                 SHADOW_TIMING,
                 "The notification only resolves alerts that the previous one did not list.");
+
+    /* Prometheus repeats a resolution. A flush that finds nothing else unmuted resolves the group. */
+    if (entry->firing_count == 0 && entry->previous && entry->previous->firing_count > 0)
+        return verdict(
+            SHADOW_TIMING,
+            "The sender repeated a resolution while the firing alerts of the group were muted.");
     if (!subject->from_shadow)
         return verdict(SHADOW_DUPLICATE, "Production had already notified of these alerts.");
 

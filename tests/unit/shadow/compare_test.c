@@ -382,6 +382,18 @@ static void memory_limit_causes_a_gap_and_no_difference(void **state)
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static void resolution_repeated_beside_a_muted_alert_is_no_difference(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    notify(SIDE_SHADOW, A, B);
+    notify(SIDE_PRODUCTION, A, B);
+    world.alerts[A].state |= SHADOW_SILENCED;
+    pass(5 * MINUTE);
+    notify(SIDE_SHADOW, 0, B);
+    expect("matching timing", "were muted");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -403,6 +415,7 @@ int main(void)
         CASE(delayed_resolution_is_an_improvement),
         CASE(resolution_withheld_by_mute_action_is_an_improvement),
         CASE(unsent_resolution_gets_no_verdict),
+        CASE(resolution_repeated_beside_a_muted_alert_is_no_difference),
         CASE(repeats_may_drift_but_not_stop),
         CASE(longer_repeat_interval_is_missing),
         CASE(escalation_is_an_improvement),
