@@ -325,7 +325,11 @@ def test_api_documentation_lists_served_and_missing_paths():
 
 
 def test_documented_metrics_are_exposed():
+    rules = os.path.join(scratch(), "rules.yml")
+    with open(rules, "w") as file:
+        file.write("groups: [{name: g, rules: [{alert: Down, expr: up == 0}]}]")
     server = Server(
+        f"rule_files: [{rules}]\n"
         "route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
         "global: {external_labels: {server: a}}\nheartbeats: [{name: cron, timeout: 1h}]\n",
         cluster=f"127.0.0.1:{free_port()}",
