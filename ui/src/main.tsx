@@ -8,7 +8,7 @@ import { Empty, Loaded, Loading } from "./parts";
 import { AlertPage } from "./pages/alert";
 import { AlertsPage } from "./pages/alerts";
 import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
-import { StatusPage, StatusTabs, TsdbPage } from "./pages/status";
+import { StatusPage, StatusTabs } from "./pages/status";
 import { WhyPage } from "./pages/why";
 import { MaySilence } from "./roles";
 import { type Place, navigate, usePlace } from "./router";
@@ -128,7 +128,12 @@ const PAGES: Record<string, Page> = {
     component: "metrics",
     render: onDemand(async () => (await import("./pages/targets")).AlertmanagersPage),
   },
-  tsdb: { title: "TSDB", section: "Status", component: "metrics", render: () => <TsdbPage /> },
+  tsdb: {
+    title: "TSDB",
+    section: "Status",
+    component: "metrics",
+    render: onDemand(async () => (await import("./pages/tsdb")).TsdbPage),
+  },
   queries: {
     title: "Queries",
     section: "Status",

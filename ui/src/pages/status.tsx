@@ -1,17 +1,8 @@
-/* The Status and TSDB pages: cluster consistency, receiver health, runtime information and
- * cardinality. */
+/* The Status page: cluster consistency, receiver health and runtime information. */
 import { get, getV1, useLive } from "../api";
-import { equals, formatFilter } from "../matchers";
 import { Loaded, Time, ServerText } from "../parts";
 import { formatDuration } from "../time";
-import type {
-  AlertmanagerStatus,
-  Cluster,
-  HistoryEvent,
-  Matcher,
-  Replica,
-  Session,
-} from "../types";
+import type { AlertmanagerStatus, Cluster, HistoryEvent, Replica, Session } from "../types";
 import { Heartbeats } from "./heartbeats";
 
 export function StatusTabs({ session, current }: { session: Session; current: string }) {
@@ -252,103 +243,3 @@ const Facts = ({ of }: { of: Record<string, unknown> }) => (
     </tbody>
   </table>
 );
-
-interface Stat {
-  name: string;
-  value: number;
-}
-interface Tsdb {
-  headStats: {
-    numSeries: number;
-    numLabelPairs: number;
-    chunkCount: number;
-    minTime: number;
-    maxTime: number;
-  };
-  seriesCountByMetricName: Stat[];
-  labelValueCountByLabelName: Stat[];
-  memoryInBytesByLabelName: Stat[];
-  seriesCountByLabelValuePair: Stat[];
-}
-const topSeriesLink = (by: string, matcher: Matcher) =>
-  `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${formatFilter([matcher])})))`)}&g0.tab=table`;
-const seriesWithLabel = (label: string) =>
-  topSeriesLink("__name__", { ...equals(label, ""), isEqual: false });
-export function TsdbPage() {
-  const live = useLive((signal) => getV1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
-  return (
-    <Loaded live={live}>
-      {({ data: tsdb }) => (
-        <>
-          <p>
-            <b>{tsdb.headStats.numSeries.toLocaleString()}</b> series,{" "}
-            {tsdb.headStats.chunkCount.toLocaleString()} chunks,{" "}
-            {tsdb.headStats.numLabelPairs.toLocaleString()} label pairs
-            {tsdb.headStats.numSeries > 0 && (
-              <>
-                {" "}
-                since <Time at={tsdb.headStats.minTime} />
-              </>
-            )}
-          </p>
-          <Bars
-            title="Series by metric"
-            stats={tsdb.seriesCountByMetricName}
-            link={(name) => topSeriesLink("job, instance", equals("__name__", name))}
-          />
-          <Bars
-            title="Values by label"
-            stats={tsdb.labelValueCountByLabelName}
-            link={seriesWithLabel}
-          />
-          <Bars
-            title="Bytes by label"
-            stats={tsdb.memoryInBytesByLabelName}
-            link={seriesWithLabel}
-          />
-          <Bars
-            title="Series by label and value"
-            stats={tsdb.seriesCountByLabelValuePair}
-            link={(name) =>
-              topSeriesLink(
-                "__name__",
-                equals(name.split("=")[0], name.slice(name.indexOf("=") + 1)),
-              )
-            }
-          />
-        </>
-      )}
-    </Loaded>
-  );
-}
-function Bars({
-  title,
-  stats,
-  link,
-}: {
-  title: string;
-  stats: Stat[];
-  link: (name: string) => string;
-}) {
-  const maxValue = stats[0]?.value || 1;
-  return (
-    <section class="card">
-      <h2>{title}</h2>
-      <table class="bar-table">
-        <tbody>
-          {stats.map((stat) => (
-            <tr>
-              <th scope="row">
-                <a href={link(stat.name)}>{stat.name}</a>
-              </th>
-              <td>{stat.value.toLocaleString()}</td>
-              <td class="bar">
-                <meter min={0} max={maxValue} value={stat.value} />
-              </td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
-    </section>
-  );
-}
