@@ -7,7 +7,7 @@
 #include "io/http/config_types.h"
 #include "model/config_types.h"
 
-#define NAME(type_) BIND_STR(type_, id.name, "name", "Identifies the output in metrics and logs.")
+#define NAME(type_) BIND_STR(type_, id.name, "name", "Name that log lines and metric labels use.")
 
 static const struct bind file_fields[] = {
     NAME(struct event_file_output),

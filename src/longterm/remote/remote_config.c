@@ -126,7 +126,7 @@ static const struct bind write_fields[] = {
           .replaces = true),
     WRITE(BIND_POINTER, google_iam, "Authenticate with Google Cloud tokens.", &google_iam_bind),
     WRITE(BIND_BOOL, convert_nhcb_to_classic,
-          "Send native histograms with custom buckets as classic histograms."),
+          "Expand custom-bucket histograms into their classic series on send."),
 };
 
 static bool check_queue(const struct remote_queue_config *queue, struct err *err)
