@@ -460,7 +460,7 @@ MUST_CHECK bool packer_add(struct packer *packer, const struct column *column, s
 MUST_CHECK bool packer_add_series(struct packer *packer, const struct promql_series *from,
                                   size_t steps);
 
-/* Returns the series in order of first appearance. Fails if E2 is violated. */
+/* Returns the series in order of first appearance. Fails if two have equal labels at one step. */
 MUST_CHECK bool packer_finish(struct packer *packer, struct promql_series **series, size_t *count);
 
 /* Evaluates the instant vector expression node from step `first` to the end of the packer's frame,
