@@ -167,7 +167,9 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
         assert status == expected and b"--memory.limit" in body, body
 
     # New series of other sources are still accepted, and their alert is notified.
-    assert node.write(__name__="small")[0] == 204
+    # A sender retries after status 503, which it gets while a scrape holds the memory.
+    statuses = wait_for("a final status", lambda: {node.write(__name__="small")[0]} - {503})
+    assert statuses == {204}
     targets.pages["healthy"] = lambda: b"trouble 1\n"
     node.wait_for_notification()
     assert node.target_errors()["healthy"] == node.rule_errors()["Trouble"] == ""

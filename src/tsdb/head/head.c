@@ -392,7 +392,7 @@ struct head_series *head_series_admit(struct head *head, struct labels ls,
     } else if (!series) {
         series = create_series(head, ls, hash, /*ref=*/0, slot);
         if (series)
-            series_budget_charge(&head->budget, origin.source,
+            series_budget_charge(&head->budget, origin,
                                  series_charged_bytes(series) + head->index.bytes - index_bytes);
         else
             *status = APPEND_STORAGE_FULL;

@@ -21,8 +21,12 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
     const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, origin.source);
     const uint64_t growth_bytes = entry >> 1;
 
+    const uint64_t limit_bytes = memory_limit_bytes(budget->memory);
+    if (origin.class == MEMORY_RECEIVED_SERIES && budget->received_growth_bytes < limit_bytes / 100)
+        origin.class = MEMORY_SERIES;
+
     /* Replay needs another eighth for staged samples. */
-    const struct memory_usage estimate = { .limit_bytes = memory_limit_bytes(budget->memory),
+    const struct memory_usage estimate = { .limit_bytes = limit_bytes,
                                            .used_bytes = head_bytes + head_bytes / 8 };
     enum memory_verdict verdict =
         memory_decide(origin.class, growth_bytes, /*more_bytes=*/0, estimate);
@@ -42,20 +46,24 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
 
     if (verdict != MEMORY_GRANT) {
         memory_count_rejection(budget->memory, MEMORY_SERIES);
+        if (origin.class == MEMORY_RECEIVED_SERIES)
+            budget->has_rejected_senders = true;
         if (entry)
             map64_put(&budget->growth, origin.source, (void *)(entry | REJECTED));
     }
     return verdict;
 }
 
-void series_budget_charge(struct series_budget *budget, uint64_t source, uint64_t bytes)
+void series_budget_charge(struct series_budget *budget, struct series_origin origin, uint64_t bytes)
 {
     if (!budget->memory || bytes == 0)
         return;
 
-    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, source);
+    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, origin.source);
     budget->last_series_bytes = bytes;
-    map64_put(&budget->growth, source, (void *)(entry + ((uintptr_t)bytes << 1)));
+    map64_put(&budget->growth, origin.source, (void *)(entry + ((uintptr_t)bytes << 1)));
+    if (origin.class == MEMORY_RECEIVED_SERIES)
+        budget->received_growth_bytes += bytes;
 }
 
 void series_budget_age(struct series_budget *budget, wall_ms now)
@@ -66,6 +74,10 @@ void series_budget_age(struct series_budget *budget, wall_ms now)
     if (now - budget->aged_at < SERIES_BUDGET_HALF_LIFE_MS)
         return;
     budget->aged_at = now;
+
+    if (!budget->has_rejected_senders)
+        budget->received_growth_bytes /= 2;
+    budget->has_rejected_senders = false;
 
     struct map64 kept = { 0 };
     void *value;

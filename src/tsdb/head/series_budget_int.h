@@ -8,6 +8,8 @@
  * - The growth is the size by which the memory policy judges a source.
  * - A series grows after its creation and must fit into a WAL replay, so the policy is applied to
  *   the estimated size of the head as well as to the measured use.
+ * - Remote senders choose their own labels, so one of them can appear as many small sources. They
+ *   have a lower threshold than targets as soon as their growth together exceeds 1% of the limit.
  * - Growth halves every SERIES_BUDGET_HALF_LIFE_MS, unless the source was rejected in that period.
  *
  * Samples of existing series are never rejected. The caller serializes all calls. */
@@ -30,6 +32,8 @@ struct series_budget {
     struct memory_policy *memory; /* NULL accepts everything. */
     uint64_t head_bytes_peak, last_series_bytes;
     struct map64 growth; /* Maps a source to its growth in bytes << 1 | recently rejected. */
+    uint64_t received_growth_bytes; /* The growth of all remote senders together. */
+    bool has_rejected_senders;      /* The lower threshold has rejected a series since aged_at. */
     wall_ms aged_at;
 };
 void series_budget_deinit(struct series_budget *budget);
@@ -40,7 +44,8 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
                                         uint64_t head_bytes);
 
 /* Adds to the growth of a source. */
-void series_budget_charge(struct series_budget *budget, uint64_t source, uint64_t bytes);
+void series_budget_charge(struct series_budget *budget, struct series_origin origin,
+                          uint64_t bytes);
 
 /* Halves the growth of the sources if that is due, and forgets those that have little left. Call it
  * regularly. */

@@ -37,7 +37,7 @@ static unsigned create(uint64_t source, enum memory_class class, unsigned count)
     const struct series_origin origin = { source, class };
     unsigned n = 0;
     for (; n < count && series_budget_admit(&f.budget, origin, f.head_bytes) == MEMORY_GRANT; n++) {
-        series_budget_charge(&f.budget, source, SERIES);
+        series_budget_charge(&f.budget, origin, SERIES);
         f.head_bytes += SERIES;
         f.memory.live_bytes += SERIES;
     }
@@ -52,13 +52,27 @@ static void growing_target_leaves_series_memory_for_others(void **state)
     assert_int_equal(create(2, MEMORY_SERIES, 5000), 80);
     assert_int_equal(create(3, MEMORY_SERIES, 10), 10);
     assert_int_equal(create(1, MEMORY_SERIES, 1), 0);
-    assert_int_equal(create(4, MEMORY_RECEIVED_SERIES, 1), 0);
+    assert_int_equal(create(4, MEMORY_RECEIVED_SERIES, 1), 1);
     assert_int_equal(create(5, MEMORY_RULES, 40), 40);
 
     /* The memory of removed series is still measured, but can be used again. */
     assert_int_equal(create(6, MEMORY_SERIES, 1), 0);
     f.head_bytes = 0;
     assert_int_equal(create(6, MEMORY_SERIES, 10), 10);
+    end();
+}
+
+static void sender_with_many_names_leaves_series_memory_for_targets(void **state)
+{
+    (void)state;
+    begin(240000);
+    unsigned accepted = 0;
+    for (uint64_t source = 100; source < 2000; source++) {
+        accepted += create(source, MEMORY_RECEIVED_SERIES, 1);
+        series_budget_age(&f.budget, (wall_ms)source * SERIES_BUDGET_HALF_LIFE_MS / 100);
+    }
+    assert_in_range(accepted, 479, 481); /* 240 + n <= 720 */
+    assert_int_equal(create(1, MEMORY_SERIES, 10), 10);
     end();
 }
 
@@ -99,6 +113,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(growing_target_leaves_series_memory_for_others),
+        cmocka_unit_test(sender_with_many_names_leaves_series_memory_for_targets),
         cmocka_unit_test(series_that_will_outgrow_the_limit_are_rejected),
         cmocka_unit_test(series_growth_of_a_target_decays_unless_it_is_rejected),
     };
