@@ -41,7 +41,7 @@ def test_ui_acknowledgement_link_and_heartbeats():
         )
         post_alerts(server.port, alert("NotInTheNotification", team))
 
-        b.load(server.port, link[link.index("#") :])
+        b.load(server.port, link[link.index("notification") :])
         b.see("1 alert firing", "DiskFull", "step 1 to manager after 1h; due at", "not needed now")
         check_layout(f"ack link {size}")
         assert "NotInTheNotification" not in b.text() and acknowledged() == earlier

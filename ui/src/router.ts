@@ -17,6 +17,7 @@ const PATHS: Record<string, string> = {
   query: "query",
   graph: "query",
   alerts: "rules",
+  notification: "ack",
   rules: "rules",
   targets: "targets",
   "service-discovery": "discovery",

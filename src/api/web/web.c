@@ -475,6 +475,7 @@ static const struct api_route routes[] = {
     { { "GET,HEAD", "/" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
     { { "GET,HEAD", "/query" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
     { { "GET,HEAD", "/alerts" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
+    { { "GET,HEAD", "/notification" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
     { { "GET,HEAD", "/rules" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
     { { "GET,HEAD", "/targets" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },
     { { "GET,HEAD", "/service-discovery" }, handle_page, ACCESS_READ, CLASS_READ, EARLY },

@@ -12,7 +12,7 @@
 #define ALERTS_MAX 100000 /* Limit for JSON input. */
 #define LABELS_MAX 10000
 
-#define ACK_URL_ALERTS_MAX 50 /* Each takes 17 bytes of the URL. */
+#define LINK_ALERTS_MAX 50 /* Each takes 17 bytes of the URL. */
 
 /* ---- KV, Pairs, Pair ---- */
 
@@ -388,39 +388,76 @@ static void write_filter(struct buf *out, struct labels labels)
     buf_deinit(&filter);
 }
 
-/* Returns the URL of the page that acknowledges the firing alerts, or an empty string if there are
- * none. It is a method, so that the printed and JSON forms of the data stay Alertmanager's. If
- * there are too many alerts for a link, it selects them by their common labels. */
+enum link_kind { LINK_GROUP, LINK_ACK, LINK_SILENCE };
+
+/* Returns the URL of the web UI's page for the notification, allocated in the arena. LINK_ACK and
+ * LINK_SILENCE cover only the firing alerts, and are empty if there are none.
+ *
+ * The URL has no fragment, which a login redirect would drop. It lists the fingerprints of the
+ * alerts. If there are too many, it selects the alerts by their receiver and common labels. */
+static struct str notification_link(struct arena *arena, const struct render_data *data,
+                                    enum link_kind kind)
+{
+    struct buf list = { 0 };
+    size_t count = 0;
+    for (size_t i = 0; i < data->alerts_count && count <= LINK_ALERTS_MAX; i++) {
+        if (kind != LINK_GROUP && !str_eq(data->alerts[i]->status, STR("firing")))
+            continue;
+        buf_c(&list, count ? "," : "&alerts=");
+        buf_str(&list, data->alerts[i]->fingerprint);
+        count++;
+    }
+    if (count == 0 && kind != LINK_GROUP)
+        return STR_EMPTY;
+
+    struct buf url = { 0 };
+    buf_printf(&url, "%.*s/notification?filter=", STR_ARG(data->external_url));
+    if (count <= LINK_ALERTS_MAX) {
+        write_filter(&url, data->group_labels);
+        buf_str(&url, buf_view(&list));
+    } else {
+        write_filter(&url, data->common_labels);
+        buf_c(&url, "&receiver=");
+        http_uri_encode(&url, data->receiver, /*path=*/false);
+    }
+    if (kind == LINK_SILENCE)
+        buf_c(&url, "&form=silence");
+    buf_deinit(&list);
+    return arena_str_take(arena, &url);
+}
+
+METHOD(data_group_url)
+{
+    (void)args;
+    (void)args_count;
+    (void)err;
+    *out = tval_str(notification_link(c->arena, data_of(self->v.ref.p), LINK_GROUP));
+    return true;
+}
+
 METHOD(data_ack_url)
 {
     (void)args;
     (void)args_count;
     (void)err;
-    const struct render_data *d = data_of(self->v.ref.p);
-    struct buf list = { 0 }, url = { 0 };
-    size_t firing = 0;
-    for (size_t i = 0; i < d->alerts_count; i++) {
-        if (!str_eq(d->alerts[i]->status, STR("firing")))
-            continue;
-        firing++;
-        if (firing <= ACK_URL_ALERTS_MAX) {
-            buf_c(&list, firing == 1 ? "&alerts=" : ",");
-            buf_str(&list, d->alerts[i]->fingerprint);
-        }
-    }
-
-    if (firing > 0) {
-        buf_printf(&url, "%.*s/#/ack?filter=", STR_ARG(d->external_url));
-        write_filter(&url, firing <= ACK_URL_ALERTS_MAX ? d->group_labels : d->common_labels);
-        buf_str(&url, firing <= ACK_URL_ALERTS_MAX ? buf_view(&list) : STR_EMPTY);
-    }
-    buf_deinit(&list);
-    *out = tval_str(arena_str_take(c->arena, &url));
+    *out = tval_str(notification_link(c->arena, data_of(self->v.ref.p), LINK_ACK));
     return true;
 }
 
+METHOD(data_silence_url)
+{
+    (void)args;
+    (void)args_count;
+    (void)err;
+    *out = tval_str(notification_link(c->arena, data_of(self->v.ref.p), LINK_SILENCE));
+    return true;
+}
+
+/* These are methods, so that the printed and JSON forms of the data stay Alertmanager's. */
 static const struct tval_method data_methods[] = {
     { STR_INIT("AckURL"), "", data_ack_url },
+    { STR_INIT("GroupURL"), "", data_group_url },
+    { STR_INIT("SilenceURL"), "", data_silence_url },
 };
 static const struct tval_field data_fields[] = {
     { STR_INIT("Receiver"), STR_INIT("receiver"), data_receiver,

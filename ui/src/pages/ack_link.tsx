@@ -1,4 +1,4 @@
-/* The page that a notification's .AckURL opens, at #/ack?filter=<labels>&alerts=<fingerprints>.
+/* The page that a notification's .AckURL opens, at notification?filter=<labels>&alerts=<fingerprints>.
  *
  * Chat and mail programs open links on their own, so the page only shows the alerts and their
  * escalation state. The user acknowledges them in the usual dialog. */
