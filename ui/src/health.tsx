@@ -3,14 +3,18 @@
 import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import { type Live, getV1, useLive, useTocsinApi } from "./api";
-import { replicaName } from "./pages/status";
 import { Severity, summaryOf } from "./parts";
 import { alertsLink } from "./router";
-import type { Cluster, Groups, Session } from "./types";
+import type { Cluster, Groups, Replica, Session } from "./types";
 
 /* Selects the built-in alerts and those of tocsin's monitoring mixin. */
 const SERVER_ALERTS = 'alertname=~"Tocsin.+"';
 const SERVER_ALERTS_MAX = 3;
+
+/* Returns a replica's display name. Without --cluster.peer-name, the name is 26 random
+ * characters that change at every start, so the address is shown instead. */
+export const replicaName = (replica: Replica) =>
+  /^[\dA-Z]{26}$/.test(replica.name) ? replica.address : replica.name || "this replica";
 
 export const useCluster = (session: Session | undefined) =>
   useTocsinApi<Cluster>(session?.alerts ? "cluster" : null, 5_000);

@@ -4,11 +4,9 @@ import { type ComponentType, render } from "preact";
 import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { get, getV1, isStarting, useLive } from "./api";
 import { Banner, ClusterIndicator, useCluster } from "./health";
-import { Empty, Loaded, Loading } from "./parts";
+import { Empty, LazyPage, Loaded } from "./parts";
 import { AlertPage } from "./pages/alert";
 import { AlertsPage } from "./pages/alerts";
-import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
-import { StatusPage, StatusTabs } from "./pages/status";
 import { WhyPage } from "./pages/why";
 import { MaySilence } from "./roles";
 import { type Place, navigate, usePlace } from "./router";
@@ -51,27 +49,30 @@ const PAGES: Record<string, Page> = {
   silences: {
     title: "Silences",
     component: "alerts",
-    render: (props) => <SilencesPage {...props} />,
+    render: onDemand(async () => (await import("./pages/silence")).SilencesPage),
   },
   silence: {
     title: "Silence",
     section: "Silences",
     component: "alerts",
-    render: (props) => <SilencePage {...props} />,
+    render: onDemand(async () => (await import("./pages/silence")).SilencePage),
   },
   "silence-edit": {
     title: "Edit silence",
     needsSilenceRole: true,
     section: "Silences",
     component: "alerts",
-    render: (props) => <SilencePage {...props} edit />,
+    render: onDemand(async () => {
+      const { SilencePage } = await import("./pages/silence");
+      return (props) => <SilencePage {...props} edit />;
+    }),
   },
   "silence-new": {
     title: "New silence",
     needsSilenceRole: true,
     section: "Silences",
     component: "alerts",
-    render: (props) => <NewSilencePage {...props} />,
+    render: onDemand(async () => (await import("./pages/silence")).NewSilencePage),
   },
   ack: {
     title: "Acknowledge",
@@ -140,7 +141,10 @@ const PAGES: Record<string, Page> = {
     component: "metrics",
     render: (props) => <LazyPage load={() => import("./pages/queries")} {...props} />,
   },
-  status: { title: "Status", render: (props) => <StatusPage {...props} /> },
+  status: {
+    title: "Status",
+    render: onDemand(async () => (await import("./pages/status")).StatusPage),
+  },
   config: {
     title: "Configuration",
     section: "Status",
@@ -213,25 +217,24 @@ function HelpPage() {
   );
 }
 
-/* Downloads a page and renders it. The state wraps the component in an object, because a state
- * setter would call a function. */
-function LazyPage<P extends { place: Place }>({
-  load,
-  ...rest
-}: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
-  const [Page, setPage] = useState<{ Component: ComponentType<P> } | null>(null);
-  useEffect(
-    () =>
-      void load().then(
-        (module) => setPage({ Component: module.default }),
-        () =>
-          setPage({
-            Component: () => <Empty>This page could not be loaded. Reload to try again.</Empty>,
-          }),
-      ),
-    [],
+function StatusTabs({ session, current }: { session: Session; current: string }) {
+  const tabs = {
+    Status: "status",
+    Configuration: "config",
+    Flags: "flags",
+    ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }),
+    ...(session.metrics && { Queries: "#/queries" }),
+    "Server metrics": "metrics",
+  };
+  return (
+    <div class="tabs">
+      {Object.entries(tabs).map(([title, href]) => (
+        <a href={href} aria-current={title === current ? "page" : undefined}>
+          {title}
+        </a>
+      ))}
+    </div>
   );
-  return Page ? <Page.Component {...(rest as unknown as P)} /> : <Loading />;
 }
 
 /* The time within which the second key of a shortcut such as "g a" must follow. */

@@ -1,5 +1,5 @@
 /* Components and hooks that several pages share. */
-import type { ComponentChildren } from "preact";
+import type { ComponentChildren, ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Live, useTocsinApi } from "./api";
 import { type Place, navigate, withParams } from "./router";
@@ -45,6 +45,27 @@ export const Loading = () => (
 export const Empty = ({ children }: { children: ComponentChildren }) => (
   <p class="empty">{children}</p>
 );
+
+/* Downloads a page, or a part of one, and renders it. The state wraps the component in an object,
+ * because a state setter would call a function. */
+export function LazyPage<P extends object>({
+  load,
+  ...rest
+}: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
+  const [Page, setPage] = useState<{ Component: ComponentType<P> } | null>(null);
+  useEffect(
+    () =>
+      void load().then(
+        (module) => setPage({ Component: module.default }),
+        () =>
+          setPage({
+            Component: () => <Empty>This page could not be loaded. Reload to try again.</Empty>,
+          }),
+      ),
+    [],
+  );
+  return Page ? <Page.Component {...(rest as unknown as P)} /> : <Loading />;
+}
 
 /* A search field whose text is stored in a URL parameter. */
 export const Search = ({

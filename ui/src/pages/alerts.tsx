@@ -16,6 +16,7 @@ import {
 import {
   Empty,
   LabelList,
+  LazyPage,
   Loaded,
   Paged,
   Time,
@@ -45,7 +46,6 @@ import {
   titleOf,
   useLastNotifications,
 } from "./group";
-import { SilenceDialog } from "./silence";
 
 const STATES: [state: keyof States, shape: string, label: string][] = [
   ["active", "▲", "firing"],
@@ -365,7 +365,8 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         }}
       </Loaded>
       {silenceMatchers && (
-        <SilenceDialog
+        <LazyPage
+          load={async () => ({ default: (await import("./silence")).SilenceDialog })}
           matchers={silenceMatchers}
           session={session}
           close={() => setSilenceMatchers(null)}

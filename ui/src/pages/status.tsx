@@ -1,29 +1,10 @@
 /* The Status page: cluster consistency, receiver health and runtime information. */
 import { get, getV1, useLive } from "../api";
+import { replicaName } from "../health";
 import { Loaded, Time, ServerText } from "../parts";
 import { formatDuration } from "../time";
 import type { AlertmanagerStatus, Cluster, HistoryEvent, Replica, Session } from "../types";
 import { Heartbeats } from "./heartbeats";
-
-export function StatusTabs({ session, current }: { session: Session; current: string }) {
-  const tabs = {
-    Status: "status",
-    Configuration: "config",
-    Flags: "flags",
-    ...(session.metrics && { TSDB: "tsdb-status", Alertmanagers: "alertmanager-discovery" }),
-    ...(session.metrics && { Queries: "#/queries" }),
-    "Server metrics": "metrics",
-  };
-  return (
-    <div class="tabs">
-      {Object.entries(tabs).map(([title, href]) => (
-        <a href={href} aria-current={title === current ? "page" : undefined}>
-          {title}
-        </a>
-      ))}
-    </div>
-  );
-}
 
 export function StatusPage({ session }: { session: Session }) {
   return (
@@ -93,10 +74,6 @@ function Replicas() {
     </section>
   );
 }
-/* Returns a replica's display name. Without --cluster.peer-name, the name is 26 random
- * characters that change at every start, so the address is shown instead. */
-export const replicaName = (replica: Replica) =>
-  /^[\dA-Z]{26}$/.test(replica.name) ? replica.address : replica.name || "this replica";
 
 function ReplicaRow({ replica }: { replica: Replica }) {
   const offsetMs = (replica.clockOffsetSeconds ?? 0) * 1000;
