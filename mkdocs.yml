@@ -47,6 +47,8 @@ nav:
   - guides/web-ui.md
   - guides/tocsinctl.md
   - guides/test-receiver.md
+  - guides/messages.md
+  - guides/ntfy.md
   - guides/backtest.md
   - guides/check-routing.md
   - guides/acknowledge.md

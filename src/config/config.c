@@ -45,6 +45,7 @@ static const struct bind receiver_fields[] = {
     RECEIVER_MUTE_ACTION(
         struct config_receiver, mute_action,
         "Whether a notified alert is resolved while it is muted. By default it is not."),
+    RECEIVER_MESSAGE_STYLE(struct config_receiver, "Overrides the global `message_style`."),
     RECEIVERS(KIND)
 };
 
@@ -855,6 +856,14 @@ bool config_receiver_resolves_muted(const struct config_receiver *receiver,
                                         ? receiver->mute_action
                                         : integration->mute_action;
     return integration->send_resolved && action == MUTE_ACTION_SEND_RESOLVED;
+}
+
+bool config_receiver_is_actionable(const struct config *config,
+                                   const struct config_receiver *receiver)
+{
+    if (receiver->message_style == MESSAGE_STYLE_UNSET)
+        return config->global.receivers.message_style == MESSAGE_STYLE_ACTIONABLE;
+    return receiver->message_style == MESSAGE_STYLE_ACTIONABLE;
 }
 
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name)

@@ -81,6 +81,7 @@ struct config_receiver {
     bool used;            /* Whether a route reaches it, also by escalation or fallback. */
     struct delayed_receiver *fallback; /* NULL if there is none. */
     enum mute_action mute_action;
+    enum message_style message_style; /* If unset, the global one applies. */
     struct config_integrations kinds[RECEIVER_KINDS];
 };
 
@@ -170,6 +171,10 @@ void config_owner_release(void *config);
 
 /* Returns the receiver with this name, or NULL. */
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name);
+
+/* Returns true if the receiver's own or inherited message_style is actionable. */
+bool config_receiver_is_actionable(const struct config *config,
+                                   const struct config_receiver *receiver);
 
 /* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
  * status API returns it as config.original. The settings of an extensions file are left out,

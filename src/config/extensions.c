@@ -7,6 +7,11 @@
 
 #include "config/config_int.h"
 
+struct global_extension {
+    enum message_style message_style;
+    uint32_t line;
+};
+
 struct receiver_extension {
     struct str name;
     uint32_t line;
@@ -14,6 +19,7 @@ struct receiver_extension {
     struct delayed_receiver *escalation;
     size_t escalation_count;
     enum mute_action mute_action;
+    enum message_style message_style;
     bool has_route; /* It has steps, and a route notifies the receiver. */
 };
 
@@ -24,6 +30,7 @@ struct job_extension {
 };
 
 struct sections {
+    struct global_extension *global; /* May be NULL. */
     struct receiver_extension *receivers;
     size_t receivers_count;
     struct heartbeat_config *heartbeats;
@@ -31,6 +38,12 @@ struct sections {
     struct job_extension *jobs;
     size_t jobs_count;
 };
+
+static const struct bind global_fields[] = {
+    RECEIVER_MESSAGE_STYLE(struct global_extension, "Style of the default messages."),
+};
+static const struct bind_type global_bind = BIND_TYPE(
+    struct global_extension, global_fields, .line_offset = offsetof(struct global_extension, line));
 
 static const struct bind receiver_fields[] = {
     BIND_STR(struct receiver_extension, name, "name", "Name of a receiver of the main file."),
@@ -40,6 +53,7 @@ static const struct bind receiver_fields[] = {
               "Steps of the routes that notify this receiver.", &escalation_step_bind),
     RECEIVER_MUTE_ACTION(struct receiver_extension, mute_action,
                          "Whether a notified alert is resolved while it is muted."),
+    RECEIVER_MESSAGE_STYLE(struct receiver_extension, "Overrides the global `message_style`."),
 };
 static const struct bind_type receiver_bind =
     BIND_TYPE(struct receiver_extension, receiver_fields,
@@ -53,6 +67,7 @@ static const struct bind_type job_bind = BIND_TYPE(
     struct job_extension, job_fields, .line_offset = offsetof(struct job_extension, line));
 
 static const struct bind alerting_fields[] = {
+    BIND_POINTER(struct sections, global, "global", "Defaults of all receivers.", &global_bind),
     BIND_LIST(struct sections, receivers, "receivers", "Settings of receivers.", &receiver_bind),
     BIND_LIST(struct sections, heartbeats, "heartbeats", "Signals whose absence raises an alert.",
               &heartbeat_config_bind),
@@ -213,6 +228,15 @@ static void warn_of_override(struct loader *loader, uint32_t line, const char *s
                "The %s in the main configuration takes precedence", setting);
 }
 
+static void extend_style(struct loader *loader, enum message_style *style,
+                         enum message_style extension, uint32_t line)
+{
+    if (*style == MESSAGE_STYLE_UNSET)
+        *style = extension;
+    else if (extension != MESSAGE_STYLE_UNSET)
+        warn_of_override(loader, line, "message_style");
+}
+
 /* Returns a receiver of the main configuration. Records an error and returns NULL if there is none
  * with this name. */
 static struct config_receiver *resolve_receiver(struct loader *loader, struct config *config,
@@ -242,6 +266,7 @@ static void extend_receiver(struct loader *loader, struct config *config,
         receiver->mute_action = entry->mute_action;
     else if (entry->mute_action != MUTE_ACTION_UNSET)
         warn_of_override(loader, entry->line, "mute_action");
+    extend_style(loader, &receiver->message_style, entry->message_style, entry->line);
 
     size_t kept = 0;
     for (size_t i = 0; i < entry->escalation_count; i++) {
@@ -311,6 +336,13 @@ static void extend_alerting(struct loader *loader, struct config *config)
     struct buf dump = { 0 };
     config_dump(config, &dump);
     config->extensions.main_dump = arena_str_take(&config->arena, &dump);
+
+    const struct global_extension *global = loader->sections.global;
+    if (global) {
+        config_cursor_section(&loader->cursor, "global");
+        extend_style(loader, &config->global.receivers.message_style, global->message_style,
+                     global->line);
+    }
 
     config_cursor_section(&loader->cursor, "receivers");
     for (size_t i = 0; i < loader->sections.receivers_count; i++)

@@ -302,7 +302,8 @@ static void add_fields(struct builder *builder, struct str path, const struct bi
     }
 }
 
-static void add_receiver(struct builder *builder, const struct config_receiver *receiver)
+static void add_receiver(struct builder *builder, const struct config *config,
+                         const struct config_receiver *receiver)
 {
     begin_object(builder, "receiver", receiver->name);
     add_delayed(builder, "fallback", receiver->fallback, receiver->fallback ? 1 : 0);
@@ -317,10 +318,14 @@ static void add_receiver(struct builder *builder, const struct config_receiver *
             builder->object->receiver = receiver->name;
             add_fields(builder, STR_EMPTY, &receiver_types[kind]->bind, integration);
 
-            /* Unlike other inherited values, this one is not copied into the integration. */
+            /* Unlike other inherited values, these are not copied into the integration. */
             if (config_receiver_resolves_muted(receiver, integration))
                 add_plain(builder, "mute_action",
                           str_c(receiver_mute_action_names[MUTE_ACTION_SEND_RESOLVED]));
+            if (receiver_types[kind]->styled_fields &&
+                config_receiver_is_actionable(config, receiver))
+                add_plain(builder, "message_style",
+                          str_c(receiver_message_style_names[MESSAGE_STYLE_ACTIONABLE]));
         }
 }
 
@@ -396,7 +401,7 @@ bool outline_build(struct outline *outline, const struct config *config, struct 
     route_tree_release(tree);
 
     for (size_t i = 0; i < config->receivers_count; i++)
-        add_receiver(&builder, &config->receivers[i]);
+        add_receiver(&builder, config, &config->receivers[i]);
     for (size_t i = 0; i < config->inhibit_rules_count; i++)
         add_inhibit_rule(&builder, &config->inhibit_rules[i]);
     for (size_t i = 0; i < config->mute_time_intervals_count; i++)

@@ -292,6 +292,10 @@ void dispatch_derived_progress(void *arg, void *owner, enum notify_progress prog
         if (fallback)
             start_failing(dispatcher, fallback, now);
         break;
+    case NOTIFY_PROGRESS_FAILED:
+        if (fallback)
+            fallback->primary_failure = notify_flush_failure(group->flush);
+        break;
     case NOTIFY_PROGRESS_REJECTED:
         /* A permanent error ends the wait, so date the failure back by its whole length. The time
          * must not be 0, which means no failure. */
@@ -317,6 +321,7 @@ static void stop_failing(struct dispatch *dispatcher, const struct group *group)
         struct group *fallback = dispatch_group_find(dispatcher, route, group->fp);
         if (fallback && fallback->failing_since) {
             fallback->failing_since = 0;
+            fallback->primary_failure = (struct notification_failure){ 0 };
             dispatch_group_save(dispatcher, fallback);
         }
     }

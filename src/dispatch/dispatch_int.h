@@ -57,6 +57,9 @@ struct group {
     wall_ms failing_since; /* Since when delivery to the primary is overdue, or 0. */
     wall_ms checked_at;    /* The start of the last flush, or 0. */
     mono_ms batch_until;   /* Alerts that reach their step before this time wait for it. */
+
+    /* The primary's latest failure. A reload or restart forgets it until the next attempt. */
+    struct notification_failure primary_failure;
 };
 
 /* Caches the routes of an alert and its group at each route, or NULL where it is in none. The

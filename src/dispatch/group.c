@@ -590,6 +590,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
         .group_key = group->identity->key,
         .group_labels = group->identity->labels,
         .route_labels = route->labels,
+        .origin = route_notification_origin(route),
         .matchers = &route->matchers,
         .active = route->active,
         .active_count = route->active_count,
@@ -604,6 +605,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
         .progress = dispatch_group_progress,
         .arg = dispatcher,
     };
+    spec.origin.failure = group->primary_failure;
     group->flush = notifier_flush(dispatcher->notifier, dispatcher->now, &spec, alerts, n);
 }
 

@@ -271,6 +271,7 @@ static bool derive_routes(struct compiler *compiler, struct route *route,
 
         step->step = u32_from_size(i + 1);
         step->step_after_ms = config->after_ms;
+        step->escalated_from = route->receiver;
         if (!derive_fallbacks(compiler, step))
             return false;
     }
@@ -492,6 +493,16 @@ size_t route_tree_count(const struct route_tree *tree)
 size_t route_tree_count_all(const struct route_tree *tree)
 {
     return tree->n + tree->derived_count;
+}
+
+struct notification_origin route_notification_origin(const struct route *route)
+{
+    return (struct notification_origin){
+        .step = route->step,
+        .step_after_ms = route->step_after_ms,
+        .escalated_from = route->escalated_from,
+        .failed_receiver = route->kind == ROUTE_FALLBACK ? route->primary->receiver : STR_EMPTY,
+    };
 }
 
 const struct route *route_tree_at(const struct route_tree *tree, size_t index)

@@ -59,6 +59,7 @@ struct route {
     /* For an escalation step and its fallbacks, the step's number from 1 and its `after`. */
     uint32_t step;
     int64_t step_after_ms;
+    struct str escalated_from; /* The receiver of the configured route. */
 
     /* Names the escalation timer of a route with steps and of its derived routes. Otherwise it is
      * 0. */
@@ -87,6 +88,9 @@ void route_tree_release(struct route_tree *tree);
 size_t route_tree_count(const struct route_tree *tree);
 size_t route_tree_count_all(const struct route_tree *tree);
 const struct route *route_tree_at(const struct route_tree *tree, size_t index);
+
+/* Returns the origin of the route's notifications, without a failure. It points into the tree. */
+struct notification_origin route_notification_origin(const struct route *route);
 
 /* Stores in out, in order, the indexes of at most max routes that match labels. Returns the total
  * number of matches, which never exceeds route_tree_count(). */

@@ -107,7 +107,7 @@ def run_page(path, then=""):
         != 0
     ):
         pytest.skip("network namespaces need root")
-    for program in ("prometheus", "prometheus-alertmanager", "htpasswd"):
+    for program in ("prometheus", "prometheus-alertmanager", "htpasswd", "ntfy"):
         if re.search(rf"\b{program} ", "".join(blocks(path, "sh"))) and not shutil.which(program):
             skip_missing(program)
     if "kubectl " in "".join(blocks(path, "sh")):

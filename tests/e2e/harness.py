@@ -46,6 +46,7 @@ PEERS = os.path.join(ROOT, "build", "peers")
 os.environ["PATH"] = os.pathsep.join(
     [os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"]
 )
+os.environ["PATH"] += os.pathsep + os.path.join(ROOT, "build", "ntfy", "bin")
 PEER_PROGRAMS = (
     "prometheus",
     "promtool",

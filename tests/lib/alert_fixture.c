@@ -99,7 +99,7 @@ static struct notify_receiver make_receiver(struct arena *a, const struct config
                                                   .resolves_muted =
                                                       config_receiver_resolves_muted(r, c) };
         }
-    return (struct notify_receiver){ r->name, v, n, r->fallback };
+    return (struct notify_receiver){ .name = r->name, .v = v, .n = n, .fallback = r->fallback };
 }
 
 static size_t add_windows(struct notify_window *v, const struct named_interval_config *named,

@@ -80,7 +80,7 @@ bool test_request_parse(struct arena *arena, struct str body, struct test_reques
 }
 
 /* Returns the route that provides the grouping and the route labels. That is a route to the
- * receiver, preferably one that matches the labels, or else the root. */
+ * receiver, preferably one that matches the labels. Escalation steps and fallbacks come last. */
 static const struct route *route_for(struct arena *arena, const struct route_tree *tree,
                                      const struct test_request *request)
 {
@@ -92,7 +92,7 @@ static const struct route *route_for(struct arena *arena, const struct route_tre
         if (str_eq(route->receiver, request->receiver))
             return route;
     }
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < route_tree_count_all(tree); i++) {
         const struct route *route = route_tree_at(tree, i);
         if (str_eq(route->receiver, request->receiver))
             return route;
@@ -122,6 +122,8 @@ static struct notification *notification_of(const struct test_request *request,
         &notification->arena, route_group_labels(&notification->arena, route, request->labels));
     notification->route_labels = labels_copy(&notification->arena, route->labels);
     notification->reason = request->resolved ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_FIRST;
+    notification->origin =
+        notification_origin_copy(&notification->arena, route_notification_origin(route));
     notification->external_url = arena_str(&notification->arena, view->receivers->external_url);
     notification->now = now;
 

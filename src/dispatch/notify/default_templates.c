@@ -9,6 +9,7 @@ struct template_set *default_templates_new(void)
     const struct str files[] = {
         { (const char *)embedded_receivers_tmpl, sizeof embedded_receivers_tmpl },
         { (const char *)embedded_email_tmpl, sizeof embedded_email_tmpl },
+        { (const char *)embedded_actionable_email_tmpl, sizeof embedded_actionable_email_tmpl },
     };
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
     struct err err = { 0 };

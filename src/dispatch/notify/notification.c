@@ -21,6 +21,16 @@ struct str notify_reason_text(enum notify_reason r)
     return texts[r];
 }
 
+struct notification_origin notification_origin_copy(struct arena *arena,
+                                                    struct notification_origin origin)
+{
+    if (origin.escalated_from.n > 0)
+        origin.escalated_from = arena_str(arena, origin.escalated_from);
+    if (origin.failed_receiver.n > 0)
+        origin.failed_receiver = arena_str(arena, origin.failed_receiver);
+    return origin;
+}
+
 struct notification *notification_new(void)
 {
     struct notification *notification = MEM_NEW(struct notification);

@@ -36,6 +36,27 @@ struct notification_alert {
     bool resolved;             /* State at the time of the flush. */
 };
 
+/* Describes a failed attempt to the readers of a fallback. Both strings are static, or both are
+ * NULL. The error itself is left out, because it can quote a response that they should not see. */
+struct notification_failure {
+    const char *integration, *cause;
+};
+
+/* Why a receiver other than that of the route is notified. The fallback of an escalation step has
+ * both parts, and an ordinary notification has a zeroed struct. */
+struct notification_origin {
+    uint32_t step; /* The number of the escalation step from 1, or 0. */
+    int64_t step_after_ms;
+    struct str escalated_from; /* The receiver of the route. */
+
+    struct str failed_receiver;          /* Empty unless this is a fallback. */
+    struct notification_failure failure; /* The latest that this replica has seen, if any. */
+};
+
+/* Returns a copy of origin whose receiver names are allocated in the arena. */
+struct notification_origin notification_origin_copy(struct arena *arena,
+                                                    struct notification_origin origin);
+
 struct notification {
     struct refcount refs;
     struct arena arena;  /* Owns all strings and arrays below. */
@@ -46,6 +67,7 @@ struct notification {
     const struct notification_alert *alerts; /* In the order of the flush. */
     size_t alerts_count;
     enum notify_reason reason;
+    struct notification_origin origin;
     struct str external_url;
     struct wire_time now;           /* Scheduled time of the flush. */
     const struct nflog_value *data; /* Receiver data of the log entry; may be empty. */

@@ -548,6 +548,7 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
     flush->group_key = arena_str(&flush->arena, spec->group_key);
     flush->group_labels = labels_copy(&flush->arena, spec->group_labels);
     flush->route_labels = labels_copy(&flush->arena, spec->route_labels);
+    flush->origin = notification_origin_copy(&flush->arena, spec->origin);
     flush->matchers = spec->matchers;
     flush->active = spec->active;
     flush->active_count = spec->active_count;
@@ -653,6 +654,11 @@ struct notify_flush *notifier_done(struct notifier *notifier)
 void *notify_flush_owner(const struct notify_flush *flush)
 {
     return flush->owner;
+}
+
+struct notification_failure notify_flush_failure(const struct notify_flush *flush)
+{
+    return flush->failure;
 }
 
 bool notify_flush_ok(const struct notify_flush *flush)
@@ -815,6 +821,24 @@ static void fail_permanently(struct stage_call *call, struct delivery *delivery,
     delivery_finish(call, delivery, /*ok=*/false);
 }
 
+/* Returns the cause of a failed attempt for struct notification_failure. */
+static const char *failure_cause(const struct notify_result *result)
+{
+    static const char *const causes[SEND_REASONS] = {
+        [SEND_REASON_CLIENT] = "request rejected",
+        [SEND_REASON_SERVER] = "server error",
+        [SEND_REASON_DEADLINE] = "timeout",
+        [SEND_REASON_AUTH] = "access denied",
+        [SEND_REASON_RATE_LIMITED] = "rate limited",
+        [SEND_REASON_TEMPLATE] = "template error",
+        [SEND_REASON_FILE_READ] = "unreadable secret file",
+        [SEND_REASON_CONFIG] = "configuration error",
+    };
+    if (causes[result->reason])
+        return causes[result->reason];
+    return result->outcome == SEND_FAIL ? "permanent error" : "connection or protocol error";
+}
+
 /* Retries or ends a delivery whose attempt has not succeeded. */
 static void handle_failure(struct stage_call *call, struct delivery *delivery,
                            const struct notify_result *result)
@@ -823,6 +847,11 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     const bool was_withdrawn = delivery->attempt.paused && result->reason == SEND_REASON_CANCELED;
     const bool is_paused = was_withdrawn || result->reason == SEND_REASON_RATE_LIMITED;
     const bool is_permanent = result->outcome == SEND_FAIL && !is_paused;
+    if (result->reason != SEND_REASON_CANCELED) {
+        delivery->flush->failure =
+            (struct notification_failure){ delivery->integration->name, failure_cause(result) };
+        notify_report_progress(flush, NOTIFY_PROGRESS_FAILED);
+    }
     if (is_permanent)
         notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
 

@@ -192,6 +192,8 @@ struct notify_flush {
     struct arena arena;
     struct str group_key;
     struct labels group_labels, route_labels;
+    struct notification_origin origin;
+    struct notification_failure failure; /* See notify_flush_failure(). */
     const struct matchers *matchers;
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;

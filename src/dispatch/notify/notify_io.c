@@ -53,6 +53,11 @@ METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_tot
               "Number of notification attempts in which a template failed to render.",
               .vec_labels = "integration");
 
+static struct counter style_rejections;
+METRIC_GLOBAL(COUNTER, style_rejections, "tocsin_notification_style_rejections_total",
+              "Number of notifications that failed in the actionable style and were then delivered "
+              "in Alertmanager's.");
+
 /* State of an attempt that has begun, allocated in its arena. */
 struct attempt_state {
     struct send_attempt send;
@@ -64,7 +69,8 @@ struct attempt_state {
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;
     bool has_smtp_slot;
-    bool withdrawn; /* No further request may follow the one that was sent. */
+    bool withdrawn;         /* No further request may follow the one that was sent. */
+    struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
 };
 
 /* An attempt, from the time it is queued until its result is reported. */
@@ -226,6 +232,14 @@ static struct str report_template_error(struct active_attempt *attempt, struct s
 static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
+    if (outcome == SEND_DONE && attempt->state && attempt->state->style_error.n > 0) {
+        counter_add_shared(&style_rejections, 1);
+        log_warn("Sent the default message because the receiver did not accept the actionable one",
+                 LOG_STR("receiver", attempt->spec.notification->receiver),
+                 LOG_CSTR("integration", attempt->spec.integration->name),
+                 LOG_STR("err", attempt->state->style_error));
+    }
+
     struct notify_result result = {
         .attempt = attempt->spec.id,
         .outcome = outcome,
@@ -449,6 +463,39 @@ static void mask_request_secrets(struct arena *arena, const struct send_request 
     map64_deinit(&fragments);
 }
 
+/* Returns true if a failed request had an actionable message, and the default message might
+ * succeed in its place. */
+static bool may_reject_style(const struct active_attempt *attempt,
+                             const struct send_request *request,
+                             const struct send_response *response, enum send_reason reason)
+{
+    const struct attempt_state *state = attempt->state;
+    if (!state->send.message || state->withdrawn ||
+        !mono_before(clock_mono(), attempt->spec.deadline))
+        return false;
+
+    /* Some services report a client error with status 200. A firewall that inspects the content
+     * responds with 403. */
+    if (response->arrived && (reason == SEND_REASON_CLIENT || response->status == 403))
+        return response->status != 429;
+
+    /* Other errors are usually temporary, so the actionable message is retried once first. */
+    const bool is_server_error = request->smtp ? !response->arrived : response->status / 100 == 5;
+    return is_server_error && attempt->spec.number > 1;
+}
+
+/* Starts the integration again without the actionable style. err is the reason. */
+static void restart_in_default_style(struct active_attempt *attempt, const struct err *err)
+{
+    struct attempt_state *state = attempt->state;
+    state->style_error = arena_str(&attempt->arena, err_text(err));
+    state->send.is_actionable = false;
+    state->send.message = NULL;
+    state->send.state = 0;
+    state->send.memory = NULL;
+    step_attempt(attempt, /*response=*/NULL);
+}
+
 /* Calls step() with the last response, if any, then starts the next request or finishes the
  * attempt. */
 static void step_attempt(struct active_attempt *attempt, const struct send_response *response)
@@ -470,6 +517,12 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
     /* The report of a test notification redacts its error itself. */
     if (response && response->status && why.err.code != ERR_NONE && !attempt->report)
         mask_request_secrets(&attempt->arena, &answered, &why.err);
+
+    const bool has_failed = outcome == SEND_RETRY || outcome == SEND_FAIL;
+    if (has_failed && response && may_reject_style(attempt, &answered, response, why.reason)) {
+        restart_in_default_style(attempt, &why.err);
+        return;
+    }
 
     if (attempt->report && outcome == SEND_REQUEST) {
         if (!test_report_request(attempt->report, &state->request, &why.err))
@@ -577,6 +630,7 @@ static void begin_attempt(struct active_attempt *attempt)
                                          .notification = spec->notification,
                                          .cache = io->cache,
                                          .arena = &attempt->arena };
+    state->send.is_actionable = spec->receiver->is_actionable && state->send.type->styled_fields;
 
     state->send.data_count = spec->notification->data_count;
     state->send.data = arena_alloc_array(&attempt->arena, spec->notification->data_count,

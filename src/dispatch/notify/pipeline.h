@@ -54,6 +54,7 @@ struct notify_receiver {
     const struct notify_integration *v; /* Ordered by enum receiver_kind, then by idx. */
     size_t n;
     const struct delayed_receiver *fallback; /* NULL if there is none. */
+    bool is_actionable;                      /* Its message_style is actionable. */
 };
 
 /* The receivers that the routes of one configuration use. They are immutable and reference counted,
@@ -251,6 +252,7 @@ enum notify_progress {
     NOTIFY_PROGRESS_FILTERED, /* Muting has been applied, and some alerts remain. */
     NOTIFY_PROGRESS_WITHHELD, /* An uncertain alert would have been notified if it were firing. */
     NOTIFY_PROGRESS_NEEDED, /* A delivery has something to send. This may be reported repeatedly. */
+    NOTIFY_PROGRESS_FAILED, /* An attempt has failed; see notify_flush_failure(). */
     NOTIFY_PROGRESS_REJECTED,   /* An attempt has failed with a permanent error. */
     NOTIFY_PROGRESS_SENT,       /* An attempt has succeeded. */
     NOTIFY_PROGRESS_ADDITIONAL, /* notify_flush_is_additional() has become true. */
@@ -269,6 +271,7 @@ struct notify_flush_spec {
     size_t receiver;
     struct str group_key;
     struct labels group_labels, route_labels;
+    struct notification_origin origin;
     const struct matchers *matchers; /* Route matchers; must live as long as receivers. */
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;
@@ -354,6 +357,9 @@ mono_ms notifier_next_dedup_time(const struct notifier *notifier);
 struct notify_flush *notifier_done(struct notifier *notifier);
 void *notify_flush_owner(const struct notify_flush *flush);
 bool notify_flush_ok(const struct notify_flush *flush);
+
+/* Describes the latest attempt of the flush that has failed. The result is zeroed if none has. */
+struct notification_failure notify_flush_failure(const struct notify_flush *flush);
 
 /* Returns true if the flush has no firing alert to send, and resolves the group only because of
  * mute_action. Alertmanager may have deleted the group already. */

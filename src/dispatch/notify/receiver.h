@@ -80,6 +80,8 @@ struct send_error {
     int64_t retry_after_ms; /* For SEND_REASON_RATE_LIMITED, the requested pause, or 0. */
 };
 
+struct message;
+struct send_render;
 struct send_cache;
 struct template_set;
 struct template_renderer;
@@ -123,6 +125,9 @@ struct send_attempt {
     int state;                  /* For use by the integration; initially 0. */
     void *memory;               /* For use by the integration; points into the arena. */
 
+    bool is_actionable; /* message_style is actionable, and the receiver has not rejected it. */
+    const struct message *message; /* Set once the attempt has used that style. */
+
     /* The driver reads the files that send_list_files() names before the first step. */
     struct send_file files[SEND_FILES_MAX];
     size_t files_count;
@@ -137,6 +142,12 @@ struct send_attempt {
 
 struct receiver_defaults; /* Defined in receivers_config.h. */
 
+/* A default template that `message_style: actionable` replaces. */
+struct styled_field {
+    const char *default_text;
+    struct str (*render)(struct send_render *render); /* Allocates in the attempt's arena. */
+};
+
 /* Describes one kind of integration. */
 struct receiver_type {
     struct bind_type bind; /* Schema of the configuration struct. */
@@ -148,6 +159,9 @@ struct receiver_type {
     /* The integration needs the body of a 2xx response. Otherwise an incomplete body still counts
      * as success. */
     bool reads_success;
+
+    /* Ends with a zeroed entry. It is NULL if message_style has no effect on the integration. */
+    const struct styled_field *styled_fields;
 
     /* Inherits global settings and validates config, allocating in the configuration's arena. */
     bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a,

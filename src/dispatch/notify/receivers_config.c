@@ -5,6 +5,13 @@
 #include "base/url/ip.h"
 #include "base/url/url.h"
 
+const char *const receiver_message_style_names[] = {
+    [MESSAGE_STYLE_UNSET] = "",
+    [MESSAGE_STYLE_ALERTMANAGER] = "alertmanager",
+    [MESSAGE_STYLE_ACTIONABLE] = "actionable",
+    NULL,
+};
+
 const char *const receiver_mute_action_names[] = {
     [MUTE_ACTION_UNSET] = "",
     [MUTE_ACTION_IGNORE] = "ignore",
@@ -111,6 +118,8 @@ static const struct bind defaults_fields[] = {
     GLOBAL(BIND_STR, rocketchat_token_id_file, "File that contains the Rocket.Chat user ID."),
     GLOBAL(BIND_SCALAR, mattermost_webhook_url, "Mattermost webhook.", &http_secret_url_scalar),
     GLOBAL(BIND_STR, mattermost_webhook_url_file, "File that contains the Mattermost webhook URL."),
+    RECEIVER_MESSAGE_STYLE(struct receiver_defaults,
+                           "Style of the default messages; `alertmanager` if absent."),
 };
 
 const struct bind_type receiver_defaults_bind =

@@ -27,6 +27,15 @@ extern const char *const receiver_mute_action_names[];
     BIND_ENUM(struct_, field_, "mute_action", doc_, receiver_mute_action_names,                    \
               "unknown mute_action ")
 
+/* Selects the texts of the fields that have no template of the user (message.h). */
+enum message_style { MESSAGE_STYLE_UNSET, MESSAGE_STYLE_ALERTMANAGER, MESSAGE_STYLE_ACTIONABLE };
+extern const char *const receiver_message_style_names[];
+
+/* The schema entry for the field message_style. */
+#define RECEIVER_MESSAGE_STYLE(struct_, doc_)                                                      \
+    BIND_ENUM(struct_, message_style, "message_style", doc_, receiver_message_style_names,         \
+              "unknown message_style ")
+
 /* The first member of every integration's configuration struct. */
 struct receiver_common {
     bool send_resolved;
@@ -63,6 +72,7 @@ struct receiver_defaults {
     struct str rocketchat_api_url, rocketchat_token, rocketchat_token_file, rocketchat_token_id,
         rocketchat_token_id_file;
     struct str mattermost_webhook_url, mattermost_webhook_url_file;
+    enum message_style message_style;
 };
 
 /* The schema, which is inlined into `global` after resolve_timeout. */

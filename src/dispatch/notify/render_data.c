@@ -7,6 +7,7 @@
 
 #include "base/json/tree.h"
 #include "base/url/url.h"
+#include "dispatch/notify/message.h"
 #include "model/matcher.h"
 
 #define ALERTS_MAX 100000 /* Limit for JSON input. */
@@ -453,9 +454,26 @@ METHOD(data_silence_url)
     return true;
 }
 
+struct render_links render_data_links(struct arena *arena, const struct render_data *data)
+{
+    return (struct render_links){ .group = notification_link(arena, data, LINK_GROUP),
+                                  .ack = notification_link(arena, data, LINK_ACK),
+                                  .silence = notification_link(arena, data, LINK_SILENCE) };
+}
+
+METHOD(data_actionable)
+{
+    (void)args;
+    (void)args_count;
+    (void)err;
+    *out = message_template_value(c->arena, message_build(c->arena, data_of(self->v.ref.p)));
+    return true;
+}
+
 /* These are methods, so that the printed and JSON forms of the data stay Alertmanager's. */
 static const struct tval_method data_methods[] = {
     { STR_INIT("AckURL"), "", data_ack_url },
+    { STR_INIT("Actionable"), "", data_actionable },
     { STR_INIT("GroupURL"), "", data_group_url },
     { STR_INIT("SilenceURL"), "", data_silence_url },
 };
@@ -576,6 +594,7 @@ void render_data_from(struct arena *arena, const struct notification *notificati
         .common_annotations = common_labels(arena, pointers, count, /*annotations=*/true),
         .route_labels = non_nil(notification->route_labels),
         .external_url = notification->external_url,
+        .origin = notification->origin,
     };
 }
 

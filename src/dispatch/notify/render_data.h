@@ -33,7 +33,16 @@ struct render_data {
     struct str notification_reason;
     struct labels group_labels, common_labels, common_annotations, route_labels;
     struct str external_url;
+    struct notification_origin origin;
 };
+
+/* The values of .GroupURL, .AckURL and .SilenceURL. */
+struct render_links {
+    struct str group, ack, silence;
+};
+
+/* Returns the links to the web UI, allocated in the arena. */
+struct render_links render_data_links(struct arena *arena, const struct render_data *data);
 
 /* Builds the data for the first alerts_max alerts of the notification, or all if it is 0. Common
  * labels are computed over those alerts. Route labels are not rendered; see

@@ -10,6 +10,7 @@
 #include "base/utf8.h"
 #include "dispatch/notify/receivers_config.h"
 #include "model/duration.h"
+#include "model/template/references.h"
 
 /* ---- rendering ---- */
 
@@ -79,6 +80,10 @@ static struct str render_template(struct send_render *render, struct str text, b
     if (render->failed || text.n == 0)
         return STR_EMPTY;
 
+    const struct styled_field *styled = send_styled_field(render->attempt, text);
+    if (styled)
+        return styled->render(render);
+
     struct buf b = { 0 };
     struct render_data data = render->data;
     struct template_run run = { .data = render_data_value(&data),
@@ -129,6 +134,51 @@ struct str send_field(struct send_render *render, struct str text, const char *n
         va_end(ap);
     }
     return s;
+}
+
+/* ---- the actionable message style ---- */
+
+const struct styled_field *send_styled_field(const struct send_attempt *attempt, struct str text)
+{
+    if (!attempt->is_actionable)
+        return NULL;
+    for (const struct styled_field *field = attempt->type->styled_fields; field->render; field++)
+        if (str_eq(text, str_c(field->default_text)))
+            return template_uses_file(attempt->env->templates, text) ? NULL : field;
+    return NULL;
+}
+
+const struct message *send_styled_message(struct send_render *render)
+{
+    struct send_attempt *attempt = render->attempt;
+    if (attempt->message)
+        return attempt->message;
+
+    /* An acknowledgement must also cover the alerts that max_alerts leaves out. */
+    struct render_data data = render->data;
+    if (data.alerts_count < attempt->notification->alerts_count)
+        render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0, &data);
+    attempt->message = message_build(attempt->arena, &data);
+    return attempt->message;
+}
+
+struct str send_styled_title(struct send_render *render)
+{
+    return send_styled_message(render)->title;
+}
+
+struct str send_styled_link(struct send_render *render)
+{
+    return send_styled_message(render)->group_url;
+}
+
+struct str send_styled_text(struct send_render *render, enum message_markup markup,
+                            struct str title)
+{
+    unsigned parts = MESSAGE_WITH_LINKS;
+    if (!send_styled_field(render->attempt, title))
+        parts |= MESSAGE_WITH_TITLE;
+    return message_text(render->attempt->arena, send_styled_message(render), markup, parts);
 }
 
 /* ---- texts ---- */
@@ -374,6 +424,10 @@ struct str send_data_body(struct send_render *render, const char *version, size_
     jw_kv_u64(writer, STR("truncatedAlerts"), truncated);
     if (metadata.n > 0)
         labels_member(writer, STR("metadata"), metadata);
+    if (render->attempt->is_actionable) {
+        jw_key(writer, STR("tocsin"));
+        message_write_json(writer, send_styled_message(render));
+    }
     return send_object_end(render->attempt, writer);
 }
 

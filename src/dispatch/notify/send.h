@@ -9,6 +9,7 @@
 #include "base/json/tree.h"
 #include "base/json/writer.h"
 #include "base/yaml/doc.h"
+#include "dispatch/notify/message.h"
 #include "dispatch/notify/receiver.h"
 #include "dispatch/notify/render_data.h"
 
@@ -56,6 +57,25 @@ struct str send_field(struct send_render *render, struct str text, const char *n
  * cannot represent. */
 MUST_CHECK bool send_tree_json(struct send_render *render, const struct yaml_node *tree,
                                struct json_writer *writer, struct err *err);
+
+/* ---- The actionable message style ---- */
+
+/* Returns the entry by which send_text() and send_html() replace a template. Returns NULL if the
+ * attempt has another style, if the text is not a default, or if a template file redefines a part
+ * of it. */
+const struct styled_field *send_styled_field(const struct send_attempt *attempt, struct str text);
+
+/* Returns the message for all alerts of the notification. It is built once per attempt. */
+const struct message *send_styled_message(struct send_render *render);
+
+/* These two functions implement styled_field.render for a plain title and for .GroupURL. */
+struct str send_styled_title(struct send_render *render);
+struct str send_styled_link(struct send_render *render);
+
+/* Returns the text of the message. `title` is the template of the integration's title, and may be
+ * empty. Unless the style replaces that too, the text starts with the title of the message. */
+struct str send_styled_text(struct send_render *render, enum message_markup markup,
+                            struct str title);
 
 /* ---- Texts ---- */
 
@@ -122,7 +142,7 @@ void send_json_optional(struct json_writer *writer, struct str key, struct str v
 void send_json_flag(struct json_writer *writer, struct str key, bool value);
 
 /* Returns the webhook payload for the alerts in render. The incident.io integration also uses
- * it, and adds `metadata`, which is omitted if it is empty. */
+ * it, and adds `metadata`, which is omitted if it is empty. The actionable style adds `tocsin`. */
 struct str send_data_body(struct send_render *render, const char *version, size_t truncated,
                           struct labels metadata);
 

@@ -853,6 +853,7 @@ static void begin_build(struct delivery *delivery, const struct nflog_entry *ent
     notification->route_labels = labels_copy(&notification->arena, flush->route_labels);
     notification->external_url = arena_str(&notification->arena, flush->receivers->external_url);
     notification->reason = delivery->notify_reason;
+    notification->origin = notification_origin_copy(&notification->arena, flush->origin);
     notification->now = flush->tick;
 
     if (entry) {

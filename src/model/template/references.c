@@ -78,12 +78,13 @@ static bool describe(const struct linked_text *text, const struct instruction *i
     return !callee || is_built_in(text, callee->program);
 }
 
-void template_visit_references(const struct linked_text *text, template_reference_fn *visit,
+bool template_visit_references(const struct linked_text *text, template_reference_fn *visit,
                                void *arg)
 {
     struct search search = { .text = text };
     add_template(&search, text->main);
 
+    bool uses_file = false;
     while (search.pending_count > 0) {
         const struct position at = search.pending[--search.pending_count];
         struct template_reference reference = {
@@ -91,11 +92,13 @@ void template_visit_references(const struct linked_text *text, template_referenc
             .file = at.program->file,
             .before = str_sub(at.program->text, 0, at.instruction->span.anchor),
         };
-        if (!is_built_in(text, at.program) && describe(text, at.instruction, &reference))
+        uses_file |= at.program->file.n > 0;
+        if (visit && !is_built_in(text, at.program) && describe(text, at.instruction, &reference))
             visit(arg, &reference);
         add_successors(&search, at);
     }
 
     map64_deinit(&search.seen);
     mem_free(search.pending);
+    return uses_file;
 }

@@ -29,4 +29,8 @@ typedef void template_reference_fn(void *arg, const struct template_reference *r
 MUST_CHECK bool template_list_references(struct template_set *set, struct str text,
                                          template_reference_fn *visit, void *arg, struct err *err);
 
+/* Returns true if the text can reach a template that a file defines, or if it cannot be parsed. May
+ * be called on any thread. */
+bool template_uses_file(struct template_set *set, struct str text);
+
 #endif

@@ -169,6 +169,16 @@ bool template_list_references(struct template_set *set, struct str text,
     return true;
 }
 
+bool template_uses_file(struct template_set *set, struct str text)
+{
+    struct compiled *compiled = compile(set, STR_EMPTY, text, &(struct err){ 0 });
+    if (!compiled)
+        return true;
+    const bool uses_file = template_visit_references(&compiled->text, /*visit=*/NULL, /*arg=*/NULL);
+    compiled_free(compiled);
+    return uses_file;
+}
+
 static void drop_regexes(struct template_renderer *renderer)
 {
     struct regex *re;

@@ -50,8 +50,9 @@ struct linked_text {
 /* Returns the template that a call of `name` runs, or NULL if it is not defined. */
 const struct definition *vm_find_template(const struct linked_text *text, struct str name);
 
-/* Implements template_list_references() for a compiled text. */
-void template_visit_references(const struct linked_text *text, template_reference_fn *visit,
+/* Implements template_list_references() for a compiled text. `visit` may be NULL. Returns the
+ * result of template_uses_file(). */
+bool template_visit_references(const struct linked_text *text, template_reference_fn *visit,
                                void *arg);
 
 /* Runs text->main with state->run->data as the dot and appends the output to out, whose limit

@@ -76,7 +76,11 @@ static void build_receiver(struct compiled_config *compiled, const struct config
             };
         }
     *to = (struct notify_receiver){
-        .name = from->name, .v = integrations, .n = n, .fallback = from->fallback
+        .name = from->name,
+        .v = integrations,
+        .n = n,
+        .fallback = from->fallback,
+        .is_actionable = config_receiver_is_actionable(compiled->config, from),
     };
 }
 
@@ -265,8 +269,23 @@ static bool has_unused_mute_action(const struct config_receiver *receiver)
     return receiver->mute_action == MUTE_ACTION_SEND_RESOLVED && !sends_resolved;
 }
 
+/* Returns true if the receiver itself selects the actionable style, and no integration has it. */
+static bool has_unused_message_style(const struct config_receiver *receiver)
+{
+    for (enum receiver_kind kind = 0; kind < RECEIVER_KINDS; kind++)
+        if (receiver->kinds[kind].n > 0 && receiver_types[kind]->styled_fields)
+            return false;
+    return receiver->message_style == MESSAGE_STYLE_ACTIONABLE;
+}
+
 void compiled_config_log_warnings(const struct compiled_config *compiled)
 {
+    for (size_t i = 0; i < compiled->config->receivers_count; i++)
+        if (has_unused_message_style(&compiled->config->receivers[i]))
+            log_warn("message_style has no effect on the integrations of this receiver",
+                     LOG_STR("component", STR("configuration")),
+                     LOG_STR("receiver", compiled->config->receivers[i].name));
+
     for (size_t i = 0; i < compiled->config->receivers_count; i++)
         if (has_unused_mute_action(&compiled->config->receivers[i]))
             log_warn("mute_action has no effect without send_resolved",

@@ -334,7 +334,7 @@ static inline void configure(struct fixture *w, size_t members)
     static const struct sender_member pair[] = { { STR_INIT("a"), true, false },
                                                  { STR_INIT("b"), true, false } };
     static const struct notify_integration webhook = { .name = "webhook", .send_resolved = true };
-    static const struct notify_receiver receiver = { STR_INIT("r"), &webhook, 1, NULL };
+    static const struct notify_receiver receiver = { .name = STR_INIT("r"), .v = &webhook, .n = 1 };
     static const struct str by = STR_INIT("instance");
     static struct notify_receivers receivers = { .refs = { 1 }, .v = &receiver, .n = 1 };
     const struct route_config root = { .receiver = STR("r"),

@@ -13,6 +13,8 @@ struct discord_config {
     struct str username, avatar_url;          /* Not templates. */
 };
 
+#define TEMPLATE(name) "{{ template \"discord.default." name "\" . }}"
+
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct discord_config, "true"),
     RECEIVER_HTTP_CONFIG(struct discord_config),
@@ -22,9 +24,9 @@ static const struct bind fields[] = {
              "File that contains the webhook URL."),
     BIND_STR(struct discord_config, content, "content", "Text above the embed.", .templated = true),
     BIND_STR(struct discord_config, title, "title", "Title.", .templated = true,
-             .fallback = "{{ template \"discord.default.title\" . }}"),
+             .fallback = TEMPLATE("title")),
     BIND_STR(struct discord_config, message, "message", "Text.", .templated = true,
-             .fallback = "{{ template \"discord.default.message\" . }}"),
+             .fallback = TEMPLATE("message")),
     BIND_STR(struct discord_config, username, "username", "Name of the sender."),
     BIND_STR(struct discord_config, avatar_url, "avatar_url", "URL of the sender's picture."),
 };
@@ -93,10 +95,25 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_text(struct send_render *render)
+{
+    const struct discord_config *config = render->attempt->config;
+    return send_styled_text(render, MESSAGE_DISCORD, config->title);
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("title"), send_styled_title },
+    { TEMPLATE("message"), styled_text },
+    { 0 },
+};
+
 const struct receiver_type discord_type = {
     .bind =
         RECEIVER_TYPE(struct discord_config, fields, .title = "discord_configs", .check = check),
     .name = "discord",
+    .styled_fields = styled_fields,
     .finish = receiver_finish_http,
     .step = step,
 };

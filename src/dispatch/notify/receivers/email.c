@@ -292,6 +292,9 @@ static size_t render_parts(struct send_attempt *attempt, const struct email_conf
     const bool text_failed = report_render_error(render, err, "text template");
     if (config->text.n > 0 && !text_failed)
         parts[count++] = (struct email_part){ plain, text };
+    else if (config->text.n == 0 && send_styled_field(attempt, config->html))
+        parts[count++] = (struct email_part){ plain, send_styled_text(render, MESSAGE_PLAIN,
+                                                                      /*title=*/STR_EMPTY) };
 
     /* Rendering stops after the first error, so clear it for the second part. */
     render->failed = false;
@@ -418,9 +421,24 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return !res->arrived && res->smtp_retry ? SEND_RETRY : SEND_FAIL;
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_html(struct send_render *render)
+{
+    (void)send_styled_message(render); /* Records that the attempt uses the style. */
+    return send_html(render, STR("{{ template \"__tocsin_actionable_email\" . }}"));
+}
+
+static const struct styled_field styled_fields[] = {
+    { SUBJECT_DEFAULT, send_styled_title },
+    { HTML_DEFAULT, styled_html },
+    { 0 },
+};
+
 const struct receiver_type email_type = {
     .bind = RECEIVER_TYPE(struct email_config, fields, .title = "email_configs", .check = check),
     .name = "email",
+    .styled_fields = styled_fields,
     .finish = finish,
     .step = step,
     .use = fill_headers,

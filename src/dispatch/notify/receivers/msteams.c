@@ -61,10 +61,26 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_text(struct send_render *render)
+{
+    const struct msteams_config *config = render->attempt->config;
+    return send_styled_text(render, MESSAGE_TEAMS, config->title);
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("title"), send_styled_title },
+    { TEMPLATE("summary"), send_styled_title },
+    { TEMPLATE("text"), styled_text },
+    { 0 },
+};
+
 const struct receiver_type msteams_type = {
     .bind =
         RECEIVER_TYPE(struct msteams_config, fields, .title = "msteams_configs", .check = check),
     .name = "msteams",
+    .styled_fields = styled_fields,
     .finish = receiver_finish_http,
     .step = step,
 };

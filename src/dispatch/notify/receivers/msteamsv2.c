@@ -78,10 +78,31 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return send_hook_step(attempt, res, next, why, &hook);
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_title(struct send_render *render)
+{
+    return message_title(render->attempt->arena, send_styled_message(render), MESSAGE_TEAMS,
+                         SIZE_MAX);
+}
+
+static struct str styled_text(struct send_render *render)
+{
+    const struct msteamsv2_config *config = render->attempt->config;
+    return send_styled_text(render, MESSAGE_TEAMS, config->title);
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("title"), styled_title },
+    { TEMPLATE("text"), styled_text },
+    { 0 },
+};
+
 const struct receiver_type msteamsv2_type = {
     .bind = RECEIVER_TYPE(struct msteamsv2_config, fields, .title = "msteamsv2_configs",
                           .check = check),
     .name = "msteamsv2",
+    .styled_fields = styled_fields,
     .finish = finish,
     .step = step,
 };

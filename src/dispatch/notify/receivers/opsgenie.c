@@ -349,10 +349,31 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return SEND_REQUEST;
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_title(struct send_render *render)
+{
+    return message_title(render->attempt->arena, send_styled_message(render), MESSAGE_PLAIN,
+                         MESSAGE_RUNES_MAX);
+}
+
+/* The description repeats the title, which may have been shortened. */
+static struct str styled_text(struct send_render *render)
+{
+    return send_styled_text(render, MESSAGE_HTML, /*title=*/STR_EMPTY);
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("message"), styled_title },
+    { TEMPLATE("description"), styled_text },
+    { 0 },
+};
+
 const struct receiver_type opsgenie_type = {
     .bind =
         RECEIVER_TYPE(struct opsgenie_config, fields, .title = "opsgenie_configs", .check = check),
     .name = "opsgenie",
+    .styled_fields = styled_fields,
     .finish = finish,
     .step = step,
 };

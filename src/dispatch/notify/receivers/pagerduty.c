@@ -30,7 +30,8 @@ struct pagerduty_config {
     int64_t timeout_ns;
 };
 
-#define TEMPLATE(name) "{{ template \"pagerduty.default." name "\" . }}"
+#define DESCRIPTION_DEFAULT "{{ template \"pagerduty.default.description\" .}}"
+#define TEMPLATE(name)      "{{ template \"pagerduty.default." name "\" . }}"
 
 /* ---- Details ---- */
 
@@ -108,7 +109,7 @@ static const struct bind fields[] = {
     BIND_STR(struct pagerduty_config, client_url, "client_url", "Backlink to the sender.",
              .templated = true, .fallback = TEMPLATE("clientURL")),
     BIND_STR(struct pagerduty_config, description, "description", "What the incident is about.",
-             .templated = true, .fallback = "{{ template \"pagerduty.default.description\" .}}"),
+             .templated = true, .fallback = DESCRIPTION_DEFAULT),
     BIND_TREE(struct pagerduty_config, details, "details",
               "Key and value pairs with further detail.", .templated = true, .is_mapping = true),
     BIND_LIST(struct pagerduty_config, images, "images", "Images to attach.", &image_bind),
@@ -183,6 +184,9 @@ static bool render_details(struct send_attempt *attempt, const struct pagerduty_
         jw_key(w, config->details->pairs[i].key->text);
         ok = send_tree_json(&event->render, config->details->pairs[i].value, w, err);
     }
+    if (ok && attempt->is_actionable && !yaml_get(config->details, STR("message")))
+        jw_kv(w, STR("message"),
+              send_styled_text(&event->render, MESSAGE_PLAIN, config->description));
     jw_object_end(w);
     event->details = send_json_take(attempt, w);
     return ok;
@@ -232,6 +236,14 @@ static void write_v1(struct send_attempt *attempt, const struct pagerduty_config
     write_details(event, STR("details"));
 }
 
+static void write_link(struct json_writer *w, struct str href, struct str text)
+{
+    jw_object(w);
+    jw_kv(w, STR("href"), href);
+    jw_kv(w, STR("text"), text);
+    jw_object_end(w);
+}
+
 /* Writes the images and links, omitting those whose URL is empty. */
 static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *config,
                                    struct send_render *render)
@@ -253,12 +265,13 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
     for (size_t i = 0; i < config->links_count; i++) {
         struct str href = send_text(render, config->links[i].href),
                    text = send_text(render, config->links[i].text);
-        if (href.n == 0)
-            continue;
-        jw_object(links);
-        jw_kv(links, STR("href"), href);
-        jw_kv(links, STR("text"), text);
-        jw_object_end(links);
+        if (href.n > 0)
+            write_link(links, href, text);
+    }
+    if (render->attempt->is_actionable && config->links_count == 0) {
+        const struct message *message = send_styled_message(render);
+        for (size_t i = 0; i < message->links_count; i++)
+            write_link(links, message->links[i].url, message->links[i].label);
     }
 
     send_json_items(w, STR("images"), images);
@@ -377,10 +390,19 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return SEND_REQUEST;
 }
 
+/* ---- The actionable message style ---- */
+
+static const struct styled_field styled_fields[] = {
+    { DESCRIPTION_DEFAULT, send_styled_title },
+    { TEMPLATE("clientURL"), send_styled_link },
+    { 0 },
+};
+
 const struct receiver_type pagerduty_type = {
     .bind = RECEIVER_TYPE(struct pagerduty_config, fields, .title = "pagerduty_configs",
                           .check = check),
     .name = "pagerduty",
+    .styled_fields = styled_fields,
     .finish = finish,
     .step = step,
 };

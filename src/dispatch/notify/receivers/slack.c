@@ -480,9 +480,32 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return send_name_channel(attempt, why, outcome);
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_title(struct send_render *render)
+{
+    return message_title(render->attempt->arena, send_styled_message(render), MESSAGE_SLACK,
+                         TITLE_RUNES_MAX);
+}
+
+static struct str styled_text(struct send_render *render)
+{
+    const struct slack_config *config = render->attempt->config;
+    return send_styled_text(render, MESSAGE_SLACK, config->title);
+}
+
+static const struct styled_field styled_fields[] = {
+    { TEMPLATE("title"), styled_title },
+    { TEMPLATE("fallback"), styled_title },
+    { TEMPLATE("titlelink"), send_styled_link },
+    { TEMPLATE("text"), styled_text },
+    { 0 },
+};
+
 const struct receiver_type slack_type = {
     .bind = RECEIVER_TYPE(struct slack_config, fields, .title = "slack_configs", .check = check),
     .name = "slack",
+    .styled_fields = styled_fields,
     .reads_success = true,
     .finish = finish,
     .step = step,

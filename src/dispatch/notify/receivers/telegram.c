@@ -19,6 +19,8 @@ struct telegram_config {
     int64_t timeout_ns;    /* 0 means no timeout. */
 };
 
+#define MESSAGE_DEFAULT "{{ template \"telegram.default.message\" . }}"
+
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct telegram_config, "true"),
     RECEIVER_HTTP_CONFIG(struct telegram_config),
@@ -32,7 +34,7 @@ static const struct bind fields[] = {
     BIND_STR(struct telegram_config, chat_id_file, "chat_id_file", "File of the chat's number."),
     BIND_I64(struct telegram_config, message_thread_id, "message_thread_id", "Topic of the chat."),
     BIND_STR(struct telegram_config, message, "message", "Text.", .templated = true,
-             .fallback = "{{ template \"telegram.default.message\" . }}"),
+             .fallback = MESSAGE_DEFAULT),
     BIND_BOOL(struct telegram_config, disable_notifications, "disable_notifications",
               "Deliver without a sound."),
     BIND_STR(struct telegram_config, parse_mode, "parse_mode",
@@ -246,10 +248,31 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     return SEND_REQUEST;
 }
 
+/* ---- The actionable message style ---- */
+
+static struct str styled_text(struct send_render *render)
+{
+    const struct telegram_config *config = render->attempt->config;
+    enum message_markup markup = MESSAGE_PLAIN;
+    if (str_eq(config->parse_mode, STR("HTML")))
+        markup = MESSAGE_HTML;
+    else if (str_eq(config->parse_mode, STR("Markdown")))
+        markup = MESSAGE_TELEGRAM_MARKDOWN;
+    else if (str_eq(config->parse_mode, STR("MarkdownV2")))
+        markup = MESSAGE_TELEGRAM_MARKDOWN_V2;
+    return send_styled_text(render, markup, /*title=*/STR_EMPTY);
+}
+
+static const struct styled_field styled_fields[] = {
+    { MESSAGE_DEFAULT, styled_text },
+    { 0 },
+};
+
 const struct receiver_type telegram_type = {
     .bind =
         RECEIVER_TYPE(struct telegram_config, fields, .title = "telegram_configs", .check = check),
     .name = "telegram",
+    .styled_fields = styled_fields,
     .reads_success = true,
     .finish = finish,
     .step = step,

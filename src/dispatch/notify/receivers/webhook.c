@@ -112,10 +112,14 @@ static uint64_t alerts_max(const void *config)
     return ((const struct webhook_config *)config)->max_alerts;
 }
 
+/* The actionable style replaces no template. send_data_body() adds its fields. */
+static const struct styled_field styled_fields[] = { { 0 } };
+
 const struct receiver_type webhook_type = {
     .bind =
         RECEIVER_TYPE(struct webhook_config, fields, .title = "webhook_configs", .check = check),
     .name = "webhook",
+    .styled_fields = styled_fields,
     .finish = receiver_finish_http,
     .step = step,
     .alerts_max = alerts_max,

@@ -90,10 +90,12 @@ static void end(struct fixture *w)
 
 static void attempt(struct fixture *w, uint64_t id, mono_ms deadline)
 {
+    static const struct notify_receiver receiver = { .name = STR_INIT("team") };
     notify_io_attempt(w->io,
                       &(struct notify_attempt){ .id = id,
                                                 .notification = notification_retain(w->d.n),
                                                 .receivers = notify_receivers_retain(&w->receivers),
+                                                .receiver = &receiver,
                                                 .integration = &w->integration,
                                                 .deadline = deadline });
 }

@@ -93,7 +93,8 @@ static inline void begin_retaining(struct fixture *w, size_t integrations, struc
         (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
     w->integrations[2] =
         (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
-    w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations, NULL };
+    w->receiver =
+        (struct notify_receiver){ .name = STR("r"), .v = w->integrations, .n = integrations };
     w->receivers =
         (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     refcount_init(&w->receivers.refs);

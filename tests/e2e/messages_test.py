@@ -1,0 +1,282 @@
+"""Tests `message_style: actionable`. The size limits and the rules for markup are from the API
+documentation of each service. The last test publishes to the real ntfy.
+"""
+
+import email
+import email.policy
+from xml.etree import ElementTree
+
+from email_test import SmtpServer
+from harness import *
+from shadow_test import report, start_member, start_shadow
+
+STYLE = "global: {message_style: actionable}\n"
+ROUTE = "route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 1s}\n"
+EXTERNAL = "https://alerts.example.com"
+RUNBOOK = "https://wiki.example.com/disk"
+ANNOTATIONS = {"summary": "Disk is full", "description": "Nothing is free", "runbook_url": RUNBOOK}
+MARKUP = "<!channel> </b> &amp; *_`[x](y) \\ ~#+-=|{}.! \x00\r\nBcc: é🔥 "
+RECEIVERS = """
+receivers:
+- name: all
+  slack_configs: [{api_url: URL/slack}]
+  msteams_configs: [{webhook_url: URL/msteams}]
+  msteamsv2_configs: [{webhook_url: URL/msteamsv2}]
+  discord_configs: [{webhook_url: URL/discord}]
+  pagerduty_configs: [{url: URL/pagerduty, routing_key: secret}]
+  opsgenie_configs: [{api_url: URL/opsgenie/, api_key: secret}]
+  webhook_configs: [{url: URL/webhook, max_alerts: 1}]
+  email_configs: [{to: a@example.org, from: b@example.org, smarthost: "SMTP", require_tls: false}]
+  telegram_configs:
+  - {api_url: URL/html, bot_token: secret, chat_id: 1}
+  - {api_url: URL/plain, bot_token: secret, chat_id: 1, parse_mode: ""}
+  - {api_url: URL/markdown, bot_token: secret, chat_id: 1, parse_mode: Markdown}
+  - {api_url: URL/markdownv2, bot_token: secret, chat_id: 1, parse_mode: MarkdownV2}
+"""
+
+
+class Services:
+    """Stands in for the services of RECEIVERS. status(name, body) decides the response, and
+    `latest` has the last accepted body by the first segment of its path.
+    """
+
+    def __init__(self, status=lambda name, body: 200):
+        self.latest = latest = {}
+
+        class Handler(HttpHandler):
+            def do_POST(self):
+                name, body = self.path.split("/")[1], self.read_body().decode()
+                code = status(name, body)
+                if code == 200:
+                    latest[name] = body
+                reply = json.dumps({"ok": code == 200, "error_code": code})
+                self.respond(code, b"ok" if name == "slack" else reply.encode())
+
+        self.url, self.smtp = HttpServer(Handler).url, SmtpServer()
+
+    def fill(self, config):
+        return config.replace("URL", self.url).replace("SMTP", f"127.0.0.1:{self.smtp.port}")
+
+    def wait(self, text):
+        """Returns the decoded message of each service, once all of them contain the text."""
+
+        def arrived():
+            if len(self.latest) < RECEIVERS.count("URL") or not self.smtp.mails:
+                return None
+            bodies = dict(self.latest)
+            raw = self.smtp.mails[-1]["message"]
+            mail = email.message_from_bytes(raw, policy=email.policy.default)
+            parts = {part.get_content_subtype(): part.get_content() for part in mail.iter_parts()}
+            bodies["email"] = json.dumps({**parts, **dict(mail.items())})
+            return all(text in body for body in bodies.values()) and bodies
+
+        return {name: json.loads(body) for name, body in wait_for(text, arrived, 60, 0.1).items()}
+
+
+def start(config, *flags):
+    return Server(config, extra=[f"--web.external-url={EXTERNAL}", *flags])
+
+
+def preview(server, receiver, **members):
+    request = {"receiver": receiver, "annotations": ANNOTATIONS, **members}
+    body = call(server.port, "POST", "/api/v2/tocsin/receivers/test", request)[2]
+    return {i["name"]: i["requests"][0]["body"] for i in json.loads(body)["integrations"]}
+
+
+def check_acceptable(messages):
+    [attachment], [embed] = messages["slack"]["attachments"], messages["discord"]["embeds"]
+    for field in ("title", "text", "fallback"):
+        assert not re.search("[<>]", re.sub(r"<http[^\s<>|]+\|\w+>", "", attachment[field]))
+    assert len(embed["title"]) <= 256 and len(embed["description"]) <= 4096
+    assert all(len(json.dumps(messages[name])) < 28000 for name in ("msteams", "msteamsv2"))
+    assert len(messages["opsgenie"]["message"]) <= 130
+    assert len(messages["opsgenie"]["description"]) <= 15000
+    assert 0 < len(messages["pagerduty"]["payload"]["summary"]) <= 1024
+    assert "Bcc" not in messages["email"] and "<!channel>" not in messages["email"]["html"]
+
+    for mode in ("html", "plain", "markdown", "markdownv2"):
+        assert len(messages[mode]["text"].encode("utf-16-le")) <= 2 * 4096
+    tree = ElementTree.fromstring(f"<b>{messages['html']['text']}</b>")
+    assert {element.tag for element in tree.iter()} == {"a", "b"}
+    link = r"\[\w+\]\(http[^\s()\\]+\)"
+    assert not re.search(r"[_*`\[]", re.sub(rf"\\[_*`\[]|{link}", "", messages["markdown"]["text"]))
+    unescaped = re.sub(rf"\\[ -~]|{link}", "", messages["markdownv2"]["text"])
+    assert not re.search(r"[\\_\[\]()~`>#+=|{}.!-]", unescaped) and unescaped.count("*") % 2 == 0
+
+
+def hostile_alerts(count, text):
+    annotations = {"summary": text, "description": text, "runbook_url": RUNBOOK + '/a (b)|"<c>'}
+    first = alert("Disk", {"severity": "critical", "note": text}, annotations)
+    return [first] + [alert("Disk", {"host": f"{i} {text[:30]}"}) for i in range(1, count)]
+
+
+@pytest.mark.quick
+def test_every_service_gets_the_summary_and_the_links():
+    services = Services()
+    server = start(STYLE + ROUTE + services.fill(RECEIVERS))
+    post_alerts(server.port, alert("Disk", {"host": "db1"}, ANNOTATIONS))
+    messages = services.wait("Disk is full")
+    check_acceptable(messages)
+    for name, message in messages.items():
+        offers = ("ackURL", "silenceURL") if name == "webhook" else ("Acknowledge", "Silence")
+        for text in ("Nothing is free", "db1", RUNBOOK, EXTERNAL + "/notification?", *offers):
+            assert text in str(message), (name, text)
+    assert messages["email"]["Subject"] == "[FIRING:1] Disk is full"
+    assert RUNBOOK in messages["email"]["plain"]
+
+    resolved = preview(server, "all", resolved=True)
+    assert "[RESOLVED] Disk is full" in resolved["slack[0]"] and "Acknowledge" not in str(resolved)
+
+    invalid = ["see wiki", "/a", "javascript:a", "http://", "http://a b/", "http://u:p@a/"]
+    for url in [*invalid, RUNBOOK + "a" * 3000]:
+        bodies = str(preview(server, "all", annotations={"runbook_url": url}))
+        assert "Acknowledge" in bodies and not re.search("Runbook|runbookURL", bodies), url
+    assert server.stop() == 0
+
+
+@pytest.mark.parametrize("count, text", [(1, MARKUP), (1, "<"), (50, MARKUP), (5000, "🔥.")], ids=["markup", "entities", "longest_links", "storm"])
+def test_hostile_alerts_give_acceptable_messages(count, text):
+    services = Services()
+    server = Server(STYLE + ROUTE + services.fill(RECEIVERS))  # It has no external URL.
+    post_alerts(server.port, *hostile_alerts(count, text * 3000))
+    messages = services.wait(f"FIRING:{count}")
+    check_acceptable(messages)
+    for name, message in messages.items():
+        assert RUNBOOK + "/a%20%28b%29%7C%22%3Cc%3E" in str(message), name
+        assert re.search("Acknowledge.*Silence|ackURL", str(message)), name
+
+    lines = messages["plain"]["text"].splitlines()
+    listed = sum(line.startswith("•") for line in lines)
+    assert count == 1 or lines[-1] == f"and {count - listed} more"
+
+
+@pytest.mark.parametrize("status", [400, 500])
+def test_rejected_message_is_replaced_by_the_default(status):
+    services = Services(lambda name, body: status if "/notification?" in body else 200)
+    server = start(STYLE + ROUTE + services.fill(RECEIVERS))
+    post_alerts(server.port, alert("Disk"))
+    assert "tocsin" not in services.wait("Disk")["webhook"]
+    metric = "tocsin_notification_style_rejections_total"
+    wait_for(metric, lambda: samples(server.port)[metric] >= RECEIVERS.count("URL"))
+    assert server.stop() == 0
+
+
+def test_email_that_is_rejected_twice_is_replaced_by_the_default():
+    replies = ["550 content rejected"] * 2
+
+    class Rejections:
+        def __contains__(self, command):
+            return command == "DATA" and bool(replies)
+
+        def __getitem__(self, command):
+            return replies.pop()
+
+    services = Services()
+    services.smtp.reject = Rejections()
+    server = start(STYLE + ROUTE.replace("1s", "1m") + services.fill(RECEIVERS))
+    post_alerts(server.port, alert("Disk"))
+    assert "View in Alertmanager" in services.wait("Disk")["email"]["html"]
+
+
+def test_escalation_and_fallback_state_their_reason():
+    # A single server error must not cost the manager the actionable message.
+    errors = {"manager": [503]}
+
+    def status(name, body):
+        return errors[name].pop() if errors.get(name) else {"pager": 401}.get(name, 200)
+
+    services = Services(status)
+    config = """
+route: {receiver: pager, group_wait: 0s, escalation: [{after: 1s, receiver: manager}]}
+receivers:
+- {name: pager, webhook_configs: [{url: URL/pager}], fallback: {receiver: chat, after: 1h}}
+- {name: chat, slack_configs: [{api_url: URL/slack}], webhook_configs: [{url: URL/chat}]}
+- {name: manager, webhook_configs: [{url: URL/manager}]}
+"""
+    server = start(STYLE + services.fill(config))
+    post_alerts(server.port, alert("Disk", annotations=ANNOTATIONS))
+    wait_for("three messages", lambda: len(services.latest) == 3, 30)
+
+    chat, manager = (json.loads(services.latest[name])["tocsin"] for name in ("chat", "manager"))
+    assert chat["fallback"] == {"from": "pager", "integration": "webhook", "cause": "access denied"}
+    assert "delivery to pager failed (webhook: access denied)" in services.latest["slack"]
+    assert manager["escalation"] == {"from": "pager", "step": 1, "afterSeconds": 1}
+    assert manager["title"] == "[FIRING:1, ESCALATED] Disk is full"
+    assert "fallback" not in manager and "escalation" not in chat
+    assert "not acknowledged after 1s" in preview(server, "manager")["webhook[0]"]
+
+
+def test_own_templates_win(tmp_path):
+    (tmp_path / "own.tmpl").write_text('{{ define "__subject" }}own subject{{ end }}')
+    receivers = """
+receivers:
+- name: all
+  slack_configs: [{api_url: "http://host/secret"}, {api_url: "http://host/secret", text: own text}]
+  webhook_configs: [{url: "http://host/secret", payload: {own: 1}}]
+"""
+    server = start(f"{STYLE}{ROUTE}{receivers}templates: [{tmp_path}/own.tmpl]")
+    bodies = {name: json.loads(body) for name, body in preview(server, "all").items()}
+    [first], [second] = bodies["slack[0]"]["attachments"], bodies["slack[1]"]["attachments"]
+    assert first["title"] == "own subject" and "Disk is full" in first["text"]
+    assert second["text"] == "own text" and bodies["webhook[0]"] == {"own": 1}
+
+
+def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
+    config = ROUTE + Services().fill(RECEIVERS)
+    extensions, proposed = tmp_path / "extensions.yml", tmp_path / "proposed.yml"
+    extensions.write_text(STYLE)
+    server = start(config, f"--config.extensions-file={extensions}")
+    assert "Acknowledge" in preview(server, "all")["slack[0]"]
+    assert "message_style" not in get_json(server.port, "/api/v2/status")["config"]["original"]
+
+    diff = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "config", "diff", server.config_path]
+    assert run(diff)[0] == 0
+    proposed.write_text(STYLE + "receivers: [{name: all, message_style: alertmanager}]")
+    code, out, _ = run([*diff, f"--config.extensions-file={proposed}"])
+    assert code == 1 and "slack[0]: message_style removed (was actionable)" in out
+
+    proposed.replace(extensions)
+    wait_for("the default style", lambda: "/notification?" not in str(preview(server, "all")), 30, 0.2)
+
+    proposed.write_text(STYLE + config)
+    code, out, err = run([TOCSINCTL, "check-config", "--rollback", proposed])
+    assert code == 1 and "global.message_style: Alertmanager rejects" in out + err
+
+
+def test_style_of_a_shadow_is_no_difference():
+    services, address = Services(), f"127.0.0.1:{free_port()}"
+    config = ROUTE.replace("1s", "1m") + services.fill(RECEIVERS)
+    production = start_member(config, address, binary=TOCSIN)
+    shadow = start_shadow(STYLE + config, [address])
+    for server in (shadow, production):
+        post_alerts(server.port, alert("Disk"))
+
+    def all_match():
+        return report(shadow)["counts"]["matching"] == RECEIVERS.count("URL") + 1
+
+    wait_for("a match for each integration", all_match, 30, 0.1)
+    assert "Acknowledge" not in str(services.wait("Disk"))
+    assert "Acknowledge" in preview(shadow, "all")["slack[0]"]
+
+
+def test_ntfy_accepts_hostile_alerts_with_the_documented_receiver():
+    port = free_port()
+    limit = "--visitor-request-limit-exempt-hosts=127.0.0.1"
+    Process([require_program("ntfy"), "serve", f"--listen-http=127.0.0.1:{port}", limit], "ntfy")
+    wait_for("ntfy", lambda: get_json(port, "/v1/health"), 30)
+    with open(os.path.join(ROOT, "docs", "guides", "ntfy.md"), encoding="utf-8") as guide:
+        config = re.search(r"<<'END'\n(.*?)^END", guide.read(), re.S | re.M)[1]
+    config = re.sub(r" *http_config:.*\n", "", config).replace("2586", str(port))
+    server = start(config.replace("group_wait:", "group_interval: 1s, group_wait:"))
+
+    groups = {1: hostile_alerts(1, "<" * 9000), 50: hostile_alerts(50, MARKUP * 100)}
+    groups[1][0]["labels"]["alertname"] = "Other"
+    post_alerts(server.port, *groups[1], *groups[50])
+
+    def pushed(count):
+        lines = call(port, "GET", "/alerts/json?poll=1")[2].splitlines()
+        return [json.loads(line) for line in lines if b"[FIRING:%d]" % count in line]
+
+    for count in groups:
+        actions = wait_for("a push", lambda count=count: pushed(count), 30, 0.1)[0]["actions"]
+        assert [action["label"] for action in actions] == ["Acknowledge", "Runbook", "Silence"]

@@ -1,0 +1,51 @@
+/* Builds an actionable message from arbitrary alerts, and checks its size and encoding in every
+ * markup. The input is split at zero bytes into the external URL, a receiver name, and then a label
+ * value, description, runbook URL and summary for each alert. */
+#include "base/utf8.h"
+#include "dispatch/notify/message.h"
+
+#define ALERTS_MAX 16
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static struct str next_field(struct str *input)
+{
+    struct str field;
+    return input->n > 0 && str_split(input, '\0', &field) ? field : STR_EMPTY;
+}
+
+static const struct render_alert *next_alert(struct arena *arena, struct str *input)
+{
+    static const char *const names[] = { "alertname", "description", "runbook_url", "summary" };
+    struct label *pairs = arena_alloc_array(arena, ARRAY_LEN(names), sizeof *pairs);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        pairs[i] = (struct label){ str_c(names[i]), next_field(input) };
+
+    struct render_alert *alert = ARENA_NEW(arena, struct render_alert);
+    alert->status = pairs[0].value.n % 2 ? STR("resolved") : STR("firing");
+    alert->fingerprint = STR("0123456789abcdef");
+    alert->labels = (struct labels){ pairs, 1 };
+    alert->annotations = (struct labels){ pairs + 1, ARRAY_LEN(names) - 1 };
+    return alert;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct str input = str_of((const char *)data, size);
+    const struct render_alert *alerts[ALERTS_MAX];
+    struct render_data notification = { .alerts = alerts, .external_url = next_field(&input) };
+    notification.origin.failed_receiver = next_field(&input);
+    while (input.n > 0 && notification.alerts_count < ALERTS_MAX)
+        alerts[notification.alerts_count++] = next_alert(&arena, &input);
+
+    const struct message *message = message_build(&arena, &notification);
+    for (enum message_markup markup = 0; markup <= MESSAGE_TELEGRAM_MARKDOWN_V2; markup++) {
+        const struct str text =
+            message_text(&arena, message, markup, MESSAGE_WITH_TITLE | MESSAGE_WITH_LINKS);
+        ASSERT(text.n > 0 && text.n <= MESSAGE_TEXT_BYTES_MAX && utf8_valid(text));
+    }
+    arena_deinit(&arena);
+    return 0;
+}
