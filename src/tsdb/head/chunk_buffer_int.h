@@ -2,7 +2,7 @@
  * of all series start, grow and end at about the same time, so with reallocation the outgrown
  * memory blocks could not be reused.
  *
- * The series points to the newest piece, which links to the oldest, so an append touches one piece.
+ * The series points to the newest piece, so an append touches one piece.
  * Bytes are addressed by their index in the chunk, and the caller keeps track of the length. The
  * caller holds the stripe lock of the series. */
 #ifndef TOCSIN_TSDB_HEAD_CHUNK_BUFFER_INT_H
@@ -12,25 +12,37 @@
 #include "tsdb/head/pool_int.h"
 
 struct piece {
-    struct piece *next; /* The newest piece points to the oldest. */
+    struct piece *older;
     uint8_t bytes[];
 };
 
-/* The capacities of the first piece and of later ones. The first fits one cache line and is enough
- * for a series with a constant value. */
-#define PIECE_FIRST (POOL_LINE - sizeof(struct piece))
-#define PIECE_LATER (2 * POOL_LINE - sizeof(struct piece))
+/* The capacities of the pieces. The first fits one cache line and is enough for a series with a
+ * constant value, as most are. The second is enough for the few late scrapes of such a series. */
+#define PIECE_FIRST  (POOL_LINE - sizeof(struct piece))
+#define PIECE_SECOND (POOL_LINE / 2 - sizeof(struct piece))
+#define PIECE_LATER  (2 * POOL_LINE - sizeof(struct piece))
+
+/* Returns the capacity of the piece that holds the chunk's byte i. */
+static inline size_t piece_capacity(size_t i)
+{
+    if (i < PIECE_FIRST)
+        return PIECE_FIRST;
+    return i < PIECE_FIRST + PIECE_SECOND ? PIECE_SECOND : PIECE_LATER;
+}
 
 /* Returns the offset of the chunk's byte i within its piece. */
 static inline size_t piece_offset(size_t i)
 {
-    return i < PIECE_FIRST ? i : (i - PIECE_FIRST) % PIECE_LATER;
+    if (i < PIECE_FIRST)
+        return i;
+    i -= PIECE_FIRST;
+    return i < PIECE_SECOND ? i : (i - PIECE_SECOND) % PIECE_LATER;
 }
 
 /* Returns the number of bytes from the chunk's byte i to the end of its piece. */
 static inline size_t piece_room(size_t i)
 {
-    return (i < PIECE_FIRST ? PIECE_FIRST : PIECE_LATER) - piece_offset(i);
+    return piece_capacity(i) - piece_offset(i);
 }
 
 /* Writes n bytes at index `at`, adding pieces from the pool as needed. `at` must be the current
