@@ -19,6 +19,35 @@
 /* The memory of a family without its text: the struct, its map entry and allocator overhead. */
 #define FAMILY_BYTES 128
 
+/* The names, help texts and units of all targets, most of which expose the same families. */
+static struct {
+    struct mutex lock;
+    struct symtab *table; /* Created on first use. */
+} shared_texts = { .lock = MUTEX_INIT };
+
+/* Makes *symbol refer to text, and releases its previous text. */
+static void set_text(struct scrape_cache *cache, sym *symbol, struct str text)
+{
+    const sym previous = *symbol;
+    mutex_lock(&shared_texts.lock);
+    if (!shared_texts.table)
+        shared_texts.table = symtab_new();
+    *symbol = symtab_intern(shared_texts.table, text);
+    cache->families_text_bytes += text.n;
+    cache->families_text_bytes -= symtab_str(shared_texts.table, previous).n;
+    symtab_release(shared_texts.table, previous);
+    mutex_unlock(&shared_texts.lock);
+}
+
+/* Returns a text, which stays valid while its symbol is referenced. */
+static struct str text_of(sym symbol)
+{
+    mutex_lock(&shared_texts.lock);
+    const struct str text = symtab_str(shared_texts.table, symbol);
+    mutex_unlock(&shared_texts.lock);
+    return text;
+}
+
 void scrape_cache_init(struct scrape_cache *cache)
 {
     *cache = (struct scrape_cache){ .round = 2 };
@@ -27,10 +56,9 @@ void scrape_cache_init(struct scrape_cache *cache)
 
 static void family_free(struct scrape_cache *cache, struct family *family)
 {
-    cache->families_text_bytes -= family->name.n + family->help.n + family->unit.n;
-    mem_free((void *)(uintptr_t)family->name.p);
-    mem_free((void *)(uintptr_t)family->help.p);
-    mem_free((void *)(uintptr_t)family->unit.p);
+    set_text(cache, &family->name, STR_EMPTY);
+    set_text(cache, &family->help, STR_EMPTY);
+    set_text(cache, &family->unit, STR_EMPTY);
     *family = (struct family){ 0 };
 }
 
@@ -40,7 +68,7 @@ void scrape_cache_clear(struct scrape_cache *cache)
     for (size_t i = 0; i < cache->families_count; i++)
         family_free(cache, &cache->families[i]);
     mem_free(cache->families);
-    map_deinit(&cache->families_by_name);
+    map64_deinit(&cache->families_by_name);
     cache->families = NULL;
     cache->families_count = cache->families_capacity = cache->families_first_free = 0;
     mutex_unlock(&cache->families_lock);
@@ -68,26 +96,21 @@ size_t scrape_cache_bytes(const struct scrape_cache *cache)
 
 /* ---- Metadata ---- */
 
-static void set_text(struct scrape_cache *cache, struct str *to, struct str text)
-{
-    if (str_eq(*to, text))
-        return;
-    cache->families_text_bytes = cache->families_text_bytes - to->n + text.n;
-    mem_free((void *)(uintptr_t)to->p);
-    *to = str_of(mem_dup(text.p, text.n), text.n);
-}
-
 /* Returns the index of a family, and creates the family if necessary. */
 static size_t family_slot(struct scrape_cache *cache, struct str name)
 {
-    uintptr_t known = (uintptr_t)map_get(&cache->families_by_name, name);
+    sym symbol = 0;
+    set_text(cache, &symbol, name);
+    uintptr_t known = (uintptr_t)map64_get(&cache->families_by_name, symbol);
     size_t i = cache->families_first_free;
     ASSERT(name.n > 0); /* An empty name marks a free slot. */
     ASSERT(i <= cache->families_count);
-    if (known)
+    if (known) {
+        set_text(cache, &symbol, STR_EMPTY); /* The family has its own reference. */
         return known - 1;
+    }
 
-    while (i < cache->families_count && cache->families[i].name.n)
+    while (i < cache->families_count && cache->families[i].name != 0)
         i++;
     if (i == cache->families_count) {
         MEM_RESERVE(cache->families, cache->families_capacity, i + 1);
@@ -95,9 +118,8 @@ static size_t family_slot(struct scrape_cache *cache, struct str name)
     }
 
     cache->families_first_free = i + 1;
-    cache->families_text_bytes += name.n;
-    cache->families[i] = (struct family){ .name = { mem_dup(name.p, name.n), name.n } };
-    map_put(&cache->families_by_name, cache->families[i].name, (void *)(uintptr_t)(i + 1));
+    cache->families[i] = (struct family){ .name = symbol };
+    map64_put(&cache->families_by_name, cache->families[i].name, (void *)(uintptr_t)(i + 1));
     return i;
 }
 
@@ -126,12 +148,12 @@ void scrape_cache_read_metadata(struct scrape_cache *cache, struct str only,
     mutex_lock(&cache->families_lock);
     for (size_t i = 0; i < cache->families_count; i++) {
         const struct family *family = &cache->families[i];
-        if (family->name.n == 0 || (only.n && !str_eq(only, family->name)))
+        if (family->name == 0 || (only.n && !str_eq(only, text_of(family->name))))
             continue;
         const struct target_metadata metadata = {
-            .family = family->name,
-            .help = family->help,
-            .unit = family->unit,
+            .family = text_of(family->name),
+            .help = text_of(family->help),
+            .unit = text_of(family->unit),
             .type = (enum series_type)family->type
         }; /* The two type enums have the same values. */
         visit(arg, &metadata);
@@ -159,10 +181,10 @@ static void families_expire(struct scrape_cache *cache)
     mutex_lock(&cache->families_lock);
     for (size_t i = 0; i < cache->families_count; i++) {
         struct family *family = &cache->families[i];
-        if (family->name.n == 0 || family->seen_round == cache->round)
+        if (family->name == 0 || family->seen_round == cache->round)
             continue;
         if (cache->round - family->seen_round > FAMILY_ROUNDS) {
-            map_remove(&cache->families_by_name, family->name);
+            map64_remove(&cache->families_by_name, family->name);
             family_free(cache, family);
             cache->families_first_free = min_size(i, cache->families_first_free);
         } else {

@@ -20,6 +20,7 @@
 
 #include "base/lock.h"
 #include "base/map.h"
+#include "base/symtab.h"
 #include "model/expfmt/parse.h"
 #include "model/storage/storage.h"
 #include "scrape/scrape.h"
@@ -44,8 +45,7 @@ _Static_assert(sizeof(struct scrape_cache_entry) == 32, "cache entries must stay
 /* A metric family's metadata is kept for this many rounds after its last line appeared. */
 #define FAMILY_ROUNDS 10
 struct family {
-    struct str name; /* Each string is a separate heap block. An empty name marks a free slot. */
-    struct str help, unit;
+    sym name, help, unit; /* Shared by all targets. The name 0 marks a free slot. */
     enum expfmt_type type;
 
     /* The last round with this family. It is updated lazily, after a response has changed. */
@@ -62,14 +62,14 @@ struct scrape_cache {
     size_t good_count;   /* The number of lines and families after the last complete response. */
 
     /* Protects the families against readers on other threads. The scraping thread acquires it only
-     * to write. No other lock is acquired under it. */
+     * to write. Only the lock of the shared texts is acquired under it. */
     struct mutex families_lock;
     struct family *families;
     size_t families_count, families_capacity;
-    size_t families_first_free;  /* No slot before this index is free. */
-    struct map families_by_name; /* Maps a name to 1 + its index, stored as a pointer. */
-    bool families_expiring;      /* Some families were missing from the last response. */
-    size_t families_text_bytes;  /* The length of all names, help texts and units. */
+    size_t families_first_free;    /* No slot before this index is free. */
+    struct map64 families_by_name; /* Maps a name to 1 + its index, stored as a pointer. */
+    bool families_expiring;        /* Some families were missing from the last response. */
+    size_t families_text_bytes;    /* The length of all names, help texts and units. */
 };
 void scrape_cache_init(struct scrape_cache *cache);
 void scrape_cache_deinit(struct scrape_cache *cache);
