@@ -9,12 +9,13 @@
  *   limit_bytes.
  * - A reset keeps only the oldest block. A burst therefore does not pin memory, and a small steady
  *   workload does not call malloc.
- * - The shared pool holds at most POOL_BLOCKS blocks of BLOCK_BYTES_MAX. Each block belongs to one
+ * - The shared pool holds at most pool_limit blocks of BLOCK_BYTES_MAX. Each block belongs to one
  *   pool slot or one arena, and atomic operations transfer the ownership. Release and acquire
  *   ordering make its contents visible to the next thread, which clears it.
  * - AddressSanitizer permits access only to the requested bytes, and only until the next reset. */
 #include "base/arena.h"
 
+#include "base/arena_pool.h"
 #include "base/buf.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -23,8 +24,9 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-/* Enough for a rule group that reads ten thousand series. More would only pin memory. */
-#define POOL_BLOCKS 10
+/* The minimum is enough for a rule group that reads ten thousand series. */
+#define POOL_BLOCKS_MIN 10
+#define POOL_BLOCKS_MAX 256
 
 struct arena_block {
     struct arena_block *older;
@@ -35,7 +37,8 @@ struct arena_block {
 static const size_t BLOCK_BYTES_MIN = 4096 - sizeof(struct arena_block);
 static const size_t BLOCK_BYTES_MAX = 1u << 20;
 
-static _Atomic(struct arena_block *) pool[POOL_BLOCKS];
+static _Atomic(struct arena_block *) pool[POOL_BLOCKS_MAX];
+static atomic_size_t pool_limit = POOL_BLOCKS_MIN;
 
 static void block_clear(struct arena_block *block)
 {
@@ -48,7 +51,7 @@ static void block_clear(struct arena_block *block)
 /* Removes a block from the shared pool and clears it. Returns NULL if the pool is empty. */
 static struct arena_block *take_pooled_block(void)
 {
-    for (size_t i = 0; i < POOL_BLOCKS; i++) {
+    for (size_t i = 0; i < pool_limit; i++) {
         /* A load is much cheaper than an exchange if the slot is empty. */
         if (!atomic_load_explicit(&pool[i], memory_order_relaxed))
             continue;
@@ -64,13 +67,20 @@ static struct arena_block *take_pooled_block(void)
 /* Adds a block to the shared pool. Returns false if the pool is full. */
 static bool put_pooled_block(struct arena_block *block)
 {
-    for (size_t i = 0; i < POOL_BLOCKS; i++) {
+    for (size_t i = 0; i < pool_limit; i++) {
         struct arena_block *none = NULL;
         if (atomic_compare_exchange_strong_explicit(&pool[i], &none, block, memory_order_release,
                                                     memory_order_relaxed))
             return true;
     }
     return false;
+}
+
+void arena_pool_set_limit(size_t bytes)
+{
+    pool_limit = min_size(max_size(bytes / BLOCK_BYTES_MAX, POOL_BLOCKS_MIN), POOL_BLOCKS_MAX);
+    for (size_t i = pool_limit; i < POOL_BLOCKS_MAX; i++)
+        mem_free(atomic_exchange_explicit(&pool[i], NULL, memory_order_acquire));
 }
 
 static void block_free(const struct arena *arena, struct arena_block *block)

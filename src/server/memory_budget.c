@@ -7,6 +7,7 @@
  * the mount point is the container's own cgroup. */
 #include "server/memory_budget.h"
 
+#include "base/arena_pool.h"
 #include "base/num.h"
 #include "io/os/clock_io.h"
 #include "io/os/process_metrics.h"
@@ -111,6 +112,7 @@ static uint64_t measure(void *arg)
 static void trim(void *arg)
 {
     (void)arg;
+    arena_pool_set_limit(0);
     malloc_trim(0);
 }
 

@@ -11,6 +11,7 @@
  *   to a later run. */
 #include "tsdb/db_int.h"
 
+#include "base/arena_pool.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/stopwatch.h"
@@ -414,6 +415,11 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     rwlock_write_lock(&head->index_lock);
     series_budget_age(&head->budget, now);
     rwlock_write_unlock(&head->index_lock);
+
+    /* The working memory of rules grows with the head. Keeping it saves a page fault for each page
+     * in each evaluation. */
+    enum { HEAD_BYTES_PER_POOLED_BYTE = 24 };
+    arena_pool_set_limit(head_series_bytes(head) / HEAD_BYTES_PER_POOLED_BYTE);
 
     while (!stopped(stop) && head_is_compactable(head)) {
         if (!compact_head(db, now, &truncated_to))

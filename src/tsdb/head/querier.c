@@ -334,8 +334,10 @@ static inline __attribute__((always_inline)) void prefetch(const struct head_set
         __builtin_prefetch(&head_at(head, slots[i])->ref);
     }
     for (size_t i = 0; i < n; i++) {
-        __builtin_prefetch(head_at(head, slots[i])->labels);
-        __builtin_prefetch(head_stripe(head, head_at(head, slots[i])), 1);
+        const struct head_series *series = head_at(head, slots[i]);
+        __builtin_prefetch(series->labels);
+        __builtin_prefetch(series->labels + series->labels_count);
+        __builtin_prefetch(head_stripe(head, series), 1);
         if (set->repeats)
             recent_prefetch(head, slots[i]);
     }
@@ -347,8 +349,12 @@ static bool publish_views(struct head_set *set, const struct head_view *views, s
 {
     const struct head *head = set->querier->head;
     size_t bytes = n * sizeof *views;
-    for (size_t i = 0; i < n; i++)
-        bytes += head_at(head, views[i].slot)->labels_count * sizeof(struct label);
+    for (size_t i = 0; i < n; i++) {
+        const struct head_series *series = head_at(head, views[i].slot);
+        bytes += series->labels_count * sizeof(struct label);
+        for (size_t k = 0; k < series->labels_count; k++)
+            __builtin_prefetch(&head->index.numbered[series->labels[k]]);
+    }
 
     if (!set->base.may_reuse || !set->ready || bytes > set->ready_bytes) {
         set->ready_bytes = bytes;
@@ -361,6 +367,10 @@ static bool publish_views(struct head_set *set, const struct head_view *views, s
     for (size_t i = 0; i < n; i++) {
         set->ready[i] = views[i];
         set->ready[i].base.labels = series_labels_in(head, head_at(head, views[i].slot), labels);
+
+        /* In a large head, the values that the query will hash or copy are not in the CPU's cache. */
+        for (size_t k = 0; k < set->ready[i].base.labels.n; k++)
+            __builtin_prefetch(labels[k].value.p);
         labels += set->ready[i].base.labels.n;
     }
     ASSERT((char *)labels == (char *)set->ready + bytes);
