@@ -9,6 +9,77 @@ servers:
 - url: /api/v2/tocsin
 
 paths:
+  /incident:
+    get:
+      summary: Report what became of the alerts of a notification.
+      description: >-
+        The members are the current and past alerts that pass all parameters. The parameters receiver and group also match
+        escalation steps and fallbacks.
+      parameters:
+      - {name: alerts, in: query, description: Comma-separated fingerprints., schema: {type: string}}
+      - {name: group, in: query, description: A group ID., schema: {$ref: "#/components/schemas/ID"}}
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/receiver"
+      - $ref: "#/components/parameters/limit"
+      responses:
+        "200":
+          description: The state, the deliveries and the next escalation step of the members.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [members, counts, unacknowledged, common, acks, deliveries, escalation, truncated]
+                properties:
+                  members:
+                    type: array
+                    description: The first members in the order of their states, 50 by default.
+                    items:
+                      type: object
+                      required: [fingerprint, state, labels]
+                      properties:
+                        fingerprint: {$ref: "#/components/schemas/ID"}
+                        state: {type: string, enum: [active, acknowledged, silenced, inhibited, muted, resolved]}
+                        labels: {$ref: "#/components/schemas/Labels"}
+                        resolvedAt: {$ref: "#/components/schemas/Time"}
+                        ackId: {type: string}
+                        alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
+                  counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
+                  unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints for POST /acks.}
+                  common: {$ref: "#/components/schemas/Labels", description: The labels that all firing members share.}
+                  acks:
+                    type: object
+                    additionalProperties:
+                      type: object
+                      properties:
+                        createdBy: {type: string}
+                        comment: {type: string}
+                        createdAt: {$ref: "#/components/schemas/Time"}
+                        expiresAt: {$ref: "#/components/schemas/Time"}
+                        alerts: {type: integer, description: All alerts that it covers.}
+                        members: {type: integer, description: The members that it covers.}
+                  deliveries:
+                    type: array
+                    description: The last success of each integration, and a failure that followed it.
+                    items:
+                      type: object
+                      required: [integration, kind]
+                      properties:
+                        integration: {type: string}
+                        kind: {type: string, enum: [route, escalation, fallback]}
+                        sentAt: {$ref: "#/components/schemas/Time"}
+                        failedAt: {$ref: "#/components/schemas/Time"}
+                        error: {type: string}
+                  escalation:
+                    type: object
+                    required: [state]
+                    properties:
+                      state: {type: string, enum: [none, waiting, scheduled, finished, stopped]}
+                      receiver: {type: string}
+                      step: {type: integer}
+                      at: {$ref: "#/components/schemas/Time"}
+                  truncated: {type: boolean, description: The selection was too large to examine completely.}
+        "400": {$ref: "#/components/responses/Error"}
+
   /why:
     get:
       summary: Explain whether an alert was notified.

@@ -5,6 +5,7 @@
 
 #include "api/alertmanager/alerts_decode.h"
 #include "api/alertmanager/config_compare.h"
+#include "api/alertmanager/incident.h"
 #include "base/crypto/ids.h"
 #include "base/json/writer.h"
 #include "base/regex/regex.h"
@@ -192,6 +193,7 @@ static const struct api_route routes[] = {
     { { "POST", "/tocsin/config/compare" }, api_post_config_compare, ACCESS_ADMIN, CLASS_WRITE, 0 },
     { { "GET", "/tocsin/mutes" }, api_get_mutes, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/activity" }, api_get_activity, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/incident" }, api_get_incident, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/cluster" }, api_get_cluster, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/shadow" }, api_get_shadow, ACCESS_READ, CLASS_READ, 0 },

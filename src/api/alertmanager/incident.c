@@ -1,0 +1,689 @@
+/* GET /api/v2/tocsin/incident reports what became of a set of alerts: the state of each, the
+ * integrations that were notified, and the next escalation step.
+ *
+ * The parameters alerts, filter, receiver and group select the alerts, which this file calls
+ * members. receiver and group also match escalation steps and fallbacks, so that the link in any
+ * notification can use them.
+ *
+ * The handler fetches the groups, the silences, and then the history together with the state of the
+ * members' routes. The history supplies the alerts that have left the store, and the attempts of
+ * all tocsin replicas. The notification log adds the deliveries that the history lacks, such as
+ * those of an Alertmanager peer. */
+#include "api/alertmanager/incident.h"
+
+#include "api/alertmanager/listing_int.h"
+#include "base/map.h"
+#include "base/minmax.h"
+#include "base/regex/regex.h"
+#include "silence/ack.h"
+
+#include <stdlib.h>
+
+#define LIMIT_DEFAULT  50
+#define DELIVERIES_MAX 100
+#define PAST_MAX       5000 /* Members that only the history has. */
+
+/* These bound the work of one request on the alert thread. */
+#define LOG_LOOKUPS_MAX   128
+#define TIMER_LOOKUPS_MAX 20000
+
+/* The response lists the members in this order. */
+enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, RESOLVED, STATES };
+static const char *const state_names[STATES] = { "active",    "acknowledged", "silenced",
+                                                 "inhibited", "muted",        "resolved" };
+
+static const char *const route_kind_names[] = {
+    [ROUTE_CONFIGURED] = "route",
+    [ROUTE_ESCALATION] = "escalation",
+    [ROUTE_FALLBACK] = "fallback",
+};
+
+struct member {
+    fingerprint fp;
+    const struct dispatch_alert_row *row; /* NULL if only the history has the alert. */
+    struct labels past_labels;            /* Set if row is NULL. */
+    const struct ack *ack;
+    enum state state;
+    wall_ms began_at; /* Earlier notifications concern another incident. 0 if not known yet. */
+    wall_ms resolved_at;
+};
+
+/* The last success and the last failure of one integration. A time is 0 if there was none. */
+struct delivery {
+    struct str integration; /* For example "pager/webhook[0]". */
+    enum route_kind kind;
+    wall_ms sent_at, failed_at;
+    struct str error;
+};
+
+/* The state of one request. */
+struct incident {
+    struct listing listing;
+    struct map64 wanted;   /* The set of requested fingerprints. If it is empty, all match. */
+    uint64_t wanted_group; /* A value of 0 matches any group. */
+    int64_t limit;
+    struct ack_index *acks;
+    uint32_t *route_indexes; /* Space for the result of route_tree_match(). */
+
+    struct member **members;
+    size_t members_count, members_capacity;
+    size_t firing_count, past_count;
+    struct map64 by_fingerprint;
+
+    struct api_alert_route **lookups;
+    size_t lookups_count, lookups_capacity;
+    size_t log_lookups_count;
+    struct map oldest_by_group; /* Maps a group key to its firing member that began first. */
+    bool has_steps;             /* A firing member is on a route with escalation steps. */
+    bool is_truncated;          /* One of the limits above was reached. */
+
+    struct delivery deliveries[DELIVERIES_MAX];
+    size_t deliveries_count;
+};
+
+static void incident_end(void *arg)
+{
+    struct incident *incident = arg;
+    map64_deinit(&incident->wanted);
+    map64_deinit(&incident->by_fingerprint);
+    map_deinit(&incident->oldest_by_group);
+    ack_index_free(incident->acks);
+    listing_end(&incident->listing);
+}
+
+/* Returns true if count is below max, and otherwise marks the response as truncated. */
+static bool has_room(struct incident *incident, size_t count, size_t max)
+{
+    if (count >= max)
+        incident->is_truncated = true;
+    return count < max;
+}
+
+/* ---- Selecting the members ---- */
+
+static struct str group_key(struct arena *arena, const struct route *route, struct labels group)
+{
+    struct buf key = { 0 };
+    route_group_key_write(&key, route, group);
+    return arena_str_take(arena, &key);
+}
+
+static bool route_passes(struct incident *incident, const struct route *route, struct labels labels)
+{
+    struct listing *listing = &incident->listing;
+    if (api_cancelled(listing->call) ||
+        (listing->receiver && !regex_match(listing->receiver, route->receiver)))
+        return false;
+    if (!incident->wanted_group)
+        return true;
+
+    const struct labels group = route_group_labels(&listing->scratch, route, labels);
+    const struct str key = group_key(&listing->scratch, route, group);
+    return listing_group_id(key, route->receiver) == incident->wanted_group;
+}
+
+/* Applies the parameters filter, receiver and group to the labels of an alert. */
+static bool labels_pass(struct incident *incident, struct labels labels)
+{
+    struct listing *listing = &incident->listing;
+    if (!api_matches(listing->call, &listing->filters, labels))
+        return false;
+    if (!listing->receiver && !incident->wanted_group)
+        return true;
+
+    const struct route_tree *tree = listing->view->routes;
+    const size_t count =
+        route_tree_match(tree, labels, incident->route_indexes, route_tree_count(tree));
+    for (size_t i = 0; i < count; i++) {
+        const struct route *route = route_tree_at(tree, incident->route_indexes[i]);
+        if (route_passes(incident, route, labels))
+            return true;
+        for (size_t k = 0; k < route->derived_count; k++)
+            if (route_passes(incident, route_tree_at(tree, route->derived_first + k), labels))
+                return true;
+    }
+    return false;
+}
+
+static bool is_wanted(const struct incident *incident, fingerprint fp)
+{
+    return incident->wanted.count == 0 || map64_get(&incident->wanted, fp);
+}
+
+static void add_member(struct incident *incident, struct member value)
+{
+    struct arena *arena = incident->listing.arena;
+    struct member *member = ARENA_NEW(arena, struct member);
+    *member = value;
+    ARENA_RESERVE(arena, incident->members, incident->members_capacity,
+                  incident->members_count + 1);
+    incident->members[incident->members_count++] = member;
+    map64_put(&incident->by_fingerprint, member->fp, member);
+    if (member->state != RESOLVED)
+        incident->firing_count++;
+}
+
+/* An uncertain alert counts as firing, as it does for an acknowledgement. */
+static struct member member_of_row(const struct incident *incident,
+                                   const struct dispatch_alert_row *row)
+{
+    struct member member = { .fp = row->alert->fp, .row = row, .began_at = row->began_at };
+    if (!row->uncertain && wire_time_cmp(row->ends_at, incident->listing.now) <= 0) {
+        member.state = RESOLVED;
+        member.resolved_at = wire_time_to_ms(row->ends_at);
+        return member;
+    }
+
+    member.ack = ack_index_find(incident->acks, member.fp, row->began_at, incident->listing.now);
+    if (row->silenced_by_count)
+        member.state = SILENCED;
+    else if (member.ack)
+        member.state = ACKNOWLEDGED;
+    else if (row->inhibited)
+        member.state = INHIBITED;
+    return member;
+}
+
+static void select_stored_alerts(struct incident *incident)
+{
+    struct listing *listing = &incident->listing;
+    for (size_t i = 0; i < listing->view->alerts_count && !api_cancelled(listing->call); i++) {
+        const struct dispatch_alert_row *row = &listing->view->alerts[i];
+        arena_reset(&listing->scratch);
+        if (is_wanted(incident, row->alert->fp) &&
+            labels_pass(incident, alert_labels(row->alert, &listing->scratch)))
+            add_member(incident, member_of_row(incident, row));
+    }
+}
+
+/* Returns the member for the group's alert i, or NULL if that alert is not selected. */
+static struct member *member_at(const struct incident *incident,
+                                const struct dispatch_group_row *group, size_t i)
+{
+    return map64_get(&incident->by_fingerprint,
+                     incident->listing.view->alerts[group->alerts[i]].alert->fp);
+}
+
+static void change_states(struct incident *incident, const struct dispatch_group_row *group,
+                          enum state from, enum state to)
+{
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        struct member *member = member_at(incident, group, i);
+        if (member && member->state == from)
+            member->state = to;
+    }
+}
+
+/* Marks a member as muted if time intervals mute all of its groups. */
+static void apply_time_intervals(struct incident *incident)
+{
+    const struct dispatch_view *view = incident->listing.view;
+    for (size_t i = 0; i < view->groups_count; i++)
+        if (view->groups[i].muted_by_count > 0)
+            change_states(incident, &view->groups[i], ACTIVE, MUTED);
+    for (size_t i = 0; i < view->groups_count; i++)
+        if (view->groups[i].muted_by_count == 0)
+            change_states(incident, &view->groups[i], MUTED, ACTIVE);
+}
+
+/* ---- Lookups on the alert thread ---- */
+
+static struct api_alert_route *add_lookup(struct incident *incident, const struct route *route,
+                                          struct labels group, const struct member *member)
+{
+    struct arena *arena = incident->listing.arena;
+    struct api_alert_route *lookup = ARENA_NEW(arena, struct api_alert_route);
+    *lookup = (struct api_alert_route){ .fp = member->fp, .route = route, .group = group };
+    ARENA_RESERVE(arena, incident->lookups, incident->lookups_capacity,
+                  incident->lookups_count + 1);
+    incident->lookups[incident->lookups_count++] = lookup;
+    return lookup;
+}
+
+/* Asks whether the log entries of a group include its oldest member, which is notified first. */
+static void add_log_lookup(struct incident *incident, const struct route *route,
+                           struct labels group, struct member *oldest)
+{
+    struct arena *arena = incident->listing.arena;
+    const struct notify_receiver *receiver =
+        &incident->listing.view->receivers->v[route->receiver_index];
+    if (receiver->n == 0 || !has_room(incident, incident->log_lookups_count, LOG_LOOKUPS_MAX))
+        return;
+    incident->log_lookups_count++;
+
+    const struct str key = group_key(arena, route, group);
+    map_put(&incident->oldest_by_group, key, oldest);
+
+    struct api_alert_route *lookup = add_lookup(incident, route, group, oldest);
+    lookup->alert = labels_nflog_hash(alert_labels(oldest->row->alert, arena));
+    lookup->logged = arena_alloc_array(arena, receiver->n, sizeof *lookup->logged);
+    lookup->logged_count = receiver->n;
+    for (size_t i = 0; i < receiver->n; i++) {
+        struct buf log_key = { 0 };
+        nflog_key_write(&log_key, key,
+                        &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
+                                                  receiver->v[i].idx });
+        lookup->logged[i].key = arena_str_take(arena, &log_key);
+    }
+}
+
+/* Asks when a step is due for each member of the group that can escalate. These lookups have no log
+ * entries. */
+static void add_timer_lookups(struct incident *incident, const struct route *step,
+                              const struct dispatch_group_row *group)
+{
+    incident->has_steps = true;
+    for (size_t i = 0; group->muted_by_count == 0 && i < group->alerts_count; i++) {
+        const struct member *member = member_at(incident, group, i);
+        if (member && member->state == ACTIVE &&
+            has_room(incident, incident->lookups_count, TIMER_LOOKUPS_MAX))
+            add_lookup(incident, step, group->labels, member);
+    }
+}
+
+static void add_group_lookups(struct incident *incident, const struct dispatch_group_row *group)
+{
+    struct member *oldest = NULL;
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        struct member *member = member_at(incident, group, i);
+        if (member && member->state != RESOLVED && (!oldest || member->began_at < oldest->began_at))
+            oldest = member;
+    }
+    if (!oldest)
+        return;
+
+    add_log_lookup(incident, group->route, group->labels, oldest);
+    for (size_t i = 0; i < group->route->derived_count; i++) {
+        const struct route *derived =
+            route_tree_at(incident->listing.view->routes, group->route->derived_first + i);
+        add_log_lookup(incident, derived, group->labels, oldest);
+        if (derived->kind == ROUTE_ESCALATION)
+            add_timer_lookups(incident, derived, group);
+    }
+}
+
+/* ---- Deliveries and past alerts ---- */
+
+/* Merges an attempt into the entry of its integration, and copies the strings that it keeps. */
+static void add_attempt(struct incident *incident, struct delivery attempt)
+{
+    struct arena *arena = incident->listing.arena;
+    struct delivery *delivery = NULL;
+    for (size_t i = 0; i < incident->deliveries_count; i++)
+        if (incident->deliveries[i].kind == attempt.kind &&
+            str_eq(incident->deliveries[i].integration, attempt.integration))
+            delivery = &incident->deliveries[i];
+    if (!delivery) {
+        if (!has_room(incident, incident->deliveries_count, DELIVERIES_MAX))
+            return;
+        delivery = &incident->deliveries[incident->deliveries_count++];
+        delivery->integration = arena_str(arena, attempt.integration);
+        delivery->kind = attempt.kind;
+    }
+
+    delivery->sent_at = max_i64(delivery->sent_at, attempt.sent_at);
+    if (attempt.failed_at > delivery->failed_at) {
+        delivery->failed_at = attempt.failed_at;
+        delivery->error = arena_str(arena, attempt.error);
+    }
+}
+
+static void read_log_entries(struct incident *incident, const struct api_alert_route *lookup)
+{
+    const struct notify_receiver *receiver =
+        &incident->listing.view->receivers->v[lookup->route->receiver_index];
+    for (size_t i = 0; i < lookup->logged_count; i++) {
+        if (!lookup->logged[i].has_alert)
+            continue;
+        const struct str name =
+            arena_printf(&incident->listing.scratch, "%.*s/%s[%u]", STR_ARG(receiver->name),
+                         receiver->v[i].name, receiver->v[i].idx);
+        add_attempt(incident, (struct delivery){ .integration = name,
+                                                 .kind = lookup->route->kind,
+                                                 .sent_at = lookup->logged[i].at });
+    }
+}
+
+/* Returns true if a notification reported the last incident of a member as firing. While a member
+ * fires, the resolved ones do not count, because they do not show who knows about the problem. */
+static bool concerns_members(const struct incident *incident, const struct history_event *event)
+{
+    for (size_t i = 0; i < history_list_count(event); i++) {
+        fingerprint fp;
+        if (history_list_at(event, i, &fp) != HISTORY_PART_FIRING)
+            continue;
+        const struct member *member = map64_get(&incident->by_fingerprint, fp);
+        if (member && event->at >= member->began_at &&
+            (member->state != RESOLVED || incident->firing_count == 0))
+            return true;
+    }
+
+    /* The event of a large notification lists only its first alerts. The log has the successes for
+     * the others, and a failure affects the whole group. */
+    if (event->kind != HISTORY_FAILED || history_list_is_complete(event))
+        return false;
+    const struct member *oldest = map_get(&incident->oldest_by_group, event->group);
+    return oldest && event->at >= oldest->began_at;
+}
+
+static void read_notification_event(struct incident *incident, const struct history_event *event)
+{
+    if (!concerns_members(incident, event))
+        return;
+    const bool was_sent = event->kind == HISTORY_SENT;
+    add_attempt(incident, (struct delivery){ .integration = event->receiver,
+                                             .kind = route_kind_of_key(event->group),
+                                             .sent_at = was_sent ? event->at : 0,
+                                             .failed_at = was_sent ? 0 : event->at,
+                                             .error = event->text });
+}
+
+/* Events are read newest first. A past alert therefore becomes a member at its last resolution,
+ * collects the notifications of that incident, and then gets its start time. */
+static void read_alert_event(struct incident *incident, const struct history_event *event)
+{
+    const fingerprint fp = labels_fingerprint(event->labels);
+    struct member *member = map64_get(&incident->by_fingerprint, fp);
+    if (event->kind == HISTORY_FIRING) {
+        if (member && member->began_at == 0)
+            member->began_at = history_happened_at(event);
+        return;
+    }
+    if (member || !is_wanted(incident, fp) || !labels_pass(incident, event->labels) ||
+        !has_room(incident, incident->past_count, PAST_MAX))
+        return;
+
+    incident->past_count++;
+    add_member(incident,
+               (struct member){ .fp = fp,
+                                .past_labels = labels_copy(incident->listing.arena, event->labels),
+                                .state = RESOLVED,
+                                .resolved_at = history_happened_at(event) });
+}
+
+static void read_history(struct incident *incident, struct history_view *history)
+{
+    struct listing *listing = &incident->listing;
+    struct history_event event;
+    while (!api_cancelled(listing->call) && history_view_next(history, &listing->scratch, &event)) {
+        if (event.kind == HISTORY_SENT || event.kind == HISTORY_FAILED)
+            read_notification_event(incident, &event);
+        else if (event.kind == HISTORY_FIRING || event.kind == HISTORY_RESOLVED)
+            read_alert_event(incident, &event);
+        arena_reset(&listing->scratch);
+    }
+}
+
+/* ---- The response ---- */
+
+/* Orders members by state. The oldest firing alerts and the latest resolutions come first. */
+static int compare_members(const void *a, const void *b)
+{
+    const struct member *x = *(struct member *const *)a, *y = *(struct member *const *)b;
+    if (x->state != y->state)
+        return x->state < y->state ? -1 : 1;
+    if (x->resolved_at != y->resolved_at)
+        return x->resolved_at > y->resolved_at ? -1 : 1;
+    if (x->began_at != y->began_at)
+        return x->began_at < y->began_at ? -1 : 1;
+    return (x->fp > y->fp) - (x->fp < y->fp);
+}
+
+static void write_fingerprint(struct listing *listing, fingerprint fp)
+{
+    jw_str(&listing->json, arena_printf(&listing->scratch, "%016llx", (unsigned long long)fp));
+}
+
+static void write_member(struct listing *listing, const struct member *member)
+{
+    struct json_writer *w = &listing->json;
+    arena_reset(&listing->scratch);
+    jw_object(w);
+    jw_key(w, STR("fingerprint"));
+    write_fingerprint(listing, member->fp);
+    jw_kv(w, STR("state"), str_c(state_names[member->state]));
+    api_write_labels(w, STR("labels"),
+                     member->row ? alert_labels(member->row->alert, &listing->scratch)
+                                 : member->past_labels);
+    if (member->state == RESOLVED)
+        api_write_time(w, STR("resolvedAt"), wire_time_from_ms(member->resolved_at));
+    if (member->ack)
+        jw_kv(w, STR("ackId"), member->ack->silence->id);
+    if (member->row) {
+        jw_key(w, STR("alert"));
+        listing_write_alert(listing, (uint32_t)(member->row - listing->view->alerts),
+                            /*group=*/NULL);
+    }
+    jw_object_end(w);
+}
+
+/* Writes the first members, the counts of all, and the fingerprints for an acknowledgement. */
+static void write_members(struct incident *incident, struct json_writer *w)
+{
+    struct listing *listing = &incident->listing;
+    const size_t shown = min_size(incident->members_count, (size_t)incident->limit);
+    jw_key_array(w, STR("members"));
+    for (size_t i = 0; i < shown && !api_cancelled(listing->call); i++)
+        write_member(listing, incident->members[i]);
+    jw_array_end(w);
+
+    size_t counts[STATES] = { 0 };
+    for (size_t i = 0; i < incident->members_count; i++)
+        counts[incident->members[i]->state]++;
+    jw_key_object(w, STR("counts"));
+    for (size_t i = 0; i < STATES; i++)
+        jw_kv_u64(w, str_c(state_names[i]), counts[i]);
+    jw_kv_u64(w, STR("unknown"),
+              incident->wanted.count ? incident->wanted.count - incident->members_count : 0);
+    jw_object_end(w);
+
+    size_t written = 0;
+    jw_key_array(w, STR("unacknowledged"));
+    for (size_t i = 0; i < incident->firing_count && written < ACK_ALERTS_MAX; i++) {
+        if (incident->members[i]->ack)
+            continue;
+        write_fingerprint(listing, incident->members[i]->fp);
+        written++;
+    }
+    jw_array_end(w);
+}
+
+/* Writes the labels that all firing members share. The members must be sorted. */
+static void write_common_labels(struct incident *incident, struct json_writer *w)
+{
+    struct labels first = { 0 };
+    if (incident->firing_count)
+        first = alert_labels(incident->members[0]->row->alert, incident->listing.arena);
+
+    jw_key_object(w, STR("common"));
+    for (size_t i = 0; i < first.n && !api_cancelled(incident->listing.call); i++) {
+        bool is_common = true;
+        for (size_t k = 1; is_common && k < incident->firing_count; k++)
+            is_common = str_eq(alert_label_value(incident->members[k]->row->alert, first.v[i].name),
+                               first.v[i].value);
+        if (is_common)
+            jw_kv(w, first.v[i].name, first.v[i].value);
+    }
+    jw_object_end(w);
+}
+
+struct ack_tally {
+    size_t alerts, members;
+};
+
+/* Writes the members' acknowledgements, each with the number of all alerts that it covers. */
+static void write_acks(struct incident *incident, struct json_writer *w)
+{
+    const struct dispatch_view *view = incident->listing.view;
+    struct map tallies = { 0 };
+    for (size_t i = 0; i < view->alerts_count; i++) {
+        const struct member alert = member_of_row(incident, &view->alerts[i]);
+        if (!alert.ack)
+            continue;
+        struct ack_tally *tally = map_get(&tallies, alert.ack->silence->id);
+        if (!tally) {
+            tally = ARENA_NEW(incident->listing.arena, struct ack_tally);
+            map_put(&tallies, alert.ack->silence->id, tally);
+        }
+        tally->alerts++;
+        if (map64_get(&incident->by_fingerprint, alert.fp))
+            tally->members++;
+    }
+
+    jw_key_object(w, STR("acks"));
+    for (size_t i = 0; i < incident->firing_count; i++) {
+        const struct ack *ack = incident->members[i]->ack;
+        const struct ack_tally *tally = ack ? map_remove(&tallies, ack->silence->id) : NULL;
+        if (!tally)
+            continue;
+        jw_key_object(w, ack->silence->id);
+        jw_kv(w, STR("createdBy"), ack->silence->created_by);
+        jw_kv(w, STR("comment"), ack->silence->comment);
+        api_write_time(w, STR("createdAt"), ack->created_at);
+        api_write_time(w, STR("expiresAt"), ack->expires_at);
+        jw_kv_u64(w, STR("alerts"), tally->alerts);
+        jw_kv_u64(w, STR("members"), tally->members);
+        jw_object_end(w);
+    }
+    jw_object_end(w);
+    map_deinit(&tallies);
+}
+
+static void write_deliveries(const struct incident *incident, struct json_writer *w)
+{
+    jw_key_array(w, STR("deliveries"));
+    for (size_t i = 0; i < incident->deliveries_count; i++) {
+        const struct delivery *delivery = &incident->deliveries[i];
+        jw_object(w);
+        jw_kv(w, STR("integration"), delivery->integration);
+        jw_kv(w, STR("kind"), str_c(route_kind_names[delivery->kind]));
+        if (delivery->sent_at)
+            api_write_time(w, STR("sentAt"), wire_time_from_ms(delivery->sent_at));
+        if (delivery->failed_at > delivery->sent_at) {
+            api_write_time(w, STR("failedAt"), wire_time_from_ms(delivery->failed_at));
+            jw_kv(w, STR("error"), delivery->error);
+        }
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+}
+
+/* Writes the earliest step that is still ahead for any member, or the reason why there is none. */
+static void write_escalation(const struct incident *incident, struct json_writer *w)
+{
+    const struct api_alert_route *next = NULL;
+    bool can_escalate = false, awaits_timer = false;
+    for (size_t i = 0; i < incident->lookups_count; i++) {
+        const struct api_alert_route *lookup = incident->lookups[i];
+        if (lookup->logged_count)
+            continue;
+        can_escalate = true;
+        if (lookup->due == 0)
+            awaits_timer = true;
+        if (lookup->due > wire_time_to_ms(incident->listing.now) &&
+            (!next || lookup->due < next->due))
+            next = lookup;
+    }
+
+    jw_key_object(w, STR("escalation"));
+    if (next) {
+        jw_kv(w, STR("state"), STR("scheduled"));
+        jw_kv(w, STR("receiver"), next->route->receiver);
+        jw_kv_u64(w, STR("step"), next->route->step);
+        api_write_time(w, STR("at"), wire_time_from_ms(next->due));
+    } else if (can_escalate) {
+        jw_kv(w, STR("state"), awaits_timer ? STR("waiting") : STR("finished"));
+    } else {
+        jw_kv(w, STR("state"), incident->has_steps ? STR("stopped") : STR("none"));
+    }
+    jw_object_end(w);
+}
+
+/* ---- Requests ---- */
+
+static void on_history(struct api_op *op)
+{
+    struct incident *incident = op->state;
+    struct json_writer *w = &incident->listing.json;
+    if (!api_op_ok(op, 503, incident_end))
+        return;
+
+    for (size_t i = 0; i < incident->lookups_count; i++)
+        read_log_entries(incident, incident->lookups[i]);
+    read_history(incident, op->history);
+    history_view_free(op->history);
+    if (incident->members_count > 1)
+        qsort(incident->members, incident->members_count, sizeof *incident->members,
+              compare_members);
+
+    api_body_begin(op->user, w);
+    jw_object(w);
+    write_members(incident, w);
+    write_common_labels(incident, w);
+    write_acks(incident, w);
+    write_deliveries(incident, w);
+    write_escalation(incident, w);
+    jw_kv_bool(w, STR("truncated"), incident->is_truncated);
+    jw_object_end(w);
+    incident_end(incident);
+    api_body_end_tagged(op->user);
+}
+
+static void on_silences(struct api_op *op)
+{
+    struct incident *incident = op->state;
+    const struct listing *listing = &incident->listing;
+    if (!api_op_ok(op, 503, incident_end))
+        return;
+    incident->acks = ack_index_new(op->silences, listing->now);
+    silence_view_release(op->silences);
+
+    incident->route_indexes = arena_alloc_array(
+        listing->arena, route_tree_count(listing->view->routes), sizeof *incident->route_indexes);
+    select_stored_alerts(incident);
+    apply_time_intervals(incident);
+    for (size_t i = 0; i < listing->view->groups_count && !api_cancelled(listing->call); i++)
+        add_group_lookups(incident, &listing->view->groups[i]);
+
+    op->alert_routes = incident->lookups;
+    op->alert_routes_count = incident->lookups_count;
+    api_submit(op->user, API_HISTORY, on_history);
+}
+
+static void on_groups(struct api_op *op)
+{
+    struct incident *incident = op->state;
+    if (listing_take_groups(&incident->listing, op, incident_end))
+        api_submit(op->user, API_SILENCES, on_silences);
+}
+
+/* Parses a comma-separated list of fingerprints. Returns false if it is invalid or too long. */
+static bool read_wanted(struct incident *incident, struct str list)
+{
+    struct str text;
+    while (list.n && str_split(&list, ',', &text)) {
+        fingerprint fp;
+        if (incident->wanted.count == ACK_ALERTS_MAX || !listing_parse_id(text, &fp))
+            return false;
+        map64_put(&incident->wanted, fp, incident);
+    }
+    return true;
+}
+
+void api_get_incident(struct api_call *call)
+{
+    struct incident *incident = ARENA_NEW(call->req->arena, struct incident);
+    incident->limit = LIMIT_DEFAULT;
+    if (!listing_param_limit(call, &incident->limit) ||
+        !listing_param_id(call, STR("group"), &incident->wanted_group) ||
+        !listing_begin(call, &incident->listing))
+        return;
+
+    if (!read_wanted(incident, http_param_get(&call->params, STR("alerts")))) {
+        incident_end(incident);
+        api_respond_bad(call, STR("alerts: expected up to 5000 fingerprints, separated by commas"));
+        return;
+    }
+    call->op.state = incident;
+    api_submit(call, API_GROUPS, on_groups);
+}
