@@ -2,7 +2,6 @@
 desktop and phone width."""
 
 from ui_lib import *
-from selenium.webdriver.common.keys import Keys
 
 ESCALATING = """
 route:
@@ -42,14 +41,15 @@ def test_ui_acknowledgement_link_and_heartbeats():
         post_alerts(server.port, alert("NotInTheNotification", team))
 
         b.load(server.port, link[link.index("notification") :])
-        b.see("1 alert firing", "DiskFull", "step 1 to manager after 1h; due at", "not needed now")
+        b.see("1 firing", "DiskFull", "Step 1 to manager in", "pager by webhook at")
         check_layout(f"ack link {size}")
         assert "NotInTheNotification" not in b.text() and acknowledged() == earlier
 
+        # Without a login, the page asks for a name only the first time.
+        if not earlier:
+            b.find("[name=author]").send_keys("ann")
         b.press("button", "Ack")
-        b.see("Acknowledge 1 alert")
-        b.find("dialog [name=author]").send_keys("ann" + Keys.ENTER)
-        b.see("stopped by the acknowledgement")
+        b.see("Acknowledged by ann", "Stopped")
         assert acknowledged() == earlier + 1
 
         assert call(server.port, "POST", "/api/v2/tocsin/heartbeats/backup")[0] == 200

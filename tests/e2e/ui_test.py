@@ -309,15 +309,15 @@ def test_ui_acknowledges_only_the_alert_group_of_the_link(w, b):
     )[0].split("/", 3)[3]
     b.load(w.port, link)
     b.driver.execute_script("localStorage.defaultCreator = 'ann'")
-    b.press(".row.open > .actions button", "Ack")
-    b.press("dialog button:enabled", "Acknowledge")
+    b.load(w.port, link)
+    b.press(".incident button", "Ack")
     b.see("acknowledged by ann")
     assert w.groups(w.a, "Shared")["totals"]["active"] == 1
-    b.press(".members a", "acknowledged by ann")
+    b.press(".member a", "acknowledged by ann")
     b.see("Acknowledgement", "created for 1 alert")
     post_alerts(w.port, alert("Shared", {"team": "db"}, ends=time.time()))
     b.load(w.port, link)
-    b.see("Recent notifications", "db+(eu)/webhook[0]")
+    b.see("1 resolved", "db+(eu) by webhook at")
     b.shot("late to the link")
     post_alerts(w.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
     b.load(
@@ -581,7 +581,7 @@ def test_ui_silence_is_created_once_using_the_server_clock(w, b):
         "window.real = fetch; window.fetch = (to, how) => how.method ? new Response('<h1>Log in</h1>') : real(to, how)"
     )
     b.press("button.primary", "Silence")
-    b.see("log in again")
+    b.see("session has expired", "Log in")
     b.driver.execute_script(
         "window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary")
     )

@@ -17,6 +17,17 @@ export class ApiError extends Error {
  * because the server limits their duration. */
 const TIMEOUT_MS = 15_000;
 
+/* The message of every request that failed for lack of a login. */
+export const SESSION_EXPIRED = "Your session has expired.";
+
+/* A redirect to a login page on another site fails in the same way as a lost connection. A request
+ * that does not follow redirects distinguishes them. */
+const redirectsToLogin = (signal: AbortSignal) =>
+  fetch("api/v2/tocsin/session", { redirect: "manual", signal }).then(
+    (response) => response.type === "opaqueredirect",
+    () => false,
+  );
+
 async function fetchWithTimeout(
   path: string,
   options: RequestInit,
@@ -27,10 +38,13 @@ async function fetchWithTimeout(
   const timer = hasNoTimeout ? 0 : setTimeout(stop, TIMEOUT_MS);
   options.signal?.addEventListener("abort", stop);
   try {
-    const response = await fetch(path, { ...options, signal: abort.signal });
+    // With this header, a login proxy responds with status 401 instead of its sign-in page.
+    const headers = { Accept: "application/json", ...options.headers };
+    const response = await fetch(path, { ...options, headers, signal: abort.signal });
     setServerTime(Date.parse(response.headers.get("Date") ?? ""));
     return response;
   } catch (e) {
+    if (await redirectsToLogin(abort.signal)) throw new ApiError(401, SESSION_EXPIRED);
     throw options.signal?.aborted ? e : new ApiError(0, "the server is not responding");
   } finally {
     clearTimeout(timer);
@@ -46,10 +60,10 @@ async function readJson(response: Response): Promise<unknown> {
   try {
     body = JSON.parse(text);
   } catch {
-    if (response.ok && text)
-      throw new ApiError(401, "unexpected response: reload the page to log in again");
+    if (response.ok && text) throw new ApiError(401, SESSION_EXPIRED);
   }
   if (response.ok) return body;
+  if (response.status === 401) throw new ApiError(401, SESSION_EXPIRED);
 
   // The Prometheus API has `error`. The Alertmanager API has `message`, or a JSON string.
   const fields = body as { error?: string; message?: string } | null;
@@ -72,7 +86,7 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   const cached = etagCache.get(path);
   const response = await fetchWithTimeout(path, {
     signal,
-    headers: { Accept: "application/json", ...(cached && { "If-None-Match": cached.tag }) },
+    headers: cached && { "If-None-Match": cached.tag },
   });
   const body = cached && response.status === 304 ? cached.body : await readJson(response),
     tag = response.headers.get("ETag");

@@ -2,8 +2,8 @@
  * faults that make the rest of the page misleading, such as a configuration that was not loaded. */
 import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
-import { type Live, getV1, useLive, useTocsinApi } from "./api";
-import { Severity, summaryOf } from "./parts";
+import { type Live, SESSION_EXPIRED, getV1, useLive, useTocsinApi } from "./api";
+import { LogInButton, Severity, summaryOf } from "./parts";
 import { alertsLink } from "./router";
 import type { Cluster, Groups, Replica, Session } from "./types";
 
@@ -25,6 +25,7 @@ export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<C
    * two consecutive responses show it. */
   const responses = useRef<(Cluster | undefined)[]>([]);
   if (responses.current[0] !== data) responses.current = [data, responses.current[0]];
+  if (error?.message === SESSION_EXPIRED) return <LogInButton />;
   if (error)
     return (
       <span class="pill trouble">

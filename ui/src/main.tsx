@@ -5,7 +5,6 @@ import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { get, getV1, isStarting, useLive } from "./api";
 import { Banner, ClusterIndicator, useCluster } from "./health";
 import { Empty, LazyPage, Loaded } from "./parts";
-import { AlertPage } from "./pages/alert";
 import { AlertsPage } from "./pages/alerts";
 import { WhyPage } from "./pages/why";
 import { MaySilence } from "./roles";
@@ -32,7 +31,7 @@ const PAGES: Record<string, Page> = {
     title: "Alert",
     section: "Alerts",
     component: "alerts",
-    render: (props) => <AlertPage {...props} />,
+    render: (props) => <LazyPage load={() => import("./pages/alert")} {...props} />,
   },
   group: { title: "Alerts", component: "alerts", render: (props) => <AlertsPage {...props} /> },
   routes: {
@@ -74,11 +73,11 @@ const PAGES: Record<string, Page> = {
     component: "alerts",
     render: onDemand(async () => (await import("./pages/silence")).NewSilencePage),
   },
-  ack: {
-    title: "Acknowledge",
+  notification: {
+    title: "Notification",
     section: "Alerts",
     component: "alerts",
-    render: (props) => <LazyPage load={() => import("./pages/ack_link")} {...props} />,
+    render: (props) => <LazyPage load={() => import("./pages/notification")} {...props} />,
   },
   why: {
     title: "Why",
@@ -380,7 +379,7 @@ function Header({ session, page }: { session: Session | undefined; page: Page })
         <Menu session={session} current={page.section ?? page.title} />
         <span class="user">
           <ClusterIndicator cluster={cluster} />
-          {session?.user}
+          {session?.user && <span class="cut">{session.user}</span>}
           <button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>
             {zone()}
           </button>

@@ -1,10 +1,16 @@
 /* Components and hooks that several pages share. */
 import type { ComponentChildren, ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Live, useTocsinApi } from "./api";
-import { type Place, navigate, withParams } from "./router";
+import { type Live, SESSION_EXPIRED, useTocsinApi } from "./api";
+import { type Place, logIn, navigate, withParams } from "./router";
 import type { Labels } from "./types";
 import { formatTime, formatIso, formatRelative } from "./time";
+
+export const LogInButton = () => (
+  <button type="button" class="primary" onClick={logIn}>
+    Log in
+  </button>
+);
 
 /* Renders the result of useLive(): a loading indicator, the data, or an error above any stale
  * data. */
@@ -21,7 +27,11 @@ export function Loaded<T>({
       {error && (
         <p class="trouble" role="alert">
           {data === undefined ? error.message : `As of ${formatTime(at, true)}: ${error.message}`}{" "}
-          <button onClick={reload}>Retry</button>
+          {error.message === SESSION_EXPIRED ? (
+            <LogInButton />
+          ) : (
+            <button onClick={reload}>Retry</button>
+          )}
         </p>
       )}
       {data === undefined ? (
@@ -287,7 +297,7 @@ export function useStableOrder<T extends { id: string }>(
 export const ErrorMessage = ({ text }: { text: string }) =>
   text ? (
     <span class="trouble" role="alert">
-      {text}
+      {text} {text === SESSION_EXPIRED && <LogInButton />}
     </span>
   ) : null;
 export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;

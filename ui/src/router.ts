@@ -17,7 +17,7 @@ const PATHS: Record<string, string> = {
   query: "query",
   graph: "query",
   alerts: "rules",
-  notification: "ack",
+  notification: "notification",
   rules: "rules",
   targets: "targets",
   "service-discovery": "discovery",
@@ -93,6 +93,13 @@ export function navigate(href: string, replace = false): void {
   if (href.startsWith("#")) url.search = "";
   history[replace ? "replaceState" : "pushState"](null, "", url);
   dispatchEvent(new Event("place"));
+}
+
+/* Loads the current page from the server, which makes a proxy start its login. A login drops the
+ * fragment, so such a page is requested below ui/, from where the server redirects to it. */
+export function logIn(): void {
+  if (location.hash.startsWith("#/")) location.assign("ui/" + location.hash.slice("#/".length));
+  else location.reload();
 }
 
 /* Returns the current place, and follows links within the UI without loading the document again. */

@@ -6,101 +6,94 @@ import {
   Empty,
   LabelList,
   Loaded,
-  Severity,
   LinkedText,
   Time,
   useHourlyActivity,
 } from "../parts";
 import { IfMaySilence } from "../roles";
 import { ALL_STATES, type Place, labelsLink } from "../router";
-import type { HistoryEvent, Groups, Session } from "../types";
-import { AlertAckButton } from "./ack";
-import { AlertState } from "./group";
+import type { Acks, Alert, Groups, Session } from "../types";
+import { AckButton } from "./ack";
+import { type Incident, IncidentCard, type Member, MemberState } from "./incident";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 import { Explanations } from "./why";
 
-export function AlertPage({ place, session }: { place: Place; session: Session }) {
-  const fingerprintParam = "fingerprint=" + encodeURIComponent(place.id || "-");
-  const live = useTocsinApi<Groups>("groups?" + fingerprintParam);
-  const hours = useHourlyActivity([place.id])[place.id];
-  const isLocal = useIsLocal(live.data?.groups[0]?.examples ?? [], session);
-  return (
-    <Loaded live={live}>
-      {({ groups, acks }) => {
-        const alert = groups[0]?.examples[0];
-        const [ackId] = Object.keys(groups[0]?.ackCounts ?? {});
-        return !alert ? (
-          <PastAlert fingerprintParam={fingerprintParam} />
-        ) : (
-          <>
-            <article class="card">
-              <h1>
-                <Severity labels={alert.labels} /> {alert.labels.alertname}
-              </h1>
-              <p>
-                <AlertState
-                  alert={alert}
-                  ackId={ackId}
-                  acks={acks}
-                  mutedByInterval={groups.every((group) => group.states.muted)}
-                />
-                ; started <Time at={alert.startsAt} />, last received{" "}
-                <Time at={alert.updatedAt} ago /> <ActivityBars hours={hours} />
-              </p>
-              <LabelList labels={alert.labels} />
-              <div class="tools">
-                <AlertAckButton
-                  alert={alert}
-                  ackId={ackId}
-                  acks={acks}
-                  session={session}
-                  done={live.reload}
-                />
-                <IfMaySilence>
-                  <a class="button" href={labelsLink("silences/new", alert.labels)}>
-                    Silence
-                  </a>
-                </IfMaySilence>
-                <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>
-                  Show group
-                </a>
-                <SourceLink alert={alert} isLocal={isLocal} />
-              </div>
-              <dl>
-                {Object.entries(alert.annotations).map(([name, value]) => (
-                  <>
-                    <dt>{name}</dt>
-                    <dd class="description">
-                      <LinkedText text={value} />
-                    </dd>
-                  </>
-                ))}
-              </dl>
-              <AlertGraph alerts={[alert]} isLocal={isLocal} />
-            </article>
-            <Explanations
-              fingerprintParam={fingerprintParam}
-              key={alert.status.state + ackId}
-              matchers={fromLabels(alert.labels)}
+export default function AlertPage({ place, session }: { place: Place; session: Session }) {
+  const live = useTocsinApi<Incident>("incident?alerts=" + encodeURIComponent(place.id || "-"));
+  const content = (incident: Incident) => {
+    const [member] = incident.members;
+    if (!member) return <Empty>No current or past alert has this fingerprint.</Empty>;
+    const { alert, labels, ackId } = member;
+    return (
+      <div class="narrow">
+        <IncidentCard incident={incident} reload={live.reload}>
+          {alert && !ackId && (
+            <AckButton
+              load={async () => ({ alerts: [alert], total: 1 })}
+              session={session}
+              done={live.reload}
             />
-          </>
-        );
-      }}
-    </Loaded>
-  );
+          )}
+          <IfMaySilence>
+            <a class="button" href={labelsLink("silences/new", labels)}>
+              Silence
+            </a>
+          </IfMaySilence>
+        </IncidentCard>
+        {alert && <Details member={member} alert={alert} acks={incident.acks} session={session} />}
+        <Explanations
+          fingerprintParam={"fingerprint=" + member.fingerprint}
+          key={member.state + ackId}
+          matchers={fromLabels(labels)}
+        />
+      </div>
+    );
+  };
+  return <Loaded live={live}>{content}</Loaded>;
 }
 
-/* Shows a resolved alert, whose labels are looked up in the event history. */
-function PastAlert({ fingerprintParam }: { fingerprintParam: string }) {
+function Details({
+  member,
+  alert,
+  acks,
+  session,
+}: {
+  member: Member;
+  alert: Alert;
+  acks: Acks;
+  session: Session;
+}) {
+  const { fingerprint } = alert;
+  const group = useTocsinApi<Groups>("groups?fingerprint=" + fingerprint, 60_000).data?.groups[0];
+  const hours = useHourlyActivity([fingerprint])[fingerprint];
+  const isLocal = useIsLocal([alert], session);
   return (
-    <Loaded live={useTocsinApi<{ events: HistoryEvent[] }>("events?limit=1&" + fingerprintParam)}>
-      {({ events: [event] }) =>
-        event ? (
-          <Explanations fingerprintParam={fingerprintParam} matchers={fromLabels(event.labels)} />
-        ) : (
-          <Empty>No current or past alert has this fingerprint.</Empty>
-        )
-      }
-    </Loaded>
+    <article class="card">
+      <h2>Details</h2>
+      <p>
+        <MemberState member={member} acks={acks} />; started <Time at={alert.startsAt} />, last
+        received <Time at={alert.updatedAt} ago /> <ActivityBars hours={hours} />
+      </p>
+      <dl>
+        {Object.entries(alert.annotations).map(([name, value]) => (
+          <>
+            <dt>{name}</dt>
+            <dd class="description">
+              <LinkedText text={value} />
+            </dd>
+          </>
+        ))}
+      </dl>
+      <LabelList labels={alert.labels} />
+      <div class="tools">
+        {group && (
+          <a class="button" href={labelsLink("alerts", group.labels) + ALL_STATES}>
+            Show group
+          </a>
+        )}
+        <SourceLink alert={alert} isLocal={isLocal} />
+      </div>
+      <AlertGraph alerts={[alert]} isLocal={isLocal} />
+    </article>
   );
 }

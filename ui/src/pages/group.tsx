@@ -72,7 +72,7 @@ const OBJECT_LABELS = [
   "hostname",
   "instance",
 ];
-const objectLabel = (labels: Labels) => OBJECT_LABELS.find((name) => labels[name]);
+export const objectLabel = (labels: Labels) => OBJECT_LABELS.find((name) => labels[name]);
 
 export const fetchLastNotifications = async (query: string, signal: AbortSignal) =>
   (

@@ -13,7 +13,7 @@ interface Step {
   text: string;
   route?: number;
 }
-export interface Why {
+interface Why {
   summary: string;
   labels: Labels;
   steps: Step[];

@@ -1,0 +1,221 @@
+/* The card at the top of the pages for a notification, a group and an alert. It has what the person
+ * on call needs on the first screen of a phone: the problem, the runbook, who was notified, the next
+ * escalation step, and the actions. Long texts are cut here, and the pages repeat them in full. */
+import type { ComponentChildren } from "preact";
+import { ExternalLink, Severity, Time, alertsCount, severityStyle, summaryOf } from "../parts";
+import type { Acks, Alert, Labels, States } from "../types";
+import { UnackButton } from "./ack";
+import { AlertState, objectLabel, severityRank } from "./group";
+
+export interface Member {
+  fingerprint: string;
+  state: keyof States | "resolved";
+  labels: Labels;
+  resolvedAt?: string;
+  ackId?: string;
+  alert?: Alert; // absent if only the history has the alert
+}
+interface Delivery {
+  integration: string;
+  kind: "route" | "escalation" | "fallback";
+  sentAt?: string;
+  failedAt?: string; // present if the last attempt failed
+  error?: string;
+}
+export interface Incident {
+  members: Member[]; // the first ones, ordered by state
+  counts: Record<Member["state"] | "unknown", number>;
+  unacknowledged: string[];
+  common: Labels; // the labels that all firing members share
+  acks: Record<string, Acks[string] & { createdAt: string; members: number }>;
+  deliveries: Delivery[];
+  escalation:
+    | { state: "scheduled"; receiver: string; step: number; at: string }
+    | { state: keyof typeof ESCALATION_TEXTS };
+  truncated: boolean;
+}
+
+const ESCALATION_TEXTS = {
+  none: "None is configured",
+  waiting: "Starts with the first notification",
+  finished: "No further step",
+  stopped: "Stopped",
+};
+const DELIVERIES_SHOWN = 3;
+
+export const knownCount = ({ counts }: Incident) =>
+  Object.values(counts).reduce((sum, count) => sum + count) - counts.unknown;
+export const firingCount = (incident: Incident) => knownCount(incident) - incident.counts.resolved;
+
+/* Returns a text such as "2 firing, 1 resolved". */
+export const describeCounts = ({ counts }: Incident) =>
+  Object.entries(counts)
+    .filter(([, count]) => count > 0)
+    .map(([state, count]) => `${count} ${state === "active" ? "firing" : state}`)
+    .join(", ");
+
+export const headlineOf = ({ alert, labels }: Member) =>
+  summaryOf(alert?.annotations ?? {}) || labels.alertname || "Alert";
+
+/* Returns the most severe of the members that most need attention. There must be a member. */
+export const leadOf = ({ members }: Incident) =>
+  members
+    .filter((member) => member.state === members[0].state)
+    .sort((a, b) => severityRank(a.labels.severity) - severityRank(b.labels.severity))[0];
+
+const runbookOf = (annotations: Labels) =>
+  Object.entries(annotations).find(
+    ([name, value]) => /runbook|playbook/i.test(name) && /^https?:\/\/\S+$/i.test(value.trim()),
+  )?.[1];
+
+export function MemberState({ member, acks }: { member: Member; acks: Acks }) {
+  return member.resolvedAt ? (
+    <>
+      ✓&nbsp;resolved at <Time at={member.resolvedAt} />
+    </>
+  ) : (
+    <AlertState
+      alert={member.alert!}
+      ackId={member.ackId}
+      acks={acks}
+      mutedByInterval={member.state === "muted"}
+    />
+  );
+}
+
+function DeliveryLine({ integration, kind, sentAt, failedAt, error }: Delivery) {
+  const slash = integration.lastIndexOf("/");
+  return (
+    <div class={failedAt ? "clamp trouble" : "clamp"} title={error}>
+      <b>{integration.slice(0, slash)}</b> {kind !== "route" && `(${kind}) `}
+      by {integration.slice(slash + 1).replace("[0]", "")}
+      {sentAt && (
+        <>
+          {" "}
+          at <Time at={sentAt} />
+        </>
+      )}
+      {failedAt && `${sentAt ? ", then" : ""} failed: ${error}`}
+    </div>
+  );
+}
+
+/* Lists failures first, and then the latest deliveries. */
+function Deliveries({ deliveries }: { deliveries: Delivery[] }) {
+  const lines = [...deliveries]
+    .sort(
+      (a, b) =>
+        Number(!a.failedAt) - Number(!b.failedAt) || (b.sentAt ?? "").localeCompare(a.sentAt ?? ""),
+    )
+    .map((delivery) => <DeliveryLine {...delivery} />);
+  return (
+    <>
+      {lines.length === 0 && "No notification is recorded"}
+      {lines.slice(0, DELIVERIES_SHOWN)}
+      {lines.length > DELIVERIES_SHOWN && (
+        <details>
+          <summary>{lines.length - DELIVERIES_SHOWN} more</summary>
+          {lines.slice(DELIVERIES_SHOWN)}
+        </details>
+      )}
+    </>
+  );
+}
+
+function Escalation({ escalation }: Pick<Incident, "escalation">) {
+  if (escalation.state !== "scheduled") return <>{ESCALATION_TEXTS[escalation.state]}</>;
+  return (
+    <>
+      Step {escalation.step} to <b>{escalation.receiver}</b> <Time at={escalation.at} ago />, at{" "}
+      <Time at={escalation.at} />
+    </>
+  );
+}
+
+/* Unacknowledge does not take the place of Ack, where a double tap would press it. */
+function Acknowledgements({ acks, reload }: Pick<Incident, "acks"> & { reload: () => void }) {
+  const entries = Object.entries(acks);
+  if (entries.length === 0) return null;
+  return (
+    <div class="taken-by">
+      <div>
+        {entries.map(([id, ack]) => (
+          <div class="clamp">
+            <a href={`#/silences/${id}`}>Acknowledged by {ack.createdBy}</a> at{" "}
+            <Time at={ack.createdAt} />
+            {ack.comment && `: ${ack.comment}`}
+          </div>
+        ))}
+      </div>
+      <UnackButton
+        counts={Object.fromEntries(entries.map(([id, ack]) => [id, ack.members]))}
+        acks={acks}
+        done={reload}
+      />
+    </div>
+  );
+}
+
+/* `children` are the actions, which are shown while an alert is firing. */
+export function IncidentCard({
+  incident,
+  reload,
+  children,
+}: {
+  incident: Incident;
+  reload: () => void;
+  children: ComponentChildren;
+}) {
+  const lead = leadOf(incident);
+  const annotations = lead.alert?.annotations ?? {};
+  const runbook = runbookOf(annotations);
+  const object = objectLabel(lead.labels);
+  const others = knownCount(incident) - 1;
+  const isFiring = firingCount(incident) > 0;
+  const style = incident.counts.active ? severityStyle(lead.labels.severity ?? "") : "handled";
+  return (
+    <section class={`card incident ${style}`}>
+      <div role="status">
+        <Acknowledgements acks={incident.acks} reload={reload} />
+        <p>
+          {lead.labels.severity && <Severity labels={lead.labels} />}{" "}
+          <b>{describeCounts(incident)}</b>{" "}
+          <span class="dim">
+            · {isFiring ? "started" : "ended"}{" "}
+            <Time at={lead.resolvedAt ?? lead.alert!.startsAt} ago />
+          </span>
+        </p>
+      </div>
+      <h1 class="clamp">{headlineOf(lead)}</h1>
+      <p class="clamp dim">
+        {lead.labels.alertname}
+        {object && ` on ${lead.labels[object]}`}
+        {others > 0 && `, and ${alertsCount(others).replace(" ", " more ")} below`}
+      </p>
+      {annotations.description && annotations.description !== headlineOf(lead) && (
+        <p class="clamp">{annotations.description}</p>
+      )}
+      <dl>
+        <dt>Notified</dt>
+        <dd>
+          <Deliveries deliveries={incident.deliveries} />
+        </dd>
+        {isFiring && (
+          <>
+            <dt>Escalation</dt>
+            <dd>
+              <Escalation escalation={incident.escalation} />
+            </dd>
+          </>
+        )}
+      </dl>
+      {incident.truncated && (
+        <p class="warn">There are too many alerts to check all, so these facts may be incomplete.</p>
+      )}
+      <div class="actions">
+        {isFiring && children}
+        {runbook && <ExternalLink href={runbook.trim()}>Runbook</ExternalLink>}
+      </div>
+    </section>
+  );
+}

@@ -1,0 +1,175 @@
+/* The page that .GroupURL, .AckURL and .SilenceURL open, at notification?alerts=<fingerprints>.
+ * Without that list, the parameters filter, receiver and group select the alerts.
+ *
+ * Chat and mail programs open links on their own, so nothing changes until the user presses a
+ * button. form=silence only opens the form. */
+import { useState } from "preact/hooks";
+import { send, useMutation, useTocsinApi } from "../api";
+import { loadAuthor, saveAuthor } from "../author";
+import { filterOf, filterParams, formatFilter, fromLabels } from "../matchers";
+import {
+  AnnotationLinks,
+  Empty,
+  ErrorMessage,
+  LabelList,
+  LinkedText,
+  Loaded,
+  Severity,
+  alertsCount,
+} from "../parts";
+import { IfMaySilence } from "../roles";
+import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
+import type { Acks, Session } from "../types";
+import {
+  type Incident,
+  IncidentCard,
+  type Member,
+  MemberState,
+  firingCount,
+  headlineOf,
+  knownCount,
+} from "./incident";
+import { SilenceDialog } from "./silence";
+
+const MEMBERS_PAGE = 50;
+
+function selectionOf(place: Place): URLSearchParams {
+  const alerts = place.params.get("alerts");
+  if (alerts) return new URLSearchParams({ alerts });
+
+  const selection = filterParams(filterOf(place.query).matchers);
+  for (const name of ["receiver", "group"]) {
+    const value = place.params.get(name);
+    if (value) selection.set(name, value);
+  }
+  return selection;
+}
+
+export default function NotificationPage({ place, session }: { place: Place; session: Session }) {
+  const selection = selectionOf(place);
+  const filter = filterOf(place.query);
+
+  // A link that was cut off must not offer to acknowledge more alerts than it named.
+  const isComplete = ["alerts", "receiver", "group"].some((name) => selection.has(name));
+  const live = useTocsinApi<Incident>(
+    isComplete ? `incident?${selection}&limit=${MEMBERS_PAGE}` : null,
+  );
+  const setForm = (form: string | null) => navigate(withParams(place, { form }), true);
+  const listLink = (incident?: Incident) => {
+    const matchers = filter.matchers.length ? filter.matchers : fromLabels(incident?.common ?? {});
+    return <a href={alertsLink(formatFilter(matchers), ALL_STATES)}>Show related alerts</a>;
+  };
+  if (!isComplete) return <Empty>This link is incomplete. {listLink()}</Empty>;
+
+  const content = (incident: Incident) => {
+    const { members, counts } = incident;
+    if (members.length === 0)
+      return (
+        <Empty>
+          This replica has no record of these alerts. They ended before its history begins, or they
+          have not reached it. {listLink()}
+        </Empty>
+      );
+    return (
+      <div class="narrow">
+        <IncidentCard incident={incident} reload={live.reload}>
+          <IfMaySilence>
+            {incident.unacknowledged.length > 0 && (
+              <AckForm fingerprints={incident.unacknowledged} session={session} done={live.reload} />
+            )}
+            <button onClick={() => setForm("silence")}>Silence</button>
+          </IfMaySilence>
+        </IncidentCard>
+        <h2>{selection.has("alerts") ? "Alerts of this notification" : "Current and past alerts"}</h2>
+        {members.map((member) => (
+          <MemberCard key={member.fingerprint} member={member} acks={incident.acks} />
+        ))}
+        <p class="dim">
+          {knownCount(incident) > members.length &&
+            `Showing ${members.length} of ${knownCount(incident)} alerts. `}
+          {counts.unknown > 0 && `This replica has no record of ${alertsCount(counts.unknown)}. `}
+          {listLink(incident)}
+        </p>
+        {place.params.get("form") === "silence" && firingCount(incident) > 0 && (
+          <IfMaySilence>
+            <SilenceDialog
+              matchers={fromLabels(incident.common)}
+              session={session}
+              close={() => setForm(null)}
+              done={live.reload}
+            />
+          </IfMaySilence>
+        )}
+      </div>
+    );
+  };
+  return <Loaded live={live}>{content}</Loaded>;
+}
+
+/* Acknowledges with one tap. It asks for a name only if neither the login nor the browser has one. */
+function AckForm({
+  fingerprints,
+  session,
+  done,
+}: {
+  fingerprints: string[];
+  session: Session;
+  done: () => void;
+}) {
+  const [knownAuthor] = useState(session.user ?? loadAuthor());
+  const [author, setAuthor] = useState(knownAuthor);
+  const [mutate, error] = useMutation(done);
+  const submit = async () => {
+    await send("POST", "api/v2/tocsin/acks", { fingerprints, createdBy: author.trim() });
+    if (!session.user) saveAuthor(author.trim());
+  };
+  return (
+    <form
+      onSubmit={(e) => {
+        e.preventDefault();
+        mutate(submit);
+      }}
+    >
+      <ErrorMessage text={error} />
+      {!knownAuthor && (
+        <input
+          name="author"
+          aria-label="Your name"
+          placeholder="Your name"
+          required
+          pattern=".*\S.*"
+          autocomplete="username"
+          value={author}
+          onInput={(e) => setAuthor(e.currentTarget.value)}
+        />
+      )}
+      <button class="primary" title="Stop the escalation and the repeats until the alerts resolve">
+        Ack{fingerprints.length > 1 && ` ${alertsCount(fingerprints.length)}`}
+      </button>
+    </form>
+  );
+}
+
+function MemberCard({ member, acks }: { member: Member; acks: Acks }) {
+  const annotations = member.alert?.annotations ?? {};
+  return (
+    <article class={member.state === "active" ? "card member" : "card member handled"}>
+      <h3>
+        <a href={"#/alert/" + member.fingerprint}>{headlineOf(member)}</a>
+      </h3>
+      <p class="head">
+        {member.labels.severity && <Severity labels={member.labels} />}
+        <span>
+          <MemberState member={member} acks={acks} />
+        </span>
+        <AnnotationLinks annotations={annotations} />
+      </p>
+      {annotations.description && annotations.description !== headlineOf(member) && (
+        <div class="description">
+          <LinkedText text={annotations.description} />
+        </div>
+      )}
+      <LabelList labels={member.labels} skip={["severity"]} />
+    </article>
+  );
+}
