@@ -61,6 +61,7 @@ nav:
   - guides/combined-mode.md
   - guides/secure.md
   - guides/roles.md
+  - guides/single-sign-on.md
   - guides/upgrade.md
   - guides/backup.md
   - guides/capacity.md

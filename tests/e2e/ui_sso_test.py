@@ -1,0 +1,187 @@
+"""Follows the links of notifications on a phone, logged out and behind the real oauth2-proxy."""
+
+import hashlib
+
+from sso_lib import Provider, guide_block, start_oauth2_proxy, write_file
+from ui_lib import *
+
+pytestmark = pytest.mark.release
+
+ROUTES = """
+global: {resolve_timeout: 1h}
+templates: [%(template)s]
+route:
+  receiver: primary
+  group_by: [alertname, probe]
+  group_wait: 0s
+  escalation: [{after: 1h, receiver: manager}]
+  routes:
+  - matchers: [alertname=Escalated]
+    escalation: [{after: 1s, receiver: secondary}, {after: 1h, receiver: manager}]
+  - matchers: [alertname=Rejected]
+    receiver: broken
+    escalation: [{after: 1h, receiver: manager}]
+receivers:
+- name: primary
+  webhook_configs: &links
+  - url: %(sink)s
+    payload:
+      to: "{{ .Receiver }} {{ .GroupLabels.alertname }}"
+      ack: "{{ .AckURL }}"
+      silence: "{{ .SilenceURL }}"
+      default: '{{ template "slack.default.titlelink" . }}'
+- {name: secondary, webhook_configs: *links}
+- {name: spare, webhook_configs: *links}
+- {name: manager}
+- {name: broken, webhook_configs: [{url: "%(sink)sbroken"}], fallback: {receiver: spare, after: 1m}}
+"""
+TOKEN = "tocsin_sender"
+LABELS = {"severity": "critical", "instance": "db-1", "probe": "https://db/../a?b=c&d#e +ü%"}
+ANNOTATIONS = {
+    "summary": "The orders database rejects connections",
+    "description": "No client has connected for five minutes. Checkout is failing. " * 12,
+    "runbook_url": "https://runbooks.example.com/database",
+}
+
+
+class Site:
+    def __init__(self, *proxy_flags):
+        self.sink = Sink(respond=lambda n, path, body: 401 if path == "/broken" else 200)
+        self.port = free_port()
+        digest = hashlib.sha256(TOKEN.encode()).hexdigest()
+        web = guide_block("access_control")
+        web += f"  tokens: [{{name: sender, sha256: '{digest}', roles: [send, read]}}]\n"
+        self.server = Server(
+            ROUTES % {"sink": self.sink.url, "template": write_file(guide_block("define"))},
+            extra=[
+                "--web.config.file=" + write_file(web),
+                f"--web.external-url=http://127.0.0.1:{self.port}",
+            ],
+        )
+        if b'id="app"' not in self.request("GET", "/"):
+            skip_missing("npm or esbuild, which build the web UI")
+        alerts = [alert(name, LABELS, ANNOTATIONS) for name in ("First", "Escalated", "Rejected")]
+        self.request("POST", "/api/v2/alerts", alerts)
+        start_oauth2_proxy(Provider(), self.port, self.server.port, *proxy_flags)
+
+    def request(self, method, path, body=None):
+        headers = {"Authorization": "Bearer " + TOKEN}
+        status, _, response = call(self.server.port, method, path, body, headers)
+        assert status == 200, response
+        return response
+
+    def links(self, to):
+        return wait_for(to, lambda: [n for n in self.sink.bodies() if n.get("to") == to], 30)[0]
+
+    def authors(self):
+        return [s["createdBy"] for s in json.loads(self.request("GET", "/api/v2/silences"))]
+
+
+@pytest.fixture(name="b", scope="module")
+def phone_browser():
+    """The viewport is what a browser's toolbars leave of a phone's screen of 390 by 844 pixels."""
+    browser = Browser()
+    browser.driver.execute_cdp_cmd(
+        "Emulation.setDeviceMetricsOverride",
+        {"width": 390, "height": 664, "deviceScaleFactor": 1, "mobile": True},
+    )
+    return browser
+
+
+def log_out(b):
+    b.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+
+
+def leave_by(b, button):
+    """Presses a button that leads to another site, and waits for the browser to arrive."""
+    host = lambda: b.driver.current_url.split("/")[2]
+    before = host()
+    b.click("button", button)
+    wait_for("the next site", lambda: host() != before, 30)
+
+
+def follow(b, link, user="ann"):
+    log_out(b)
+    b.driver.get(link)
+    leave_by(b, "I am " + user)
+
+
+def assert_on_first_screen(b, css, text):
+    script = """const box = arguments[0].getBoundingClientRect();
+        const top = document.elementFromPoint(box.left + box.width / 2, box.bottom - 2);
+        return scrollY === 0 && box.right <= 390 && arguments[0].contains(top)"""
+    assert b.driver.execute_script(script, b.find(css, text)), text
+
+
+def test_links_survive_the_login_and_one_tap_acknowledges(b):
+    site = Site()
+    cases = (
+        ("primary First", "default", "primary by webhook at", "Step 1 to manager in"),
+        ("secondary Escalated", "ack", "secondary (escalation)", "Step 2 to manager in"),
+        ("spare Rejected", "ack", "spare (fallback)", "Step 1 to manager in"),
+    )
+    for earlier, (to, kind, notified, next_step) in enumerate(cases):
+        follow(b, site.links(to)[kind])
+        b.see("1 firing", to.split()[1] + " on db-1", notified)
+        b.shot("link to " + to)
+        for css, text in (
+            ("main h1", ANNOTATIONS["summary"]),
+            ("dd", notified),
+            ("dd", next_step),
+            (f"a[href='{ANNOTATIONS['runbook_url']}']", "Runbook"),
+            ("main button", "Ack"),
+            ("main button", "Silence"),
+        ):
+            assert_on_first_screen(b, css, text)
+        assert len(site.authors()) == earlier
+
+        b.click("main button", "Ack")
+        assert_on_first_screen(b, ".taken-by", "Acknowledged by ann@example.com")
+        b.see("1 acknowledged", "Stopped")
+        assert "Ack" not in b.texts("button") and "1 firing" not in b.text()
+        assert site.authors() == ["ann@example.com"] * (earlier + 1)
+    b.see("broken by webhook failed")
+    assert b.violations() == []
+
+    link = site.links("primary First")["silence"]
+    follow(b, link, "guest")
+    b.see("Acknowledged by ann@example.com")
+    assert b.texts("main button") == []
+
+    follow(b, link)
+    b.see("Mutes now: 1 alert")
+    assert len(site.authors()) == 3
+    b.find("dialog label.wide input").send_keys("failing over")
+    b.press("dialog button.primary", "Silence")
+    b.see("1 silenced")
+
+
+def test_expired_session_offers_a_login_that_returns_to_the_page(b):
+    site = Site()
+    follow(b, site.links("primary First")["ack"])
+    b.press(".member h3 a", "")
+    b.see("Show group")
+    assert_on_first_screen(b, "main h1", ANNOTATIONS["summary"])
+    fragment = b.driver.current_url.split("#")[1]
+
+    log_out(b)
+    b.refresh()
+    b.see("session has expired")
+    b.find("header button", "Log in")
+    assert "unreachable" not in b.text()
+    b.shot("session expired")
+    leave_by(b, "Log in")
+    leave_by(b, "I am ann")
+    b.see("First on db-1")
+    assert b.driver.current_url.split("#")[1] == fragment
+
+
+def test_sign_in_page_keeps_the_default_link_of_alertmanager(b):
+    site = Site("--skip-provider-button=false")
+    site.links("primary First")
+    log_out(b)
+    b.load(site.port, "#/alerts?receiver=primary")
+    leave_by(b, "Sign in")
+    leave_by(b, "I am ann")
+    b.see("2 firing", "First", "Escalated")
+    assert "Rejected" not in b.text()
