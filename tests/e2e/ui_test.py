@@ -583,7 +583,8 @@ def test_ui_silence_is_created_once_using_the_server_clock(w, b):
     b.press("button.primary", "Silence")
     b.see("session has expired", "Log in")
     b.driver.execute_script(
-        "window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary")
+        "window.fetch = real; arguments[0].click(); arguments[0].click()",
+        b.find("button.primary", "Silence"),
     )
     b.see("Affected alerts")
     assert [s["status"]["state"] for s in silences_of(w, "Once")] == ["active"]
