@@ -5,7 +5,8 @@
 The simulated cluster has node exporters, kubelets, cAdvisor, kube-state-metrics, API servers and application pods,
 with TLS, gzip, metric_relabel_configs, changing values and pod churn. The phases are:
 
-    history   recent history of every series is loaded by remote write, then the servers are restarted
+    history   recent history of every series is loaded by remote write, then the servers are stopped, started,
+              killed and started again
     compact   with --compaction, the history covers three hours, and its first two are written to a block
     scrape    scraping only
     rules     scraping, recording rules and alerting rules
@@ -24,6 +25,7 @@ import argparse
 import asyncio
 import collections
 import concurrent.futures
+import contextlib
 import ctypes
 import functools
 import gzip
@@ -35,6 +37,8 @@ import pathlib
 import random
 import re
 import resource
+import select
+import shutil
 import signal
 import ssl
 import statistics
@@ -813,6 +817,7 @@ class Server:
         self.name, self.port, self.rules_port, self.opt = name, port, port, opt
         self.directory, self.processes = directory / name, []
         self.combined = opt.combined and name == "tocsin"
+        self.extra_flags = []
         self.directory.mkdir()
 
     def commands(self):
@@ -826,6 +831,7 @@ class Server:
                 f"--web.listen-address=127.0.0.1:{self.port}",
                 "--web.enable-remote-write-receiver",
                 *alerting,
+                *self.extra_flags,
             ]
         ]
 
@@ -872,6 +878,27 @@ class Server:
         while self.processes:
             self.processes[-1].send_signal(how)
             self.processes.pop().wait(300)
+
+    def shut_down(self):
+        """Stops the server cleanly. Returns the CPU seconds and the seconds that this took."""
+        cpu, started = -self.cpu(), time.monotonic()
+        while self.processes:
+            process = self.processes.pop()
+            process.terminate()
+            usage = os.wait4(process.pid, 0)[2]  # includes the children that it has waited for
+            cpu += usage.ru_utime + usage.ru_stime
+        return cpu, time.monotonic() - started
+
+    def crash(self):
+        """Kills all processes of the server and waits until they have released their files."""
+        descriptors = [os.pidfd_open(pid) for pid in self.pids()]
+        for descriptor in descriptors:
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        for descriptor in descriptors:
+            select.select([descriptor], [], [])
+            os.close(descriptor)
+        self.stop(signal.SIGKILL)
 
     def call(self, path, body=None, headers=None, port=None):
         connection = http.client.HTTPConnection("127.0.0.1", port or self.port, timeout=300)
@@ -1044,14 +1071,28 @@ class Benchmark:
         for write in pending:
             write.result()
 
+    def restarts(self):
+        """The crash comes second, because VictoriaMetrics would lose its newest samples. Prometheus
+        keeps its snapshot, which is removed because it would be outdated after a longer run.
+        """
+        cpu, seconds = zip(*self.each(Server.shut_down))
+        self.report("shutdown: CPU s", cpu)
+        self.report("shutdown: s", seconds)
+        self.start()
+        self.report("start after a clean shutdown: CPU s", self.each(Server.cpu))
+        self.each(Server.crash)
+        for server in self.servers:
+            for snapshot in server.directory.glob("data/chunk_snapshot.*"):
+                shutil.rmtree(snapshot)
+        self.start()
+        self.report("start after a crash: CPU s", self.each(Server.cpu))
+
     def history(self):
         ticks = range(self.cluster.history_seconds // self.opt.interval)
         per_load = WRITE_SECONDS // self.opt.interval
         for first in ticks[::per_load]:
             self.load(ticks[first : first + per_load])
-        self.each(Server.stop)
-        self.start()
-        self.report("restart: CPU s", self.each(Server.cpu))
+        self.restarts()
         if self.opt.compaction:
             body = next(history_requests(self.cluster, [len(ticks) + 1]))
             self.report("compaction: CPU s", self.each(lambda server: server.compact(body)))
@@ -1226,6 +1267,11 @@ def options():
         action="store_true",
         help="tocsin also routes its alerts, and serves both APIs on one listener",
     )
+    add(
+        "--prometheus-snapshot",
+        action="store_true",
+        help="run Prometheus with --enable-feature=memory-snapshot-on-shutdown",
+    )
     add("--plain", action="store_true", help="no TLS and no gzip, to show what they cost")
     add("--port", type=int, default=25000, help="first of five loopback ports (default 25000)")
     add(
@@ -1263,6 +1309,8 @@ def main():
         servers = [Server("tocsin", opt.port + 1, opt, directory)]
         if opt.prometheus:
             servers.append(Server("prometheus", opt.port + 2, opt, directory))
+            if opt.prometheus_snapshot:
+                servers[-1].extra_flags.append("--enable-feature=memory-snapshot-on-shutdown")
         if opt.victoria_metrics:
             servers.append(VictoriaMetrics("victoria", opt.port + 3, opt, directory))
         benchmark = Benchmark(opt, TargetSet(opt, directory), servers)

@@ -14,7 +14,9 @@ import tempfile
 COSTS = (
     "scrape and rules: CPU s per minute",
     "scrape and rules: mean RSS, MiB",
-    "restart: CPU s",
+    "shutdown: s",
+    "start after a clean shutdown: CPU s",
+    "start after a crash: CPU s",
     "compaction: CPU s",
     "restart and compaction: peak RSS, MiB",
 )
