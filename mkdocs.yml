@@ -122,6 +122,7 @@ nav:
 - Internals:
   - internals/replication.md
   - internals/gossip.md
+  - internals/head-snapshot.md
   - internals/testing.md
   - internals/simulation.md
   - internals/security-tests.md

@@ -93,7 +93,7 @@ sym symtab_intern(struct symtab *table, struct str s)
     if (s.n == 0)
         return 0;
 
-    uint32_t hash = (uint32_t)str_hash(s, /*seed=*/0);
+    uint32_t hash = symtab_hash(s);
     size_t slot = find_slot(table, s, hash);
     if (table->index[slot]) {
         struct symtab_entry *entry = &table->entries[table->index[slot]];
@@ -120,7 +120,7 @@ sym symtab_find(const struct symtab *table, struct str s)
 {
     if (s.n == 0)
         return 0;
-    uint32_t id = table->index[find_slot(table, s, (uint32_t)str_hash(s, /*seed=*/0))];
+    uint32_t id = table->index[find_slot(table, s, symtab_hash(s))];
     return id ? id : UINT32_MAX;
 }
 

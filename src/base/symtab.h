@@ -36,11 +36,17 @@ struct str symtab_str(const struct symtab *table, sym symbol);
 /* Returns the number of interned strings, excluding the empty string. */
 size_t symtab_count(const struct symtab *table);
 
+/* Returns the hash that the entry of s has, or would have. */
+static inline uint32_t symtab_hash(struct str s)
+{
+    return s.n ? (uint32_t)str_hash(s, /*seed=*/0) : 0;
+}
+
 struct symtab_entry {
     char *p; /* The bytes, owned by the table. */
     uint32_t n;
     uint32_t count; /* Reference count, or 0 if the entry is free. */
-    uint32_t hash;
+    uint32_t hash;  /* See symtab_hash(). */
     uint32_t next_free;
 };
 

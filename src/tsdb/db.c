@@ -20,6 +20,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "model/storage/merge.h"
+#include "tsdb/head/snapshot_int.h"
 
 #define MAX_BLOCK_MS  (31 * 24 * 3600 * INT64_C(1000))
 #define STALLED_BYTES (256u << 20)
@@ -349,7 +350,12 @@ static bool reload_blocks(struct tsdb *db, enum reload_phase phase,
     db->blocks = fresh;
     db->blocks_count = kept;
     mutex_unlock(&db->blocks_lock);
-    db->head.replay_start = min_valid_time(db);
+
+    /* If the newest block is gone, replay restores those of its samples that the WAL still has. */
+    const int64_t replay_start = min_valid_time(db);
+    if (db->head.has_wal && replay_start < db->head.replay_start)
+        db->head.differs_from_wal = true;
+    db->head.replay_start = replay_start;
 
     /* A different list of blocks can change the result of a query for any time. */
     if (kept != old.n || (kept > 0 && memcmp(fresh, old.v, kept * sizeof(struct block *)) != 0))
@@ -390,7 +396,7 @@ bool tsdb_publish(struct tsdb *db, struct block_batch *batch, bool is_complete, 
 
 /* ---- opening ---- */
 
-/* Returns whether the name is that of a temporary block, checkpoint or chunk snapshot. */
+/* Returns whether the name is that of a temporary block or checkpoint. */
 static bool is_temporary(struct str name)
 {
     static const struct str suffixes[] = { STR_INIT(SUFFIX_CREATION), STR_INIT(SUFFIX_DELETION),
@@ -400,8 +406,7 @@ static bool is_temporary(struct str name)
         if (!str_ends(name, suffixes[i]))
             continue;
         struct str stem = str_of(name.p, name.n - suffixes[i].n);
-        return ulid_parse(stem, &ulid) || str_starts(stem, STR(NAME_CHUNK_SNAPSHOT)) ||
-               str_starts(stem, STR(NAME_CHECKPOINT));
+        return ulid_parse(stem, &ulid) || str_starts(stem, STR(NAME_CHECKPOINT));
     }
     return false;
 }
@@ -621,7 +626,6 @@ static bool load_or_quarantine_head(struct tsdb *db, wall_ms now, struct err *er
 
     head_deinit(&db->head);
     head_init(&db->head, &db->options, tsdb_dir(db));
-    head_snapshots_remove(&db->head); /* They refer to positions in the old WAL. */
     return quarantine_head(db, &cause, err) && tsdb_reload(db, err) &&
            tsdb_load_head(db, min_valid_time(db), now, err);
 }
@@ -655,30 +659,21 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
     return true;
 }
 
-/* Closes the WAL and writes a chunk snapshot at its end, if snapshots are enabled. Errors are
- * logged. */
-static void write_snapshot(struct tsdb *db)
+/* Checks the files of the head for the last time and writes its snapshot. Errors are logged. */
+static void finish_head(struct tsdb *db)
 {
     struct head *head = &db->head;
-    struct snapshot_position position;
+    const uint64_t corruptions = counter_get(&head->stats.wal_corruptions);
+    tsdb_watch_files(db, WAL_CHECK_FINAL);
+
+    /* The repair may have failed, and a snapshot would hide the damage from the next start. */
+    if (counter_get(&head->stats.wal_corruptions) != corruptions)
+        head->differs_from_wal = true;
+
     struct err err = { 0 };
-    if (!db->options.snapshot_on_shutdown || !head->has_wal)
-        return;
-
-    wal_position(&head->wal, &position.segment, &position.offset);
-
-    /* wal_close() pads the last page, so the WAL will end at a page boundary. */
-    position.offset = (position.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
-    if (!mapper_sync(&head->mapper, &err) || !wal_maintain(&head->wal, &err)) {
-        log_warn("Skipping snapshot of the TSDB head: failed to sync the WAL or head chunks",
+    if (db->options.snapshot_on_shutdown && !head_snapshot_write(head, &err))
+        log_warn("Skipping snapshot of the TSDB head, the next start replays the WAL",
                  LOG_ERR(&err));
-        return;
-    }
-
-    wal_close(&head->wal);
-    head->has_wal = false;
-    if (!head_snapshot_write(head, &position, &err))
-        log_warn("Failed to write snapshot of the TSDB head", LOG_ERR(&err));
 }
 
 void tsdb_close(struct tsdb *db)
@@ -686,10 +681,8 @@ void tsdb_close(struct tsdb *db)
     if (!db)
         return;
     mutex_lock(&db->work);
-    if (!db->options.read_only) {
-        tsdb_watch_files(db, WAL_CHECK_FINAL);
-        write_snapshot(db);
-    }
+    if (!db->options.read_only)
+        finish_head(db);
     mutex_unlock(&db->work);
     tsdb_free(db);
 }

@@ -1,4 +1,5 @@
-/* Loads the head at startup without exceeding its memory budget.
+/* Loads the head at startup without exceeding its memory budget. After a clean shutdown, the
+ * snapshot is tried first (head/snapshot_int.h).
  *
  * The WAL can hold more series than the budget allows. It still has the records of series that left
  * the head hours ago, and it may have been written under a larger limit. Running out of memory in
@@ -22,16 +23,19 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
+#include "tsdb/head/snapshot_int.h"
 
 /* Replaces the head by an empty one with the given options. The counts of repairs are kept. */
 static void reset_head(struct tsdb *db, const struct tsdb_options *options)
 {
     const uint64_t mmap_corruptions = counter_get(&db->head.stats.mmap_corruptions);
     const uint64_t wal_corruptions = counter_get(&db->head.stats.wal_corruptions);
+    const uint64_t snapshot_errors = counter_get(&db->head.stats.snapshot_errors);
     head_deinit(&db->head);
     head_init(&db->head, options, tsdb_dir(db));
     counter_add(&db->head.stats.mmap_corruptions, mmap_corruptions);
     counter_add(&db->head.stats.wal_corruptions, wal_corruptions);
+    counter_add(&db->head.stats.snapshot_errors, snapshot_errors);
 }
 
 /* Returns the options for a replay that changes no file and reports no progress. */
@@ -135,7 +139,6 @@ static bool log_removals(struct head *head, const struct replay_survey *survey, 
  * empty. The WAL keeps their samples, because remote write may not have sent them yet. */
 static bool remove_surveyed(struct head *head, const struct replay_survey *survey, struct err *err)
 {
-    head_snapshots_remove(head);
     mapper_truncate(&head->mapper, UINT32_MAX);
     if (head->has_wbl && !wal_truncate(&head->wbl, atomic_load(&head->wbl.current_segment), err))
         return false;
@@ -177,15 +180,53 @@ static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, i
     /* The empty range of groups selects no series, but the replay still opens the WAL. */
     if (!head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err))
         return false;
-    if (in_blocks && !remove_surveyed(&db->head, survey, &cause))
+    db->head.differs_from_wal = !in_blocks || !remove_surveyed(&db->head, survey, &cause);
+    if (in_blocks && db->head.differs_from_wal)
         log_error("Failed to mark the WAL as written to blocks; the next start replays it again",
                   LOG_ERR(&cause));
     return true;
 }
 
+/* Loads the head from its snapshot. Returns false, and leaves the head empty, if there is no usable
+ * one. Snapshots are removed before anything is loaded, because this start makes them outdated, and
+ * so that a crash during the load cannot repeat. */
+static bool try_snapshot(struct tsdb *db, int64_t min_valid)
+{
+    struct head *head = &db->head;
+    struct fs_file *file = NULL;
+    struct err err = { 0 };
+    const bool exists = db->options.snapshot_on_shutdown && fs_exists(db->fs, SNAPSHOT_PATH(head));
+    bool ok = exists && db->fs->open(db->fs, SNAPSHOT_PATH(head), FS_READ, &file, &err);
+    if (!db->options.read_only)
+        head_snapshots_remove(head);
+    if (!exists)
+        return false;
+
+    if (ok) {
+        ok = head_replay_snapshot(head, min_valid, file, &err);
+        db->fs->close(db->fs, file);
+    }
+    if (ok) {
+        gauge_set(&head->stats.snapshot_loaded, 1);
+        log_info("Loaded snapshot of the TSDB head", LOG_INT("series", head->series_count),
+                 LOG_F64("duration_seconds", gauge_get(&head->stats.replay_seconds)));
+        return true;
+    }
+
+    if (err.code == ERR_CONFLICT || head->replay_overflowed) {
+        log_info("Ignoring snapshot of the TSDB head, replaying the WAL",
+                 LOG_CSTR("reason", err.text));
+    } else {
+        counter_add(&head->stats.snapshot_errors, 1);
+        log_warn("Failed to load snapshot of the TSDB head, replaying the WAL", LOG_ERR(&err));
+    }
+    reset_head(db, &db->options);
+    return false;
+}
+
 bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err)
 {
-    if (head_replay(&db->head, min_valid, /*filter=*/NULL, err))
+    if (try_snapshot(db, min_valid) || head_replay(&db->head, min_valid, /*filter=*/NULL, err))
         return true;
     if (!db->head.replay_overflowed || db->options.read_only)
         return false;

@@ -1,6 +1,6 @@
 /* The time series database (TSDB). Recent samples are held in memory, in the head, and are
  * protected by a write-ahead log (WAL). Older samples are in immutable blocks of two hours or more.
- * All files are byte-compatible with Prometheus in both directions (docs/formats/tsdb.md). Callers
+ * The data is byte-compatible with Prometheus in both directions (docs/formats/tsdb.md). Callers
  * read and write samples through the storage interface; this header opens the TSDB and runs its
  * background work.
  *
@@ -45,7 +45,7 @@ struct tsdb_options {
     int64_t out_of_order_ms;   /* The out-of-order window; 0 rejects out-of-order samples. */
     size_t out_of_order_chunk; /* Samples per out-of-order chunk; 0 means 32. */
     size_t exemplars_max;      /* 0 disables exemplar storage. */
-    bool snapshot_on_shutdown;
+    bool snapshot_on_shutdown; /* Write a head snapshot when closing, and load it when opening. */
     bool no_overlap_compaction; /* Do not merge overlapping blocks. */
     bool no_lock;               /* Do not create <dir>/lock. */
     bool agent_mode;            /* Agent mode: discard old data instead of writing blocks. */
@@ -79,6 +79,10 @@ struct tsdb_options {
      * read. It is called on the thread that runs maintenance and must return quickly. */
     bool (*is_held)(void *arg, const struct ulid *u, int level, enum tsdb_end how);
     void *held_arg;
+
+    /* Optional. tsdb_close() calls it repeatedly, and abandons the snapshot if it returns true. */
+    bool (*is_shutdown_overdue)(void *arg);
+    void *shutdown_arg;
 };
 
 /* Returns the default maximum block duration: a tenth of the retention, and at most 31 days. */
@@ -90,7 +94,7 @@ int64_t tsdb_block_max_ms(int64_t retention_ms);
 MUST_CHECK bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **db,
                           struct err *err);
 
-/* Writes the chunk snapshot if that is enabled, and frees the TSDB. All queriers and appenders must
+/* Writes the head snapshot if that is enabled, and frees the TSDB. All queriers and appenders must
  * have been closed. db may be NULL. */
 void tsdb_close(struct tsdb *db);
 

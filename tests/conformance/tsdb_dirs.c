@@ -271,7 +271,6 @@ static void compare_responses(const char *what, struct tsdb *db, const char *exp
 struct fixture {
     const char *archive, *expect, *dump;
     int64_t ooo_ms;
-    bool snapshot;
 };
 
 static void run_fixture(const struct fixture *f)
@@ -284,9 +283,9 @@ static void run_fixture(const struct fixture *f)
         return;
     }
 
-    /* The second round opens the files that the first one left. */
-    for (int round = 0; round < 2; round++) {
-        struct tsdb *db = open_dir(f->ooo_ms, f->snapshot, &err);
+    /* Later rounds open the files that the first one left, with its snapshot and then without. */
+    for (int round = 0; round < 3; round++) {
+        struct tsdb *db = open_dir(f->ooo_ms, /*snapshot=*/round < 2, &err);
         if (!db) {
             cases_fail(f->archive, "does not open: %s", err.text);
             break;
@@ -377,18 +376,17 @@ int main(void)
 {
     static const struct fixture fixtures[] = {
         { "openmetrics/data.tar.gz", "tsdb/openmetrics/expect.json.gz",
-          "tsdb/openmetrics/dump.txt.gz", 0, false },
+          "tsdb/openmetrics/dump.txt.gz", 0 },
         { "tombstones/data.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz",
-          0, false },
+          0 },
         { "tombstones/data-cleaned.tar.gz", "tsdb/tombstones/expect.json.gz",
-          "tsdb/tombstones/dump.txt.gz", 0, false },
+          "tsdb/tombstones/dump.txt.gz", 0 },
         { "scraped/data.tar.gz", "tsdb/scraped/expect.json.gz", "tsdb/scraped/dump.txt.gz",
-          20 * 60000, false },
-        { "wal-corrupt/base.tar.gz", "tsdb/wal-corrupt/base-expect.json.gz", NULL, 0, false },
-        { "chunk-snapshot/data-clean.tar.gz", "tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0,
-          true },
-        { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0,
-          true },
+          20 * 60000 },
+        { "wal-corrupt/base.tar.gz", "tsdb/wal-corrupt/base-expect.json.gz", NULL, 0 },
+        { "chunk-snapshot/data-clean.tar.gz", "tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0 },
+        { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL,
+          0 },
     };
     cases_begin("tsdb_dirs");
     snprintf(scratch, sizeof scratch, "/tmp/tocsin-tsdb-dirs.%ld", (long)getpid());

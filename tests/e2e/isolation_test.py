@@ -174,6 +174,7 @@ def hold_wal():
     previous = signal.signal(signal.SIGIO, signal.SIG_IGN)
 
     def hold(directory):
+        Path(directory, "tsdb", "head_snapshot").unlink(missing_ok=True)
         with contextlib.ExitStack() as stack:
             segment = stack.enter_context(open(min(Path(directory, "tsdb", "wal").glob("0*"))))
             fcntl.fcntl(segment, fcntl.F_SETLEASE, fcntl.F_WRLCK)

@@ -190,6 +190,38 @@ def test_prometheus_tsdb_directory_round_trips_through_tocsin():
     same(want, contents(peer), "given back after a clean stop")
 
 
+def test_head_snapshot_is_used_only_directly_after_a_clean_shutdown():
+    data = scratch() + "/data"
+
+    def start(from_snapshot, want):
+        store = Store(TOCSIN, data, LATE)
+        assert metric(store.port, "tocsin_tsdb_head_snapshot_loaded") == from_snapshot
+        assert metric(store.port, "prometheus_tsdb_snapshot_replay_error_total") == 0
+        same(want, contents(store), f"from_snapshot={from_snapshot}")
+        return store
+
+    store = start(False, {})
+    send_hours(store, 0, 1)
+    assert write(store.port, [(labels(0), [(START + HOUR - 90 * 1000, 4.5)])]) == 204
+    want = contents(store)
+    assert store.stop() == 0
+
+    store = start(True, want)
+    send_hours(store, 1, 2)
+    want = contents(store)
+    store.kill()
+    assert start(False, want).stop() == 0
+
+    peer = Store("prometheus", data, LATE)
+    send_hours(peer, 2, 3)
+    want = contents(peer)
+    assert count(want) == 16 * 180 + 1
+    peer.stop()
+    assert os.path.exists(data + "/head_snapshot")
+    assert start(False, want).stop() == 0
+    start(True, want)
+
+
 def test_ingestion_continues_while_the_disk_is_full():
     """Samples stay in memory, and a log message and a metric report the condition. They are written
     when space is available, and then survive a kill. Senders that can retry get an error.

@@ -1,6 +1,7 @@
 /* Fuzzes a block's meta.json and its tombstones file, which is given a valid checksum. Accepted
  * input must survive a round trip. */
 #include "base/bytes.h"
+#include "base/wire/crc.h"
 #include "tsdb/block/meta.h"
 #include "tsdb/block/tombstones.h"
 
@@ -30,7 +31,15 @@ static void check_tombstones(struct str in)
     struct tombstones t = { 0 }, again = { 0 };
     struct buf once = { 0 }, twice = { 0 };
     struct err err = { 0 };
-    if (tombstones_decode_body(in, &t, &err)) {
+
+    /* The input is the version and the entries. The magic number and the checksum are added. */
+    const struct str entries = str_from(in, 1);
+    buf_be32(&once, 0x0130BA30);
+    buf_str(&once, in);
+    buf_be32(&once, crc32c(0, entries.p, entries.n));
+    const bool decoded = tombstones_decode(buf_view(&once), &t, &err);
+    buf_reset(&once);
+    if (decoded) {
         tombstones_encode(&t, &once);
         ASSERT(tombstones_decode(buf_view(&once), &again, &err));
         tombstones_encode(&again, &twice);

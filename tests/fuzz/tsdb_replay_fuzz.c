@@ -1,5 +1,5 @@
-/* Opens a TSDB on a fuzzed directory. The WAL, the write-behind log, a checkpoint and a chunk
- * snapshot hold correctly framed records with arbitrary content. chunks_head holds arbitrary chunks
+/* Opens a TSDB on a fuzzed directory. The WAL, the write-behind log and a checkpoint
+ * hold correctly framed records with arbitrary content. chunks_head holds arbitrary chunks
  * with valid checksums, and a log may end in raw bytes. The TSDB must open, serve queries, accept
  * writes, close, and reopen with the same data.
  *
@@ -16,7 +16,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { TO_WAL, TO_WBL, TO_CHECKPOINT, TO_SNAPSHOT, TO_CHUNKS, TO_RAW, DESTINATIONS };
+enum { TO_WAL, TO_WBL, TO_CHECKPOINT, TO_NOWHERE, TO_CHUNKS, TO_RAW, DESTINATIONS };
 #define NOW INT64_C(1700006400000)
 
 static void put_records(struct memfs *m, struct str dir, struct str in, uint8_t dest)
@@ -155,7 +155,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     put_records(m, STR("d/wal"), in, TO_WAL);
     put_records(m, STR("d/wbl"), in, TO_WBL);
     put_records(m, STR("d/wal/checkpoint.00000000"), in, TO_CHECKPOINT);
-    put_records(m, STR("d/chunk_snapshot.000000.0000000000"), in, TO_SNAPSHOT);
     put_chunks(m, in);
     put_raw(m, in);
     if (!tsdb_open(&o, NOW, &db, &err)) {

@@ -57,11 +57,16 @@ struct prometheus_stats {
     struct metric_vec *rejections, *shedding;
 };
 
+/* The head snapshot is abandoned this long after the component began to stop. With the time for
+ * ending HTTP requests before that, the shutdown stays within the 30 seconds of Kubernetes. */
+#define SNAPSHOT_DEADLINE_MS 20000
+
 struct prometheus {
     struct prometheus_options options;
     const struct process *process; /* A copy of options.process. */
     struct arena arena;
     struct tsdb *db;
+    mono_ms snapshot_deadline;
     struct prometheus_stats stats;
     struct api_v1 api;
     struct api_queries queries;
@@ -296,6 +301,12 @@ static enum tsdb_compression wal_compression(const struct options *flags)
     return str_eq(flags->tsdb.wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY;
 }
 
+static bool is_shutdown_overdue(void *arg)
+{
+    const struct prometheus *prom = arg;
+    return mono_before(prom->snapshot_deadline, clock_mono());
+}
+
 /* Opens the TSDB and replays its WAL, which can take minutes. */
 static bool open_tsdb(struct prometheus *prom, struct err *err)
 {
@@ -315,8 +326,9 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
         .retention_bytes = settings.retention_bytes,
         .out_of_order_ms = settings.out_of_order_ms,
         .exemplars_max = settings.exemplars_max,
-        .snapshot_on_shutdown =
-            feature_on(&prom->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
+        .snapshot_on_shutdown = true,
+        .is_shutdown_overdue = is_shutdown_overdue,
+        .shutdown_arg = prom,
         .agent_mode = flags->agent.enabled,
         .no_overlap_compaction = !flags->tsdb.allow_overlapping_compaction,
         .no_lock = flags->tsdb.no_lockfile,
@@ -800,7 +812,8 @@ void prometheus_quiesce(struct prometheus *prom, int64_t drain_ms)
 {
     if (!prom)
         return;
-    atomic_store(&prom->stopping, true);
+    if (!atomic_exchange(&prom->stopping, true))
+        prom->snapshot_deadline = mono_add(clock_mono(), SNAPSHOT_DEADLINE_MS);
 
     /* The StoreAPI also serves rules, so it must stop first. */
     store_server_stop(prom->store_api.server);

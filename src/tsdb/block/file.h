@@ -17,7 +17,8 @@
 #define NAME_CHUNKS         "chunks"
 #define NAME_SNAPSHOTS      "snapshots"
 #define NAME_CHECKPOINT     "checkpoint."
-#define NAME_CHUNK_SNAPSHOT "chunk_snapshot."
+#define NAME_CHUNK_SNAPSHOT "chunk_snapshot." /* Only Prometheus writes these. */
+#define NAME_HEAD_SNAPSHOT  "head_snapshot"
 #define NAME_SERIES_STATE   "series_state.json"
 #define SUFFIX_CREATION     ".tmp-for-creation"
 #define SUFFIX_DELETION     ".tmp-for-deletion"

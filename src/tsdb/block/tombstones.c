@@ -149,7 +149,7 @@ static bool decode_entries(struct cursor c, struct tombstones *tombstones, struc
     return true;
 }
 
-void tombstones_encode_body(const struct tombstones *tombstones, struct buf *out)
+static void encode_body(const struct tombstones *tombstones, struct buf *out)
 {
     const struct intervals *intervals;
     buf_byte(out, TOMBSTONES_VERSION);
@@ -162,18 +162,11 @@ void tombstones_encode_body(const struct tombstones *tombstones, struct buf *out
     }
 }
 
-bool tombstones_decode_body(struct str bytes, struct tombstones *tombstones, struct err *err)
-{
-    if (bytes.n < 1 || bytes.p[0] != TOMBSTONES_VERSION)
-        return err_set(err, ERR_CORRUPT, "invalid tombstone format");
-    return decode_entries(cursor_of(bytes.p + 1, bytes.n - 1), tombstones, err);
-}
-
 void tombstones_encode(const struct tombstones *tombstones, struct buf *out)
 {
     buf_be32(out, TOMBSTONES_MAGIC);
     size_t from = out->n + 1; /* The checksum excludes the version byte. */
-    tombstones_encode_body(tombstones, out);
+    encode_body(tombstones, out);
     buf_be32(out, crc32c(0, out->p + from, out->n - from));
 }
 

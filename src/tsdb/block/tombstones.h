@@ -51,12 +51,6 @@ size_t tombstones_count(const struct tombstones *tombstones);
 /* Returns a deep copy, which the caller frees. */
 struct tombstones tombstones_clone(const struct tombstones *tombstones);
 
-/* Encode and decode the body, which is the version byte and the entries without the magic number
- * and checksum. Chunk snapshots use this form. */
-void tombstones_encode_body(const struct tombstones *tombstones, struct buf *out);
-MUST_CHECK bool tombstones_decode_body(struct str bytes, struct tombstones *tombstones,
-                                       struct err *err);
-
 /* Encode and decode a complete file. Decoding adds to *tombstones and fails with ERR_CORRUPT. */
 void tombstones_encode(const struct tombstones *tombstones, struct buf *out);
 MUST_CHECK bool tombstones_decode(struct str bytes, struct tombstones *tombstones, struct err *err);

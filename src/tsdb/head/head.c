@@ -94,6 +94,20 @@ static void add_segment(struct head *head, size_t segment)
 
 /* ---- lifecycle ---- */
 
+void head_close_files(struct head *head)
+{
+    if (head->has_wal)
+        wal_close(&head->wal);
+    if (head->has_wbl)
+        wal_close(&head->wbl);
+    if (head->mapper.fs) /* It is NULL unless the mapper is open. */
+        mapper_close(&head->mapper);
+
+    head->has_wal = false;
+    head->has_wbl = false;
+    head->mapper.fs = NULL;
+}
+
 void head_deinit(struct head *head)
 {
     for (uint32_t slot = 0, n = head_slots(head); slot < n; slot++) {
@@ -114,13 +128,8 @@ void head_deinit(struct head *head)
         mem_free(garbage);
     }
 
-    if (head->has_wal)
-        wal_close(&head->wal);
-    if (head->has_wbl)
-        wal_close(&head->wbl);
+    head_close_files(head);
     wal_times_deinit(&head->checkpoint_times);
-    if (head->mapper.fs) /* It is NULL unless the mapper is open. */
-        mapper_close(&head->mapper);
 
     head_appenders_free(head);
     exemplar_ring_free(head->exemplars);
@@ -136,6 +145,7 @@ void head_deinit(struct head *head)
     mem_free(head->free_slots);
     mem_free(head->gc.pending_deletion);
     map64_deinit(&head->gc.kept_refs);
+    map64_deinit(&head->gc.successor_refs);
     series_budget_deinit(&head->budget);
     select_cache_deinit(&head->select_cache);
     recents_deinit(&head->recents);
@@ -288,39 +298,92 @@ static bool alloc_slot(struct head *head, uint32_t *slot)
     return true;
 }
 
+/* Allocates a series with room for its labels, or returns NULL if a limit is reached. The caller
+ * adds it to the index and calls publish_series(). */
+static struct head_series *alloc_series(struct head *head, size_t labels_count, uint32_t hash,
+                                        uint32_t *slot)
+{
+    size_t got;
+    if (labels_count > UINT16_MAX || head->index.next_id >= UINT32_MAX - 1 ||
+        !alloc_slot(head, slot))
+        return NULL;
+
+    struct head_series *series = head_at(head, *slot);
+    ASSERT(series->ref == 0 && !series->labels); /* The slot must be unused (H1). */
+    series->labels = head_pool_alloc(&head->pool, labels_count * sizeof *series->labels, &got);
+    series->labels_count = (uint16_t)labels_count;
+    series->hash = hash;
+    series->unlogged_by = UNLOGGED_UNASSIGNED;
+    return series;
+}
+
+/* Makes a new series live, and charges its memory and the bytes by which the index has grown. */
+static void publish_series(struct head *head, struct head_series *series, uint64_t ref,
+                           uint64_t index_growth_bytes)
+{
+    head->next_ref = max_u64(head->next_ref, ref + 1);
+    __atomic_store_n(&series->ref, ref, __ATOMIC_RELEASE);
+    atomic_store_explicit(&series->state, SERIES_LIVE, memory_order_release);
+
+    atomic_fetch_add(&head->series_bytes, series_charged_bytes(series) + index_growth_bytes);
+    head->series_count++;
+    gauge_set(&head->stats.series, (double)head->series_count);
+    counter_add_shared(&head->stats.series_created, 1);
+}
+
 /* Creates a series, or returns NULL if a limit is reached. The caller holds the index lock for
  * writing. */
 static struct head_series *create_series(struct head *head, struct labels ls, uint32_t hash,
                                          uint64_t ref, uint32_t *slot)
 {
-    size_t got;
-    if (ls.n > UINT16_MAX || head->index.next_id >= UINT32_MAX - 1 || !alloc_slot(head, slot))
+    struct head_series *series = alloc_series(head, ls.n, hash, slot);
+    if (!series)
         return NULL;
-
-    struct head_series *series = head_at(head, *slot);
-    ASSERT(series->ref == 0 && !series->labels); /* The slot must be unused (H1). */
-    uint64_t own_ref = ref ? ref : head->next_ref;
-    if (own_ref >= head->next_ref)
-        head->next_ref = own_ref + 1;
 
     const uint64_t index_bytes = head->index.bytes;
     MEM_RESERVE(head->pairs, head->pairs_capacity, ls.n);
     memindex_intern(&head->index, ls, head->pairs);
-    series->labels = head_pool_alloc(&head->pool, ls.n * sizeof *series->labels, &got);
-    series->labels_count = (uint16_t)ls.n;
-    series->hash = hash;
-    series->unlogged_by = UNLOGGED_UNASSIGNED;
-
     series->id = memindex_add(&head->index, *slot, hash, head->pairs, ls.n);
     memindex_hold_numbers(&head->index, head->pairs, ls.n, series->labels);
-    __atomic_store_n(&series->ref, own_ref, __ATOMIC_RELEASE);
-    atomic_store_explicit(&series->state, SERIES_LIVE, memory_order_release);
+    publish_series(head, series, ref ? ref : head->next_ref, head->index.bytes - index_bytes);
+    return series;
+}
 
-    atomic_fetch_add(&head->series_bytes,
-                     series_charged_bytes(series) + head->index.bytes - index_bytes);
-    head->series_count++;
-    gauge_set(&head->stats.series, (double)head->series_count);
-    counter_add_shared(&head->stats.series_created, 1);
+struct index_entry *head_hold_pair(struct head *head, struct label label)
+{
+    ASSERT(head->opening);
+    const uint64_t index_bytes = head->index.bytes;
+    struct index_entry *entry = memindex_hold_entry(&head->index, label);
+    atomic_fetch_add(&head->series_bytes, head->index.bytes - index_bytes);
+    return entry;
+}
+
+static bool same_pairs(const struct head_series *series, struct index_entry *const *pairs, size_t n)
+{
+    bool same = series->labels_count == n;
+    for (size_t i = 0; same && i < n; i++)
+        same = series->labels[i] == pairs[i]->number;
+    return same;
+}
+
+struct head_series *head_series_restore(struct head *head, struct index_entry *const *pairs,
+                                        size_t n, uint64_t ref, uint32_t *slot)
+{
+    ASSERT(head->opening);
+    const uint32_t hash = memindex_hash_entries(&head->index, pairs, n);
+    struct head_series *series = alloc_series(head, n, hash, slot);
+    if (!series)
+        return NULL;
+    series->id = memindex_add_entries(&head->index, *slot, hash, pairs, n, series->labels);
+    publish_series(head, series, ref, /*index_growth_bytes=*/0);
+
+    /* Look for a duplicate last, when the bucket is in the cache of the CPU. */
+    size_t cursor = 0;
+    for (uint32_t at = memindex_candidate(&head->index, hash, &cursor); at != 0;
+         at = memindex_candidate(&head->index, hash, &cursor)) {
+        if (at != *slot + 1 && same_pairs(head_at(head, at - 1), pairs, n))
+            return NULL;
+    }
     return series;
 }
 

@@ -147,11 +147,11 @@ struct head_stats {
         truncations_failed;
     struct counter wal_corruptions, wbl_corruptions, mmap_corruptions, checkpoints,
         checkpoints_failed;
-    struct counter checkpoint_deletions, checkpoint_deletions_failed, unknown_refs;
+    struct counter checkpoint_deletions, checkpoint_deletions_failed, unknown_refs, snapshot_errors;
     struct counter appended_floats, appended_histograms, out_of_order, out_of_bounds, too_old,
         ooo_appended, duplicates;
     struct counter exemplars_appended, exemplars_out_of_order, rejected;
-    struct gauge series, chunks, replay_seconds;
+    struct gauge series, chunks, replay_seconds, snapshot_loaded;
     struct histogram gc_seconds, wal_truncate_seconds;
 };
 
@@ -188,6 +188,8 @@ struct head_gc {
     /* Maps the ref of a removed series to the time until which checkpoints must keep its series
      * record. gc.c defines how the time is encoded. */
     struct map64 kept_refs;
+    /* Maps each ref that replay found superseded to the later ref of its series. */
+    struct map64 successor_refs;
     /* Replay has loaded out-of-order samples that are not in blocks yet. The WBL and chunks_head may
      * hold them under a superseded ref, so no kept ref expires. */
     bool has_replayed_ooo;
@@ -263,6 +265,9 @@ struct head {
      * replace all of those segments and must not keep the records of removed series. */
     bool wal_has_removals;
 
+    /* Replay may load other samples than the head has, so a snapshot must not replace it. */
+    bool differs_from_wal;
+
     /* The next startup skips the WAL samples before this time, because blocks cover them. */
     int64_t replay_start;
 
@@ -337,6 +342,9 @@ static inline int64_t range_end(int64_t t, int64_t width)
 /* Initializes an empty head. The options are copied, and no file is opened. */
 void head_init(struct head *head, const struct tsdb_options *options, struct str dir);
 
+/* Closes the WAL, the WBL and chunks_head if they are open. No appender or querier may be open. */
+void head_close_files(struct head *head);
+
 /* Closes the files and frees all memory. No appender or querier may be open. */
 void head_deinit(struct head *head);
 
@@ -356,6 +364,15 @@ struct head_series *head_series_get(struct head *head, struct labels ls, uint64_
 struct head_series *head_series_admit(struct head *head, struct labels ls,
                                       const struct append_options *options, uint32_t *slot,
                                       enum append_status *status);
+
+/* Calls memindex_hold_entry() and charges the memory of a new pair. For use at startup only. */
+struct index_entry *head_hold_pair(struct head *head, struct label label);
+
+/* Creates a series from n results of head_hold_pair(), which is faster than looking up the text of
+ * each label, and sets *slot. Returns NULL if the series exists or a limit is reached; the head
+ * must then be discarded. For use at startup only. */
+struct head_series *head_series_restore(struct head *head, struct index_entry *const *pairs,
+                                        size_t n, uint64_t ref, uint32_t *slot);
 
 static inline uint64_t head_series_bytes(struct head *head)
 {
@@ -472,7 +489,8 @@ static inline bool series_last(const struct head_series *series, int64_t *t)
 bool series_last_equals(const struct head_series *series, uint64_t v,
                         const struct int_histogram *ih, const struct float_histogram *fh);
 
-/* Returns the size of the open chunk, which must exist. */
+/* Return the encoding and the size of the open chunk, which must exist. */
+uint8_t series_open_encoding(const struct head_series *series);
 size_t series_open_bytes(const struct head_series *series);
 
 /* Copies the open chunk to out, which has room for series_open_bytes(). */
@@ -739,35 +757,5 @@ bool head_watch_files(struct head *head, enum wal_check how, struct wal_truncati
  * *written is false if there was no data. */
 MUST_CHECK bool head_write_block(struct head *head, struct str parent, struct block_meta *meta,
                                  bool *written, struct err *err);
-
-/* ---- snapshot.c ---- */
-
-/* The WAL position at which a chunk snapshot was taken. */
-struct snapshot_position {
-    uint32_t segment;
-    uint64_t offset;
-};
-
-/* Writes a chunk snapshot and removes older ones. The WAL must have been closed at the given
- * position. */
-MUST_CHECK bool head_snapshot_write(struct head *head, const struct snapshot_position *position,
-                                    struct err *err);
-struct replay;
-
-/* Loads the newest chunk snapshot if it is intact, and registers its series with the replay. If
- * *loaded is set, replay continues at *from. Returns false only if loading failed partway, which
- * leaves the head unusable. */
-MUST_CHECK bool head_snapshot_load(struct head *head, struct replay *replay, bool *loaded,
-                                   struct snapshot_position *from, struct err *err);
-
-/* Registers a series from a snapshot with the replay and attaches its chunks from chunks_head.
- * Defined in replay.c. */
-void replay_loaded(struct replay *replay, uint64_t ref, struct head_series *series, uint32_t slot);
-
-/* Returns the series with this WAL ref, or NULL if it is unknown. */
-struct head_series *replay_series_of(struct replay *replay, uint64_t ref);
-
-/* Removes all chunk snapshots. Errors are logged. */
-void head_snapshots_remove(struct head *head);
 
 #endif

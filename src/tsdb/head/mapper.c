@@ -425,18 +425,6 @@ bool mapper_flush(struct mapper *mapper, struct err *err)
     return ok;
 }
 
-bool mapper_sync(struct mapper *mapper, struct err *err)
-{
-    ASSERT(!mapper->read_only);
-    if (!mapper_flush(mapper, err))
-        return false;
-    mutex_lock(&mapper->lock);
-    const struct mapper_file *file = current_file(mapper);
-    bool ok = !file || mapper->fs->sync(mapper->fs, file->file, err);
-    mutex_unlock(&mapper->lock);
-    return ok;
-}
-
 bool mapper_watch(struct mapper *mapper)
 {
     ASSERT(!mapper->read_only);

@@ -91,10 +91,6 @@ void mapper_free_dropped(struct mapper *mapper);
 /* Writes the buffered chunks. Returns false if the write fails; the chunks then stay buffered. */
 bool mapper_flush(struct mapper *mapper, struct err *err);
 
-/* Flushes and syncs the open file. A chunk snapshot needs this, because a startup from the snapshot
- * does not read these samples from the WAL. */
-MUST_CHECK bool mapper_sync(struct mapper *mapper, struct err *err);
-
 /* Finds files that another process removed or truncated, and marks them as corrupt for the next
  * startup. Returns true if files were removed and none was truncated, so that all chunks are still
  * readable. Must be called on the thread that calls mapper_truncate(). */

@@ -139,14 +139,29 @@ void memindex_deinit(struct memindex *index)
 
 /* ---- label sets ---- */
 
+/* Adds a label to a hash. It takes the hashes of the symbol table, so that the text of interned
+ * labels need not be read. */
+static uint64_t hash_label(uint64_t hash, uint32_t name_hash, uint32_t value_hash)
+{
+    return (hash ^ ((uint64_t)name_hash << 32 | value_hash)) * UINT64_C(0x9E3779B97F4A7C15);
+}
+
 uint32_t memindex_hash_labels(struct labels ls)
 {
-    uint64_t h = 0x9E3779B97F4A7C15u;
-    for (size_t i = 0; i < ls.n; i++) {
-        h = str_hash(ls.v[i].name, h);
-        h = str_hash(ls.v[i].value, h);
-    }
-    return (uint32_t)(h ^ h >> 32);
+    uint64_t hash = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        hash = hash_label(hash, symtab_hash(ls.v[i].name), symtab_hash(ls.v[i].value));
+    return (uint32_t)(hash >> 32);
+}
+
+uint32_t memindex_hash_entries(const struct memindex *index, struct index_entry *const *entries,
+                               size_t n)
+{
+    const struct symtab_entry *symbols = symtab_entries(index->symbols);
+    uint64_t hash = 0;
+    for (size_t i = 0; i < n; i++)
+        hash = hash_label(hash, symbols[entries[i]->name].hash, symbols[entries[i]->value].hash);
+    return (uint32_t)(hash >> 32);
 }
 
 static size_t home_bucket(const struct memindex *index, uint32_t hash)
@@ -413,6 +428,36 @@ void memindex_hold_numbers(struct memindex *index, const struct sym_pair *pairs,
         numbers[i] = entry_at(index, i, pairs[i])->number;
         index->numbered[numbers[i]].holders++;
     }
+}
+
+struct index_entry *memindex_hold_entry(struct memindex *index, struct label label)
+{
+    const sym name = intern_symbol(index, label.name);
+    return entry_get(index, name, intern_symbol(index, label.value));
+}
+
+void memindex_release_entry(struct memindex *index, const struct index_entry *entry)
+{
+    release_symbol(index, entry->name);
+    release_symbol(index, entry->value);
+}
+
+uint32_t memindex_add_entries(struct memindex *index, uint32_t slot, uint32_t hash,
+                              struct index_entry *const *entries, size_t n, pair_id *numbers)
+{
+    if (index->table)
+        __builtin_prefetch(&index->table[home_bucket(index, hash)], 1);
+
+    const uint32_t id = index->next_id;
+    for (size_t i = 0; i < n; i++) {
+        struct index_entry *entry = entries[i];
+        symtab_retain(index->symbols, entry->name);
+        symtab_retain(index->symbols, entry->value);
+        id_list_push(&entry->ids, id);
+        numbers[i] = entry->number;
+        index->numbered[entry->number].holders++;
+    }
+    return memindex_add(index, slot, hash, /*pairs=*/NULL, /*n=*/0);
 }
 
 /* ---- removing ---- */

@@ -121,6 +121,20 @@ void memindex_hold_numbers(struct memindex *index, const struct sym_pair *pairs,
                            pair_id *numbers);
 void memindex_release_numbers(struct memindex *index, const pair_id *numbers, size_t n);
 
+/* Returns the entry of a label pair, and creates it if necessary. The caller adds a series with
+ * that pair before the next sweep, and then calls memindex_release_entry(). */
+struct index_entry *memindex_hold_entry(struct memindex *index, struct label label);
+void memindex_release_entry(struct memindex *index, const struct index_entry *entry);
+
+/* Like memindex_hash_labels(), for the entries of the n labels. */
+uint32_t memindex_hash_entries(const struct memindex *index, struct index_entry *const *entries,
+                               size_t n);
+
+/* Combines memindex_intern(), memindex_add() and memindex_hold_numbers() for a series whose n
+ * entries are known. */
+uint32_t memindex_add_entries(struct memindex *index, uint32_t slot, uint32_t hash,
+                              struct index_entry *const *entries, size_t n, pair_id *numbers);
+
 /* Returns the pair that has this number. */
 static inline struct sym_pair memindex_pair(const struct memindex *index, pair_id number)
 {

@@ -15,6 +15,8 @@
  * - R5: Replay stops when the series, or the chunks whose series have not been read, exceed the
  *   memory budget. head_load.c then repeats it with a filter. Checkpoints keep the records of the
  *   series that a filter skips, as they do for removed series.
+ * - R6: A snapshot takes the place of the checkpoint and the WAL. It lists the in-order chunks of
+ *   each series, so chunks_head is read afterwards, to verify them and to find the other chunks.
  *
  * In addition to the head, replay needs a map from refs to series, the chunks whose series have not
  * been read yet, and up to an eighth of the head's size for staged samples. */
@@ -25,6 +27,7 @@
 #include "base/stopwatch.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/head/replay_workers_io.h"
+#include "tsdb/head/snapshot_int.h"
 #include "tsdb/wal/checkpoint_int.h"
 
 #include <stdlib.h>
@@ -65,6 +68,8 @@ struct replay {
     int64_t min_valid;
     const struct replay_filter *filter; /* NULL loads all series. */
     struct replay_survey *survey;       /* If set, it is filled in and nothing is loaded. */
+    struct fs_file *snapshot;           /* NULL unless a snapshot is loaded (R6). */
+    uint64_t verified_chunks;           /* The chunks of the snapshot that chunks_head has. */
     struct map64 found;                 /* ref -> struct found_chunks */
     uint64_t found_bytes;               /* The estimated memory of `found` at its largest. */
     bool out_of_sequence;
@@ -78,9 +83,8 @@ struct replay {
     /* Scratch space for the chunk that a marker refers to, and for its samples. */
     struct buf marked_chunk;
     struct raw_samples marked_samples;
-    bool lost_chunks;    /* A marker referred to a chunk that does not exist. */
-    bool removed_chunks; /* Corrupt chunk files were removed. */
-    uint64_t *old_refs;  /* Refs that were skipped, or superseded by a later ref. */
+    bool lost_chunks;   /* A marker referred to a chunk that does not exist. */
+    uint64_t *old_refs; /* Refs that were skipped, or superseded by a later ref. */
     size_t old_refs_count, old_refs_capacity;
     uint64_t highest_ref; /* The highest ref that was read; new series get higher ones (R2). */
     struct wal_bounds seen, seen_ooo;
@@ -273,9 +277,7 @@ static void remember_chunk(void *arg, const struct mapped_chunk *chunk)
     found->v[found->n++] = *chunk;
 }
 
-/* Removes the chunk files from number `from` onward, and all chunk snapshots. The samples of those
- * files are in the WAL before the position of a snapshot. No snapshot may be used again, not even
- * by the next startup, which would no longer see the corruption. */
+/* Removes the chunk files from number `from` onward. */
 static bool remove_chunk_files(struct replay *replay, uint32_t from, struct err *err)
 {
     struct head *head = replay->head;
@@ -285,13 +287,6 @@ static bool remove_chunk_files(struct replay *replay, uint32_t from, struct err 
     log_info("Deleting head chunk files after corruption, their samples are replayed from the WAL",
              LOG_INT("from", from));
     counter_add(&head->stats.mmap_corruptions, 1);
-    replay->removed_chunks = true;
-
-    if (!head->options.read_only) {
-        head_snapshots_remove(head);
-        if (!head->fs->sync_dir(head->fs, buf_view(&head->dir.text), err))
-            return false;
-    }
     return mapper_remove_from(&head->mapper, from, err);
 }
 
@@ -344,30 +339,6 @@ static void attach_chunks(struct replay *replay, struct head_series *series, uin
     map64_remove(&replay->found, ref);
     mem_free(found->v);
     mem_free(found);
-}
-
-void replay_loaded(struct replay *replay, uint64_t ref, struct head_series *series, uint32_t slot)
-{
-    ASSERT(!replay->workers); /* This runs before the WAL is read, so no samples are staged. */
-    struct found_chunks *found = map64_get(&replay->found, ref);
-    ref_put(replay, ref, slot);
-    series->unlogged_by = 0;
-    if (series->open != OPEN_NONE)
-        wal_bounds_join(&replay->seen, (struct wal_bounds){ series->chunk_mint, series->floats.t });
-
-    if (!found)
-        return;
-
-    /* A chunk in chunks_head that reaches the snapshot's open chunk contains all of its samples,
-     * and replaces it. */
-    int64_t reach = INT64_MIN;
-    for (size_t i = 0; i < found->n; i++) {
-        if (!found->v[i].out_of_order && found->v[i].maxt > reach)
-            reach = found->v[i].maxt;
-    }
-    if (series->open != OPEN_NONE && reach >= series->chunk_mint)
-        series_drop_chunks(replay->head, series);
-    attach_chunks(replay, series, ref, found);
 }
 
 /* Switches a series to a later ref, which it got when it was removed and created again. Later
@@ -443,12 +414,6 @@ static struct head_series *series_of(struct replay *replay, uint64_t ref, uint32
     }
     *slot = at - 1;
     return head_at(replay->head, *slot);
-}
-
-struct head_series *replay_series_of(struct replay *replay, uint64_t ref)
-{
-    uint32_t slot;
-    return series_of(replay, ref, &slot);
 }
 
 static void replay_samples(struct replay *replay)
@@ -532,7 +497,8 @@ static void replay_metadata(struct replay *replay)
             replay->unknown.metadata++;
             continue;
         }
-        replay_workers_flush_series(replay->workers, slot);
+        if (replay->workers)
+            replay_workers_flush_series(replay->workers, slot);
         series_set_metadata(replay->head, series, &item->metadata);
     }
 }
@@ -675,6 +641,87 @@ static void replay_wal_record(struct replay *replay)
     }
 }
 
+/* ---- the snapshot (R6) ---- */
+
+bool replay_add_ref(struct replay *replay, uint64_t ref, uint32_t slot)
+{
+    if (ref_slot(replay, ref))
+        return false;
+    ref_put(replay, ref, slot);
+    return true;
+}
+
+void replay_add_old_ref(struct replay *replay, uint64_t ref, uint64_t successor)
+{
+    const uint32_t at = ref_slot(replay, successor);
+    if (at && !ref_slot(replay, ref))
+        ref_put(replay, ref, at - 1);
+    keep_old_ref(replay, ref);
+}
+
+bool replay_add_record(struct replay *replay, struct str bytes)
+{
+    struct err ignored;
+    if (!record_decode(&replay->record, bytes, &ignored) ||
+        (replay->record.type != RECORD_METADATA && replay->record.type != RECORD_EXEMPLARS))
+        return false;
+    replay_wal_record(replay);
+    return true;
+}
+
+static bool has_full_chunk(const struct head_series *series, const struct mapped_chunk *chunk)
+{
+    size_t low = 0, high = series->full_count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        const struct head_chunk *full = &series->full[middle];
+        if (full->mint == chunk->mint)
+            return full->ref == chunk->ref && full->mint + full->span == chunk->maxt;
+        if (full->mint < chunk->mint)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return false;
+}
+
+/* Counts an in-order chunk that the snapshot lists, or attaches an out-of-order chunk. */
+static void match_chunk(void *arg, const struct mapped_chunk *chunk)
+{
+    struct replay *replay = arg;
+    uint32_t slot;
+    struct head_series *series = series_of(replay, chunk->series_ref, &slot);
+    replay->last_chunk_ref = chunk->ref;
+    if (!series || !chunk_encoding_known(chunk->encoding) || chunk->maxt < chunk->mint)
+        return;
+
+    if (chunk->out_of_order) {
+        series_add_mapped(replay->head, series, chunk);
+        wal_bounds_join(&replay->seen_ooo, (struct wal_bounds){ chunk->mint, chunk->maxt });
+    } else if (has_full_chunk(series, chunk)) {
+        replay->verified_chunks++;
+    }
+}
+
+static bool load_snapshot(struct replay *replay, const struct wal_segments *segments,
+                          struct err *err)
+{
+    struct snapshot_summary summary;
+    uint32_t bad_file;
+    const bool ok = head_snapshot_load(replay->head, replay->snapshot, replay, &summary, err);
+    replay->times = summary.wal_times;
+    replay->seen = summary.samples;
+    if (!ok || !mapper_walk(&replay->head->mapper, match_chunk, replay, &bad_file, err))
+        return false;
+
+    const struct wal_times *times = &replay->times;
+    const uint32_t next_segment = segments->n ? segments->v[segments->n - 1] + 1 : 0;
+    if (times->n && times->v[times->n - 1].segment >= next_segment)
+        return err_set(err, ERR_CORRUPT, "the snapshot refers to a missing WAL segment");
+    return replay->verified_chunks == summary.full_chunks ||
+           err_set(err, ERR_CORRUPT, "the snapshot refers to missing head chunks");
+}
+
 /* ---- reading the WAL and WBL ---- */
 
 struct corruption {
@@ -713,20 +760,15 @@ static void report_progress_done(const struct replay *replay)
  * replay and is reported in *corruption, but is not an error. The function fails only on other
  * errors. */
 static bool replay_segments(struct replay *replay, struct str dir, uint32_t first, uint32_t last,
-                            uint64_t offset, struct wal_times *times, struct corruption *corruption,
-                            struct err *err)
+                            struct wal_times *times, struct corruption *corruption, struct err *err)
 {
     struct wal_reader reader;
     struct str bytes;
     struct err cause = { 0 };
     bool got = true;
-    bool ok = wal_reader_open(&reader, replay->head->fs, dir, first, last, offset, err);
+    bool ok = wal_reader_open(&reader, replay->head->fs, dir, first, last, /*offset=*/0, err);
     if (!ok)
         return false;
-
-    /* The records before the offset are not read, so their times are unknown. */
-    if (offset)
-        wal_times_add(times, first, offset, WAL_BOUNDS_UNKNOWN);
 
     while (ok && got) {
         uint64_t before = reader.record_end;
@@ -779,7 +821,7 @@ static bool replay_checkpoint(struct replay *replay, struct str wal_dir, uint32_
     struct str dir = CHECKPOINT_PATH(wal_dir, number);
     bool ok = wal_segments_list(replay->head->fs, dir, &segments, err);
     if (ok && segments.n)
-        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], /*offset=*/0,
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1],
                              &replay->head->checkpoint_times, &corruption, err);
     if (ok && corruption.found)
         /* A checkpoint cannot be repaired (R3). Both calls return false. */
@@ -804,42 +846,39 @@ static bool repair(struct replay *replay, struct str dir, const struct corruptio
            err_wrap(err, "repair corrupted WAL");
 }
 
-/* Replays the checkpoint and the WAL, starting at the position of the chunk snapshot if `from` is
- * not NULL. */
-static bool replay_wal(struct replay *replay, const struct snapshot_position *from, struct err *err)
+/* Replays the checkpoint and the WAL, or loads the snapshot that replaces them. */
+static bool replay_wal(struct replay *replay, struct err *err)
 {
     struct head *head = replay->head;
     struct wal_segments segments = { 0 };
     struct corruption corruption = { 0 };
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&head->dir.text)));
     bool has_checkpoint;
-    uint32_t checkpoint = 0, first = 0;
+    uint32_t checkpoint = 0;
 
     bool ok = checkpoint_last(head->fs, dir, &has_checkpoint, &checkpoint, err) &&
               wal_segments_list(head->fs, dir, &segments, err);
     report_progress_range(replay, has_checkpoint ? checkpoint : 0, &segments);
 
-    replay->workers = replay_workers_start(head, head->options.replay_threads);
-    if (ok && has_checkpoint && (!from || checkpoint >= from->segment))
-        ok = replay_checkpoint(replay, dir, checkpoint, err);
+    if (ok && replay->snapshot) {
+        ok = load_snapshot(replay, &segments, err);
+    } else if (ok) {
+        replay->workers = replay_workers_start(head, head->options.replay_threads);
+        if (has_checkpoint)
+            ok = replay_checkpoint(replay, dir, checkpoint, err);
 
-    if (has_checkpoint)
-        first = checkpoint + 1;
-    uint64_t offset = 0;
-    if (from && from->segment >= first) {
-        first = from->segment;
-        offset = from->offset;
+        const uint32_t first = has_checkpoint ? checkpoint + 1 : 0;
+        if (ok && segments.n && first <= segments.v[segments.n - 1]) {
+            ok = replay_segments(replay, dir, first, segments.v[segments.n - 1], &replay->times,
+                                 &corruption, err);
+            if (!ok && err->code == ERR_NOT_FOUND)
+                ok = err_wrap(err, "repair corrupted WAL: cannot handle error");
+        }
+
+        replay_workers_finish(replay->workers, &replay->seen);
+        replay->workers = NULL;
     }
 
-    if (ok && segments.n && first <= segments.v[segments.n - 1]) {
-        ok = replay_segments(replay, dir, first, segments.v[segments.n - 1], offset, &replay->times,
-                             &corruption, err);
-        if (!ok && err->code == ERR_NOT_FOUND)
-            ok = err_wrap(err, "repair corrupted WAL: cannot handle error");
-    }
-
-    replay_workers_finish(replay->workers, &replay->seen);
-    replay->workers = NULL;
     if (ok && corruption.found)
         ok = repair(replay, dir, &corruption, &head->stats.wal_corruptions, err);
 
@@ -861,8 +900,8 @@ static bool replay_wbl(struct replay *replay, struct err *err)
 
     bool ok = wal_segments_list(head->fs, dir, &segments, err);
     if (ok && segments.n)
-        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], /*offset=*/0,
-                             &unused, &corruption, err);
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], &unused,
+                             &corruption, err);
     wal_times_deinit(&unused);
     if (ok && corruption.found)
         ok = repair(replay, dir, &corruption, &head->stats.wbl_corruptions, err);
@@ -882,13 +921,6 @@ static bool open_logs(struct replay *replay, struct err *err)
     head->has_wal = ok && !head->options.read_only;
 
     checkpoint_files_of(head->fs, dir, &head->checkpoint);
-
-    /* Segments between the checkpoint and the WAL are missing, and only a snapshot covered them.
-     * Record a wrong fingerprint, so that maintenance rewrites the checkpoint as if it had been
-     * removed. */
-    if (head->wal.inherited_first > head->checkpoint.next_segment)
-        head->checkpoint =
-            (struct checkpoint_files){ head->wal.inherited_first, ~head->checkpoint.hash };
 
     options.times = NULL;
     dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&head->dir.text)));
@@ -945,24 +977,30 @@ static void finish_replay(struct replay *replay)
         head_observe_ooo_times(head, replay->seen_ooo.mint, replay->seen_ooo.maxt);
 
     head->gc.has_replayed_ooo = replay->seen_ooo.maxt != INT64_MIN;
-    for (size_t i = 0; i < replay->old_refs_count; i++)
-        head_keep_ref(head, replay->old_refs[i]);
+    for (size_t i = 0; i < replay->old_refs_count; i++) {
+        const uint64_t ref = replay->old_refs[i];
+        const uint32_t at = ref_slot(replay, ref);
+        const uint64_t successor = at ? head_at(head, at - 1)->ref : 0;
+        head_keep_ref(head, ref);
+        if (successor)
+            map64_put(&head->gc.successor_refs, ref, (void *)(uintptr_t)successor);
+    }
 }
 
-/* Implements head_replay() and, if survey is not NULL, head_survey(). */
+/* Implements head_replay(), head_survey() and head_replay_snapshot(). At most one of filter, survey
+ * and snapshot is set. */
 static bool replay_files(struct head *head, int64_t min_valid, const struct replay_filter *filter,
-                         struct replay_survey *survey, struct err *err)
+                         struct replay_survey *survey, struct fs_file *snapshot, struct err *err)
 {
     ASSERT(head->series_count == 0 && head_is_empty(head));
     struct replay replay = { .head = head,
                              .min_valid = min_valid,
                              .filter = filter,
                              .survey = survey,
+                             .snapshot = snapshot,
                              .seen = WAL_BOUNDS_NONE,
                              .seen_ooo = WAL_BOUNDS_NONE };
     struct stopwatch watch = stopwatch_start();
-    struct snapshot_position from = { 0 };
-    bool loaded = false;
 
     struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&head->dir.text)));
     bool ok = mapper_open(&head->mapper, head->fs, dir, head->options.read_only, err);
@@ -971,15 +1009,9 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
     head->opening = true;
     head->replay_start = min_valid;
 
-    ok = ok && load_chunks(&replay, err) && check_budget(head, err);
-
-    /* The samples of removed chunk files are in the WAL before the snapshot's position, so the
-     * snapshot cannot be used. A snapshot also cannot be loaded in part. */
-    if (ok && !replay.removed_chunks && !filter && !survey)
-        ok = head_snapshot_load(head, &replay, &loaded, &from, err);
-    head->wal_has_removals = loaded; /* The unread WAL before a snapshot may have some. */
-    ok = ok && replay_wal(&replay, loaded ? &from : NULL, err) && replay_wbl(&replay, err) &&
-         open_logs(&replay, err);
+    if (ok && !snapshot)
+        ok = load_chunks(&replay, err) && check_budget(head, err);
+    ok = ok && replay_wal(&replay, err) && replay_wbl(&replay, err) && open_logs(&replay, err);
     struct err rewrite_err = { 0 };
 
     /* Some markers refer to chunks that were lost in a crash. New chunks may get the same
@@ -1012,7 +1044,13 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
 bool head_replay(struct head *head, int64_t min_valid, const struct replay_filter *filter,
                  struct err *err)
 {
-    return replay_files(head, min_valid, filter, /*survey=*/NULL, err);
+    return replay_files(head, min_valid, filter, /*survey=*/NULL, /*snapshot=*/NULL, err);
+}
+
+bool head_replay_snapshot(struct head *head, int64_t min_valid, struct fs_file *snapshot,
+                          struct err *err)
+{
+    return replay_files(head, min_valid, /*filter=*/NULL, /*survey=*/NULL, snapshot, err);
 }
 
 bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *survey,
@@ -1020,5 +1058,5 @@ bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *sur
 {
     ASSERT(head->options.read_only);
     *survey = (struct replay_survey){ .times = WAL_BOUNDS_NONE };
-    return replay_files(head, min_valid, /*filter=*/NULL, survey, err);
+    return replay_files(head, min_valid, /*filter=*/NULL, survey, /*snapshot=*/NULL, err);
 }

@@ -80,7 +80,7 @@ void series_drop_chunks(struct head *head, struct head_series *series)
     set_open(series, OPEN_NONE);
 }
 
-static uint8_t open_encoding(const struct head_series *series)
+uint8_t series_open_encoding(const struct head_series *series)
 {
     ASSERT(series->open != OPEN_NONE);
     if (series->open == OPEN_FLOAT)
@@ -128,7 +128,7 @@ void series_cut(struct head *head, struct head_series *series)
     struct mapped_chunk mapped = { .series_ref = series->ref,
                                    .mint = series->chunk_mint,
                                    .maxt = series->floats.t,
-                                   .encoding = open_encoding(series) };
+                                   .encoding = series_open_encoding(series) };
     mapped.ref = mapper_write(&head->mapper, &mapped, str_of((const char *)bytes, n));
     series_add_mapped(head, series, &mapped);
     counter_add_shared(&head->stats.chunks_created, 1);
@@ -301,7 +301,7 @@ static void plan_histogram_chunk(struct head_series *series)
 }
 
 /* Returns whether the open histogram chunk may take a sample at time t (C2). A chunk with few
- * samples may pass a predicted end, but not one that its range or a snapshot has set. */
+ * samples may pass a predicted end, but not one that its range has set. */
 static bool histogram_chunk_has_room(const struct head *head, const struct head_series *series,
                                      int64_t t)
 {
@@ -536,7 +536,7 @@ static void copy_open_chunk(const struct head_series *series, uint32_t hide, int
     put_be16(copy, (uint16_t)(n - hide));
 
     out->open = str_of(copy, bytes);
-    out->open_encoding = open_encoding(series);
+    out->open_encoding = series_open_encoding(series);
     out->open_mint = series->chunk_mint;
     out->open_maxt = series->floats.t;
 }

@@ -25,7 +25,7 @@ struct checkpoint_files {
 /* Computes the fingerprint. Returns false if the files cannot be examined. */
 bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files *out);
 
-/* Appends a record to a checkpoint or chunk snapshot that is being written. Unlike wal_log(), it
+/* Appends a record to a checkpoint that is being written. Unlike wal_log(), it
  * fails on a write error instead of buffering the record. */
 MUST_CHECK bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err);
 

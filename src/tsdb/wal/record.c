@@ -55,7 +55,7 @@ static size_t read_count(struct cursor *c, size_t each_bytes)
     return c->bad ? 0 : (size_t)count;
 }
 
-void record_put_labels(struct buf *b, struct labels ls)
+static void record_put_labels(struct buf *b, struct labels ls)
 {
     buf_uvarint(b, ls.n);
     for (size_t i = 0; i < ls.n; i++) {
@@ -64,7 +64,7 @@ void record_put_labels(struct buf *b, struct labels ls)
     }
 }
 
-bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out)
+static bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out)
 {
     const size_t n = read_count(c, /*each_bytes=*/2);
     struct label *v = arena_alloc_array(arena, n, sizeof *v);
@@ -137,8 +137,8 @@ static void write_float_histogram(struct buf *b, const struct float_histogram *h
     write_custom_bounds(b, h->schema, h->custom_values, h->custom_values_count);
 }
 
-void record_put_histogram(struct buf *b, const struct int_histogram *h,
-                          const struct float_histogram *fh)
+static void record_put_histogram(struct buf *b, const struct int_histogram *h,
+                                 const struct float_histogram *fh)
 {
     if (h)
         write_int_histogram(b, h);
@@ -196,7 +196,7 @@ static int32_t read_schema(struct cursor *c)
     return s < INT32_MIN || s > INT32_MAX ? INT32_MAX : (int32_t)s;
 }
 
-struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *arena)
+static struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *arena)
 {
     struct int_histogram *h = ARENA_NEW(arena, struct int_histogram);
     h->hint = read_hint(c);
@@ -214,7 +214,7 @@ struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *
     return h;
 }
 
-struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *arena)
+static struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *arena)
 {
     struct float_histogram *h = ARENA_NEW(arena, struct float_histogram);
     h->hint = read_hint(c);

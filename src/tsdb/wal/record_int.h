@@ -124,13 +124,4 @@ void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref);
 /* Copies metadata and its strings into one allocation, which the caller frees with mem_free(). */
 struct series_metadata *record_metadata_dup(const struct series_metadata *metadata);
 
-/* The following functions encode and decode parts of records that chunk snapshots also use. The
- * decoders allocate in the arena and mark the cursor as bad on malformed input. */
-void record_put_labels(struct buf *b, struct labels ls);
-bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out);
-void record_put_histogram(struct buf *b, const struct int_histogram *h,
-                          const struct float_histogram *fh);
-struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *arena);
-struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *arena);
-
 #endif

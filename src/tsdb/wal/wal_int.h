@@ -1,6 +1,6 @@
 /* The file format of the write-ahead log (WAL): numbered segments that consist of 32 KiB pages of
  * record fragments (docs/formats/tsdb.md; tsdb/wlog in Prometheus). The same format is used for
- * wal/, wbl/, checkpoints and chunk snapshots.
+ * wal/, wbl/ and checkpoints.
  *
  * Any thread may write a batch of records; one lock (rank 40) orders the batches. A batch is
  * written with write(2) before the call returns, so it survives a crash of the process. It is
@@ -165,7 +165,8 @@ struct wal_options {
 MUST_CHECK bool wal_open(struct wal *wal, struct fs *fs, struct str dir,
                          const struct wal_options *options, struct err *err);
 
-/* Pads the last page, syncs the files and releases wal. Write errors are ignored. */
+/* Pads the last page, syncs the files and releases wal. Write errors are ignored. A failed sync
+ * remains in wal->sync_error. */
 void wal_close(struct wal *wal);
 
 struct wal_item {
@@ -193,9 +194,6 @@ MUST_CHECK bool wal_flush(struct wal *wal, struct err *err);
  * Returns false if the write fails or a segment could not be synced. The sync of a finished
  * segment is not retried, so its failure is reported once. */
 bool wal_maintain(struct wal *wal, struct err *err);
-
-/* Returns the position of the next record, counting buffered records. */
-void wal_position(struct wal *wal, uint32_t *segment, uint64_t *offset);
 
 /* Returns the current segment and the number of bytes that have been written to its file. */
 void wal_written(struct wal *wal, uint32_t *segment, uint64_t *bytes);

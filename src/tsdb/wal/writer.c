@@ -9,7 +9,7 @@
  *   data must not stay in memory for long after space becomes available.
  * - G4: wal_maintain() syncs finished segments, so appenders do not wait for that. It also syncs,
  *   once, the segments that existed at startup. The process that wrote them may have been killed,
- *   and a chunk snapshot may only be written after the WAL is durable. */
+ *   and a head snapshot may only be written after the WAL is durable. */
 #include "tsdb/wal/wal_int.h"
 
 #include "base/bytes.h"
@@ -369,14 +369,6 @@ bool wal_maintain(struct wal *wal, struct err *err)
     if (sync_error.code != ERR_NONE)
         return err_copy(err, &sync_error);
     return ok && sync_inherited(wal, err);
-}
-
-void wal_position(struct wal *wal, uint32_t *segment, uint64_t *offset)
-{
-    mutex_lock(&wal->lock);
-    *segment = wal->segment;
-    *offset = end_offset(wal);
-    mutex_unlock(&wal->lock);
 }
 
 void wal_written(struct wal *wal, uint32_t *segment, uint64_t *bytes)

@@ -3,6 +3,7 @@
 #include "lib/tsdb_fixture.h"
 
 #include "base/log.h"
+#include "base/wire/crc.h"
 #include "lib/fake_memory.h"
 #include "lib/tsdb_fixture/fixture.h"
 
@@ -19,6 +20,7 @@ static struct fixture {
     struct storage_opening opening;
     struct str held; /* names of blocks */
     enum tsdb_end held_from;
+    int64_t checks_until_overdue;
 } w;
 
 /* ---- text ---- */
@@ -112,6 +114,13 @@ static bool is_held(void *arg, const struct ulid *u, int level, enum tsdb_end ho
     return level >= 1 && how == w.held_from && str_contains(w.held, ulid_str(u));
 }
 
+static bool is_shutdown_overdue(void *arg)
+{
+    (void)arg;
+    w.checks_until_overdue--;
+    return w.checks_until_overdue < 0;
+}
+
 static void take_options(struct tsdb_options *o)
 {
     static const struct str compressions[] = { [TSDB_SNAPPY] = STR_INIT("snappy"),
@@ -133,6 +142,8 @@ static void take_options(struct tsdb_options *o)
         o->memory = fake_memory_replace((uint64_t)scenario_number("limit", 0));
     o->quarantine_blocks |= scenario_has("quarantine");
     o->snapshot_on_shutdown |= scenario_has("snapshot");
+    o->is_shutdown_overdue = is_shutdown_overdue;
+    w.checks_until_overdue = scenario_number("overdue-after", INT64_MAX);
     o->no_overlap_compaction |= scenario_has("leave-overlaps");
     o->no_lock &= !scenario_has("lock");
     o->agent_mode |= scenario_has("agent");
@@ -390,6 +401,97 @@ static void failing(void)
     store.disk = origin;
 }
 
+/* ---- comparing the snapshot with replay ---- */
+
+static void describe_numbers(struct buf *out, const char *title, const int64_t *numbers, size_t n)
+{
+    buf_printf(out, "\n%s", title);
+    for (size_t i = 0; i < n; i++)
+        buf_printf(out, " %lld", (long long)numbers[i]);
+}
+#define DESCRIBE(out, title, ...)                                                                  \
+    describe_numbers(out, title, (const int64_t[]){ __VA_ARGS__ },                                 \
+                     sizeof((int64_t[]){ __VA_ARGS__ }) / sizeof(int64_t))
+
+static void describe_series(struct buf *out, const struct head_series *series)
+{
+    DESCRIBE(out, "series", (int64_t)series->ref, series->hash, series->unlogged_by,
+             series->full_count);
+    if (series->open != OPEN_NONE) {
+        const struct xor_state *state = &series->floats;
+        const size_t size = series_open_bytes(series);
+        uint8_t *bytes = arena_alloc(scenario_arena(), size);
+        series_copy_open(series, bytes);
+
+        /* Replay does not read the previous chunk, so it leaves the counter reset flag unknown. */
+        if (series->open == OPEN_HISTOGRAM && series->full_count)
+            bytes[HISTOGRAM_HEADER_BYTES - 1] = 0;
+        DESCRIBE(out, "open", series->chunk_mint, series->cut_at, crc32c(0, bytes, size), state->t,
+                 (int64_t)state->v, (int64_t)state->delta, state->bits, state->lead, state->trail);
+    }
+
+    const struct series_extra *extra = series->extra;
+    if (!extra)
+        return;
+    DESCRIBE(out, "extra", extra->predicted, extra->flushed_maxt, extra->ooo_chunks_count,
+             (int64_t)extra->ooo.n, (int64_t)extra->deleted.n);
+    if (extra->metadata)
+        buf_str(out, extra->metadata->help);
+}
+
+static void describe_times(struct buf *out, const char *title, const struct wal_times *times)
+{
+    for (size_t i = 0; i < times->n; i++)
+        DESCRIBE(out, title, times->v[i].segment, times->v[i].bounds.mint, times->v[i].bounds.maxt);
+}
+
+/* Opens a copy of the disk, and describes the samples and the internal state of the head. */
+static struct str describe_start(struct memfs *origin)
+{
+    struct buf out = { 0 };
+    struct err err = { 0 };
+    store.disk = disk_copy(origin);
+    assert_true(start(&err));
+
+    struct head *h = &store.db->head;
+    assert_int_equal(gauge_get(&h->stats.snapshot_loaded) != 0, store.o.snapshot_on_shutdown);
+    store_write_series(&out, tsdb_storage(store.db));
+    DESCRIBE(&out, "times", h->mint, h->maxt, h->min_valid, h->ooo.mint, h->ooo.maxt);
+    DESCRIBE(&out, "refs", (int64_t)h->next_ref, (int64_t)h->gc.kept_refs.count,
+             h->wal_has_removals, h->gc.has_replayed_ooo);
+    DESCRIBE(&out, "sizes", (int64_t)head_series_bytes(h),
+             (int64_t)exemplar_ring_count(h->exemplars));
+    describe_times(&out, "checkpoint", &h->checkpoint_times);
+    describe_times(&out, "wal", &h->wal.times);
+    for (uint32_t slot = 0; slot < head_slots(h); slot++)
+        if (head_at(h, slot)->ref)
+            describe_series(&out, head_at(h, slot));
+
+    kill_store();
+    memfs_free(store.disk);
+    store.disk = origin;
+    return arena_str_take(scenario_arena(), &out);
+}
+
+/* Closes the TSDB, and checks that its snapshot loads and gives the same state as WAL replay. */
+static void same_as_replay(void)
+{
+    struct buf warnings = { 0 };
+    stop(NULL);
+    store.o.snapshot_on_shutdown = false;
+    struct str replayed = describe_start(store.disk);
+    store.o.snapshot_on_shutdown = true;
+    struct str loaded = describe_start(store.disk);
+    take_log(&warnings, false);
+    store_print(&warnings);
+
+    while (replayed.n || loaded.n) {
+        const struct str want = store_cut(&replayed, "\n"), got = store_cut(&loaded, "\n");
+        if (!str_eq(got, want))
+            fail_msg("the snapshot gives '%.*s', but replay '%.*s'", STR_ARG(got), STR_ARG(want));
+    }
+}
+
 /* ---- inspection ---- */
 
 static void head(void)
@@ -422,6 +524,18 @@ static void kept(void)
         pushed_out += h->stripes[i].old_count;
     scenario_print("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
                    commits, pushed_out, h->mapper.dropped_count, (size_t)h->gc.kept_refs.count);
+}
+
+/* Prints the tombstones in the head. */
+static void tombstones(void)
+{
+    struct head *h = &store.db->head;
+    for (uint32_t slot = 0; slot < head_slots(h); slot++) {
+        const struct series_extra *extra = head_at(h, slot)->extra;
+        for (size_t i = 0; extra && i < extra->deleted.n; i++)
+            scenario_print("[%s,%s]", store_time(extra->deleted.v[i].mint),
+                           store_time(extra->deleted.v[i].maxt));
+    }
 }
 
 static void blocks(void)
@@ -517,16 +631,28 @@ static void metrics(void)
 }
 
 static const struct scenario_command store_verbs[] = {
-    { "open", open_store },  { "open-second", open_second },
-    { "restart", restart },  { "close", close_store },
-    { "kill", kill_store },  { "reconfigure", reconfigure },
-    { "hold", hold },        { "maintain", do_work },
-    { "delete", do_work },   { "clean", do_work },
-    { "snapshot", do_work }, { "catch-up", do_work },
-    { "failing", failing },  { "head", head },
-    { "blocks", blocks },    { "holes", holes },
-    { "status", status },    { "metrics", metrics },
-    { "kept", kept },        { 0 },
+    { "open", open_store },
+    { "open-second", open_second },
+    { "restart", restart },
+    { "close", close_store },
+    { "kill", kill_store },
+    { "reconfigure", reconfigure },
+    { "hold", hold },
+    { "maintain", do_work },
+    { "delete", do_work },
+    { "clean", do_work },
+    { "snapshot", do_work },
+    { "catch-up", do_work },
+    { "same-as-replay", same_as_replay },
+    { "failing", failing },
+    { "head", head },
+    { "blocks", blocks },
+    { "holes", holes },
+    { "status", status },
+    { "metrics", metrics },
+    { "tombstones", tombstones },
+    { "kept", kept },
+    { 0 },
 };
 
 /* ---- after each step ---- */

@@ -581,15 +581,38 @@ static void corrupt_chunks_are_restored_from_wal_despite_snapshot(void **state)
     }
 }
 
-static void memory_snapshot_is_loaded_without_wal(void **state)
+/* Stops the disk at each of the last operations of a run, which include the whole shutdown. A write
+ * may also be cut short. */
+static void kill_during_snapshot_loses_nothing(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct err err = { 0 };
+    struct buf snapshot = { 0 };
     fill_a_chunk(m, true);
-    assert_true(memfs_fs(m)->remove(memfs_fs(m), STR("d/wal/00000000"), &err));
-    assert_int_equal(samples_with_snapshot(m, false), 260);
+    const uint64_t last_op = memfs_ops(m);
+    assert_true(memfs_get(m, STR("d/head_snapshot"), &snapshot));
+
+    /* Removing the segment that each start adds keeps the snapshot up to date. */
+    for (size_t size = 0; size < snapshot.n; size += 7) {
+        struct err err = { 0 };
+        memfs_put(m, STR("d/head_snapshot"), str_of(snapshot.p, size));
+        assert_int_equal(samples_with_snapshot(m, true), 260);
+        assert_true(memfs_fs(m)->remove(memfs_fs(m), STR("d/wal/00000001"), &err));
+    }
+    buf_deinit(&snapshot);
     memfs_free(m);
+
+    /* The shutdown writes the chunks, pads and syncs the WAL, creates the snapshot, writes its two
+     * frames and removes the lock. */
+    for (uint64_t op = last_op - 7; op <= last_op; op++) {
+        m = memfs_new();
+        memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = op });
+        fill_a_chunk(m, true);
+        memfs_write_back(m);
+        memfs_crash(m, NULL);
+        assert_int_equal(samples_with_snapshot(m, false), 260);
+        memfs_free(m);
+    }
 }
 
 static struct tsdb *kill_and_open(struct memfs *m, struct tsdb *db)
@@ -1077,7 +1100,7 @@ int main(void)
         cmocka_unit_test(deleted_wal_is_rewritten),
         cmocka_unit_test(deleted_wal_and_chunks_are_rewritten),
         cmocka_unit_test(corrupt_chunks_are_restored_from_wal_despite_snapshot),
-        cmocka_unit_test(memory_snapshot_is_loaded_without_wal),
+        cmocka_unit_test(kill_during_snapshot_loses_nothing),
         cmocka_unit_test(deleted_samples_stay_deleted_after_cleaning_tombstones),
         cmocka_unit_test(shutdown_repairs_corrupt_wal),
         cmocka_unit_test(crash_after_wal_or_wbl_integrity_check_loses_nothing),

@@ -118,20 +118,6 @@ static void missing_tombstone_file_is_empty_and_corrupt_one_is_named(void **stat
     assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err));
 }
 
-static void tombstone_file_requires_format_version_1(void **state)
-{
-    (void)state;
-    struct tombstones t = { 0 };
-    assert_rejected(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT,
-                    "invalid tombstone format");
-    assert_rejected(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT,
-                    "invalid tombstone format");
-    assert_true(tombstones_decode_body(bytes_of("01"), &t, &w.err) &&
-                tombstones_decode_body(bytes_of("01 07 01 02"), &t, &w.err));
-    assert_true(tombstones_count(&t) == 1 && intervals_contain(tombstones_get(&t, 7), -1, 1));
-    tombstones_deinit(&t);
-}
-
 static void tombstone_intervals_merge_at_int64_limits(void **state)
 {
     (void)state;
@@ -151,7 +137,6 @@ int main(void)
         FIXTURE_TEST(tombstone_file_round_trips_and_corruption_is_detected),
         FIXTURE_TEST(tombstone_file_bytes_match_format),
         FIXTURE_TEST(missing_tombstone_file_is_empty_and_corrupt_one_is_named),
-        FIXTURE_TEST(tombstone_file_requires_format_version_1),
         FIXTURE_TEST(tombstone_intervals_merge_at_int64_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -103,7 +103,7 @@ static void wal_buffer_is_written_when_it_reaches_threshold(void **state)
     assert_true(w.segment_bytes == 128 * MIB && w.pending_max_bytes == 256 * MIB);
     assert_true(put(15) && put(0) && wal_flush(&w, &err) && put(16));
     assert_place(wal_written, 0, 29);
-    assert_place(wal_position, 0, 52);
+    assert_int_equal(w.pending.n, 52 - 29);
     assert_true(put(0));
     assert_place(wal_written, 0, 59);
     assert_true(wal_flush(&w, &err));
