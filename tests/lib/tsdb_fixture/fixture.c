@@ -692,9 +692,11 @@ static void check_memory(struct head *h)
         const size_t bytes = r ? sizeof *r : 0;
         held += in_pool(s->labels_count * sizeof *s->labels) +
                 in_pool(s->full_capacity * sizeof *s->full) + in_pool(bytes);
-        held += s->bytes ? POOL_LINE : 0;
-        for (const struct piece *p = s->bytes; p && p->next != s->bytes; p = p->next)
-            held += 2 * POOL_LINE;
+        size_t capacity = 0;
+        for (const struct piece *p = s->bytes; p; p = p->older) {
+            held += sizeof *p + piece_capacity(capacity);
+            capacity += piece_capacity(capacity);
+        }
         recent_bytes += bytes;
         live += s->ref && s->state != SERIES_DEAD;
         symbols += s->labels_count;
