@@ -533,6 +533,43 @@ paths:
                     type: array
                     description: The roles of the client, or all roles if they are not enabled.
                     items: {type: string, enum: [read, send, silence, admin]}
+                  scopes:
+                    type: array
+                    description: Present if the silence role is limited to alerts that have one of these label sets.
+                    items: {$ref: "#/components/schemas/Labels"}
+
+  /intervals:
+    get:
+      summary: List the configured time intervals.
+      responses:
+        "200":
+          description: The time intervals.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [name, active]
+                  properties:
+                    name: {type: string}
+                    active: {type: boolean, description: The interval contains the current time.}
+                    until: {type: string, format: date-time, description: When that next changes. Absent if no change was found within a year.}
+
+  /silences/check:
+    post:
+      summary: Validate a silence without storing it.
+      description: Checks the matchers, the times, the time interval, the silence policy and the client's scope, but not the storage limits.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, description: A silence as for POST /api/v2/silences., additionalProperties: true}
+      responses:
+        "200": {description: The silence is valid.}
+        "400": {$ref: "#/components/responses/Error"}
+        "403": {description: The silence is outside the client's scope.}
+        "422": {description: A required member is missing.}
 
   /flags:
     get:

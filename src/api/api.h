@@ -284,6 +284,8 @@ void api_post_acks(struct api_call *call);
  * Alertmanager component. */
 void api_get_session(struct api_call *call);
 void api_get_flags(struct api_call *call);
+void api_get_intervals(struct api_call *call);
+void api_post_silence_check(struct api_call *call); /* Validates a silence without storing it. */
 void api_get_summary(struct api_call *call);
 void api_get_group_alerts(struct api_call *call);
 void api_get_match(struct api_call *call);

@@ -101,8 +101,8 @@ const struct bind_type config_receiver_bind =
                   .always = true),                                                                 \
         BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals",                       \
                   "Deprecated form of time_intervals.", &mute_named_interval_bind),                \
-        BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
-                  &named_interval_bind),                                                           \
+        BIND_LIST(struct config, time_intervals, "time_intervals",                                 \
+                  "Named intervals, for routes and recurring silences.", &named_interval_bind),    \
         BIND_LIST(struct config, heartbeats, "heartbeats",                                         \
                   "Signals whose absence raises an alert.", &heartbeat_config_bind),               \
         TRACING_FIELD,                                                                             \
@@ -330,12 +330,11 @@ static void check_alertmanager_config(struct config *config, struct config_curso
 {
     /* After an error, an absent section may just be misspelled or malformed. */
     const bool had_errors = cursor->binding->errors.total > 0;
-    struct map intervals_by_name = { 0 };
     struct names receivers = { &config->receivers_by_name,
                                .incomplete = had_errors && !config->receivers };
-    struct names intervals = { &intervals_by_name, .incomplete = had_errors &&
-                                                                 !config->time_intervals &&
-                                                                 !config->mute_time_intervals };
+    struct names intervals = { &config->intervals_by_name,
+                               .incomplete = had_errors && !config->time_intervals &&
+                                             !config->mute_time_intervals };
 
     finish_receivers(config, &receivers, cursor);
     config_cursor_section(cursor, "mute_time_intervals");
@@ -354,7 +353,6 @@ static void check_alertmanager_config(struct config *config, struct config_curso
         config_cursor_fail(cursor, /*line=*/0, "%s",
                            is_empty ? "no route provided in config" : "no routes provided");
     }
-    map_deinit(&intervals_by_name);
 
     struct err err = { 0 };
     config_cursor_section(cursor, "heartbeats");
@@ -474,6 +472,7 @@ static void config_free(struct config *config)
     for (struct config_file *f = config->files; f; f = f->next)
         yaml_doc_deinit(&f->doc);
     map_deinit(&config->receivers_by_name);
+    map_deinit(&config->intervals_by_name);
     for (size_t i = 0; i < config->sources_count; i++)
         yaml_doc_deinit(&config->sources[i].doc);
     arena_deinit(&config->arena);
@@ -864,6 +863,12 @@ bool config_receiver_is_actionable(const struct config *config,
     if (receiver->message_style == MESSAGE_STYLE_UNSET)
         return config->global.receivers.message_style == MESSAGE_STYLE_ACTIONABLE;
     return receiver->message_style == MESSAGE_STYLE_ACTIONABLE;
+}
+
+const struct named_interval_config *config_interval_find(const struct config *config,
+                                                         struct str name)
+{
+    return config ? map_get(&config->intervals_by_name, name) : NULL;
 }
 
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name)

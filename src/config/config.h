@@ -129,6 +129,7 @@ struct config {
     struct str_list templates; /* Glob patterns, resolved against the directory of their file. */
     struct named_interval_config *mute_time_intervals, *time_intervals;
     size_t mute_time_intervals_count, time_intervals_count;
+    struct map intervals_by_name; /* The entries of both lists. */
     struct heartbeat_config *heartbeats;
     size_t heartbeats_count;
     struct tracing_config *tracing;               /* NULL if absent. */
@@ -168,6 +169,10 @@ void config_release(const struct config *config);
 /* The same operations as callbacks, for modules that do not know struct config. */
 void config_owner_retain(void *config);
 void config_owner_release(void *config);
+
+/* Returns the time interval with this name, or NULL. config may be NULL. */
+const struct named_interval_config *config_interval_find(const struct config *config,
+                                                         struct str name);
 
 /* Returns the receiver with this name, or NULL. */
 const struct config_receiver *config_receiver_find(const struct config *config, struct str name);

@@ -145,6 +145,7 @@ static void free_config_state(struct dispatch *dispatcher)
         inhibitor_free(dispatcher->old_inhibitors[--dispatcher->old_inhibitors_count]);
     dispatcher->old_inhibitors[dispatcher->old_inhibitors_count++] = dispatcher->inhibitor;
 
+    silence_store_set_intervals(dispatcher->silences, /*intervals=*/NULL);
     route_tree_release(dispatcher->config.routes);
     notify_receivers_release(dispatcher->config.receivers);
 }
@@ -337,6 +338,7 @@ static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
     dispatcher->config = dispatcher->next.config;
     dispatcher->router = dispatcher->next.router;
     dispatcher->next.router = NULL;
+    silence_store_set_intervals(dispatcher->silences, dispatcher->config.intervals);
 
     size_t routes_count = route_tree_count_all(dispatcher->config.routes);
     dispatcher->inhibitor =

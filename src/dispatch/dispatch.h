@@ -52,8 +52,8 @@ struct dispatch_options {
     struct event_lines *events; /* Destination of recorded events, or NULL. */
 };
 
-/* The immutable parts of a configuration that the dispatcher uses. `rules` and `heartbeats` point
- * into memory that receivers->context owns. */
+/* The immutable parts of a configuration that the dispatcher uses. `rules`, `heartbeats` and
+ * `intervals` point into memory that receivers->context owns. */
 struct dispatch_config {
     struct route_tree *routes;          /* Retained by the dispatcher. */
     struct notify_receivers *receivers; /* Retained by the dispatcher. */
@@ -61,6 +61,7 @@ struct dispatch_config {
     size_t rules_count;
     const struct heartbeat_config *heartbeats; /* For the alert engine. */
     size_t heartbeats_count;
+    const struct map *intervals; /* See silence_store_set_intervals(). */
     int64_t resolve_timeout_ms;
 
     /* Hash of the configuration text. A restart with a different hash counts as a reload. */

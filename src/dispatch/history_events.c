@@ -26,7 +26,7 @@ static struct str describe_mute(struct dispatch *dispatcher, const struct group 
     *since = slot->value->starts_at;
     buf_reset(&dispatcher->text);
 
-    if (silencer_query_cached(dispatcher->wall, slot, &id, /*ids_max=*/1)) {
+    if (silencer_query_cached(dispatcher->silencer, dispatcher->wall, slot, &id, /*ids_max=*/1)) {
         const struct silence *silence = silencer_get(dispatcher->silencer, id);
         *since = silence->starts_at;
         buf_printf(&dispatcher->text, "by silence %.*s of %.*s", STR_ARG(id),

@@ -113,7 +113,8 @@ static void set_silences(struct view_builder *builder, struct dispatch_alert_row
         n = silencer_query(builder->dispatcher->silencer, builder->now, slot, builder->ids,
                            ARRAY_LEN(builder->ids));
     if (n == SILENCER_UNFINISHED) {
-        n = silencer_query_cached(builder->now, slot, builder->ids, ARRAY_LEN(builder->ids));
+        n = silencer_query_cached(builder->dispatcher->silencer, builder->now, slot, builder->ids,
+                                  ARRAY_LEN(builder->ids));
         builder->valid_until = builder->now; /* The view may be incomplete, so it is not reused. */
     }
     ASSERT(n <= ARRAY_LEN(builder->ids));

@@ -5,11 +5,16 @@
  * function. The caller then validates the pair. */
 #include "model/timeinterval.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "model/gotime.h"
 
 #include <unicase.h>
+
+#define TIMES_OUT_OF_ORDER "start time cannot be equal or greater than end time"
+
+enum { DAY_MINUTES = 24 * 60, SEARCH_SECONDS = 366 * 24 * 3600, SEARCH_STEPS = 2000 };
 
 /* Parses "HH:MM", from 00:00 to 24:00, into minutes since midnight. */
 static bool parse_minute(struct str text, int64_t *minute, struct err *err)
@@ -38,9 +43,17 @@ bool interval_parse_times(struct str start, struct str end, struct interval_rang
         return err_set(err, ERR_INVALID, "both start and end times must be provided");
     if (!parse_minute(start, &range->begin, err) || !parse_minute(end, &range->end, err))
         return false;
-    if (range->begin >= range->end)
-        return err_set(err, ERR_INVALID, "start time cannot be equal or greater than end time");
-    return true;
+    if (range->begin < range->end)
+        return true;
+
+    if (range->begin == range->end || range->begin == DAY_MINUTES)
+        return err_set(err, ERR_INVALID, TIMES_OUT_OF_ORDER);
+    if (range->end == 0)
+        return err_set(err, ERR_INVALID, TIMES_OUT_OF_ORDER "; write the end of the day as 24:00");
+    return err_set(err, ERR_INVALID,
+                   TIMES_OUT_OF_ORDER "; to cross midnight, write two ranges: %.*s to 24:00, and "
+                                      "00:00 to %.*s on the next day",
+                   STR_ARG(start), STR_ARG(end));
 }
 
 /* Parses one end of a range. */
@@ -231,6 +244,60 @@ bool time_interval_contains(const struct time_interval *interval, int64_t unix_s
            in_ranges(&interval->months, civil.month, civil.month) &&
            in_weekdays(&interval->weekdays, civil.weekday) &&
            in_ranges(&interval->years, civil.year, civil.year);
+}
+
+bool time_intervals_contain(const struct time_interval *intervals, size_t count, int64_t unix_s)
+{
+    for (size_t i = 0; i < count; i++)
+        if (time_interval_contains(&intervals[i], unix_s))
+            return true;
+    return false;
+}
+
+static int32_t utc_offset_s(const struct zone *zone, int64_t unix_s)
+{
+    struct zone_offset offset;
+    zone_at(zone, unix_s, &offset);
+    return offset.offset_s;
+}
+
+/* Returns a positive number of minutes from unix_s for which the interval neither begins nor ends. */
+static int64_t minutes_without_change(const struct time_interval *interval, int64_t unix_s)
+{
+    struct civil civil;
+    zone_civil(interval->zone, (struct wire_time){ unix_s, 0 }, &civil);
+    const int64_t minute = civil.hour * 60 + civil.minute;
+    int64_t boundary = DAY_MINUTES;
+    for (size_t i = 0; i < interval->times.n; i++) {
+        const struct interval_range range = interval->times.v[i];
+        if (range.end > minute)
+            boundary = min_i64(boundary, range.begin > minute ? range.begin : range.end);
+    }
+
+    /* The local time jumps when the offset changes, so a step must not go beyond that. */
+    const int32_t offset_s = utc_offset_s(interval->zone, unix_s);
+    int64_t minutes = boundary - minute;
+    while (minutes > 1 && utc_offset_s(interval->zone, unix_s + minutes * 60) != offset_s)
+        minutes /= 2;
+    return minutes;
+}
+
+bool time_intervals_next_change(const struct time_interval *intervals, size_t count, int64_t unix_s,
+                                int64_t *change_s)
+{
+    const bool is_inside = time_intervals_contain(intervals, count, unix_s);
+    int64_t at_s = unix_s - unix_s % 60;
+    for (int step = 0; step < SEARCH_STEPS && at_s - unix_s < SEARCH_SECONDS; step++) {
+        int64_t minutes = DAY_MINUTES;
+        for (size_t i = 0; i < count; i++)
+            minutes = min_i64(minutes, minutes_without_change(&intervals[i], at_s));
+        at_s += minutes * 60;
+        if (time_intervals_contain(intervals, count, at_s) != is_inside) {
+            *change_s = at_s;
+            return true;
+        }
+    }
+    return false;
 }
 
 void interval_write_minute(struct buf *out, int64_t minute)

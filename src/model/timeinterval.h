@@ -50,6 +50,14 @@ MUST_CHECK bool interval_parse_years(struct str text, struct interval_range *ran
 /* Returns true if the Unix time, in seconds, is within one range of every field that is present. */
 bool time_interval_contains(const struct time_interval *interval, int64_t unix_s);
 
+/* Returns true if one of the intervals contains the Unix time, in seconds. */
+bool time_intervals_contain(const struct time_interval *intervals, size_t count, int64_t unix_s);
+
+/* Sets *change_s to the first Unix time after unix_s at which time_intervals_contain() has the other
+ * result. Returns false if there is none within a year, or within 2,000 ends of ranges and days. */
+MUST_CHECK bool time_intervals_next_change(const struct time_interval *intervals, size_t count,
+                                           int64_t unix_s, int64_t *change_s);
+
 /* These functions append "HH:MM", "monday:friday" or "sunday", and "1:5" or "7", respectively. */
 void interval_write_minute(struct buf *out, int64_t minute);
 void interval_write_weekdays(struct buf *out, struct interval_range range);

@@ -17,6 +17,12 @@
 /* The length of a fingerprint and the comma that follows it. */
 #define ITEM_BYTES (FINGERPRINT_TEXT + 1)
 
+/* No label set satisfies both matchers. */
+static const struct matcher markers[2] = {
+    { .op = MATCH_EQ, .name = STR_INIT("tocsin_ack"), .value = STR_INIT("1") },
+    { .op = MATCH_EQ, .name = STR_INIT("tocsin_ack"), .value = STR_INIT("0") },
+};
+
 struct index_entry {
     fingerprint fp;
     const struct ack *ack;
@@ -40,10 +46,8 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
 {
     ASSERT(spec->alerts_count > 0 && spec->alerts_count <= ACK_ALERTS_MAX);
 
-    /* No label set satisfies both matchers. */
     struct matcher *matchers = arena_alloc_array(arena, 2, sizeof *matchers);
-    matchers[0] = (struct matcher){ .op = MATCH_EQ, .name = STR("tocsin_ack"), .value = STR("1") };
-    matchers[1] = (struct matcher){ .op = MATCH_EQ, .name = STR("tocsin_ack"), .value = STR("0") };
+    memcpy(matchers, markers, sizeof markers);
     struct matchers *set = ARENA_NEW(arena, struct matchers);
     *set = (struct matchers){ matchers, 2 };
 
@@ -70,6 +74,12 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
         .annotations = { pairs, 3 },
         .uses_reserve = true,
     };
+}
+
+bool ack_is_marker_set(const struct matchers *set)
+{
+    return set->n == 2 && matcher_eq(&set->v[0], &markers[0]) &&
+           matcher_eq(&set->v[1], &markers[1]);
 }
 
 static bool parse_fingerprint(struct str alerts, size_t i, fingerprint *fp)

@@ -109,7 +109,7 @@ void silence_index_add(struct index *index, struct entry *entry)
         return;
 
     for (size_t set = 0; set < entry->value->sets_count; set++) {
-        const struct matcher *matcher = best_matcher(index, &entry->value->sets[set]);
+        const struct matcher *matcher = best_matcher(index, silence_selector(entry->value, set));
         const struct matcher_keys keys =
             matcher ? matcher_keys_of(matcher) : (struct matcher_keys){ 0 };
         const struct str *values = NULL;

@@ -6,7 +6,7 @@
  * replaced them.
  *
  * - R1: A silence's strings point into its own record. The struct, its arrays and the record share
- *   one allocation.
+ *   one allocation. Only the array of `unmarked` has its own.
  * - R2: silence_from_record() can read any record that silence_record_check() accepts without
  *   further bounds checks. */
 #include "silence/record_int.h"
@@ -19,6 +19,7 @@
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
 #include "model/matcher_effort.h"
+#include "silence/recurring.h"
 
 /* The protobuf field numbers, by message. */
 enum {
@@ -492,6 +493,18 @@ static size_t index_keys_max(const struct matchers *set)
     return most;
 }
 
+/* Sets `during` and `unmarked` if the silence is a recurring one. The patterns must be compiled. */
+static void detect_recurrence(struct silence *silence)
+{
+    silence->during = silence->sets_count == 1 ? recurring_interval(silence->sets) : STR_EMPTY;
+    if (silence->during.n == 0)
+        return;
+
+    struct matcher *storage = mem_alloc_array(silence->sets[0].n, sizeof *storage);
+    silence->unmarked = recurring_remove_markers(silence->sets, storage);
+    silence->bytes += silence->sets[0].n * sizeof *storage;
+}
+
 void silence_compile(struct silence *silence, const struct matchers *known, struct err *why)
 {
     if (silence->uncompiled)
@@ -510,6 +523,7 @@ void silence_compile(struct silence *silence, const struct matchers *known, stru
     silence->inert = silence->inert || !ok;
     silence->match_steps = silence->inert ? 0 : cost.match_steps;
     silence->bytes += matchers_regex_bytes(silence->sets, silence->sets_count);
+    detect_recurrence(silence);
 }
 
 const struct silence *silence_retain(const struct silence *silence)
@@ -529,6 +543,7 @@ void silence_release(const struct silence *silence)
     for (size_t i = 0; i < silence->sets_count; i++)
         for (size_t k = 0; k < silence->sets[i].n; k++)
             matcher_deinit(&silence->sets[i].v[k]);
+    mem_free(counted->unmarked.v);
     mem_free(counted);
 }
 
@@ -570,7 +585,7 @@ bool silence_matches(const struct silence *silence, struct labels labels)
     if (silence->inert)
         return false;
     for (size_t i = 0; i < silence->sets_count; i++)
-        if (matchers_match_bounded(&silence->sets[i], labels, silence->sets_count))
+        if (matchers_match_bounded(silence_selector(silence, i), labels, silence->sets_count))
             return true;
     return false;
 }

@@ -19,6 +19,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/map.h"
 #include "base/metric.h"
 #include "base/refcount.h"
 #include "base/rng.h"
@@ -49,8 +50,7 @@
 enum silence_state { SILENCE_ACTIVE, SILENCE_PENDING, SILENCE_EXPIRED };
 struct str silence_state_text(enum silence_state s); /* "active", "pending", "expired" */
 
-/* An immutable silence in a single allocation, which includes its strings and arrays. Any thread
- * may hold a reference. */
+/* An immutable silence, which owns its strings and arrays. Any thread may hold a reference. */
 struct silence {
     struct refcount refs;
     bool inert; /* It matches nothing, because it is uncompiled, unsendable or too costly. */
@@ -69,6 +69,12 @@ struct silence {
     /* The silence matches if all matchers of any set match. There is usually one set. */
     const struct matchers *sets;
     size_t sets_count;
+
+    /* For a recurring silence (recurring.h), the name of its time interval and its only matcher
+     * set without the markers. Otherwise both are empty. */
+    struct str during;
+    struct matchers unmarked;
+
     struct wire_time starts_at, ends_at, updated_at;
     struct str created_by, comment;
     struct labels annotations; /* Sorted by name. Values may be empty. */
@@ -84,11 +90,19 @@ void silence_release(const struct silence *silence);
  * that holds whatever t is, so clock skew cannot undo it. */
 enum silence_state silence_state_at(const struct silence *silence, struct wire_time t);
 
-/* Returns true if the silence matches the labels, whatever its state. */
+/* Returns the matchers of a set that an alert must satisfy. They belong to the silence. */
+static inline const struct matchers *silence_selector(const struct silence *silence, size_t set)
+{
+    return silence->during.n ? &silence->unmarked : &silence->sets[set];
+}
+
+/* Returns true if the silence matches the labels, whatever its state and its time interval. */
 bool silence_matches(const struct silence *silence, struct labels labels);
 
 struct silence_stats {
-    struct gauge active, pending, expired, too_costly; /* Updated by silence_store_collect(). */
+    /* Updated by silence_store_collect(). */
+    struct gauge active, pending, expired, too_costly, unknown_interval;
+
     struct gauge snapshot_size, state_size, matcher_index_size, version_index_size;
     struct counter queries, query_errors, scanned, skipped, propagated;
     struct counter maintenance, maintenance_errors, gc_errors, compile_errors_index,
@@ -114,6 +128,10 @@ struct silence_store *silence_store_new(const struct silence_options *options);
 /* Frees the store, which may be NULL. Its silencer must have been freed. */
 void silence_store_free(struct silence_store *store);
 struct silence_stats *silence_store_stats(struct silence_store *store);
+
+/* Sets the time intervals for recurring silences. The map from names to struct named_interval_config
+ * is borrowed until the next call. It may be NULL, and no recurring silence then mutes. */
+void silence_store_set_intervals(struct silence_store *store, const struct map *intervals);
 
 /* Updates the gauges that require a scan of the store. */
 void silence_store_collect(struct silence_store *store, struct wire_time now);
@@ -224,8 +242,8 @@ size_t silence_store_count(const struct silence_store *store);
 /* Returns a number that grows with every change of the store. */
 uint64_t silence_store_version(const struct silence_store *store);
 
-/* Returns the next time after now at which a silence starts or ends, or a time in the year 9999 if
- * there is none. */
+/* Returns the next time after now at which a silence may start or stop muting, or a time in the year
+ * 9999 if there is none. */
 struct wire_time silence_store_next_transition(struct silence_store *store, struct wire_time now);
 
 /* An immutable list of all silences for other threads. It is built at most once per version of the
@@ -284,8 +302,8 @@ bool silencer_predict(struct silencer *silencer, struct wire_time now, struct la
 
 /* Like silencer_query(), but runs no matcher and reports only the silences that are known to
  * match. */
-size_t silencer_query_cached(struct wire_time now, struct alert_slot *slot, struct str *ids,
-                             size_t ids_max);
+size_t silencer_query_cached(const struct silencer *silencer, struct wire_time now,
+                             struct alert_slot *slot, struct str *ids, size_t ids_max);
 
 /* Returns true if an earlier query has found the silences of the alert. The next one is then cheap,
  * unless silencer_pending() is true. */

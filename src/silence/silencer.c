@@ -225,7 +225,7 @@ static bool match_by_index(struct silencer *silencer, struct entry *entry, size_
     size_t total = 0;
     const struct matcher *best = NULL;
     for (size_t i = 0; i < entry->value->sets_count; i++) {
-        size_t count = candidates_count(silencer, &entry->value->sets[i], &best);
+        size_t count = candidates_count(silencer, silence_selector(entry->value, i), &best);
         if (count > CANDIDATES_MAX - total)
             return false;
         total += count;
@@ -234,7 +234,7 @@ static bool match_by_index(struct silencer *silencer, struct entry *entry, size_
     uint64_t steps_before = silencer->silences->steps;
     for (size_t i = 0; i < entry->value->sets_count; i++) {
         /* This call only selects `best` for the set. */
-        candidates_count(silencer, &entry->value->sets[i], &best);
+        candidates_count(silencer, silence_selector(entry->value, i), &best);
         if (!match_candidates(silencer, entry, best, steps_before + MATCHER_SLICE_STEPS))
             return false;
     }
@@ -333,7 +333,7 @@ static bool continue_scan(struct silencer *silencer, struct wire_time now, struc
         struct entry *entry = store->entries[cache_of(slot)->cursor++];
         if (!entry || entry->value->inert)
             continue;
-        const enum silence_state state = silence_state_at(entry->value, now);
+        const enum silence_state state = silence_entry_state(silencer->silences, entry, now);
         const bool wanted =
             state == SILENCE_ACTIVE || (state == SILENCE_PENDING && !cache_of(slot)->active_only);
         if (wanted && entry_matches(silencer, entry, labels))
@@ -345,8 +345,8 @@ static bool continue_scan(struct silencer *silencer, struct wire_time now, struc
 
 /* Counts the active entries of a list and writes up to ids_max IDs. It also removes dead entries
  * (M4). */
-static size_t collect_active(struct silence_cache *cache, struct wire_time now, struct str *ids,
-                             size_t ids_max)
+static size_t collect_active(const struct silencer *silencer, struct silence_cache *cache,
+                             struct wire_time now, struct str *ids, size_t ids_max)
 {
     if (cache == &empty_cache)
         return 0;
@@ -359,7 +359,7 @@ static size_t collect_active(struct silence_cache *cache, struct wire_time now, 
             continue;
         }
         cache->v[kept++] = entry;
-        if (silence_state_at(entry->value, now) != SILENCE_ACTIVE)
+        if (silence_entry_state(silencer->silences, entry, now) != SILENCE_ACTIVE)
             continue;
         ASSERT(!entry->value->uncompiled); /* silencer_get() must find every ID that is returned. */
         if (active < ids_max)
@@ -371,6 +371,7 @@ static size_t collect_active(struct silence_cache *cache, struct wire_time now, 
 }
 
 struct query_context {
+    const struct silence_store *store;
     struct alert_slot *slot;
     struct wire_time now;
 };
@@ -378,17 +379,17 @@ struct query_context {
 static void add_if_active(void *arg, struct entry *entry)
 {
     const struct query_context *query = arg;
-    if (silence_state_at(entry->value, query->now) == SILENCE_ACTIVE)
+    if (silence_entry_state(query->store, entry, query->now) == SILENCE_ACTIVE)
         cache_insert(query->slot, entry);
 }
 
 /* Completes a list that was rebuilt from the active entries only, and returns their number. It
  * lacks the pending silences, so it stays partial (M5). An empty one is dropped, and the next query
  * builds a complete list. */
-static size_t end_rebuild(struct wire_time now, struct alert_slot *slot, struct str *ids,
-                          size_t ids_max)
+static size_t end_rebuild(const struct silencer *silencer, struct wire_time now,
+                          struct alert_slot *slot, struct str *ids, size_t ids_max)
 {
-    const size_t active = collect_active(cache_of(slot), now, ids, ids_max);
+    const size_t active = collect_active(silencer, cache_of(slot), now, ids, ids_max);
     if (active) {
         cache_of(slot)->partial = true;
         cache_of(slot)->active_only = false;
@@ -405,13 +406,13 @@ size_t silencer_query(struct silencer *silencer, struct wire_time now, struct al
         if (!continue_scan(silencer, now, slot))
             return SILENCER_UNFINISHED;
         if (cache_of(slot)->active_only)
-            return end_rebuild(now, slot, ids, ids_max);
+            return end_rebuild(silencer, now, slot, ids, ids_max);
     } else if (!cache_update(silencer, now, slot)) {
         begin_scan(slot);
         return SILENCER_UNFINISHED;
     }
 
-    size_t active = collect_active(cache_of(slot), now, ids, ids_max);
+    size_t active = collect_active(silencer, cache_of(slot), now, ids, ids_max);
     if (active || !cache_of(slot)->partial)
         return active;
 
@@ -420,17 +421,17 @@ size_t silencer_query(struct silencer *silencer, struct wire_time now, struct al
     slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
     if (silence_store_visit(silencer->silences, silencer->silences->steps + MATCHER_SLICE_STEPS,
                             now, labels_of(silencer, slot), add_if_active,
-                            &(struct query_context){ slot, now }))
-        return end_rebuild(now, slot, ids, ids_max);
+                            &(struct query_context){ silencer->silences, slot, now }))
+        return end_rebuild(silencer, now, slot, ids, ids_max);
     begin_scan(slot);
     cache_of(slot)->active_only = true;
     return SILENCER_UNFINISHED;
 }
 
-size_t silencer_query_cached(struct wire_time now, struct alert_slot *slot, struct str *ids,
-                             size_t ids_max)
+size_t silencer_query_cached(const struct silencer *silencer, struct wire_time now,
+                             struct alert_slot *slot, struct str *ids, size_t ids_max)
 {
-    return cache_of(slot) ? collect_active(cache_of(slot), now, ids, ids_max) : 0;
+    return cache_of(slot) ? collect_active(silencer, cache_of(slot), now, ids, ids_max) : 0;
 }
 
 struct cost_estimate {
@@ -473,6 +474,7 @@ bool silencer_query_is_costly(struct silencer *silencer, const struct alert_slot
 }
 
 struct prediction {
+    const struct silence_store *store;
     struct wire_time now;
     bool is_silenced;
 };
@@ -480,13 +482,13 @@ struct prediction {
 static void note_if_active(void *arg, struct entry *entry)
 {
     struct prediction *prediction = arg;
-    if (silence_state_at(entry->value, prediction->now) == SILENCE_ACTIVE)
+    if (silence_entry_state(prediction->store, entry, prediction->now) == SILENCE_ACTIVE)
         prediction->is_silenced = true;
 }
 
 bool silencer_predict(struct silencer *silencer, struct wire_time now, struct labels labels)
 {
-    struct prediction prediction = { .now = now };
+    struct prediction prediction = { .store = silencer->silences, .now = now };
     const uint64_t steps_end = silencer->silences->steps + MATCHER_SLICE_STEPS;
     return silence_store_visit(silencer->silences, steps_end, now, labels, note_if_active,
                                &prediction) &&

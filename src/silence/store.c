@@ -23,6 +23,8 @@
 #include "base/utf8.h"
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
+#include "model/interval_config.h"
+#include "silence/recurring.h"
 
 /* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
 #define TOMBSTONE_MS_MAX (INT64_C(30) * 24 * 3600 * 1000)
@@ -46,6 +48,9 @@ const struct metric_desc silence_metrics[] = {
     METRIC(
         GAUGE, struct silence_stats, too_costly, "tocsin_silences_too_costly",
         "Unexpired silences that mute nothing because their regular expressions are too costly."),
+    METRIC(GAUGE, struct silence_stats, unknown_interval, "tocsin_silences_unknown_interval",
+           "Unexpired recurring silences that mute nothing because their time interval is not "
+           "configured."),
     SIL(SUMMARY, gc_duration, "_gc_duration_seconds",
         "Time spent removing silences that have passed their retention.", ""),
     SIL(SUMMARY, snapshot_duration, "_snapshot_duration_seconds",
@@ -237,6 +242,40 @@ static bool supersedes(const struct entry *entry, const struct silence *silence)
                              : wire_time_cmp(entry->value->ends_at, silence->ends_at) < 0;
 }
 
+/* ---- Recurring silences ---- */
+
+void silence_store_set_intervals(struct silence_store *store, const struct map *intervals)
+{
+    store->intervals = intervals;
+    for (size_t i = 0; i < store->entries_count; i++)
+        if (store->entries[i])
+            store->entries[i]->interval_checked_s = 0;
+}
+
+static const struct named_interval_config *interval_of(const struct silence_store *store,
+                                                       const struct silence *silence)
+{
+    return store->intervals ? map_get(store->intervals, silence->during) : NULL;
+}
+
+enum silence_state silence_entry_state(const struct silence_store *store, struct entry *entry,
+                                       struct wire_time now)
+{
+    const enum silence_state state = silence_state_at(entry->value, now);
+    if (state != SILENCE_ACTIVE || entry->value->during.n == 0)
+        return state;
+
+    /* A flush asks once for each alert, and a time zone conversion costs more than the rest. */
+    if (entry->interval_checked_s != now.s) {
+        const struct named_interval_config *interval = interval_of(store, entry->value);
+        entry->is_in_interval =
+            interval &&
+            time_intervals_contain(interval->compiled, interval->intervals_count, now.s);
+        entry->interval_checked_s = now.s;
+    }
+    return entry->is_in_interval ? SILENCE_ACTIVE : SILENCE_PENDING;
+}
+
 /* ---- Life cycle ---- */
 
 struct silence_store *silence_store_new(const struct silence_options *options)
@@ -274,7 +313,7 @@ struct silence_stats *silence_store_stats(struct silence_store *store)
 
 void silence_store_collect(struct silence_store *store, struct wire_time now)
 {
-    size_t counts[SILENCE_EXPIRED + 1] = { 0 }, too_costly = 0;
+    size_t counts[SILENCE_EXPIRED + 1] = { 0 }, too_costly = 0, unknown_interval = 0;
     for (size_t i = 0; i < store->entries_count; i++) {
         if (!silence_entry_is_visible(store->entries[i]))
             continue;
@@ -283,7 +322,10 @@ void silence_store_collect(struct silence_store *store, struct wire_time now)
         counts[state]++;
         if (silence->too_costly && state != SILENCE_EXPIRED)
             too_costly++;
+        if (silence->during.n && state != SILENCE_EXPIRED && !interval_of(store, silence))
+            unknown_interval++;
     }
+    gauge_set(&store->stats.unknown_interval, (double)unknown_interval);
     gauge_set(&store->stats.too_costly, (double)too_costly);
 
     size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
@@ -365,12 +407,14 @@ static bool validate_set(enum matcher_mode mode, const struct matchers *set, siz
 {
     if (set->n == 0)
         return err_set(err, ERR_INVALID, "matcher set %zu is empty", number);
+    const bool is_recurring = recurring_interval(set).n > 0;
     bool all_empty = true;
     for (size_t i = 0; i < set->n; i++) {
         bool matches_empty = false;
         if (!validate_matcher(mode, &set->v[i], &matches_empty, effort, err))
             return err_wrap(err, "invalid label matcher %zu in set %zu", i, number);
-        all_empty = all_empty && matches_empty;
+        if (!is_recurring || !recurring_is_marker(&set->v[i]))
+            all_empty = all_empty && matches_empty;
     }
 
     if (all_empty)
@@ -948,6 +992,10 @@ struct wire_time silence_store_next_transition(struct silence_store *store, stru
         const struct silence *silence = store->entries[i]->value;
         consider_transition(store, now, silence->starts_at);
         consider_transition(store, now, silence->ends_at);
+
+        /* Time intervals begin and end at full minutes. */
+        if (silence->during.n && silence_state_at(silence, now) == SILENCE_ACTIVE)
+            consider_transition(store, now, (struct wire_time){ now.s - now.s % 60 + 60, 0 });
     }
     return store->transition;
 }
@@ -957,7 +1005,7 @@ bool silence_store_match_set(struct silence_store *store, const struct silence *
 {
     uint64_t steps = 0;
     const bool matches =
-        matchers_match_counted(&silence->sets[set], labels, silence->sets_count, &steps);
+        matchers_match_counted(silence_selector(silence, set), labels, silence->sets_count, &steps);
 
     /* `steps` assumes that every regex instruction runs for every byte, which is far too high for a
      * pattern such as a|b|c with many alternatives. Cap it at the silence's cost for a value of

@@ -28,6 +28,10 @@ struct entry {
     bool queued;                      /* It is waiting to be matched against the alerts. */
     size_t at;                        /* Its position in the store's array. */
     uint64_t seen;                    /* The number of the last query that visited it. */
+
+    /* For a recurring silence, whether its interval contains the Unix time interval_checked_s. */
+    bool is_in_interval;
+    int64_t interval_checked_s;
 };
 
 /* Returns whether queries see the entry, which may be NULL. */
@@ -68,7 +72,8 @@ size_t silence_index_visit(const struct index *index, struct labels labels,
 
 struct silence_store {
     struct silence_options options;
-    struct map by_id; /* Maps IDs to struct entry. */
+    struct map by_id;            /* Maps IDs to struct entry. */
+    const struct map *intervals; /* See silence_store_set_intervals(). */
 
     /* An entry never moves, so encoding in slices misses none. */
     struct entry **entries;
@@ -97,6 +102,10 @@ struct silence_store {
 };
 /* Drops a reference. The entry must be dead before the last one is dropped. */
 void silence_entry_release(struct entry *entry);
+
+/* Like silence_state_at(), but a recurring silence is pending outside its time interval. */
+enum silence_state silence_entry_state(const struct silence_store *store, struct entry *entry,
+                                       struct wire_time now);
 
 /* Returns whether one matcher set of a silence matches, and adds the cost to store->steps. */
 bool silence_store_match_set(struct silence_store *store, const struct silence *silence, size_t set,

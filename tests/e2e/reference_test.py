@@ -39,6 +39,7 @@ scrape_configs:
 - job_name: tocsin
   static_configs: [{{targets: ["127.0.0.1:{ports[0]}", "127.0.0.1:{ports[1]}"]}}]
 rule_files: [{root}/deploy/mixin/alerts.yml]
+time_intervals: [{{name: sunday, time_intervals: [{{weekdays: [sunday]}}]}}]
 route:
   receiver: hook
   group_by: [team]

@@ -5,6 +5,7 @@
  * rest as a silence. It responds once the journal has the record, as for any other silence. */
 #include "api/alertmanager/acks.h"
 
+#include "api/alertmanager/silence_scope.h"
 #include "api/api.h"
 #include "base/json/reader.h"
 #include "base/num.h"
@@ -120,14 +121,22 @@ static void on_alerts(struct api_op *op)
     fingerprint *firing =
         arena_alloc_array(call->req->arena, request->alerts_count, sizeof *firing);
     size_t count = 0;
+    const struct access_scopes scopes = access_scopes_of(&call->access, call->req->arena);
+    bool is_permitted = true;
     for (size_t i = 0; op->view && i < op->view->alerts_count; i++) {
         const struct dispatch_alert_row *row = &op->view->alerts[i];
         if (is_firing(row, op->now) &&
             bsearch(&row->alert->fp, request->alerts, request->alerts_count, sizeof(fingerprint),
-                    compare_fingerprints))
+                    compare_fingerprints)) {
             firing[count++] = row->alert->fp;
+            is_permitted = is_permitted && silence_scope_permits_alert(&scopes, row->alert);
+        }
     }
     dispatch_view_release(op->view);
+    if (!is_permitted) {
+        silence_scope_respond_denied(call, "fingerprints: an alert is outside the scope");
+        return;
+    }
     if (count == 0) {
         api_respond_string(
             call, 409,

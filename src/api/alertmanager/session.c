@@ -1,7 +1,22 @@
 /* GET /api/v2/tocsin/session returns the running components, the authenticated user and the user's
- * roles. GET /api/v2/tocsin/flags returns flag values and defaults. */
+ * roles and scopes. GET /api/v2/tocsin/flags returns flag values and defaults. */
 #include "api/api.h"
 #include "io/auth/auth.h"
+
+static void write_scopes(struct json_writer *w, struct access_scopes scopes)
+{
+    if (scopes.n == 0)
+        return;
+
+    jw_key_array(w, STR("scopes"));
+    for (size_t i = 0; i < scopes.n; i++) {
+        jw_object(w);
+        for (size_t k = 0; k < scopes.v[i].n; k++)
+            jw_kv(w, scopes.v[i].v[k].key, scopes.v[i].v[k].value);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+}
 
 void api_get_session(struct api_call *call)
 {
@@ -31,6 +46,7 @@ void api_get_session(struct api_call *call)
         if (access_permits(&call->access, role))
             jw_str(&w, access_role_name((enum access_role)role));
     jw_array_end(&w);
+    write_scopes(&w, access_scopes_of(&call->access, call->req->arena));
     jw_object_end(&w);
     api_body_end(call);
 }

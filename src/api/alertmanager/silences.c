@@ -5,14 +5,16 @@
 
 #include "api/alertmanager/silence_decode.h"
 #include "api/alertmanager/silence_policy.h"
+#include "api/alertmanager/silence_scope.h"
 #include "base/json/writer.h"
 #include "model/matcher_json.h"
 #include "silence/ack.h"
+#include "silence/recurring.h"
 
 #define CHUNK_BYTES (48 * 1024)
 
 static void write_silence(struct json_writer *w, const struct silence *silence,
-                          struct wire_time now)
+                          const struct config *config, struct wire_time now)
 {
     jw_object(w);
     jw_kv(w, STR("id"), silence->id);
@@ -22,6 +24,9 @@ static void write_silence(struct json_writer *w, const struct silence *silence,
         jw_kv(w, STR("error"),
               STR("this silence mutes no alerts, because its regular expressions are too costly to "
                   "evaluate"));
+    else if (silence->during.n && !config_interval_find(config, silence->during))
+        jw_kv(w, STR("error"),
+              STR("this silence mutes no alerts, because its time interval is not configured"));
     jw_object_end(w);
     api_write_time(w, STR("updatedAt"), silence->updated_at);
     if (silence->annotations.n)
@@ -52,6 +57,7 @@ struct silence_listing {
     const struct api_call *call;
     struct arena *arena;
     struct silence_view *view;
+    const struct config *config; /* Retained, because the call releases its own before streaming. */
     struct matchers filters;
     bool wanted[3]; /* Indexed by enum silence_state. */
     struct wire_time now;
@@ -65,6 +71,7 @@ static void end_listing(void *arg)
     struct silence_listing *listing = arg;
     matchers_deinit(&listing->filters);
     silence_view_release(listing->view);
+    config_release(listing->config);
 }
 
 /* Returns true if the silence belongs in the list. A silence with several matcher sets makes the
@@ -100,7 +107,8 @@ static bool pull_chunk(void *arg, struct buf *out, bool *done)
     for (size_t from = out->n;
          listing->written_count < listing->selected_count && out->n - from < CHUNK_BYTES;
          listing->written_count++)
-        write_silence(&listing->json, listing->selected[listing->written_count], listing->now);
+        write_silence(&listing->json, listing->selected[listing->written_count], listing->config,
+                      listing->now);
 
     *done = listing->written_count == listing->selected_count;
     if (*done) {
@@ -118,6 +126,7 @@ static void on_silences(struct api_op *op)
     struct silence_listing *listing = op->state;
     listing->view = op->silences;
     listing->now = op->now;
+    listing->config = config_retain(call->config);
     if (!api_op_ok(op, 500, end_listing))
         return;
 
@@ -165,7 +174,7 @@ static void on_silence(struct api_op *op)
     } else {
         struct json_writer w;
         api_body_begin(call, &w);
-        write_silence(&w, silence, op->now);
+        write_silence(&w, silence, call->config, op->now);
         api_body_end(call);
     }
     silence_release(silence);
@@ -222,7 +231,18 @@ static void audit_silence(struct api_call *call, const struct silence_spec *spec
     api_audit_detail(call, "starts_at", format_time(arena, spec->starts_at));
 }
 
-void api_post_silences(struct api_call *call)
+static bool check_interval(const struct config *config, const struct silence_spec *spec,
+                           struct err *err)
+{
+    const struct str name = recurring_interval(spec->sets);
+    return name.n == 0 || config_interval_find(config, name) ||
+           err_set(err, ERR_INVALID, "the time interval %s is not defined in time_intervals",
+                   bind_quote(name).text);
+}
+
+/* Decodes the body into call->op.silence_spec. Calls proceed if the client may store that silence, and
+ * otherwise responds with an error. */
+static void admit_silence(struct api_call *call, void (*proceed)(struct api_call *call))
 {
     struct api_rejection rejection = { 0 };
     struct err err = { 0 };
@@ -235,7 +255,9 @@ void api_post_silences(struct api_call *call)
     const struct access_policy *policy = call->access.policy;
     if (call->audited_route.n)
         audit_silence(call, spec);
-    if (!silence_check_times(spec, call->now, &err) ||
+    if (!silence_scope_check_posted(call, spec))
+        return;
+    if (!silence_check_times(spec, call->now, &err) || !check_interval(call->config, spec, &err) ||
         !ack_check_submitted(spec, call->now, call->api->ack_max_age_ms, &err) ||
         (policy && !silence_policy_check(&policy->silences, spec, call->now, &err))) {
         api_respond_string(call, 400, err_text(&err));
@@ -244,12 +266,46 @@ void api_post_silences(struct api_call *call)
 
     if (call->user.n)
         call->op.silence_spec.created_by = call->user;
-    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, &err)) {
-        api_submit(call, API_SILENCE_SET, on_stored);
-        return;
-    }
+    call->op.id = spec->id;
+    if (spec->id.n)
+        silence_scope_check_stored(call, proceed);
+    else
+        proceed(call);
+}
+
+/* Compiles the posted matchers, or responds with an error and returns false. */
+static bool compile_silence(struct api_call *call)
+{
+    struct err err = { 0 };
+    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, &err))
+        return true;
     silence_spec_deinit(&call->op.silence_spec);
     api_respond_failure(call, 400, "Failed to create silence", err_text(&err));
+    return false;
+}
+
+static void store_silence(struct api_call *call)
+{
+    if (compile_silence(call))
+        api_submit(call, API_SILENCE_SET, on_stored);
+}
+
+void api_post_silences(struct api_call *call)
+{
+    admit_silence(call, store_silence);
+}
+
+static void confirm_silence(struct api_call *call)
+{
+    if (!compile_silence(call))
+        return;
+    silence_spec_deinit(&call->op.silence_spec);
+    api_respond_empty(call, 200);
+}
+
+void api_post_silence_check(struct api_call *call)
+{
+    admit_silence(call, confirm_silence);
 }
 
 static void on_expired(struct api_op *op)
@@ -264,9 +320,14 @@ static void on_expired(struct api_op *op)
                             "Failed to expire silence", err_text(&op->err));
 }
 
+static void expire_silence(struct api_call *call)
+{
+    api_submit(call, API_SILENCE_EXPIRE, on_expired);
+}
+
 void api_delete_silence(struct api_call *call)
 {
     call->op.id = http_route_param(&call->route, STR("silenceID"));
     api_audit_detail(call, "silence_id", call->op.id);
-    api_submit(call, API_SILENCE_EXPIRE, on_expired);
+    silence_scope_check_stored(call, expire_silence);
 }

@@ -116,11 +116,27 @@ static const struct dispatch_alert_row *row_of(const struct dispatch_view *view,
 
 /* ---- Muting ---- */
 
-static void write_silence(struct buf *text, const struct silence *silence)
+/* Describes an active silence and when it stops muting. Writes nothing for a recurring silence outside
+ * its time interval. */
+static void write_silence(struct buf *text, const struct why *why, const struct silence *silence)
 {
-    buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "",
+    wall_ms until = wire_time_to_ms(silence->ends_at);
+    if (silence->during.n) {
+        const struct named_interval_config *named =
+            config_interval_find(why->listing.config, silence->during);
+        const int64_t now_s = why->listing.now.s;
+        int64_t end_s;
+        if (!named || !time_intervals_contain(named->compiled, named->intervals_count, now_s))
+            return;
+        if (time_intervals_next_change(named->compiled, named->intervals_count, now_s, &end_s))
+            until = min_i64(until, end_s * 1000);
+    }
+
+    buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", ", text->n ? ", " : "",
                STR_ARG(silence->id), STR_ARG(silence->created_by), STR_ARG(silence->comment));
-    append_time(text, "", wire_time_to_ms(silence->ends_at));
+    if (silence->during.n)
+        buf_printf(text, "during the time interval %.*s ", STR_ARG(silence->during));
+    append_time(text, "until ", until);
 }
 
 /* Describes the acknowledgement that covers the subject. Returns an empty string if there is
@@ -184,7 +200,7 @@ static struct str describe_muting(struct why *why, const struct subject *subject
     for (size_t i = 0; i < why->silences->n && !api_cancelled(why->listing.call); i++)
         if (silence_state_at(why->silences->v[i], why->listing.now) == SILENCE_ACTIVE &&
             silence_matches(why->silences->v[i], subject->labels))
-            write_silence(&text, why->silences->v[i]);
+            write_silence(&text, why, why->silences->v[i]);
 
     bool inhibited = subject->firing && subject->firing->inhibited;
     const struct dispatch_alert_row *source = NULL;
@@ -206,10 +222,21 @@ static const struct notify_window *window_at(const struct notify_window *windows
                                              struct wire_time t)
 {
     for (size_t i = 0; i < n; i++)
-        for (size_t k = 0; k < windows[i].n; k++)
-            if (time_interval_contains(&windows[i].v[k], t.s))
-                return &windows[i];
+        if (time_intervals_contain(windows[i].v, windows[i].n, t.s))
+            return &windows[i];
     return NULL;
+}
+
+/* Appends the name of a time interval and, if it is known, when it next begins or ends. */
+static void write_window(struct buf *text, const struct notify_window *window, struct wire_time now)
+{
+    int64_t change_s;
+    buf_str(text, window->name);
+    if (!time_intervals_next_change(window->v, window->n, now.s, &change_s))
+        return;
+    const bool is_inside = time_intervals_contain(window->v, window->n, now.s);
+    append_time(text, is_inside ? " (ends at " : " (begins at ", change_s * 1000);
+    buf_byte(text, ')');
 }
 
 /* Describes the time intervals that mute a route now. Returns an empty string if the route is
@@ -218,12 +245,15 @@ static struct str describe_time_intervals(struct why *why, const struct route *r
 {
     struct buf text = { 0 };
     const struct notify_window *mute = window_at(route->mute, route->mute_count, why->listing.now);
-    if (mute)
-        buf_printf(&text, "muted during the time interval %.*s", STR_ARG(mute->name));
-    else if (!window_at(route->active, route->active_count, why->listing.now))
-        for (size_t i = 0; i < route->active_count; i++)
-            buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ",
-                       STR_ARG(route->active[i].name));
+    if (mute) {
+        buf_c(&text, "muted during the time interval ");
+        write_window(&text, mute, why->listing.now);
+    } else if (!window_at(route->active, route->active_count, why->listing.now)) {
+        for (size_t i = 0; i < route->active_count && !api_cancelled(why->listing.call); i++) {
+            buf_c(&text, i ? " or " : "active only during the time interval ");
+            write_window(&text, &route->active[i], why->listing.now);
+        }
+    }
     return arena_str_take(why->listing.arena, &text);
 }
 

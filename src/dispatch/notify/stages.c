@@ -412,7 +412,8 @@ static void apply_new_silences(struct stage_call *call, struct delivery *deliver
             result = is_silenced(call, flush, alert->slot);
         if (result == MUTED ||
             (result == MUTE_UNFINISHED &&
-             silencer_query_cached(call->wall, alert->slot, /*ids=*/NULL, /*ids_max=*/0) > 0))
+             silencer_query_cached(call->notifier->silencer, call->wall, alert->slot, /*ids=*/NULL,
+                                   /*ids_max=*/0) > 0))
             mute_alert(flush, alert, &call->notifier->stats.suppressed_silence);
     }
     delivery->silences_checked_at = call->now;

@@ -52,6 +52,15 @@ static struct str_list copy_strings(struct arena *arena, struct str_list list)
     return (struct str_list){ list.v ? copy : NULL, list.n };
 }
 
+static struct str_map copy_scope(struct arena *arena, struct str_map scope)
+{
+    struct str_pair *copy = arena_alloc_array(arena, scope.n, sizeof *copy);
+    for (size_t i = 0; i < scope.n; i++)
+        copy[i] = (struct str_pair){ arena_str(arena, scope.v[i].key),
+                                     arena_str(arena, scope.v[i].value) };
+    return (struct str_map){ scope.v ? copy : NULL, scope.n };
+}
+
 static struct access_grant *copy_grants(struct arena *arena, const struct access_grant *grants,
                                         size_t count)
 {
@@ -59,6 +68,7 @@ static struct access_grant *copy_grants(struct arena *arena, const struct access
     for (size_t i = 0; i < count; i++) {
         copy[i] = grants[i];
         copy[i].name = arena_str(arena, grants[i].name);
+        copy[i].scope = copy_scope(arena, grants[i].scope);
     }
     return copy;
 }
@@ -107,7 +117,16 @@ static struct access_identity identity_of(const struct access_policy *policy,
         roles |= ACCESS_ALL_ROLES;
     if (roles || policy->unauthenticated_probes)
         roles |= ACCESS_PROBE;
-    return (struct access_identity){ method, name, roles };
+    return (struct access_identity){ .method = method, .name = name, .roles = roles };
+}
+
+static struct access_identity identity_of_grant(const struct access_policy *policy,
+                                                enum access_method method,
+                                                const struct access_grant *grant)
+{
+    struct access_identity identity = identity_of(policy, method, grant->name, grant->roles);
+    identity.grant = grant;
+    return identity;
 }
 
 static const struct access_grant *find_grant(const struct access_grant *grants, size_t count,
@@ -146,9 +165,12 @@ struct access_identity access_identify_anonymous(const struct access_policy *pol
 struct access_identity access_identify_user(const struct access_policy *policy, struct str name)
 {
     const struct access_control *control = policy->control;
-    const unsigned roles =
-        control ? roles_of(control->users, control->users_count, name) : ACCESS_ALL_ROLES;
-    return identity_of(policy, ACCESS_BY_PASSWORD, name, roles);
+    if (!control)
+        return identity_of(policy, ACCESS_BY_PASSWORD, name, ACCESS_ALL_ROLES);
+
+    const struct access_grant *grant = find_grant(control->users, control->users_count, name);
+    return grant ? identity_of_grant(policy, ACCESS_BY_PASSWORD, grant)
+                 : identity_of(policy, ACCESS_BY_PASSWORD, name, 0);
 }
 
 static enum access_result identify_proxy_user(const struct access_policy *policy,
@@ -161,11 +183,14 @@ static enum access_result identify_proxy_user(const struct access_policy *policy
         return ACCESS_WRONG_CREDENTIALS;
 
     unsigned roles = proxy->default_roles | roles_of(proxy->users, proxy->users_count, user);
-    struct str groups = proxy_auth_single_header(req, proxy->groups_header), group;
-    while (str_split(&groups, ',', &group))
+    const struct str groups = proxy_auth_single_header(req, proxy->groups_header);
+    struct str rest = groups, group;
+    while (str_split(&rest, ',', &group))
         roles |= roles_of(proxy->groups, proxy->groups_count, str_trim(group));
 
     *identity = identity_of(policy, ACCESS_BY_PROXY, user, roles);
+    identity->grant = find_grant(proxy->users, proxy->users_count, user);
+    identity->groups = groups;
     return ACCESS_IDENTIFIED;
 }
 
@@ -186,7 +211,7 @@ static enum access_result identify_token(const struct access_policy *policy, str
         const struct access_grant *grant = &policy->control->tokens[i];
         if (crypto_equal(str_of((const char *)digest, SHA256_BYTES),
                          str_of((const char *)grant->token.digest, SHA256_BYTES))) {
-            *identity = identity_of(policy, ACCESS_BY_TOKEN, grant->name, grant->roles);
+            *identity = identity_of_grant(policy, ACCESS_BY_TOKEN, grant);
             return ACCESS_IDENTIFIED;
         }
     }
@@ -202,7 +227,7 @@ static enum access_result identify_certificate(const struct access_policy *polic
     for (size_t i = 0; i < policy->control->certificates_count; i++) {
         const struct access_grant *grant = &policy->control->certificates[i];
         if (str_list_has(&names, grant->name)) {
-            *identity = identity_of(policy, ACCESS_BY_CERTIFICATE, grant->name, grant->roles);
+            *identity = identity_of_grant(policy, ACCESS_BY_CERTIFICATE, grant);
             return ACCESS_IDENTIFIED;
         }
     }
@@ -269,6 +294,42 @@ bool access_permits(const struct access *access, unsigned roles)
     if (!access->policy)
         return roles != 0;
     return (access->identity.roles & roles) != 0;
+}
+
+static bool lists_group(struct str groups, struct str name)
+{
+    for (struct str group; str_split(&groups, ',', &group);)
+        if (str_eq(str_trim(group), name))
+            return true;
+    return false;
+}
+
+static bool grants_silences(const struct access_grant *grant)
+{
+    return grant && (grant->roles & (ACCESS_SILENCE | ACCESS_ADMIN)) != 0;
+}
+
+struct access_scopes access_scopes_of(const struct access *access, struct arena *arena)
+{
+    /* The proxy's default_roles need no check, because they cannot exceed `read` beside a scope. */
+    const struct access_identity *identity = &access->identity;
+    const struct access_proxy *proxy =
+        identity->method == ACCESS_BY_PROXY ? access->policy->control->proxy : NULL;
+    const size_t groups_count = proxy ? proxy->groups_count : 0;
+
+    struct access_scopes scopes = { .v = arena_alloc_array(arena, groups_count + 1,
+                                                           sizeof *scopes.v) };
+    if (grants_silences(identity->grant))
+        scopes.v[scopes.n++] = identity->grant->scope;
+    for (size_t i = 0; i < groups_count; i++)
+        if (grants_silences(&proxy->groups[i]) &&
+            lists_group(identity->groups, proxy->groups[i].name))
+            scopes.v[scopes.n++] = proxy->groups[i].scope;
+
+    for (size_t i = 0; i < scopes.n; i++)
+        if (scopes.v[i].n == 0)
+            return (struct access_scopes){ 0 };
+    return scopes;
 }
 
 void access_respond_denied(const struct access *access, unsigned roles, struct http_response *res)

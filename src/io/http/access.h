@@ -13,6 +13,7 @@
 
 #include "base/crypto/hash.h"
 #include "base/str.h"
+#include "base/yaml/bind.h"
 #include "io/http/message.h"
 #include "io/http/proxy_auth.h"
 
@@ -46,6 +47,7 @@ unsigned access_role_parse(struct str name);
 struct access_grant {
     struct str name;
     unsigned roles;
+    struct str_map scope; /* The labels to which the silence role is limited, or empty. */
     struct access_token_hash {
         bool set;
         uint8_t digest[SHA256_BYTES];
@@ -112,6 +114,8 @@ struct access_identity {
     enum access_method method;
     struct str name; /* Valid UTF-8 that lives as long as the request. */
     unsigned roles;
+    const struct access_grant *grant; /* The client's own entry in the policy, or NULL. */
+    struct str groups; /* The groups that the proxy has named, separated by commas. */
 };
 
 /* What the server knows about the client of one request. */
@@ -172,6 +176,16 @@ bool access_has_roles(const struct access *access);
 
 /* Returns true if the client has at least one of the roles. */
 bool access_permits(const struct access *access, unsigned roles);
+
+/* Alternative label sets, of which an alert must contain one. */
+struct access_scopes {
+    struct str_map *v;
+    size_t n; /* 0 means that there is no restriction. */
+};
+
+/* Returns the scopes that limit the client's silence role. There are none if any of its entries grants
+ * that role without a scope. The result is allocated in the arena and borrows from the policy. */
+struct access_scopes access_scopes_of(const struct access *access, struct arena *arena);
 
 /* Writes the response for a client that has none of the roles: status 401 if it has not
  * authenticated, and otherwise status 403 with the missing role. */

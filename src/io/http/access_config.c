@@ -10,6 +10,8 @@
 #include "io/http/header.h"
 #include "model/duration.h"
 
+#define EMPTY_SCOPE "scope must have at least one label"
+
 /* ---- Roles and hashes ---- */
 
 static enum bind_result roles_read(struct binding *binding, const struct yaml_node *node, void *out)
@@ -172,12 +174,28 @@ static const struct bind_scalar max_duration_scalar = {
     BIND_SCALAR(struct access_grant, roles, "roles", "Any of read, send, silence and admin.",      \
                 &roles_scalar)
 
+#define SCOPE_FIELD                                                                                \
+    BIND_STR_MAP(struct access_grant, scope, "scope",                                              \
+                 "Limits the silence role to alerts that have all of these labels.")
+
+/* Once an entry is bound, a null scope looks like an absent one, which would permit everything. */
+static enum bind_result reject_null_scope(struct binding *binding, const struct yaml_node *node,
+                                          void *object, bool *handled)
+{
+    (void)object;
+    *handled = false;
+    const struct yaml_node *scope = yaml_get(node, STR("scope"));
+    return scope && bind_is_null(scope) ? bind_fail(binding, node, EMPTY_SCOPE) : BIND_OK;
+}
+
 static const struct bind grant_fields[] = {
     BIND_STR(struct access_grant, name, "name", "The name, which is compared exactly."),
     ROLES_FIELD,
+    SCOPE_FIELD,
 };
-static const struct bind_type grant_bind = BIND_TYPE(
-    struct access_grant, grant_fields, .line_offset = offsetof(struct access_grant, line));
+static const struct bind_type grant_bind =
+    BIND_TYPE(struct access_grant, grant_fields, .parse_short = reject_null_scope,
+              .line_offset = offsetof(struct access_grant, line));
 
 static const struct bind token_fields[] = {
     BIND_STR(struct access_grant, name, "name",
@@ -185,9 +203,11 @@ static const struct bind token_fields[] = {
     BIND_SCALAR(struct access_grant, token, "sha256", "SHA-256 hash of the token, in hexadecimal.",
                 &hash_scalar),
     ROLES_FIELD,
+    SCOPE_FIELD,
 };
-static const struct bind_type token_bind = BIND_TYPE(
-    struct access_grant, token_fields, .line_offset = offsetof(struct access_grant, line));
+static const struct bind_type token_bind =
+    BIND_TYPE(struct access_grant, token_fields, .parse_short = reject_null_scope,
+              .line_offset = offsetof(struct access_grant, line));
 
 static const struct bind proxy_fields[] = {
     BIND_SCALAR(struct access_proxy, trust.from, "trusted_addresses",
@@ -256,6 +276,33 @@ const struct bind_type access_policy_bind = BIND_TYPE(struct access_policy, poli
 
 /* ---- Validation ---- */
 
+/* Returns what is wrong with the scope of an entry that has one, or NULL. */
+static const char *scope_problem(const struct access_grant *grant)
+{
+    if (grant->scope.n == 0)
+        return EMPTY_SCOPE;
+    for (size_t i = 0; i < grant->scope.n; i++) {
+        const struct str_pair label = grant->scope.v[i];
+        if (!label.key.n || !label.value.n || !utf8_valid(label.key) || !utf8_valid(label.value))
+            return "scope: label names and values must be non-empty UTF-8 strings";
+    }
+
+    if (grant->roles & (ACCESS_SEND | ACCESS_ADMIN))
+        return "scope cannot be combined with send or admin, which can resolve or inhibit any "
+               "alert";
+    if (!(grant->roles & ACCESS_SILENCE))
+        return "scope requires the silence role and does not limit reading";
+    return NULL;
+}
+
+static bool any_has_scope(const struct access_grant *grants, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (grants[i].scope.n)
+            return true;
+    return false;
+}
+
 /* Checks the entries of one list. A token is identified by its hash, and any other entry by its
  * name. These checks are not hooks of the tables, because hooks do not see null entries. */
 static bool check_grants(const struct access_grant *grants, size_t count, const char *field,
@@ -269,6 +316,8 @@ static bool check_grants(const struct access_grant *grants, size_t count, const 
             problem = "name must be a non-empty UTF-8 string";
         else if (are_tokens && !grant->token.set)
             problem = "sha256 is required";
+        else if (grant->scope.v)
+            problem = scope_problem(grant);
 
         for (size_t k = 0; !problem && k < i; k++) {
             if (are_tokens &&
@@ -298,6 +347,10 @@ static bool check_proxy(const struct access_proxy *proxy, struct err *err)
     else if ((proxy->groups_header.n || proxy->groups_count) &&
              !http_header_name_valid(proxy->groups_header))
         problem = "groups_header must be the name of a header";
+    else if ((proxy->default_roles & ~(unsigned)ACCESS_READ) &&
+             (any_has_scope(proxy->users, proxy->users_count) ||
+              any_has_scope(proxy->groups, proxy->groups_count)))
+        problem = "default_roles other than read would bypass the scopes of users and groups";
 
     if (problem)
         return err_set(err, ERR_INVALID, "line %u: access_control.proxy: %s", proxy->line, problem);

@@ -219,6 +219,7 @@ struct compiled_config *compiled_config_new(struct config *config,
     compiled->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
     compiled->dispatch.heartbeats = config->heartbeats;
     compiled->dispatch.heartbeats_count = config->heartbeats_count;
+    compiled->dispatch.intervals = &config->intervals_by_name;
     compiled->dispatch.hash = (uint64_t)config->hash;
     if (config->extensions.alerting.n)
         compiled->dispatch.hash ^= (uint64_t)config_hash(config->extensions.alerting);

@@ -362,13 +362,15 @@ void history_log_silence(struct history_log *log, wall_ms now, const struct sile
     else
         buf_printf(&text, "%sby %.*s", verb, STR_ARG(silence->created_by));
     buf_printf(&text, ": %.*s", STR_ARG(silence->comment));
-    for (size_t i = 0; silence->sets_count && i < silence->sets[0].n; i++) {
-        const struct matcher *matcher = &silence->sets[0].v[i];
+    for (size_t i = 0; silence->sets_count && i < silence_selector(silence, 0)->n; i++) {
+        const struct matcher *matcher = &silence_selector(silence, 0)->v[i];
         struct str op = match_op_text(matcher->op);
         buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(matcher->name),
                    STR_ARG(op), STR_ARG(matcher->value));
     }
     buf_str(&text, silence->sets_count ? STR(")") : STR_EMPTY);
+    if (silence->during.n)
+        buf_printf(&text, " during %.*s", STR_ARG(silence->during));
 
     /* Natural expiry produces no event, so this event states the end time. */
     if (change->kind != SILENCE_EXPIRED_NOW) {

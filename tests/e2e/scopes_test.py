@@ -1,0 +1,146 @@
+"""Tests roles that are scoped by labels. The expected values come from docs/reference/roles.md."""
+
+import pathlib
+
+import pytest
+
+from harness import *
+from protobuf_lib import field, varint
+from roles_test import QUIET, SECRET, basic, bearer, token
+
+DB = {"roles": ["read", "silence"], "scope": {"team": "db"}}
+PROXY = {
+    "trusted_addresses": ["127.0.0.1"],
+    "user_header": "X-User",
+    "groups_header": "X-Groups",
+    "default_roles": ["read"],
+    "users": [{"name": "dba", **DB}],
+    "groups": [
+        {"name": "db", **DB},
+        {"name": "web-test", "roles": ["silence"], "scope": {"team": "web", "env": "test"}},
+        {"name": "staff", "roles": ["read"]},
+        {"name": "sre", "roles": ["silence"]},
+    ],
+}
+ACCESS = {
+    "unauthenticated_probes": True,
+    "basic_auth_users": {"ann": SECRET},
+    "access_control": {
+        "tokens": [token("admin", "admin"), {**token("db"), **DB}],
+        "users": [{"name": "ann", **DB}],
+        "proxy": PROXY,
+    },
+}
+CLIENTS = {
+    "token": bearer("db"),
+    "password": basic("ann"),
+    "user": {"X-User": "dba"},
+    "group": {"X-User": "bob", "X-Groups": "staff, db"},
+}
+TWO_SETS = "00000000-0000-4000-8000-000000000001"
+
+
+def start():
+    """Starts a server whose snapshot has a silence for team="db" or team="other"."""
+    directory = pathlib.Path(scratch())
+    now, end = (field(1, int(time.time()) + offset) for offset in (0, 3600))
+    record = field(1, TWO_SETS) + field(3, now) + field(4, end) + field(5, now)
+    for team in ("db", "other"):
+        record += field(11, field(1, field(2, "team") + field(3, team)))
+    record = field(1, record) + field(2, end)
+    (directory / "data").mkdir()
+    (directory / "data/silences").write_bytes(varint(len(record)) + record)
+    (directory / "access.yml").write_text(json.dumps(ACCESS))
+    flags = [f"--web.access-file={directory}/access.yml"]
+    return Server(QUIET, storage=str(directory), extra=flags)
+
+
+def client(server, headers):
+    def request(method, path, body=None, status=200):
+        code, _, text = call(server.port, method, "/api/v2" + path, body, headers)
+        assert code == status, (method, path, body, text)
+        return json.loads(text) if code == 200 and text else text.decode()
+
+    return request
+
+
+@pytest.mark.parametrize("kind", CLIENTS)
+def test_scoped_client_changes_only_its_own_alerts(kind):
+    server = start()
+    admin, db = client(server, bearer("admin")), client(server, CLIENTS[kind])
+    assert db("GET", "/tocsin/session")["scopes"] == [{"team": "db"}]
+    admin("POST", "/alerts", [alert("A", {"team": "db"}), alert("A", {"team": "web"}), alert("A")])
+    fingerprints = {a["labels"].get("team"): a["fingerprint"] for a in db("GET", "/alerts")}
+    ack = lambda *teams: {"fingerprints": [fingerprints[team] for team in teams]}
+    own = silence({"team": "db"})
+
+    for change in (
+        {"value": "web"},
+        {"value": "db|web", "isRegex": True},
+        {"isEqual": False},
+        {"name": "Team"},
+    ):
+        wider = {**own, "matchers": [{**own["matchers"][0], **change}]}
+        assert 'your scope is {team="db"}' in db("POST", "/silences", wider, 403)
+        db("POST", "/tocsin/silences/check", wider, 403)
+    for teams in (["web"], [None], ["db", "web"]):
+        db("POST", "/tocsin/acks", ack(*teams), 403)
+    db("POST", "/alerts", [alert("A", {"team": "web"}, ends=time.time())], 403)
+    db("POST", "/alerts", [alert("Inhibitor", {"team": "db"})], 403)
+
+    web_ack = admin("POST", "/tocsin/acks", ack("web"))["id"]
+    own_ack = db("POST", "/tocsin/acks", ack("db"))["id"]
+    annotations = lambda ack_id: {"annotations": db("GET", f"/silence/{ack_id}")["annotations"]}
+    db("POST", "/silences", {**own, **annotations(web_ack)}, 403)
+
+    foreign = [TWO_SETS, web_ack, admin("POST", "/tocsin/acks", ack("db", "web"))["id"]]
+    for body in (
+        silence({"team": "web"}),
+        silence({"alertname": "A"}),
+        {**own, **annotations(web_ack)},
+        {**silence({"team": "web"}), **annotations(own_ack)},
+    ):
+        foreign.append(admin("POST", "/silences", body)["silenceID"])
+    for silence_id in foreign:
+        db("DELETE", f"/silence/{silence_id}", status=403)
+        db("POST", "/silences", {**own, "id": silence_id}, 403)
+
+    own_id = db("POST", "/silences", own)["silenceID"]
+    db("POST", "/silences", {**silence({"alertname": "A"}), "id": own_id}, 403)
+    narrower = {**silence({"alertname": "A", "team": "db"}), "id": own_id}
+    for silence_id in (db("POST", "/silences", narrower)["silenceID"], own_ack):
+        db("DELETE", f"/silence/{silence_id}")
+    db("DELETE", f"/silence/{TWO_SETS[:-1]}2", status=404)
+
+    admin("DELETE", f"/silence/{TWO_SETS}")  # The API cannot list it.
+    assert {s["id"] for s in db("GET", "/silences?expired=false")} == set(foreign[1:])
+    assert server.stop() == 0
+
+
+def test_scopes_of_several_groups_are_alternatives():
+    server = start()
+    both = client(server, {"X-User": "bob", "X-Groups": "db,web-test"})
+    both("POST", "/silences", silence({"team": "db"}))
+    both("POST", "/silences", silence({"team": "web", "env": "test"}))
+    both("POST", "/silences", silence({"team": "web"}), 403)
+
+    unlimited = client(server, {"X-User": "dba", "X-Groups": "db,sre"})
+    unlimited("POST", "/silences", silence({"team": "web"}))
+    assert "scopes" not in unlimited("GET", "/tocsin/session")
+
+
+def test_scope_that_would_not_restrict_is_rejected():
+    path = pathlib.Path(scratch(), "access.yml")
+    with_token = lambda **keys: {"tokens": [{**token("db"), **DB, **keys}]}
+    for control, message in (
+        (with_token(scope=None), "at least one label"),
+        (with_token(scope={}), "at least one label"),
+        (with_token(scope={"team": None}), "non-empty"),
+        (with_token(roles=["silence", "send"]), "resolve or inhibit"),
+        (with_token(roles=["admin"]), "resolve or inhibit"),
+        (with_token(roles=["read"]), "does not limit reading"),
+        ({"proxy": {**PROXY, "default_roles": ["silence"]}}, "bypass"),
+    ):
+        path.write_text(json.dumps({"access_control": control}))
+        code, out, err = run([TOCSINCTL, "check", "access-file", str(path)])
+        assert code != 0 and message in out + err, control
