@@ -52,6 +52,7 @@ nav:
   - guides/backtest.md
   - guides/check-routing.md
   - guides/acknowledge.md
+  - guides/maintenance.md
   - guides/escalation.md
   - guides/resolve-muted-alerts.md
   - guides/check-config.md

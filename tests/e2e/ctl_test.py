@@ -762,7 +762,7 @@ def test_shells_complete_tocsinctl_commands_flags_and_choices():
         return run([TOCSINCTL, "--completion-bash", *argv])[1].split()
 
     assert {"help", "alert", "silence", "config"} <= set(offered(""))
-    assert offered("silence", "") == ["add", "expire", "import", "query", "update"]
+    assert offered("silence", "") == ["add", "expire", "import", "query", "sync", "update"]
     assert "--preview" in offered("silence", "add", "--") and "--alertmanager.url" in offered(
         "silence", "add", "--"
     )

@@ -206,6 +206,10 @@ static const struct flag silence_add_flags[] = {
     CTL_FLAG(STR, start, "start", 0, NULL, "When the silence begins. The default is now.",
              .placeholder = "TIME"),
     SILENCE_END,
+    CTL_FLAG(STR, silence.during, "during", 0, NULL,
+             "Mute only during this time interval of the server's configuration. The default of "
+             "--duration is then 30d.",
+             .placeholder = "INTERVAL"),
     CTL_FLAG(STRS, annotations, "annotation", 0, NULL, "Annotation of the silence. Repeatable.",
              .placeholder = "NAME=VALUE"),
     CTL_FLAG(
@@ -216,7 +220,7 @@ static const struct flag silence_add_flags[] = {
              "List the alerts that the silence would mute, without creating it."),
 };
 static const struct command_arg silence_expire_args[] = {
-    ARG(ids, "id", /*repeated=*/true, "ID of a silence to end."),
+    ARG(ids, "id", /*repeated=*/true, "ID of a silence to end, or a unique prefix of it."),
 };
 static const struct flag silence_import_flags[] = {
     CTL_FLAG(BOOL, silence.force, "force", 'f', "false",
@@ -242,6 +246,17 @@ static const struct flag silence_query_flags[] = {
 static const struct command_arg silence_query_args[] = {
     ARG(matchers, "matcher", /*repeated=*/true, "Label matcher that selects silences."),
 };
+static const struct flag silence_sync_flags[] = {
+    CTL_FLAG(STR, silence.owner, "owner", 0, NULL,
+             "Name of the set of silences that the file replaces. Use one name for each file.",
+             .required = true, .placeholder = "NAME"),
+    CTL_FLAG(BOOL, silence.dry_run, "dry-run", 0, "false",
+             "Check the file and print the changes without making them."),
+};
+static const struct command_arg silence_sync_args[] = {
+    ARG(input_file, "file", /*repeated=*/false, "YAML file that declares the silences.",
+        .required = true),
+};
 static const struct flag silence_update_flags[] = {
     CTL_FLAG(STR, comment, "comment", 'c', NULL, "New comment."),
     CTL_FLAG(STR, silence.duration, "duration", 'd', NULL,
@@ -251,7 +266,7 @@ static const struct flag silence_update_flags[] = {
     IDS_ONLY,
 };
 static const struct command_arg silence_update_args[] = {
-    ARG(ids, "id", /*repeated=*/true, "ID of a silence to change."),
+    ARG(ids, "id", /*repeated=*/true, "ID of a silence to change, or a unique prefix of it."),
 };
 
 static const struct command silence_commands[] = {
@@ -263,6 +278,7 @@ static const struct command silence_commands[] = {
         ARGS(matcher_args),
         .help = "Create a silence and print its ID.\n\n" MATCHER_SYNTAX,
         .examples = "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                    "% silence add job=backup --during=nightly -d 90d -c 'Nightly backup'\n"
                     "% silence add --preview DiskFull 'instance=~db.*'",
     },
     {
@@ -295,6 +311,19 @@ static const struct command silence_commands[] = {
         .help = "List active and pending silences.\n\n" MATCHER_SYNTAX,
         .examples = "% silence query instance=db1\n"
                     "% silence query --created-by=ann --within=30m",
+    },
+    {
+        .name = "sync",
+        .run = ctl_silence_sync,
+        .is_extension = true,
+        FLAGS(silence_sync_flags),
+        ARGS(silence_sync_args),
+        .help = "Make the silences of an owner match a file.\n\n"
+                "The command creates, updates and expires the owner's silences, and leaves all "
+                "others alone. An invalid file changes nothing. The file has a list named "
+                "silences. Each entry has the keys name, matchers, comment and ends_at, and may "
+                "have starts_at and during.",
+        .examples = "% silence sync --owner=db --dry-run silences.yml",
     },
     {
         .name = "update",

@@ -8,6 +8,7 @@
 #include "cmd/tocsinctl/config_changes_int.h"
 #include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/routing_int.h"
+#include "cmd/tocsinctl/silences_int.h"
 
 #include "config/extensions.h"
 #include "io/os/clock_io.h"
@@ -246,6 +247,31 @@ static bool compare_alerts(struct ctl *ctl, struct diff *diff)
 
 /* ---- Output ---- */
 
+/* Warns about recurring silences whose time interval would be removed. No check of the file alone can
+ * find these references. */
+static void warn_about_silences(struct ctl *ctl, const struct diff *diff)
+{
+    struct shown_silence *silences;
+    size_t count;
+    if (diff->changes.n == 0 || diff->dumps[RUNNING]->intervals_by_name.count == 0)
+        return;
+    if (!ctl_silences_get(ctl, &silences, &count)) {
+        ctl_warn(ctl, arena_printf(ctl->arena, "recurring silences were not checked: %s",
+                                   ctl->err.text));
+        ctl->err = (struct err){ 0 };
+        return;
+    }
+
+    for (size_t i = 0; i < count; i++)
+        if (silences[i].during.n && !config_interval_find(diff->proposed, silences[i].during))
+            ctl_warn(
+                ctl,
+                arena_printf(
+                    ctl->arena,
+                    "silence %.*s would mute nothing, because the file lacks the time interval %s",
+                    STR_ARG(silences[i].id), bind_quote(silences[i].during).text));
+}
+
 static void print_json(struct ctl *ctl, const struct diff *diff)
 {
     static const struct str keys[SIDES] = { STR_INIT("now"), STR_INIT("new") };
@@ -305,6 +331,7 @@ int ctl_config_diff(struct ctl *ctl)
             print_json(ctl, &diff);
         else
             print_text(ctl, &diff);
+        warn_about_silences(ctl, &diff);
         code = diff.differences_count || diff.changes.n ? EXIT_DIFFERS : EXIT_SAME;
     }
 

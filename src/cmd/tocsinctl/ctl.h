@@ -64,8 +64,8 @@ struct ctl_flags {
         struct str generator_url;
     } alert;
     struct {
-        bool expired, require_comment, force, preview;
-        struct str created_by, id, duration;
+        bool expired, require_comment, force, preview, dry_run;
+        struct str created_by, id, duration, during, owner;
         int64_t workers;
     } silence;
     struct {
@@ -386,6 +386,7 @@ int ctl_silence_add(struct ctl *ctl);
 int ctl_silence_expire(struct ctl *ctl);
 int ctl_silence_update(struct ctl *ctl);
 int ctl_silence_import(struct ctl *ctl);
+int ctl_silence_sync(struct ctl *ctl);
 int ctl_check_config(struct ctl *ctl);
 int ctl_config_show(struct ctl *ctl);
 int ctl_routes_show(struct ctl *ctl);

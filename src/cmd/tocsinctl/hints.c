@@ -22,6 +22,7 @@ static const struct {
     { "to a valid timestamp", "Write a time as 2030-01-31T18:00:00Z or in Unix seconds." },
     { "no silence IDs specified", SILENCE_IDS },
     { "silenceID in path must be", SILENCE_IDS },
+    { "an ID that begins with", SILENCE_IDS },
     { "SilenceNotFound", "No silence has this ID. " SILENCE_IDS },
     { "(status 401)", "The server requires credentials. Put them in --url or --http.config.file." },
     { "client error: 401", "The server requires credentials. Put them in --http.config.file." },

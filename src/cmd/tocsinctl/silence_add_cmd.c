@@ -6,18 +6,14 @@
 #include "io/os/clock_io.h"
 #include "model/matcher_json.h"
 #include "silence/ack.h"
+#include "silence/recurring.h"
 
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-struct new_silence {
-    struct matchers matchers;
-    struct labels annotations;
-    struct str comment;
-    struct go_time start, end;
-};
+#define RECURRING_DURATION "30d"
 
 /* Returns the name of the user's account, as amtool does. $USER is only the fallback, because it
  * can be wrong after su and unset under cron. */
@@ -39,7 +35,7 @@ static bool get_matching_alerts(struct ctl *ctl, const struct matchers *matchers
     return ctl_api_ok(ctl, "GET", path, /*body=*/STR_EMPTY, "/alerts", "getAlerts", body);
 }
 
-void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers,
+void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers, struct str during,
                               const struct go_time *start)
 {
     if (!ctl_shows_notes(ctl))
@@ -55,7 +51,10 @@ void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers,
         return;
 
     bool later = wire_time_cmp(start->t, clock_wall()) > 0;
-    if (n == 0 && !later)
+    if (during.n)
+        fprintf(stderr, "%s: the silence applies during %.*s and matches %zu %s now\n", ctl->name,
+                STR_ARG(during), n, n == 1 ? "alert" : "alerts");
+    else if (n == 0 && !later)
         ctl_warn(ctl, STR("the silence currently matches no alerts"));
     else
         fprintf(stderr, "%s: %s %zu %s now\n", ctl->name,
@@ -106,36 +105,40 @@ static bool build_matchers(struct ctl *ctl, struct matchers *out)
            (out->n > 0 || err_set(&ctl->err, ERR_INVALID, "no matchers specified"));
 }
 
-/* Creates the silence and prints its ID. */
-static bool create_silence(struct ctl *ctl, const struct new_silence *silence)
+struct str ctl_silence_encode(struct ctl *ctl, const struct new_silence *silence)
 {
     struct buf body = { 0 };
     struct json_writer writer;
-    struct str id = STR_EMPTY;
+    const struct matchers matchers =
+        recurring_add_markers(ctl->arena, &silence->matchers, silence->during);
 
     json_writer_init(&writer, &body);
     jw_object(&writer);
+    if (silence->id.n)
+        jw_kv(&writer, STR("id"), silence->id);
     if (silence->annotations.n) {
         jw_key(&writer, STR("annotations"));
         labels_write_json(&writer, silence->annotations);
     }
     jw_kv(&writer, STR("comment"), silence->comment);
-    /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
-    jw_kv(&writer, STR("createdBy"),
-          ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena));
+    jw_kv(&writer, STR("createdBy"), silence->author);
     ctl_write_time(&writer, STR("endsAt"), &silence->end);
     jw_key(&writer, STR("matchers"));
-    matchers_write_json(&writer, silence->matchers.v, silence->matchers.n);
+    matchers_write_json(&writer, matchers.v, matchers.n);
     ctl_write_time(&writer, STR("startsAt"), &silence->start);
     jw_object_end(&writer);
+    return arena_str_take(ctl->arena, &body);
+}
 
-    bool ok = ctl_silence_post(ctl, buf_view(&body), &id);
-    buf_deinit(&body);
-    if (!ok)
+/* Creates the silence and prints its ID. */
+static bool create_silence(struct ctl *ctl, const struct new_silence *silence)
+{
+    struct str id = STR_EMPTY;
+    if (!ctl_silence_post(ctl, ctl_silence_encode(ctl, silence), &id))
         return false;
 
     buf_printf(&ctl->out, "%.*s\n", STR_ARG(id));
-    ctl_silence_report_muted(ctl, &silence->matchers, &silence->start);
+    ctl_silence_report_muted(ctl, &silence->matchers, silence->during, &silence->start);
     return true;
 }
 
@@ -143,6 +146,15 @@ int ctl_silence_add(struct ctl *ctl)
 {
     struct new_silence silence = { .comment = ctl->flags.comment, .start = { .t = clock_wall() } };
     silence.end = silence.start;
+    /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
+    silence.author = ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena);
+
+    silence.during = ctl->flags.silence.during;
+    if (silence.during.n == 0 && command_line_given(ctl->line, STR("during")))
+        return ctl_failf(ctl, "--during needs the name of a time interval");
+    if (silence.during.n && !command_line_given(ctl->line, STR("duration")))
+        ctl->flags.silence.duration = STR(RECURRING_DURATION);
+
     bool ok = build_matchers(ctl, &silence.matchers) &&
               ctl_silence_read_span(ctl, &silence.start, &silence.end, /*duration_given=*/true);
     if (ok && wire_time_cmp(silence.start.t, silence.end.t) > 0)

@@ -2,24 +2,21 @@
  * JSON text next to the parsed fields, so that -o json prints exactly what the server returned. */
 #include "cmd/tocsinctl/silences_int.h"
 
+#include "base/crypto/ids.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 #include "model/duration.h"
+#include "silence/ack.h"
+#include "silence/recurring.h"
 
 #include <stdio.h>
 #include <unistd.h>
 
+#define ID_PREFIX_MIN      4
 #define IMPORT_WORKERS_MAX 1024
 #define NOT_JSON           "couldn't unmarshal input data, is it JSON?: "
-
-struct shown_silence {
-    struct str raw, id, state, error, created_by, comment;
-    struct go_time starts_at, ends_at, updated_at;
-    size_t position; /* The index in the response. It breaks ties when sorting. */
-    struct matchers matchers;
-};
 
 /* The matchers are only printed, so their regular expressions are not compiled. */
 static struct matchers read_matchers(struct arena *arena, const json_t *list)
@@ -53,7 +50,12 @@ static bool read_silence(struct ctl *ctl, struct str raw, struct shown_silence *
         .state = js_copy(ctl->arena, js_at(object, "status"), "state"),
         .error = js_copy(ctl->arena, js_at(object, "status"), "error"),
         .matchers = read_matchers(ctl->arena, js_at(object, "matchers")),
+        .annotations = ctl_json_labels(ctl->arena, object, "annotations"),
     };
+    silence->during = recurring_interval(&silence->matchers);
+    if (silence->during.n)
+        silence->matchers = recurring_remove_markers(&silence->matchers, silence->matchers.v);
+
     const bool ok = ctl_json_time(object, "startsAt", &silence->starts_at, &ctl->err) &&
                     ctl_json_time(object, "endsAt", &silence->ends_at, &ctl->err) &&
                     ctl_json_time(object, "updatedAt", &silence->updated_at, &ctl->err);
@@ -79,14 +81,38 @@ static bool read_silences(struct ctl *ctl, struct str body, struct shown_silence
     return true;
 }
 
+bool ctl_silences_get(struct ctl *ctl, struct shown_silence **silences, size_t *count)
+{
+    struct str body;
+    return ctl_api_ok(ctl, "GET", STR("/silences?expired=false"), /*body=*/STR_EMPTY, "/silences",
+                      "getSilences", &body) &&
+           read_silences(ctl, body, silences, count);
+}
+
 /* ---- Printing ---- */
 
 /* Adds a cell with the matchers. To save space on a terminal, a leading alertname="X" is shown as
- * X, which the command line also accepts. */
+ * X, which the command line also accepts. Notes come first, because a narrow terminal cuts off the end. */
 static void matchers_cell(struct ctl *ctl, struct ctl_table *table,
                           const struct shown_silence *silence, bool braces)
 {
+    const struct str acknowledged =
+        ack_submitted_alerts(&(struct silence_spec){ .annotations = silence->annotations });
+    if (acknowledged.n && ack_is_marker_set(&silence->matchers)) {
+        const size_t count = (acknowledged.n + 1) / (FINGERPRINT_TEXT + 1);
+        ctl_table_cell(table, arena_printf(ctl->arena, "(ack of %zu %s)", count,
+                                           count == 1 ? "alert" : "alerts"));
+        return;
+    }
+
     struct buf text = { 0 };
+    /* For silences that Alertmanager has too, scripts get the same output as from amtool. */
+    const bool shows_state =
+        ctl_terminal_columns(ctl) || (ctl->persona == CTL_TOCSINCTL && ctl->flags.verbose);
+    if (shows_state && str_eq(silence->state, STR("pending")))
+        buf_c(&text, "(pending) ");
+    if (silence->during.n)
+        buf_printf(&text, "(during %.*s) ", STR_ARG(silence->during));
     if (braces)
         buf_byte(&text, '{');
 
@@ -193,6 +219,13 @@ static void print_silences(struct ctl *ctl, struct shown_silence *silences, size
 
 /* ---- query ---- */
 
+/* Returns whether an ID from the command line may be abbreviated, as in the web UI. */
+static bool may_be_prefix(const struct ctl *ctl, struct str id)
+{
+    return ctl->persona == CTL_TOCSINCTL && id.n >= ID_PREFIX_MIN && !uuid_valid(id) &&
+           str_trim_set(id, STR("0123456789abcdef-")).n == 0;
+}
+
 /* Returns whether a silence passes the filter flags of `silence query`. */
 static bool passes_filters(const struct ctl *ctl, const struct shown_silence *silence,
                            struct wire_time now)
@@ -213,7 +246,9 @@ static bool passes_filters(const struct ctl *ctl, const struct shown_silence *si
     if (ctl->flags.silence.created_by.n &&
         !str_eq(silence->created_by, ctl->flags.silence.created_by))
         return false;
-    return ctl->flags.silence.id.n == 0 || str_eq(silence->id, ctl->flags.silence.id);
+    const struct str id = ctl->flags.silence.id;
+    return id.n == 0 || str_eq(silence->id, id) ||
+           (may_be_prefix(ctl, id) && str_starts(silence->id, id));
 }
 
 int ctl_silence_query(struct ctl *ctl)
@@ -290,14 +325,60 @@ static struct str silence_path(struct ctl *ctl, struct str id)
     return arena_str_take(ctl->arena, &text);
 }
 
-int ctl_silence_expire(struct ctl *ctl)
+/* Replaces *id with the ID of the only silence that begins with it. */
+static bool complete_id(struct ctl *ctl, const struct shown_silence *silences, size_t count,
+                        struct str *id)
+{
+    const struct str prefix = *id;
+    size_t matches = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!str_starts(silences[i].id, prefix))
+            continue;
+        *id = silences[i].id;
+        if (id->n == prefix.n) /* A silence from a peer may have a short ID. */
+            return true;
+        matches++;
+    }
+    return matches == 1 ||
+           err_set(&ctl->err, ERR_INVALID, "%s unexpired silence has an ID that begins with '%.*s'",
+                   matches ? "more than one" : "no", STR_ARG(prefix));
+}
+
+/* Completes all abbreviated IDs among the arguments, before any silence is changed. */
+static bool complete_ids(struct ctl *ctl)
+{
+    if (ctl->flags.ids.n == 0)
+        return err_set(&ctl->err, ERR_INVALID, "no silence IDs specified");
+
+    struct str *ids = arena_alloc_array(ctl->arena, ctl->flags.ids.n, sizeof *ids);
+    struct shown_silence *silences = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < ctl->flags.ids.n; i++) {
+        ids[i] = ctl->flags.ids.v[i];
+        if (!may_be_prefix(ctl, ids[i]))
+            continue;
+        if (!silences && !ctl_silences_get(ctl, &silences, &count))
+            return false;
+        if (!complete_id(ctl, silences, count, &ids[i]))
+            return false;
+    }
+    ctl->flags.ids.v = ids;
+    return true;
+}
+
+bool ctl_silence_delete(struct ctl *ctl, struct str id)
 {
     struct str response;
-    if (ctl->flags.ids.n == 0)
-        return ctl_failf(ctl, "no silence IDs specified");
+    return ctl_api_ok(ctl, "DELETE", silence_path(ctl, id), /*body=*/STR_EMPTY,
+                      "/silence/{silenceID}", "deleteSilence", &response);
+}
+
+int ctl_silence_expire(struct ctl *ctl)
+{
+    if (!complete_ids(ctl))
+        return ctl_fail(ctl);
     for (size_t i = 0; i < ctl->flags.ids.n; i++)
-        if (!ctl_api_ok(ctl, "DELETE", silence_path(ctl, ctl->flags.ids.v[i]), /*body=*/STR_EMPTY,
-                        "/silence/{silenceID}", "deleteSilence", &response))
+        if (!ctl_silence_delete(ctl, ctl->flags.ids.v[i]))
             return ctl_fail(ctl);
     return 0;
 }
@@ -373,14 +454,14 @@ static bool update_one(struct ctl *ctl, struct str id, struct shown_silence *sil
         silence->raw = silence_json(ctl, silence, FORM_SHOWN);
     ctl->err = (struct err){ 0 }; /* The update succeeded even if reading it back failed. */
 
-    ctl_silence_report_muted(ctl, &silence->matchers, &silence->starts_at);
+    ctl_silence_report_muted(ctl, &silence->matchers, silence->during, &silence->starts_at);
     return true;
 }
 
 int ctl_silence_update(struct ctl *ctl)
 {
-    if (ctl->flags.ids.n == 0)
-        return ctl_failf(ctl, "no silence IDs specified");
+    if (!complete_ids(ctl))
+        return ctl_fail(ctl);
     struct shown_silence *silences =
         arena_alloc_array(ctl->arena, ctl->flags.ids.n, sizeof *silences);
     for (size_t i = 0; i < ctl->flags.ids.n; i++) {

@@ -5,6 +5,35 @@
 
 #include "cmd/tocsinctl/ctl.h"
 
+/* A silence that the server has returned. Its patterns are not compiled. */
+struct shown_silence {
+    struct str raw, id, state, error, created_by, comment;
+    struct go_time starts_at, ends_at, updated_at;
+    size_t position;          /* The index in the response. It breaks ties when sorting. */
+    struct matchers matchers; /* Without the markers of a recurring silence. */
+    struct str during;
+    struct labels annotations;
+};
+
+/* A silence to post. */
+struct new_silence {
+    struct str id; /* The silence that it updates or replaces, or empty. */
+    struct matchers matchers;
+    struct str during; /* The time interval of a recurring silence, or empty. */
+    struct labels annotations;
+    struct str author, comment;
+    struct go_time start, end;
+};
+
+/* Returns the body of the request that stores the silence. */
+struct str ctl_silence_encode(struct ctl *ctl, const struct new_silence *silence);
+
+/* Fetches the active and pending silences from the current server. */
+MUST_CHECK bool ctl_silences_get(struct ctl *ctl, struct shown_silence **silences, size_t *count);
+
+/* Expires the silence that has this complete ID. */
+MUST_CHECK bool ctl_silence_delete(struct ctl *ctl, struct str id);
+
 /* Applies --start, --end and --duration to *start and *end, which hold the defaults. --end takes
  * precedence over --duration, which is used only if duration_given is true. */
 MUST_CHECK bool ctl_silence_read_span(struct ctl *ctl, struct go_time *start, struct go_time *end,
@@ -14,8 +43,8 @@ MUST_CHECK bool ctl_silence_read_span(struct ctl *ctl, struct go_time *start, st
 MUST_CHECK bool ctl_silence_post(struct ctl *ctl, struct str body, struct str *id);
 
 /* Prints to stderr how many alerts a new or updated silence matches. Does nothing unless stderr is
- * a terminal or --verbose is given. Errors are ignored. */
-void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers,
+ * a terminal or --verbose is given. Errors are ignored. `during` is empty unless the silence recurs. */
+void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers, struct str during,
                               const struct go_time *start);
 
 #endif
