@@ -7,7 +7,7 @@ import { Banner, ClusterIndicator, useCluster } from "./health";
 import { Empty, LazyPage, Loaded } from "./parts";
 import { AlertsPage } from "./pages/alerts";
 import { WhyPage } from "./pages/why";
-import { MaySilence } from "./roles";
+import { Scopes } from "./roles";
 import { type Place, navigate, usePlace } from "./router";
 import type { Session } from "./types";
 import { switchZone, zone } from "./time";
@@ -425,11 +425,11 @@ function App() {
         if (page.needsSilenceRole && !maySilence)
           return <Empty>Creating and editing silences requires the silence role.</Empty>;
         return (
-          <MaySilence.Provider value={maySilence}>
+          <Scopes.Provider value={maySilence ? (loadedSession.scopes ?? [{}]) : []}>
             <ErrorBoundary key={name + place.id}>
               {page.render({ place, session: loadedSession })}
             </ErrorBoundary>
-          </MaySilence.Provider>
+          </Scopes.Provider>
         );
       }}
     </Loaded>

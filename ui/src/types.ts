@@ -9,6 +9,7 @@ export interface Session {
   version: string;
   user: string | null; // the authenticated user
   roles: ("read" | "send" | "silence" | "admin")[]; // all four unless the server has roles enabled
+  scopes?: Labels[]; // the silence role is limited to alerts that have all labels of one of these
 }
 
 export interface Alert {

@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { send, useMutation, useLive } from "../api";
 import { saveAuthor, loadAuthor } from "../author";
 import { Loaded, LinkedText, Time, ErrorMessage, alertsCount } from "../parts";
-import { IfMaySilence } from "../roles";
+import { IfMaySilence, isInScope, useScopes } from "../roles";
 import type { Acks, Alert, Session, Silence } from "../types";
 
 /* The server accepts at most this many alerts in one acknowledgement. */
@@ -91,6 +91,7 @@ export function AlertAckButton({
   session: Session;
   done: () => void;
 }) {
+  if (!isInScope(useScopes(), alert.labels)) return null;
   return ackId ? (
     <UnackButton counts={{ [ackId]: 1 }} acks={acks} done={done} />
   ) : (
@@ -117,7 +118,12 @@ function AckDialog({
   done: () => void;
 }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const selection = useLive(load, "ack", 0);
+  const scopes = useScopes();
+  const loadPermitted: LoadAlerts = async (signal) => {
+    const { alerts, total } = await load(signal);
+    return { alerts: alerts.filter((alert) => isInScope(scopes, alert.labels)), total };
+  };
+  const selection = useLive(loadPermitted, "ack", 0);
   const [knownAuthor] = useState(session.user ?? loadAuthor());
   const [author, setAuthor] = useState(knownAuthor);
   const [comment, setComment] = useState("");
@@ -164,6 +170,7 @@ function AckDialog({
         <p class="dim">
           Escalation and repeated notifications stop until these alerts resolve or the
           acknowledgement expires. New alerts and resolutions are still notified.
+          {session.scopes && " Only the alerts in your scope are included."}
         </p>
         <label class="field wide">
           Your name

@@ -303,12 +303,12 @@ export function GroupRow({
         </span>
       </div>
       <span class="actions">
-        {acknowledged === group.count ? (
-          <UnackButton counts={ackCounts} acks={acks} done={reload} />
-        ) : (
-          <AckButton load={loadUnacknowledged} session={session} done={reload} />
-        )}
-        <IfMaySilence>
+        <IfMaySilence common={shared}>
+          {acknowledged === group.count ? (
+            <UnackButton counts={ackCounts} acks={acks} done={reload} />
+          ) : (
+            <AckButton load={loadUnacknowledged} session={session} done={reload} />
+          )}
           <button data-key="s" onClick={() => silence(matchers)}>
             Silence
           </button>
@@ -433,7 +433,7 @@ function ExpandedGroup(props: GroupProps) {
               session={session}
               done={reload}
             />
-            <IfMaySilence>
+            <IfMaySilence labels={alert.labels}>
               <button onClick={() => silence(fromLabels(alert.labels))}>Silence</button>
             </IfMaySilence>
             <a class="button" href={labelsLink("why", alert.labels)}>

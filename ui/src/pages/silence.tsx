@@ -7,6 +7,8 @@ import {
   mergeEqualities,
   filterOf,
   filterParams,
+  fromLabels,
+  isSameMatcher,
   operator,
   parseFilter,
   formatFilter,
@@ -23,7 +25,8 @@ import {
   ErrorMessage,
   alertsCount,
 } from "../parts";
-import { useMaySilence } from "../roles";
+import { splitInterval, withInterval } from "../recurring";
+import { isInScope, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
 import {
   DAY_MS,
@@ -37,30 +40,97 @@ import {
   formatDuration,
   toField,
 } from "../time";
-import type { Match, Matcher, Mutes, Session, Silence } from "../types";
+import type { Labels, Match, Matcher, Mutes, Session, Silence } from "../types";
 import { AckDetails, isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
+const RECURRING_DURATIONS = ["1w", "30d", "90d", "365d"];
 const PREVIEW_NAMES = 5;
 const NO_COMMENT = "silenced from the web UI";
 
+const defaultDuration = (during: string) => (during ? "30d" : "2h");
+
 const shellQuote = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
+
+interface Interval {
+  name: string;
+  active: boolean;
+  until?: string; // when `active` next changes
+}
+
+/* Returns the labels that every alert of the silence has. */
+const exactLabels = (matchers: Matcher[]): Labels =>
+  Object.fromEntries(
+    matchers.filter((matcher) => operator(matcher) === "=").map(({ name, value }) => [name, value]),
+  );
+
+/* Adds the matchers that are needed to bring a silence into one of the user's scopes. */
+function narrowToScope(matchers: Matcher[], scopes: Labels[]): Matcher[] {
+  const labels = exactLabels(matchers);
+  if (isInScope(scopes, labels)) return matchers;
+  const required = fromLabels(possibleScope(scopes, labels) ?? {});
+  return [...matchers, ...required.filter((a) => !matchers.some((b) => isSameMatcher(a, b)))];
+}
+
+const affectedAlertsLink = (silence: Silence) =>
+  alertsLink(formatFilter(splitInterval(silence.matchers).matchers), ALL_STATES);
+
+/* Says when the current window of a time interval ends, or when the next one begins. */
+function IntervalState({ interval }: { interval: Interval | undefined }) {
+  if (!interval) return null;
+  if (!interval.until)
+    return <span class="dim">{interval.active ? "in effect now" : "not in effect now"}</span>;
+  return (
+    <span class="dim">
+      {interval.active ? "this window ends" : "the next window begins"}{" "}
+      <Time at={interval.until} ago />
+    </span>
+  );
+}
+
+/* Shows the time interval of a recurring silence. */
+function Recurrence({ silence, intervals }: { silence: Silence; intervals?: Interval[] }) {
+  const { during } = splitInterval(silence.matchers);
+  if (!during) return null;
+  const interval = intervals?.find(({ name }) => name === during);
+  return (
+    <div>
+      Only during <b>{during}</b>
+      {interval && silence.status.state === "active" && (
+        <>
+          {" · "}
+          <IntervalState interval={interval} />
+        </>
+      )}
+    </div>
+  );
+}
 
 /* Returns the tocsinctl command that creates the silence. */
 function commandOf(
-  matchers: Matcher[],
+  allMatchers: Matcher[],
   duration: string,
   comment: string,
   startTime: number,
 ): string {
+  const { matchers, during } = splitInterval(allMatchers);
   let flags = `-d ${shellQuote(duration)} -c ${shellQuote(comment || NO_COMMENT)}`;
+  if (during) flags += ` --during=${shellQuote(during)}`;
   if (startTime > now()) flags += ` --start=${formatIso(startTime)}`;
   return `tocsinctl silence add ${flags} ${matchers.map((matcher) => shellQuote(formatMatcher(matcher))).join(" ")}`;
 }
 
 /* Counts the alerts that the matchers would mute, by name. The alerts of the silence that is being
  * edited do not count as already silenced. */
-function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string | undefined }) {
+function Preview({
+  matchers,
+  replaces,
+  verb,
+}: {
+  matchers: Matcher[];
+  replaces: string | undefined;
+  verb: string;
+}) {
   const params = filterParams(matchers);
   params.set("silenced", "false");
   if (replaces) params.set("replaces", replaces);
@@ -82,7 +152,7 @@ function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string
       {data ? (
         <>
           <b class={data.count || data.alreadySilenced ? "" : "trouble"}>
-            {data.count ? `Mutes now: ${alertsCount(data.count)}` : "Mutes nothing now"}
+            {data.count ? `${verb} now: ${alertsCount(data.count)}` : `${verb} nothing now`}
           </b>
           {data.alreadySilenced > 0 && (
             <span class="dim"> + {data.alreadySilenced} already silenced</span>
@@ -130,11 +200,19 @@ export function SilenceForm({
   existing?: Silence;
   done: (id: string) => void;
 }) {
+  const scopes = useScopes();
+  const given = splitInterval(initial.matchers);
+  const firstMatchers = narrowToScope(given.matchers, scopes);
+  const [during, setDuring] = useState(given.during);
+  const intervals = useTocsinApi<Interval[]>("intervals", 0).data ?? [];
+  const intervalNames = [...new Set([...intervals.map(({ name }) => name), given.during])].filter(
+    Boolean,
+  );
   const [matchers, setMatchers] = useState(
-    initial.matchers.map((matcher) => ({ ...matcher, used: true })),
+    firstMatchers.map((matcher) => ({ ...matcher, used: true })),
   );
   const [text, setText] = useState(rest);
-  const [firstDuration] = useState(initial.duration ?? "2h");
+  const [firstDuration] = useState(initial.duration ?? defaultDuration(given.during));
   const [duration, setDuration] = useState(firstDuration);
   const [author, setAuthor] = useState(
     session.user ?? initial.author ?? existing?.createdBy ?? loadAuthor(),
@@ -144,7 +222,7 @@ export function SilenceForm({
   const checked = matchers
     .filter((matcher) => matcher.used)
     .map(({ used: _, ...matcher }) => matcher);
-  const used = matchers.length > initial.matchers.length ? mergeEqualities(checked) : checked; // matchers from a link are not merged
+  const used = matchers.length > firstMatchers.length ? mergeEqualities(checked) : checked; // matchers from a link are not merged
   const durationMs = parseDuration(duration);
   const [startTime, setStartTime] = useState(
     existing?.status.state === "pending" ? Date.parse(existing.startsAt) : 0,
@@ -159,6 +237,11 @@ export function SilenceForm({
   const end = () =>
     keepsEnd ? Date.parse(existing.endsAt) : Math.max(startTime, now()) + (durationMs ?? 0);
 
+  const isPermitted = isInScope(scopes, exactLabels(used));
+  const chooseInterval = (name: string) => {
+    if (!existing && duration === defaultDuration(during)) setDuration(defaultDuration(name));
+    setDuring(name);
+  };
   const addTyped = () => {
     const filter = parseFilter(text);
     if (filter.rest) return setError(`“${filter.rest}” is not a matcher: write name="value"`);
@@ -173,7 +256,7 @@ export function SilenceForm({
     setError("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
       id: existing?.id,
-      matchers: used,
+      matchers: withInterval(used, during),
       createdBy: author,
       comment: comment || NO_COMMENT,
       annotations: existing?.annotations,
@@ -194,7 +277,7 @@ export function SilenceForm({
         mutate(save);
       }}
     >
-      <Preview matchers={used} replaces={existing?.id} />
+      <Preview matchers={used} replaces={existing?.id} verb={during ? "Matches" : "Mutes"} />
       <fieldset>
         <legend>Matchers</legend>
         {matchers.map((matcher, i) => (
@@ -237,9 +320,31 @@ export function SilenceForm({
           </button>
         </span>
       </fieldset>
+      {session.scopes && (
+        <div class={isPermitted ? "dim" : "trouble"} aria-live="polite">
+          Your silences must include{" "}
+          {session.scopes.map((scope) => formatFilter(fromLabels(scope))).join(" or ")}.
+        </div>
+      )}
+      {intervalNames.length > 0 && (
+        <fieldset>
+          <legend>Schedule</legend>
+          <select
+            aria-label="Time interval"
+            value={during}
+            onChange={(e) => chooseInterval(e.currentTarget.value)}
+          >
+            <option value="">At all times</option>
+            {intervalNames.map((name) => (
+              <option value={name}>Only during {name}</option>
+            ))}
+          </select>
+          <IntervalState interval={intervals.find(({ name }) => name === during)} />
+        </fieldset>
+      )}
       <fieldset>
         <legend>Duration</legend>
-        {DURATIONS.map((preset) => (
+        {(during ? RECURRING_DURATIONS : DURATIONS).map((preset) => (
           <button
             type="button"
             aria-pressed={preset === duration}
@@ -292,10 +397,10 @@ export function SilenceForm({
       </label>
       <ErrorMessage text={error || changeError} />
       <div class="actions">
-        <button class="primary" disabled={!used.length}>
+        <button class="primary" disabled={!used.length || !isPermitted}>
           {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
-        <Copy text={commandOf(used, duration, comment, startTime)}>Copy as a command</Copy>
+        <Copy text={commandOf(withInterval(used, during), duration, comment, startTime)}>Copy as a command</Copy>
       </div>
     </form>
   );
@@ -370,6 +475,7 @@ export function SilencePage({
   edit?: boolean;
 }) {
   const id = place.id;
+  const intervals = useTocsinApi<Interval[]>(edit ? null : "intervals").data;
   const live = useLive(
     (signal) => get<Silence>(`api/v2/silence/${encodeURIComponent(id)}`, signal),
     "silence " + id,
@@ -397,10 +503,11 @@ export function SilencePage({
               Silence <span class="dim">{silence.status.state}</span>
             </h1>
             <p class="labels">
-              {silence.matchers.map((matcher) => (
+              {splitInterval(silence.matchers).matchers.map((matcher) => (
                 <span class="label">{formatMatcher(matcher)}</span>
               ))}
             </p>
+            <Recurrence silence={silence} intervals={intervals} />
             <p>
               <LinkedText text={silence.comment} />
               {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
@@ -409,9 +516,15 @@ export function SilencePage({
               by {silence.createdBy}, from <Time at={silence.startsAt} /> until{" "}
               <Time at={silence.endsAt} /> ({formatRelative(silence.endsAt)})
             </p>
+            {silence.annotations?.sync_owner && (
+              <p class="dim">
+                Declared in the file of {silence.annotations.sync_owner}. The next{" "}
+                <code>silence sync</code> reverts changes that are made here.
+              </p>
+            )}
             <Actions silence={silence} reload={live.reload} />
             <p>
-              <a href={alertsLink(formatFilter(silence.matchers), ALL_STATES)}>Affected alerts</a>
+              <a href={affectedAlertsLink(silence)}>Affected alerts</a>
             </p>
           </article>
         );
@@ -449,7 +562,7 @@ async function extend({ id }: Silence, durationMs: number): Promise<void> {
 function Actions({ silence, reload }: { silence: Silence; reload: () => void }) {
   const [mutate, error] = useMutation(reload);
   const isExpired = silence.status.state === "expired";
-  if (!useMaySilence()) return null;
+  if (!isInScope(useScopes(), exactLabels(silence.matchers))) return null;
   return (
     <span class="actions">
       {!isExpired && <button onClick={() => mutate(() => extend(silence, HOUR_MS))}>+1h</button>}
@@ -498,7 +611,11 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
     )
     .sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
   const mutes = useTocsinApi<Mutes>("mutes", undefined, String(listed.length)).data;
-  const maySilence = useMaySilence();
+  const intervals = useTocsinApi<Interval[]>("intervals").data;
+  const scopes = useScopes();
+  const maySilence = scopes.length > 0;
+  const mayChange = (silence: Silence) => isInScope(scopes, exactLabels(silence.matchers));
+  const changeable = listed.filter(mayChange);
   const selectable = maySilence && state !== "expired";
   const [selectedIds, setSelectedIds] = useState<string[]>([]);
   const selected = listed.filter((silence) => selectedIds.includes(silence.id));
@@ -527,13 +644,13 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             by {author || currentUser}
           </button>
         )}
-        {selectable && listed.length > 0 && (
+        {selectable && changeable.length > 0 && (
           <button
             onClick={() =>
-              setSelectedIds(selected.length ? [] : listed.map((silence) => silence.id))
+              setSelectedIds(selected.length ? [] : changeable.map((silence) => silence.id))
             }
           >
-            {selected.length ? `Deselect ${selected.length}` : `Select all ${listed.length}`}
+            {selected.length ? `Deselect ${selected.length}` : `Select all ${changeable.length}`}
           </button>
         )}
         {maySilence && (
@@ -576,6 +693,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                           type="checkbox"
                           class="name"
                           data-key="x"
+                          disabled={!mayChange(silence)}
                           aria-label={`Select ${formatFilter(silence.matchers)}`}
                           checked={selectedIds.includes(silence.id)}
                           onChange={() =>
@@ -600,7 +718,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                         )}
                       </span>
                       <a class="labels" href={`#/silences/${silence.id}`}>
-                        {[...silence.matchers]
+                        {[...splitInterval(silence.matchers).matchers]
                           .sort((a, b) => a.name.localeCompare(b.name))
                           .map((matcher) => (
                             <span class="label">{formatMatcher(matcher)}</span>
@@ -610,7 +728,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                       {state === "active" &&
                         mutes &&
                         (mutes[silence.id] ? (
-                          <a href={alertsLink(formatFilter(silence.matchers), ALL_STATES)}>
+                          <a href={affectedAlertsLink(silence)}>
                             mutes {alertsCount(mutes[silence.id]!)}
                           </a>
                         ) : (
@@ -621,6 +739,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                     <div class="summary">
                       <LinkedText text={silence.comment} />
                       {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
+                      <Recurrence silence={silence} intervals={intervals} />
                     </div>
                   </li>
                 )}
