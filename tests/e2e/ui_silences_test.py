@@ -37,7 +37,7 @@ def test_ui_keeps_a_recurring_silence_within_the_scope():
     b.see("Acknowledge 1 alert of 2")
 
     b.load(port, "#/silences/new?filter=alertname%3DShared")
-    Select(b.find("form.silence select")).select_by_value("closed")
+    Select(b.find("form.silence select:enabled")).select_by_value("closed")
     b.see("Your silences must include", "Matches now: 1 alert", "the next window begins")
     check_layout("form")
     b.press("form.silence button.primary", "Silence")

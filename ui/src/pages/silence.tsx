@@ -326,22 +326,22 @@ export function SilenceForm({
           {session.scopes.map((scope) => formatFilter(fromLabels(scope))).join(" or ")}.
         </div>
       )}
-      {intervalNames.length > 0 && (
-        <fieldset>
-          <legend>Schedule</legend>
-          <select
-            aria-label="Time interval"
-            value={during}
-            onChange={(e) => chooseInterval(e.currentTarget.value)}
-          >
-            <option value="">At all times</option>
-            {intervalNames.map((name) => (
-              <option value={name}>Only during {name}</option>
-            ))}
-          </select>
-          <IntervalState interval={intervals.find(({ name }) => name === during)} />
-        </fieldset>
-      )}
+      <fieldset>
+        <legend>Schedule</legend>
+        <select
+          aria-label="Time interval"
+          title="The choices are the time_intervals of the configuration"
+          disabled={intervalNames.length === 0}
+          value={during}
+          onChange={(e) => chooseInterval(e.currentTarget.value)}
+        >
+          <option value="">At all times</option>
+          {intervalNames.map((name) => (
+            <option value={name}>Only during {name}</option>
+          ))}
+        </select>
+        <IntervalState interval={intervals.find(({ name }) => name === during)} />
+      </fieldset>
       <fieldset>
         <legend>Duration</legend>
         {(during ? RECURRING_DURATIONS : DURATIONS).map((preset) => (
