@@ -44,7 +44,7 @@ paths:
                         ackId: {type: string}
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
                   counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
-                  unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints for POST /acks.}
+                  unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks.}
                   common: {$ref: "#/components/schemas/Labels", description: The labels that all firing members share.}
                   acks:
                     type: object

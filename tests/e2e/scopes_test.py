@@ -73,6 +73,8 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
     fingerprints = {a["labels"].get("team"): a["fingerprint"] for a in db("GET", "/alerts")}
     ack = lambda *teams: {"fingerprints": [fingerprints[team] for team in teams]}
     own = silence({"team": "db"})
+    incident = db("GET", "/tocsin/incident?alerts=" + ",".join(fingerprints.values()))
+    assert incident["unacknowledged"] == [fingerprints["db"]]
 
     for change in (
         {"value": "web"},

@@ -12,6 +12,7 @@
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/listing_int.h"
+#include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/regex/regex.h"
@@ -477,12 +478,14 @@ static void write_members(struct incident *incident, struct json_writer *w)
               incident->wanted.count ? incident->wanted.count - incident->members_count : 0);
     jw_object_end(w);
 
+    const struct access_scopes scopes = access_scopes_of(&listing->call->access, listing->arena);
     size_t written = 0;
     jw_key_array(w, STR("unacknowledged"));
     for (size_t i = 0; i < incident->firing_count && written < ACK_ALERTS_MAX; i++) {
-        if (incident->members[i]->ack)
+        const struct member *member = incident->members[i];
+        if (member->ack || !silence_scope_permits_alert(&scopes, member->row->alert))
             continue;
-        write_fingerprint(listing, incident->members[i]->fp);
+        write_fingerprint(listing, member->fp);
         written++;
     }
     jw_array_end(w);

@@ -27,14 +27,14 @@ export default function AlertPage({ place, session }: { place: Place; session: S
     return (
       <div class="narrow">
         <IncidentCard incident={incident} reload={live.reload}>
-          {alert && !ackId && (
-            <AckButton
-              load={async () => ({ alerts: [alert], total: 1 })}
-              session={session}
-              done={live.reload}
-            />
-          )}
-          <IfMaySilence>
+          <IfMaySilence labels={labels}>
+            {alert && !ackId && (
+              <AckButton
+                load={async () => ({ alerts: [alert], total: 1 })}
+                session={session}
+                done={live.reload}
+              />
+            )}
             <a class="button" href={labelsLink("silences/new", labels)}>
               Silence
             </a>

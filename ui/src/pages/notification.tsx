@@ -73,7 +73,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
     return (
       <div class="narrow">
         <IncidentCard incident={incident} reload={live.reload}>
-          <IfMaySilence>
+          <IfMaySilence common={incident.common}>
             {incident.unacknowledged.length > 0 && (
               <AckForm fingerprints={incident.unacknowledged} session={session} done={live.reload} />
             )}
@@ -91,7 +91,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
           {listLink(incident)}
         </p>
         {place.params.get("form") === "silence" && firingCount(incident) > 0 && (
-          <IfMaySilence>
+          <IfMaySilence common={incident.common}>
             <SilenceDialog
               matchers={fromLabels(incident.common)}
               session={session}
