@@ -230,31 +230,140 @@ paths:
 
   /groups:
     get:
-      summary: Summarize the alert groups.
+      summary: Summarize one page of alert groups.
+      description: >-
+        A page has 50 groups unless `limit` is given, and ends early when it reaches 128 KiB. To get the next one, add the number
+        of returned groups to `offset`. `receiver` also selects the groups that escalated or fell back to a receiver.
       parameters:
       - $ref: "#/components/parameters/filter"
       - $ref: "#/components/parameters/fingerprint"
       - $ref: "#/components/parameters/search"
-      - $ref: "#/components/parameters/by"
       - $ref: "#/components/parameters/receiver"
       - $ref: "#/components/parameters/active"
       - $ref: "#/components/parameters/acknowledged"
       - $ref: "#/components/parameters/silenced"
       - $ref: "#/components/parameters/inhibited"
       - $ref: "#/components/parameters/muted"
+      - $ref: "#/components/parameters/undelivered"
+      - $ref: "#/components/parameters/escalated"
+      - $ref: "#/components/parameters/fallback"
+      - $ref: "#/components/parameters/by"
+      - $ref: "#/components/parameters/limit"
+      - {name: offset, in: query, description: The number of groups to skip., schema: {type: integer, default: 0}}
+      - {name: sort, in: query, description: The order of the groups., schema: {type: string, enum: [severity, newest, oldest, count, name, notified], default: severity}}
+      - {name: group, in: query, description: Select one group., schema: {$ref: "#/components/schemas/ID"}}
+      - {name: brief, in: query, description: "Omit annotations, alertNames, ackCounts and examples.", schema: {type: boolean, default: false}}
       responses:
         "200":
-          description: One summary for each group.
+          description: The groups of the page, and the totals of all pages.
           content:
             application/json:
               schema:
                 type: object
-                required: [groups, totals]
+                required: [groups, groupsTotal, totals]
                 properties:
                   groups: {type: array, items: {$ref: "#/components/schemas/Group"}}
-                  totals: {$ref: "#/components/schemas/States"}
-                  receivers: {$ref: "#/components/schemas/Strings"}
+                  groupsTotal: {type: integer}
                   acks: {$ref: "#/components/schemas/Acks"}
+                  totals: {$ref: "#/components/schemas/States"}
+                  deliveryTotals: {$ref: "#/components/schemas/DeliveryTotals"}
+                  receivers: {$ref: "#/components/schemas/Strings"}
+                  expiring: {$ref: "#/components/schemas/ExpiringSilences"}
+                  expiringTotal: {type: integer}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /labels:
+    get:
+      summary: Count the selected alerts by label.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/fingerprint"
+      - $ref: "#/components/parameters/search"
+      - $ref: "#/components/parameters/receiver"
+      - $ref: "#/components/parameters/active"
+      - $ref: "#/components/parameters/acknowledged"
+      - $ref: "#/components/parameters/silenced"
+      - $ref: "#/components/parameters/inhibited"
+      - $ref: "#/components/parameters/muted"
+      - $ref: "#/components/parameters/undelivered"
+      - $ref: "#/components/parameters/escalated"
+      - $ref: "#/components/parameters/fallback"
+      responses:
+        "200":
+          description: The 48 most frequent names with their 8 most frequent values, except for those above 256 bytes.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [count, labels, labelsTotal]
+                properties:
+                  count: {type: integer, description: The number of selected alerts.}
+                  labelsTotal: {type: integer}
+                  labels:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        count: {type: integer}
+                        valuesTotal: {type: integer}
+                        values:
+                          type: array
+                          items:
+                            type: object
+                            properties: {value: {type: string}, count: {type: integer}, critical: {type: integer}, warning: {type: integer}}
+                  totals: {$ref: "#/components/schemas/States"}
+                  deliveryTotals: {$ref: "#/components/schemas/DeliveryTotals"}
+                  receivers: {$ref: "#/components/schemas/Strings"}
+                  expiring: {$ref: "#/components/schemas/ExpiringSilences"}
+                  expiringTotal: {type: integer}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /integrations:
+    get:
+      summary: Show the last notification attempt of each integration, on any replica.
+      responses:
+        "200":
+          description: The integrations with a known attempt, in no particular order.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [integrations]
+                properties:
+                  integrations:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        at: {$ref: "#/components/schemas/Time"}
+                        ok: {type: boolean}
+                        error: {type: string}
+                        failingGroups: {type: integer, description: The firing groups whose last attempt failed.}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /silences:
+    get:
+      summary: Search and count the silences, without acknowledgements.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - $ref: "#/components/parameters/limit"
+      - {name: state, in: query, description: The state to list., schema: {type: string, enum: [active, pending, expired], default: active}}
+      - {name: search, in: query, description: "Text in the creator, comment or matchers.", schema: {type: string}}
+      - {name: author, in: query, description: The exact creator., schema: {type: string}}
+      responses:
+        "200":
+          description: The first 100 silences unless `limit` is given, in the format and order of /api/v2/silences.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [silences, total, counts]
+                properties:
+                  silences: {type: array, items: {type: object, additionalProperties: true}}
+                  total: {type: integer, description: The number of silences before the limit is applied.}
+                  counts: {$ref: "#/components/schemas/Counts", description: The silences that match `filter` by state.}
         "400": {$ref: "#/components/responses/Error"}
 
   /alerts:
@@ -433,6 +542,8 @@ paths:
   /mutes:
     get:
       summary: Count the alerts that each silence mutes and each alert inhibits.
+      parameters:
+      - {name: causes, in: query, description: Comma-separated silence IDs and fingerprints. The default is all., schema: {type: string}}
       responses:
         "200":
           description: Counts by silence ID or by the fingerprint of the inhibiting alert.
@@ -588,6 +699,9 @@ paths:
 
 components:
   parameters:
+    undelivered: {name: undelivered, in: query, description: Select only the groups whose last attempt failed., schema: {type: boolean, default: false}}
+    escalated: {name: escalated, in: query, description: Select only the groups that have escalated., schema: {type: boolean, default: false}}
+    fallback: {name: fallback, in: query, description: Select only the groups that have fallen back., schema: {type: boolean, default: false}}
     filter:
       name: filter
       in: query
@@ -647,6 +761,31 @@ components:
           expiresAt: {$ref: "#/components/schemas/Time"}
           alerts: {type: integer, description: The number of alerts covered.}
 
+    DeliveryTotals:
+      type: object
+      description: The numbers of aggregation groups that the parameters of these names select.
+      properties: {undelivered: {type: integer}, escalated: {type: integer}, fallback: {type: integer}}
+
+    ExpiringSilences:
+      type: array
+      description: The silences that expire within 15 minutes and mute the most matching alerts.
+      maxItems: 3
+      items:
+        type: object
+        properties: {id: {type: string}, createdBy: {type: string}, endsAt: {$ref: "#/components/schemas/Time"}, alerts: {type: integer}}
+
+    Delivery:
+      type: object
+      description: The last attempt for one integration. With `by`, it is the worst result of the alerts' aggregation groups.
+      required: [integration, result]
+      properties:
+        integration: {type: string}
+        result: {type: string, enum: [sent, failed, earlier, none], description: An earlier notification is older than all alerts of the group.}
+        at: {$ref: "#/components/schemas/Time"}
+        error: {type: string}
+        step: {type: integer, description: The number of the escalation step.}
+        fallbackFor: {type: string, description: The receiver that failed.}
+
     Group:
       type: object
       required: [id, labels, count, states]
@@ -660,6 +799,9 @@ components:
         count: {type: integer}
         states: {$ref: "#/components/schemas/States"}
         severities: {$ref: "#/components/schemas/Strings"}
+        summary: {type: string, description: "With `brief`, the start of the summary annotation if all alerts share it."}
+        deliveries: {type: array, maxItems: 12, items: {$ref: "#/components/schemas/Delivery"}}
+        deliveriesTotal: {type: integer}
         ackCounts: {$ref: "#/components/schemas/Counts", description: The group's acknowledged alerts by acknowledgement ID.}
         since: {$ref: "#/components/schemas/Time"}
         examples: {type: array, maxItems: 3, items: {$ref: "#/components/schemas/Alert"}}

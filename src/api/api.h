@@ -287,6 +287,9 @@ void api_get_flags(struct api_call *call);
 void api_get_intervals(struct api_call *call);
 void api_post_silence_check(struct api_call *call); /* Validates a silence without storing it. */
 void api_get_summary(struct api_call *call);
+void api_get_label_counts(struct api_call *call);
+void api_get_integrations(struct api_call *call);
+void api_get_silence_page(struct api_call *call);
 void api_get_group_alerts(struct api_call *call);
 void api_get_match(struct api_call *call);
 void api_get_events(struct api_call *call);

@@ -36,6 +36,7 @@ enum api_op_type {
     API_HISTORY,    /* out: history; in and out: alert_routes. */
     API_HEARTBEATS, /* out: heartbeats */
     API_NFLOG,      /* out: nflog */
+    API_DELIVERIES, /* out: logged and history */
     API_COLLECT,    /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
 };
@@ -135,6 +136,7 @@ struct api_op {
     size_t heartbeats_count;
     struct history_view *history;
     struct buf nflog; /* The log in the format of its snapshot. The handler always frees it. */
+    struct nflog_digest logged; /* The handler always frees it. */
     struct api_alert_route **alert_routes;
     size_t alert_routes_count;
 

@@ -143,13 +143,14 @@ def test_alert_is_notified_during_costly_requests_to_each_route():
     "role, method, path, body_bytes, missing",
     [
         ("read", "GET", "/api/v1/query?" + PARAMETERS, 0, 0),
-        ("read", "GET", "/api/v2/tocsin/groups?by=pod", 0, 0),
+        ("read", "GET", "/api/v2/tocsin/groups?by=pod&sort=name&limit=5000", 0, 0),
+        ("read", "GET", "/api/v2/tocsin/labels", 0, 0),
         ("read", "POST", "/api/v1/query", 500_000, 1),
         ("silence", "POST", "/api/v2/tocsin/acks", 500_000, 1),
         ("silence", "POST", "/api/v2/tocsin/acks", 10, 1),
         ("unknown", "POST", "/api/v2/alerts", 100_000, 1),
     ],
-    ids=["queries", "responses", "bodies", "large-acks", "small-acks", "untrusted"],
+    ids=["queries", "responses", "labels", "bodies", "large-acks", "small-acks", "untrusted"],
 )
 def test_alert_is_notified_when_a_client_fills_the_ledger(role, method, path, body_bytes, missing):
     target = Target("128MiB")

@@ -233,13 +233,19 @@ static bool receiver_passes(const struct listing *listing, struct str name)
     return receiver && api_matches(listing->call, &listing->receiver_labels, receiver->labels);
 }
 
-void listing_prepare(struct listing *listing)
+void listing_select_routes(struct listing *listing)
 {
-    size_t routes_count = listing->view ? route_tree_count(listing->view->routes) : 0;
+    size_t routes_count = listing->view ? route_tree_count_all(listing->view->routes) : 0;
     bool *passes = arena_alloc_array(listing->arena, routes_count, sizeof *passes);
     for (size_t i = 0; i < routes_count; i++)
         passes[i] = receiver_passes(listing, route_tree_at(listing->view->routes, i)->receiver);
     listing->selected.routes = passes;
+}
+
+/* Selects the routes, alerts and groups that pass the filters. */
+static void listing_prepare(struct listing *listing)
+{
+    listing_select_routes(listing);
     if (listing->view && listing->groups_wanted)
         select_groups(listing);
     else if (listing->view)

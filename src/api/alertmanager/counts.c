@@ -2,7 +2,7 @@
  *
  * - GET routes?filter= returns the routing tree in preorder, with the number of alerts on each
  *   route and the routes that the filter's labels match.
- * - GET mutes returns how many alerts each silence mutes and each alert inhibits.
+ * - GET mutes?causes= returns how many alerts each silence mutes and each alert inhibits.
  * - GET activity?ids= returns, for groups and alerts, how many alerts fired in each of the last 24
  *   hours. */
 #include "api/alertmanager/listing_int.h"
@@ -130,8 +130,10 @@ static void write_mutes(struct counts_request *request)
     }
 
     size_t cursor = 0;
-    while ((muter = map_next(&muters, &cursor)))
-        jw_kv_u64(&request->listing.json, muter->id, muter->count);
+    const struct str causes = http_param_get(&request->listing.call->params, STR("causes"));
+    while ((muter = map_next(&muters, &cursor)) && !api_cancelled(request->listing.call))
+        if (causes.n == 0 || str_contains(causes, muter->id))
+            jw_kv_u64(&request->listing.json, muter->id, muter->count);
     buf_deinit(&source);
     map_deinit(&muters);
 }

@@ -2,8 +2,10 @@
 #include "api/alertmanager/listing_int.h"
 #include "base/crypto/hash.h"
 #include "base/num.h"
+#include "base/utf8.h"
 
-#define LIMIT_MAX 5000
+#define LIMIT_MAX           5000
+#define TEXT_CHARACTERS_MAX 300
 
 uint64_t listing_group_id(struct str key, struct str receiver)
 {
@@ -40,4 +42,25 @@ bool listing_param_limit(struct api_call *call, int64_t *limit)
     struct str text = http_param_get(&call->params, STR("limit"));
     return text.n == 0 || (num_parse_i64(text, 10, limit) && *limit >= 1 && *limit <= LIMIT_MAX) ||
            api_respond_bad(call, STR("limit: a number from 1 to 5000"));
+}
+
+bool listing_param_offset(struct api_call *call, uint64_t *offset)
+{
+    struct str text = http_param_get(&call->params, STR("offset"));
+    return text.n == 0 || num_parse_u64(text, 10, offset) ||
+           api_respond_bad(call, STR("offset: a whole number that is not negative"));
+}
+
+struct str listing_shorten(const struct listing *listing, struct str text)
+{
+    const struct str start = utf8_prefix(text, TEXT_CHARACTERS_MAX);
+    return start.n == text.n ? text : arena_printf(listing->arena, "%.*s...", STR_ARG(start));
+}
+
+bool listing_contains_nocase(struct str text, struct str word)
+{
+    for (size_t at = 0; at + word.n <= text.n; at++)
+        if (str_eq_nocase(str_sub(text, at, word.n), word))
+            return true;
+    return false;
 }

@@ -84,9 +84,9 @@ void listing_end(void *listing);
 MUST_CHECK bool listing_take_groups(struct listing *listing, struct api_op *op,
                                     void (*end)(void *state));
 
-/* Selects the routes, alerts and groups that pass the filters. Call it after setting
- * listing->view. */
-void listing_prepare(struct listing *listing);
+/* Selects the routes, including the derived ones, whose receivers pass the filters. Call it after
+ * setting listing->view. */
+void listing_select_routes(struct listing *listing);
 
 /* Returns true if the alert is firing and matches the label filters. State and receiver filters are
  * not applied. */
@@ -106,6 +106,15 @@ MUST_CHECK bool listing_parse_id(struct str text, uint64_t *id);
 /* Parses the limit parameter (1 to 5000) and leaves *limit unchanged if it is absent. On failure,
  * responds with 400 and returns false. */
 MUST_CHECK bool listing_param_limit(struct api_call *call, int64_t *limit);
+
+/* Parses the offset parameter in the same way. */
+MUST_CHECK bool listing_param_offset(struct api_call *call, uint64_t *offset);
+
+/* Returns true if word occurs in text, ignoring the case of ASCII letters. */
+bool listing_contains_nocase(struct str text, struct str word);
+
+/* Returns text, or its first 300 characters and an ellipsis in the request's arena. */
+struct str listing_shorten(const struct listing *listing, struct str text);
 
 /* Parses an ID parameter and sets *id to 0 if it is absent. On failure, responds with 400 and
  * returns false. */

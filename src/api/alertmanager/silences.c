@@ -3,6 +3,7 @@
  * the journal has synced it, so a successful response means that the silence is durable. */
 #include "api/api.h"
 
+#include "api/alertmanager/listing_int.h"
 #include "api/alertmanager/silence_decode.h"
 #include "api/alertmanager/silence_policy.h"
 #include "api/alertmanager/silence_scope.h"
@@ -153,6 +154,102 @@ void api_get_silences(struct api_call *call)
     call->op.state = listing;
     if (api_param_filter(call, &listing->filters))
         api_submit(call, API_SILENCES, on_silences);
+}
+
+/* ---- GET /api/v2/tocsin/silences ---- */
+
+#define PAGE_DEFAULT 100
+
+/* A request for the first silences of one state. It omits acknowledgements, each of which may list
+ * thousands of alerts. */
+struct silence_page {
+    struct silence_listing listing; /* Must be the first member, for end_listing(). */
+    enum silence_state state;
+    struct str author, search;
+    int64_t limit;
+    struct buf text;
+};
+
+static bool matches_search(struct silence_page *page, const struct silence *silence)
+{
+    if (page->author.n && !str_eq(page->author, silence->created_by))
+        return false;
+    if (page->search.n == 0)
+        return true;
+
+    buf_reset(&page->text);
+    buf_printf(&page->text, "%.*s %.*s ", STR_ARG(silence->created_by), STR_ARG(silence->comment));
+    if (silence->sets_count)
+        matchers_write(&page->text, &silence->sets[0]);
+    return listing_contains_nocase(buf_view(&page->text), page->search);
+}
+
+static void write_page(struct api_op *op)
+{
+    struct silence_page *page = op->state;
+    struct silence_listing *listing = &page->listing;
+    struct json_writer *w = &listing->json;
+    size_t counts[ARRAY_LEN(listing->wanted)] = { 0 };
+    int64_t total = 0;
+    listing->view = op->silences;
+    listing->now = op->now;
+    if (!api_op_ok(op, 500, end_listing))
+        return;
+
+    select_silences(listing);
+    api_body_begin(op->user, w);
+    jw_object(w);
+    jw_key_array(w, STR("silences"));
+    for (size_t i = 0; i < listing->selected_count && !api_cancelled(listing->call); i++) {
+        const struct silence *silence = listing->selected[i];
+        const enum silence_state state = silence_state_at(silence, listing->now);
+        struct ack ack;
+        if (ack_decode(silence, &ack))
+            continue;
+        counts[state]++;
+        if (state != page->state || !matches_search(page, silence))
+            continue;
+        if (total < page->limit)
+            write_silence(w, silence, listing->call->config, listing->now);
+        total++;
+    }
+    jw_array_end(w);
+
+    jw_kv_i64(w, STR("total"), total);
+    jw_key_object(w, STR("counts"));
+    for (enum silence_state state = SILENCE_ACTIVE; state <= SILENCE_EXPIRED; state++)
+        jw_kv_u64(w, silence_state_text(state), counts[state]);
+    jw_object_end(w);
+    jw_object_end(w);
+
+    buf_deinit(&page->text);
+    end_listing(listing);
+    api_body_end_tagged(op->user);
+}
+
+void api_get_silence_page(struct api_call *call)
+{
+    struct silence_page *page = ARENA_NEW(call->req->arena, struct silence_page);
+    *page = (struct silence_page){
+        .listing = { .call = call, .arena = call->req->arena, .wanted = { true, true, true } },
+        .state = SILENCE_ACTIVE,
+        .author = http_param_get(&call->params, STR("author")),
+        .search = http_param_get(&call->params, STR("search")),
+        .limit = PAGE_DEFAULT,
+    };
+
+    const struct str state = http_param_get(&call->params, STR("state"));
+    while (state.n && !str_eq(state, silence_state_text(page->state))) {
+        if (page->state == SILENCE_EXPIRED) {
+            api_respond_bad(call, STR("state: active, pending or expired"));
+            return;
+        }
+        page->state++;
+    }
+
+    call->op.state = page;
+    if (listing_param_limit(call, &page->limit) && api_param_filter(call, &page->listing.filters))
+        api_submit(call, API_SILENCES, write_page);
 }
 
 /* ---- Single silences ---- */

@@ -1,15 +1,17 @@
-/* Summaries for the web UI, below /api/v2/tocsin/. A list of 20,000 alerts takes 16 MB, while their
- * few hundred groups take a few kilobytes. The UI therefore loads group summaries first and
- * requests a group's alerts when the user opens it.
+/* Summaries for the web UI, below /api/v2/tocsin/. A list of 20,000 alerts takes 16 MB, so the UI
+ * loads one page of group summaries, and requests a group's alerts when the user opens it. Totals
+ * and orders always cover all alerts.
  *
- * - GET groups?filter=&search=&by= returns, for each group, the counts by state, the common labels
- *   and the number of values of the other labels.
+ * - GET groups?filter=&search=&by=&sort=&offset= returns, for each group of a page, the counts by
+ *   state, the common labels, the number of values of the other labels and the delivery results.
+ * - GET labels?filter=&search= counts the alerts by label.
+ * - GET integrations returns the last result of each integration.
  * - GET alerts?group=ID&limit= returns the alerts of one group in the format of GET /alerts.
  * - GET match?filter=&replaces= counts the alerts that a silence with these matchers would mute now.
  *
  * A group is an aggregation group of a route or, with `by`, the set of alerts with equal values for
  * those labels. Its ID is a hash of its identity, so links to it stay valid. */
-#include "api/alertmanager/listing_int.h"
+#include "api/alertmanager/summary_int.h"
 
 #include "api/time_param.h"
 #include "base/crypto/hash.h"
@@ -26,29 +28,37 @@
 #define SEARCH_WORDS_MAX 16
 #define SEVERITIES_MAX   16
 #define NAMES_MAX        100
+#define GROUPS_DEFAULT   50
+#define EXPIRING_MAX     3
+#define EXPIRING_MS      (15 * 60 * 1000)
+
+/* A page ends with the group that reaches this size, and a group with such an alert name. */
+#define PAGE_BYTES  ((size_t)128 * 1024)
+#define NAMES_BYTES ((size_t)40 * 1024)
 
 /* ---- Groups ---- */
 
-enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, STATES };
 static const char *const state_names[STATES] = { "active", "acknowledged", "silenced", "inhibited",
                                                  "muted" };
 
-struct summary_group {
-    uint64_t id;
-    struct labels labels;
-    struct str receiver;
-    const struct dispatch_group_row *row; /* NULL for a group that `by` defines. */
-    uint32_t *alerts;
-    size_t alerts_count, capacity;
-    size_t states[STATES];
-};
+static const char *const flag_names[DELIVERY_FLAGS] = { [DELIVERY_UNDELIVERED] = "undelivered",
+                                                        [DELIVERY_ESCALATED] = "escalated",
+                                                        [DELIVERY_FALLBACK] = "fallback" };
+
 struct summary {
     struct listing listing;
 
     /* Writes the members of the response object. */
     void (*write)(struct summary *summary, struct json_writer *w);
+    struct silence_view *silences;
     struct ack_index *acks;
+    struct map mentioned_acks; /* The IDs that the response has used so far. */
     bool shows_acknowledged;
+
+    bool omits_deliveries; /* The request does not load the notification log and the history. */
+    struct delivery_index deliveries;
+    bool required_flags[DELIVERY_FLAGS];
+    size_t flag_totals[DELIVERY_FLAGS]; /* Counts of dispatcher groups with a shown alert. */
 
     /* Search terms. Each must occur in a label or annotation value. */
     struct str words[SEARCH_WORDS_MAX];
@@ -58,7 +68,10 @@ struct summary {
     bool regroups;                       /* The groups are defined by `by` instead of the routes. */
     uint64_t wanted_group, wanted_alert; /* A value of 0 selects all. */
     struct str ignored_silence; /* The ID of a silence that is treated as expired, or empty. */
+    enum summary_order order;
     int64_t limit;
+    uint64_t offset;
+    bool is_brief;
     struct summary_group *groups;
     size_t groups_count, groups_capacity;
     size_t totals[STATES]; /* Counts of matching alerts, including those in hidden states. */
@@ -93,21 +106,13 @@ static bool is_shown(const struct summary *summary, enum state state)
     return shown[state];
 }
 
-static bool contains_nocase(struct str text, struct str word)
-{
-    for (size_t at = 0; at + word.n <= text.n; at++)
-        if (str_eq_nocase(str_sub(text, at, word.n), word))
-            return true;
-    return false;
-}
-
 static bool has_word(const struct alert *alert, struct str word)
 {
     struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
     struct label label;
     for (size_t i = 0; i < ARRAY_LEN(walks); i++)
         while (alert_walk_next(&walks[i], &label))
-            if (contains_nocase(label.value, word))
+            if (listing_contains_nocase(label.value, word))
                 return true;
     return false;
 }
@@ -183,54 +188,117 @@ static struct summary_group *group_by_labels(struct summary *summary, struct map
                      (struct summary_group){ .id = id, .labels = labels, .receiver = receiver });
 }
 
-/* Counts the matching alerts of one dispatcher group, and adds those that are shown to their
- * groups. count_total() describes `seen`, and group_by_labels() describes `known`. */
-static void add_alerts(struct summary *summary, const struct dispatch_group_row *row, uint8_t *seen,
-                       struct map64 *known)
+/* The state of build_groups(). The arrays have one element for each alert of the view. */
+struct grouping {
+    uint8_t *seen;      /* See count_total(). */
+    bool *is_added;     /* The alert is in a summary group. */
+    struct map64 known; /* See group_by_labels(). */
+};
+
+static bool has_required_flags(const struct summary *summary,
+                               const struct group_deliveries *deliveries)
 {
-    if (!summary->listing.selected.routes[row->route->index])
+    for (size_t i = 0; i < DELIVERY_FLAGS; i++)
+        if (summary->required_flags[i] && !deliveries->flags[i])
+            return false;
+    return true;
+}
+
+/* Adds the results of a dispatcher group once. Its alerts are added consecutively. */
+static void group_add_deliveries(struct summary *summary, struct summary_group *group,
+                                 const struct group_deliveries *deliveries)
+{
+    if (group->deliveries_count && group->deliveries[group->deliveries_count - 1] == deliveries)
+        return;
+    ARENA_RESERVE(summary->listing.arena, group->deliveries, group->deliveries_capacity,
+                  group->deliveries_count + 1);
+    group->deliveries[group->deliveries_count++] = deliveries;
+}
+
+/* Counts the matching alerts of one dispatcher group, and adds those that are shown to their
+ * groups. */
+static void add_alerts(struct summary *summary, const struct dispatch_group_row *row,
+                       struct grouping *grouping)
+{
+    static const struct group_deliveries no_deliveries = { 0 };
+    const struct group_deliveries *deliveries = summary->omits_deliveries ? &no_deliveries : NULL;
+    bool has_shown_alert = false;
+    if (summary->wanted_group && !summary->regroups &&
+        summary->wanted_group != listing_group_id(row->key, row->route->receiver))
         return;
 
-    for (size_t i = 0; i < row->alerts_count; i++) {
+    for (size_t i = 0; i < row->alerts_count && !api_cancelled(summary->listing.call); i++) {
         const uint32_t index = row->alerts[i];
         const struct dispatch_alert_row *alert_row = &summary->listing.view->alerts[index];
-
-        /* With `by`, an alert that is on several routes must enter its group only once. */
-        if (summary->regroups && (seen[index] || api_cancelled(summary->listing.call)))
-            continue;
         if (!alert_matches(summary, alert_row))
             continue;
 
-        const enum state state = state_of(summary, alert_row, row);
-        count_total(summary, seen, index, state);
+        /* The receiver filter also selects the groups that escalated or fell back to a receiver. */
+        if (!deliveries)
+            deliveries = delivery_index_find(&summary->deliveries, row);
+        if (!summary->listing.selected.routes[row->route->index] && !deliveries->last_at)
+            return;
+
+        /* With `by`, an alert that is on several routes has one state. */
+        enum state state = state_of(summary, alert_row, row);
+        count_total(summary, grouping->seen, index, state);
+        if (summary->regroups)
+            state = (enum state)(grouping->seen[index] - 1);
         if (!is_shown(summary, state))
+            continue;
+        has_shown_alert = true;
+        if (!has_required_flags(summary, deliveries))
             continue;
 
         struct summary_group *group =
             summary->regroups
-                ? group_by_labels(summary, known, alert_row->alert, row->route->receiver)
+                ? group_by_labels(summary, &grouping->known, alert_row->alert, row->route->receiver)
                 : group_of_route(summary, row);
-        group_add(group, index, state);
+        if (!summary->regroups || !grouping->is_added[index])
+            group_add(group, index, state);
+        grouping->is_added[index] = true;
+        group_add_deliveries(summary, group, deliveries);
     }
+
+    for (size_t i = 0; has_shown_alert && i < DELIVERY_FLAGS; i++)
+        if (deliveries->flags[i])
+            summary->flag_totals[i]++;
+}
+
+/* Removes the groups other than the one that the request names. */
+static void keep_wanted_group(struct summary *summary)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < summary->groups_count; i++) {
+        if (summary->groups[i].id == summary->wanted_group)
+            summary->groups[kept++] = summary->groups[i];
+        else
+            mem_free(summary->groups[i].alerts);
+    }
+    summary->groups_count = kept;
 }
 
 /* Assigns the matching alerts to groups and computes the totals. */
 static void build_groups(struct summary *summary)
 {
     const struct dispatch_view *view = summary->listing.view;
-    uint8_t *seen = arena_alloc_array(summary->listing.arena, view->alerts_count, sizeof *seen);
-    struct map64 known = { 0 };
-
-    listing_prepare(&summary->listing);
+    if (!view)
+        return;
+    struct grouping grouping = {
+        .seen = arena_alloc_array(summary->listing.arena, view->alerts_count, sizeof(uint8_t)),
+        .is_added = arena_alloc_array(summary->listing.arena, view->alerts_count, sizeof(bool)),
+    };
 
     /* With `by`, each alert is taken from only one dispatcher group, so muted groups come last. */
     for (size_t i = 0; i < view->groups_count; i++)
         if (!summary->regroups || view->groups[i].muted_by_count == 0)
-            add_alerts(summary, &view->groups[i], seen, &known);
+            add_alerts(summary, &view->groups[i], &grouping);
     for (size_t i = 0; i < view->groups_count; i++)
         if (summary->regroups && view->groups[i].muted_by_count > 0)
-            add_alerts(summary, &view->groups[i], seen, &known);
-    map64_deinit(&known);
+            add_alerts(summary, &view->groups[i], &grouping);
+    map64_deinit(&grouping.known);
+    if (summary->wanted_group)
+        keep_wanted_group(summary);
 }
 
 static void summary_end(void *arg)
@@ -240,6 +308,9 @@ static void summary_end(void *arg)
         mem_free(summary->groups[i].alerts);
     mem_free(summary->groups);
     ack_index_free(summary->acks);
+    silence_view_release(summary->silences);
+    map_deinit(&summary->mentioned_acks);
+    delivery_index_deinit(&summary->deliveries);
     listing_end(&summary->listing);
 }
 
@@ -326,6 +397,27 @@ static void write_shared(struct summary *summary, const struct summary_group *gr
     arena_deinit(&scratch);
 }
 
+static struct str summary_annotation(const struct alert *alert)
+{
+    struct alert_walk walk = alert_walk_annotations(alert);
+    struct label annotation;
+    while (alert_walk_next(&walk, &annotation))
+        if (str_eq(annotation.name, STR("summary")))
+            return annotation.value;
+    return STR_EMPTY;
+}
+
+/* Writes the start of the summary annotation if all alerts of the group share it. */
+static void write_shared_summary(struct summary *summary, const struct summary_group *group)
+{
+    const struct dispatch_alert_row *rows = summary->listing.view->alerts;
+    const struct str text = summary_annotation(rows[group->alerts[0]].alert);
+    for (size_t i = 1; i < group->alerts_count; i++)
+        if (!str_eq(text, summary_annotation(rows[group->alerts[i]].alert)))
+            return;
+    jw_kv(&summary->listing.json, STR("summary"), listing_shorten(&summary->listing, text));
+}
+
 static void write_states(struct json_writer *w, const char *key, const size_t *states)
 {
     jw_key_object(w, str_c(key));
@@ -344,8 +436,7 @@ static void write_alerts(struct summary *summary, const struct summary_group *gr
     jw_array_end(&summary->listing.json);
 }
 
-/* Writes the distinct values of the severity label. The UI needs the highest severity, and that
- * alert may not be among the examples. */
+/* Writes the distinct values of the severity label, the highest first. */
 static void write_severities(struct summary *summary, const struct summary_group *group)
 {
     struct map seen = { 0 };
@@ -363,8 +454,8 @@ static void write_severities(struct summary *summary, const struct summary_group
 }
 
 /* Splits a group by alert name and writes a summary and a few alerts for each name. Writes nothing
- * if the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has
- * their total number. */
+ * if the alerts all have the same name. The least severe names are left out if there are too many;
+ * `varying` has their total number. */
 static void write_alert_names(struct summary *summary, const struct summary_group *group)
 {
     struct json_writer *w = &summary->listing.json;
@@ -387,7 +478,9 @@ static void write_alert_names(struct summary *summary, const struct summary_grou
 
     if (count > 1) {
         jw_key_array(w, STR("alertNames"));
-        for (const struct summary_group *part = parts; part < parts + count; part++) {
+        const size_t end = w->out->n + NAMES_BYTES;
+        for (const struct summary_group *part = parts; part < parts + count && w->out->n < end;
+             part++) {
             jw_object(w);
             jw_kv(w, STR("name"), alert_label_value(rows[part->alerts[0]].alert, STR("alertname")));
             jw_kv_u64(w, STR("count"), part->alerts_count);
@@ -436,6 +529,13 @@ static void tally_ack(struct summary *summary, struct ack_tallies *tallies,
     tally->alerts++;
 }
 
+/* Returns the ID of an acknowledgement, and makes write_acks() describe it. */
+static struct str mention_ack(struct summary *summary, const struct ack *ack)
+{
+    map_put(&summary->mentioned_acks, ack->silence->id, summary);
+    return ack->silence->id;
+}
+
 /* Writes how many alerts of the group each acknowledgement covers, or nothing if none is
  * acknowledged. */
 static void write_group_acks(struct summary *summary, const struct summary_group *group)
@@ -447,7 +547,8 @@ static void write_group_acks(struct summary *summary, const struct summary_group
     if (tallies.n) {
         jw_key_object(&summary->listing.json, STR("ackCounts"));
         for (size_t i = 0; i < tallies.n; i++)
-            jw_kv_u64(&summary->listing.json, tallies.v[i]->ack->silence->id, tallies.v[i]->alerts);
+            jw_kv_u64(&summary->listing.json, mention_ack(summary, tallies.v[i]->ack),
+                      tallies.v[i]->alerts);
         jw_object_end(&summary->listing.json);
     }
     map_deinit(&tallies.by_id);
@@ -466,21 +567,15 @@ static void write_acknowledged_by(struct summary *summary, const struct summary_
             jw_kv(
                 &summary->listing.json,
                 arena_printf(summary->listing.arena, "%016llx", (unsigned long long)row->alert->fp),
-                ack->silence->id);
+                mention_ack(summary, ack));
     }
     jw_object_end(&summary->listing.json);
 }
 
-static void write_group(struct summary *summary, const struct summary_group *group)
+static void write_group(struct summary *summary, struct summary_group *group)
 {
     struct json_writer *w = &summary->listing.json;
-    struct wire_time since = summary->listing.view->alerts[group->alerts[0]].alert->starts_at;
-    for (size_t i = 1; i < group->alerts_count; i++) {
-        struct wire_time starts_at =
-            summary->listing.view->alerts[group->alerts[i]].alert->starts_at;
-        if (wire_time_cmp(starts_at, since) < 0)
-            since = starts_at;
-    }
+    summary_sort_alerts(&summary->listing, group);
 
     jw_object(w);
     jw_kv(w, STR("id"),
@@ -488,14 +583,20 @@ static void write_group(struct summary *summary, const struct summary_group *gro
     jw_kv(w, STR("receiver"), group->receiver);
     api_write_labels(w, STR("labels"), group->labels);
     write_shared(summary, group, LABELS);
-    write_shared(summary, group, ANNOTATIONS);
+    if (summary->is_brief)
+        write_shared_summary(summary, group);
+    else
+        write_shared(summary, group, ANNOTATIONS);
     jw_kv_i64(w, STR("count"), (int64_t)group->alerts_count);
     write_states(w, "states", group->states);
     write_severities(summary, group);
-    write_alert_names(summary, group);
-    write_group_acks(summary, group);
-    api_write_time(w, STR("since"), since);
-    write_alerts(summary, group, "examples", EXAMPLES);
+    api_write_time(w, STR("since"), group->since);
+    delivery_index_write_results(&summary->deliveries, group->deliveries, group->deliveries_count);
+    if (!summary->is_brief) {
+        write_alert_names(summary, group);
+        write_group_acks(summary, group);
+        write_alerts(summary, group, "examples", EXAMPLES);
+    }
     jw_object_end(w);
 }
 
@@ -509,7 +610,7 @@ static void write_receivers(struct summary *summary)
     jw_array_end(w);
 }
 
-/* Writes the acknowledgements that cover at least one alert. Their counts do not depend on the
+/* Writes the acknowledgements that the response refers to. Their counts do not depend on the
  * request's filters. */
 static void write_acks(struct summary *summary)
 {
@@ -521,6 +622,8 @@ static void write_acks(struct summary *summary)
     jw_key_object(w, STR("acks"));
     for (size_t i = 0; i < tallies.n; i++) {
         const struct ack *ack = tallies.v[i]->ack;
+        if (!map_get(&summary->mentioned_acks, ack->silence->id))
+            continue;
         jw_key_object(w, ack->silence->id);
         jw_kv(w, STR("createdBy"), ack->silence->created_by);
         jw_kv(w, STR("comment"), ack->silence->comment);
@@ -532,26 +635,124 @@ static void write_acks(struct summary *summary)
     map_deinit(&tallies.by_id);
 }
 
+struct expiring_silence {
+    const struct silence *silence;
+    size_t alerts;
+};
+
+static int by_muted_alerts(const void *a, const void *b)
+{
+    const struct expiring_silence *x = a, *y = b;
+    if (x->alerts != y->alerts)
+        return x->alerts > y->alerts ? -1 : 1;
+    return str_cmp(x->silence->id, y->silence->id);
+}
+
+/* Writes the silences that expire soon and mute the most alerts that match the label filters. */
+static void write_expiring_silences(struct summary *summary)
+{
+    struct listing *listing = &summary->listing;
+    const struct wire_time soon = wire_time_add_ms(listing->now, EXPIRING_MS);
+    struct expiring_silence *expiring = mem_alloc_array(summary->silences->n, sizeof *expiring);
+    struct map by_id = { 0 };
+    size_t count = 0, muting_count = 0;
+    for (size_t i = 0; i < summary->silences->n; i++) {
+        const struct silence *silence = summary->silences->v[i];
+        if (silence_state_at(silence, listing->now) == SILENCE_ACTIVE &&
+            wire_time_cmp(silence->ends_at, soon) < 0) {
+            expiring[count] = (struct expiring_silence){ .silence = silence };
+            map_put(&by_id, silence->id, &expiring[count]);
+            count++;
+        }
+    }
+
+    for (size_t i = 0; count && i < listing->view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &listing->view->alerts[i];
+        if (!row->silenced_by_count || !alert_matches(summary, row))
+            continue;
+        for (size_t k = 0; k < row->silenced_by_count; k++) {
+            struct expiring_silence *muting = map_get(&by_id, row->silenced_by[k]);
+            if (muting)
+                muting->alerts++;
+        }
+    }
+    map_deinit(&by_id);
+    mem_sort(expiring, count, sizeof *expiring, by_muted_alerts);
+    while (muting_count < count && expiring[muting_count].alerts)
+        muting_count++;
+
+    struct json_writer *w = &listing->json;
+    jw_key_array(w, STR("expiring"));
+    for (size_t i = 0; i < muting_count && i < EXPIRING_MAX; i++) {
+        jw_object(w);
+        jw_kv(w, STR("id"), expiring[i].silence->id);
+        jw_kv(w, STR("createdBy"), listing_shorten(listing, expiring[i].silence->created_by));
+        api_write_time(w, STR("endsAt"), expiring[i].silence->ends_at);
+        jw_kv_u64(w, STR("alerts"), expiring[i].alerts);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+    jw_kv_u64(w, STR("expiringTotal"), muting_count);
+    mem_free(expiring);
+}
+
 /* ---- Requests ---- */
+
+/* Writes the members that describe all matching alerts. */
+static void write_totals(struct summary *summary, struct json_writer *w)
+{
+    write_states(w, "totals", summary->totals);
+    jw_key_object(w, STR("deliveryTotals"));
+    for (size_t i = 0; i < DELIVERY_FLAGS; i++)
+        jw_kv_u64(w, str_c(flag_names[i]), summary->flag_totals[i]);
+    jw_object_end(w);
+    write_receivers(summary);
+    if (summary->totals[SILENCED])
+        write_expiring_silences(summary);
+}
 
 static void write_groups_response(struct summary *summary, struct json_writer *w)
 {
+    build_groups(summary);
+    summary_sort_groups(&summary->listing, summary->groups, summary->groups_count, summary->order);
+
     jw_key_array(w, STR("groups"));
-    for (size_t i = 0; i < summary->groups_count && !api_cancelled(summary->listing.call); i++)
+    for (uint64_t i = summary->offset; i < summary->groups_count; i++) {
+        const bool is_full =
+            i - summary->offset >= (uint64_t)summary->limit || w->out->n >= PAGE_BYTES;
+        if (is_full || api_cancelled(summary->listing.call))
+            break;
         write_group(summary, &summary->groups[i]);
+    }
     jw_array_end(w);
-    write_states(w, "totals", summary->totals);
-    write_receivers(summary);
+    jw_kv_u64(w, STR("groupsTotal"), summary->groups_count);
+    write_totals(summary, w);
     write_acks(summary);
+}
+
+static void write_labels_response(struct summary *summary, struct json_writer *w)
+{
+    const struct summary_group none = { 0 };
+    build_groups(summary);
+    summary_write_labels(&summary->listing, summary->groups_count ? summary->groups : &none);
+    write_totals(summary, w);
+}
+
+static void write_integrations_response(struct summary *summary, struct json_writer *w)
+{
+    (void)w;
+    delivery_index_write_integrations(&summary->deliveries);
 }
 
 static void write_alerts_response(struct summary *summary, struct json_writer *w)
 {
+    build_groups(summary);
+
     /* An unknown ID yields an empty list, because the group may have just resolved. */
-    struct summary_group none = { 0 }, *group = &none;
-    for (size_t i = 0; i < summary->groups_count; i++)
-        if (summary->groups[i].id == summary->wanted_group)
-            group = &summary->groups[i];
+    struct summary_group none = { 0 };
+    struct summary_group *group =
+        summary->wanted_group && summary->groups_count ? summary->groups : &none;
+    summary_sort_alerts(&summary->listing, group);
     write_alerts(summary, group, "alerts", (size_t)summary->limit);
     jw_kv_u64(w, STR("total"), group->alerts_count);
     write_acknowledged_by(summary, group, (size_t)summary->limit);
@@ -560,6 +761,7 @@ static void write_alerts_response(struct summary *summary, struct json_writer *w
 
 static void write_match_response(struct summary *summary, struct json_writer *w)
 {
+    build_groups(summary);
     jw_kv_u64(w, STR("count"),
               summary->totals[ACTIVE] + summary->totals[ACKNOWLEDGED] + summary->totals[INHIBITED] +
                   summary->totals[MUTED]);
@@ -575,15 +777,11 @@ static void write_match_response(struct summary *summary, struct json_writer *w)
     jw_array_end(w);
 }
 
-static void on_silences(struct api_op *op)
+static void respond(struct api_op *op)
 {
     struct summary *summary = op->state;
-    if (!api_op_ok(op, 500, summary_end))
-        return;
-    summary->acks = ack_index_new(op->silences, summary->listing.now);
-    silence_view_release(op->silences);
-    if (summary->listing.view)
-        build_groups(summary);
+    summary->acks = ack_index_new(summary->silences, summary->listing.now);
+    listing_select_routes(&summary->listing);
 
     api_body_begin(op->user, &summary->listing.json);
     jw_object(&summary->listing.json);
@@ -591,6 +789,29 @@ static void on_silences(struct api_op *op)
     jw_object_end(&summary->listing.json);
     summary_end(summary);
     api_body_end_tagged(op->user);
+}
+
+static void on_deliveries(struct api_op *op)
+{
+    struct summary *summary = op->state;
+    summary->deliveries = (struct delivery_index){ .listing = &summary->listing,
+                                                   .logged = op->logged,
+                                                   .history = op->history };
+    api_hold(op->user, op->logged.capacity * sizeof *op->logged.v);
+    if (api_op_ok(op, 500, summary_end))
+        respond(op);
+}
+
+static void on_silences(struct api_op *op)
+{
+    struct summary *summary = op->state;
+    if (!api_op_ok(op, 500, summary_end))
+        return;
+    summary->silences = op->silences;
+    if (summary->omits_deliveries)
+        respond(op);
+    else
+        api_submit(op->user, API_DELIVERIES, on_deliveries);
 }
 
 static void on_view(struct api_op *op)
@@ -608,6 +829,8 @@ static void start_request(struct api_call *call, struct summary *summary,
 {
     summary->write = write;
     summary->shows_acknowledged = api_param_bool(call, STR("acknowledged"), /*fallback=*/true);
+    for (size_t i = 0; i < DELIVERY_FLAGS; i++)
+        summary->required_flags[i] = api_param_bool(call, str_c(flag_names[i]), /*fallback=*/false);
     struct str rest = http_param_get(&call->params, STR("search")), word;
     while (str_split(&rest, ' ', &word) && summary->words_count < SEARCH_WORDS_MAX)
         if (word.n)
@@ -632,7 +855,25 @@ void api_get_summary(struct api_call *call)
 {
     struct summary *summary = ARENA_NEW(call->req->arena, struct summary);
     read_by(call, summary);
-    start_request(call, summary, write_groups_response);
+    summary->limit = GROUPS_DEFAULT;
+    summary->is_brief = api_param_bool(call, STR("brief"), /*fallback=*/false);
+    if (listing_param_limit(call, &summary->limit) &&
+        listing_param_offset(call, &summary->offset) &&
+        listing_param_id(call, STR("group"), &summary->wanted_group) &&
+        summary_param_order(call, &summary->order))
+        start_request(call, summary, write_groups_response);
+}
+
+void api_get_label_counts(struct api_call *call)
+{
+    struct summary *summary = ARENA_NEW(call->req->arena, struct summary);
+    summary->regroups = true; /* Without `by` labels, one group has each alert once. */
+    start_request(call, summary, write_labels_response);
+}
+
+void api_get_integrations(struct api_call *call)
+{
+    start_request(call, ARENA_NEW(call->req->arena, struct summary), write_integrations_response);
 }
 
 void api_get_group_alerts(struct api_call *call)
@@ -651,6 +892,7 @@ void api_get_match(struct api_call *call)
     struct summary *summary = ARENA_NEW(call->req->arena, struct summary);
     summary->regroups = true;
     summary->by[summary->by_count++] = STR("alertname");
+    summary->omits_deliveries = true;
     summary->ignored_silence = http_param_get(&call->params, STR("replaces"));
     if (http_param_has(&call->params, STR("filter")))
         start_request(call, summary, write_match_response);

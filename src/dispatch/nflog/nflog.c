@@ -498,6 +498,44 @@ bool nflog_timestamp(const struct nflog *log, struct str key, struct wire_time *
     return true;
 }
 
+uint64_t nflog_key_hash(struct str key)
+{
+    return str_hash(key, 0);
+}
+
+/* Returns true if a valid record lists a firing alert. It does not decode the list. */
+static bool has_firing_alert(struct str record)
+{
+    struct pb_reader reader = { .rest = record };
+    struct pb_field field;
+    struct str body = STR_EMPTY;
+    while (pb_next_bytes(&reader, RECORD_ENTRY, &body))
+        continue; /* The last Entry counts, as in parse_record(). */
+
+    reader = (struct pb_reader){ .rest = body };
+    while (pb_next(&reader, &field))
+        if (field.number == ENTRY_FIRING && (field.type == PB_VARINT || field.bytes.n > 0))
+            return true;
+    return false;
+}
+
+bool nflog_digest_append(const struct nflog *log, uint64_t *cursor, size_t count_max,
+                         struct nflog_digest *digest)
+{
+    for (size_t i = 0; i < count_max && *cursor < log->slots_count; i++) {
+        const struct stored_entry *stored = log->slots[*cursor]; /* N1 */
+        *cursor += 1;
+        if (!stored)
+            continue;
+        MEM_RESERVE(digest->v, digest->capacity, digest->n + 1);
+        digest->v[digest->n++] =
+            (struct nflog_digest_entry){ .key_hash = nflog_key_hash(stored->key),
+                                         .at = wire_time_to_ms(stored->timestamp),
+                                         .has_firing = has_firing_alert(stored->record) };
+    }
+    return *cursor < log->slots_count;
+}
+
 static bool append_record(struct str record, struct buf *out)
 {
     if (record.n > NFLOG_RECORD_BYTES_MAX) /* N4 */

@@ -149,6 +149,31 @@ static void get_nflog(struct alert_thread *thread, struct api_op *op)
     encode_nflog(thread, request);
 }
 
+/* Serves the struct nflog_request of API_DELIVERIES. It requeues itself after each slice. */
+static void digest_nflog(struct alert_thread *thread, void *arg)
+{
+    enum { SLICE_ENTRIES = 2048 };
+    struct nflog_request *request = arg;
+    struct api_op *op = request->op;
+
+    if (op->read_cancelled && op->read_cancelled(op)) {
+        respond(op, err_set(&op->err, ERR_UNAVAILABLE, "the request was cancelled"));
+    } else if (!nflog_digest_append(alert_engine_nflog(thread->engine), &request->cursor,
+                                    SLICE_ENTRIES, &op->logged)) {
+        op->history = history_log_view(thread->history, wire_time_to_ms(op->now));
+        respond(op, /*ok=*/true);
+    } else if (!alert_thread_continue_read(thread, digest_nflog, request)) {
+        alert_thread_respond_unavailable(op);
+    }
+}
+
+static void get_deliveries(struct alert_thread *thread, struct api_op *op)
+{
+    struct nflog_request *request = ARENA_NEW(op->arena, struct nflog_request);
+    request->op = op;
+    digest_nflog(thread, request);
+}
+
 static struct api_peer peer_of(struct arena *a, const struct replica_member *member)
 {
     /* A newer peer can announce capabilities that have no name in this build. */
@@ -311,6 +336,9 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
             respond(op, /*ok=*/true);
         else
             get_nflog(thread, op);
+        return;
+    case API_DELIVERIES:
+        get_deliveries(thread, op);
         return;
     case API_HEARTBEATS:
         op->heartbeats =

@@ -132,6 +132,11 @@ static bool respond(struct api_op *q)
         for (size_t i = 0; i < q->alert_routes_count; i++)
             look_up(q->alert_routes[i]);
         break;
+    case API_DELIVERIES:
+        q->history = history_view(w.history);
+        for (uint64_t cursor = 0; nflog_digest_append(w.fixture.log, &cursor, 1, &q->logged);)
+            continue;
+        break;
     case API_NFLOG:
     case API_HEARTBEATS:
     case API_COLLECT:

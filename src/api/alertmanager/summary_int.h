@@ -1,0 +1,67 @@
+/* The groups that summary.c builds from a view, their order, and their counts by label. The
+ * functions run on the threads for reads and allocate in the request's arena. */
+#ifndef TOCSIN_API_ALERTMANAGER_SUMMARY_INT_H
+#define TOCSIN_API_ALERTMANAGER_SUMMARY_INT_H
+
+#include "api/alertmanager/deliveries_int.h"
+
+enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, STATES };
+
+/* The ranks of the values of the severity label, from the highest. */
+enum summary_severity {
+    SUMMARY_CRITICAL,
+    SUMMARY_ERROR,
+    SUMMARY_WARNING,
+    SUMMARY_UNKNOWN,
+    SUMMARY_INFO,
+    SUMMARY_NONE,
+};
+
+enum summary_order {
+    SUMMARY_BY_SEVERITY,
+    SUMMARY_BY_NEWEST,
+    SUMMARY_BY_OLDEST,
+    SUMMARY_BY_COUNT,
+    SUMMARY_BY_NAME,
+    SUMMARY_BY_NOTIFIED,
+};
+
+struct summary_group {
+    uint64_t id;
+    struct labels labels;
+    struct str receiver;
+    const struct dispatch_group_row *row; /* NULL for a group that `by` defines. */
+    uint32_t *alerts;                     /* Indexes in the view. */
+    size_t alerts_count, capacity;
+    size_t states[STATES];
+
+    /* The results of the dispatcher groups that contain these alerts. */
+    const struct group_deliveries **deliveries;
+    size_t deliveries_count, deliveries_capacity;
+
+    /* summary_sort_groups() sets these fields. */
+    struct wire_time since; /* The start of the oldest alert. */
+    int64_t sort_rank;
+    const char *sort_name;
+};
+
+/* ---- summary_order.c ---- */
+
+enum summary_severity summary_severity_of(const struct alert *alert);
+
+/* Parses the sort parameter. On failure, responds with 400 and returns false. */
+MUST_CHECK bool summary_param_order(struct api_call *call, enum summary_order *order);
+
+/* Sorts groups, none of which may be empty. Replicas with the same state give the same order. */
+void summary_sort_groups(struct listing *listing, struct summary_group *groups, size_t n,
+                         enum summary_order order);
+
+/* Sorts the alerts of a group by severity and then by name. */
+void summary_sort_alerts(const struct listing *listing, struct summary_group *group);
+
+/* ---- overview.c ---- */
+
+/* Writes the counts by label of the group's alerts, as members of the listing's response. */
+void summary_write_labels(struct listing *listing, const struct summary_group *group);
+
+#endif

@@ -1,0 +1,153 @@
+/* Sorts the groups and alerts of a summary. A response has only the first ones, so the server must
+ * know which are the most severe. */
+#include "api/alertmanager/summary_int.h"
+
+#include "base/mem.h"
+#include "base/minmax.h"
+
+#include <string.h>
+
+enum summary_severity summary_severity_of(const struct alert *alert)
+{
+    static const struct {
+        struct str value;
+        enum summary_severity rank;
+    } known[] = {
+        { STR_INIT("critical"), SUMMARY_CRITICAL }, { STR_INIT("emergency"), SUMMARY_CRITICAL },
+        { STR_INIT("page"), SUMMARY_CRITICAL },     { STR_INIT("error"), SUMMARY_ERROR },
+        { STR_INIT("high"), SUMMARY_ERROR },        { STR_INIT("warning"), SUMMARY_WARNING },
+        { STR_INIT("medium"), SUMMARY_WARNING },    { STR_INIT("info"), SUMMARY_INFO },
+        { STR_INIT("low"), SUMMARY_INFO },          { STR_INIT("none"), SUMMARY_NONE },
+    };
+    const struct str value = alert_label_value(alert, STR("severity"));
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (str_eq_nocase(value, known[i].value))
+            return known[i].rank;
+    return SUMMARY_UNKNOWN;
+}
+
+/* ---- Groups ---- */
+
+bool summary_param_order(struct api_call *call, enum summary_order *order)
+{
+    static const struct str names[] = {
+        [SUMMARY_BY_SEVERITY] = STR_INIT("severity"), [SUMMARY_BY_NEWEST] = STR_INIT("newest"),
+        [SUMMARY_BY_OLDEST] = STR_INIT("oldest"),     [SUMMARY_BY_COUNT] = STR_INIT("count"),
+        [SUMMARY_BY_NAME] = STR_INIT("name"),         [SUMMARY_BY_NOTIFIED] = STR_INIT("notified"),
+    };
+    const struct str text = http_param_get(&call->params, STR("sort"));
+    const size_t index = text.n ? str_index(names, ARRAY_LEN(names), text) : SUMMARY_BY_SEVERITY;
+    if (index >= ARRAY_LEN(names))
+        return api_respond_bad(call,
+                               STR("sort: severity, newest, oldest, count, name or notified"));
+    *order = (enum summary_order)index;
+    return true;
+}
+
+/* Returns the alert name if all alerts share it, followed by the group's labels, in lower case. */
+static const char *sort_name_of(struct listing *listing, const struct summary_group *group)
+{
+    const struct dispatch_alert_row *rows = listing->view->alerts;
+    struct str name = alert_label_value(rows[group->alerts[0]].alert, STR("alertname"));
+    for (size_t i = 1; i < group->alerts_count && name.n; i++)
+        if (!str_eq(name, alert_label_value(rows[group->alerts[i]].alert, STR("alertname"))))
+            name = STR_EMPTY;
+
+    struct buf text = { 0 };
+    buf_str(&text, name);
+    for (size_t i = 0; i < group->labels.n; i++)
+        buf_printf(&text, "%s%.*s=%.*s", text.n ? " " : "", STR_ARG(group->labels.v[i].name),
+                   STR_ARG(group->labels.v[i].value));
+    arena_reset(&listing->scratch);
+    const char *lower = arena_cstr(listing->arena, arena_lower(&listing->scratch, buf_view(&text)));
+    buf_deinit(&text);
+    return lower;
+}
+
+static void set_sort_keys(struct listing *listing, struct summary_group *group,
+                          enum summary_order order)
+{
+    int64_t severity = SUMMARY_NONE;
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        const struct alert *alert = listing->view->alerts[group->alerts[i]].alert;
+        if (i == 0 || wire_time_cmp(alert->starts_at, group->since) < 0)
+            group->since = alert->starts_at;
+        severity = min_i64(severity, summary_severity_of(alert));
+    }
+
+    group->sort_name = "";
+    group->sort_rank = 0;
+    switch (order) {
+    case SUMMARY_BY_SEVERITY: /* Groups without an active alert come after all others. */
+        group->sort_rank = group->states[ACTIVE] ? severity : SUMMARY_NONE + 1 + severity;
+        break;
+    case SUMMARY_BY_NEWEST: /* This is the order of groups with equal keys. */
+        break;
+    case SUMMARY_BY_OLDEST:
+        group->sort_rank = wire_time_to_ms(group->since);
+        break;
+    case SUMMARY_BY_COUNT:
+        group->sort_rank = -(int64_t)group->alerts_count;
+        break;
+    case SUMMARY_BY_NAME:
+        group->sort_name = sort_name_of(listing, group);
+        break;
+    case SUMMARY_BY_NOTIFIED:
+        for (size_t i = 0; i < group->deliveries_count; i++)
+            group->sort_rank = min_i64(group->sort_rank, -group->deliveries[i]->last_at);
+        break;
+    }
+}
+
+static int compare_groups(const void *a, const void *b)
+{
+    const struct summary_group *x = a, *y = b;
+    if (x->sort_rank != y->sort_rank)
+        return x->sort_rank < y->sort_rank ? -1 : 1;
+    int order = strverscmp(x->sort_name, y->sort_name);
+    if (order == 0)
+        order = wire_time_cmp(y->since, x->since);
+    return order ? order : (x->id > y->id) - (x->id < y->id);
+}
+
+void summary_sort_groups(struct listing *listing, struct summary_group *groups, size_t n,
+                         enum summary_order order)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (api_cancelled(listing->call))
+            return;
+        set_sort_keys(listing, &groups[i], order);
+    }
+    mem_sort(groups, n, sizeof *groups, compare_groups);
+}
+
+/* ---- Alerts ---- */
+
+struct alert_key {
+    enum summary_severity severity;
+    uint32_t row;
+    struct str name;
+};
+
+static int compare_alerts(const void *a, const void *b)
+{
+    const struct alert_key *x = a, *y = b;
+    if (x->severity != y->severity)
+        return x->severity < y->severity ? -1 : 1;
+    const int order = str_cmp(x->name, y->name);
+    return order ? order : (x->row > y->row) - (x->row < y->row);
+}
+
+void summary_sort_alerts(const struct listing *listing, struct summary_group *group)
+{
+    struct alert_key *keys = mem_alloc_array(group->alerts_count, sizeof *keys);
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        const struct alert *alert = listing->view->alerts[group->alerts[i]].alert;
+        keys[i] = (struct alert_key){ summary_severity_of(alert), group->alerts[i],
+                                      alert_label_value(alert, STR("alertname")) };
+    }
+    mem_sort(keys, group->alerts_count, sizeof *keys, compare_alerts);
+    for (size_t i = 0; i < group->alerts_count; i++)
+        group->alerts[i] = keys[i].row;
+    mem_free(keys);
+}
