@@ -121,6 +121,11 @@ def assert_usable(b):
     )
 
 
+def show_options(b):
+    """Unfolds the options of the alert list, which only a phone folds."""
+    b.driver.execute_script("document.querySelector('.search-bar > button').click()")
+
+
 def test_groups_show_every_name_and_their_first_alerts_without_a_click(b, port):
     b.load(port, "#/alerts")
     b.see("200 firing", *KINDS, *(summary for _, _, summary in KINDS.values()))
@@ -143,6 +148,7 @@ def test_groups_are_sorted_as_chosen(b, port):
     b.load(port, "#/alerts")
     b.see("200 firing")
     assert namespaces()[:4] == ["checkout", "database", "kube-system", "orders"]
+    show_options(b)
     by_age = sorted(NAMESPACES, key=lambda name: NAMESPACES[name][0])
     for order, first in (
         ("newest", by_age),
@@ -159,6 +165,7 @@ def test_hidden_label_is_remembered_and_still_used_in_a_silence(b, port):
     b.load(port, "#/alerts?filter=alertname%3DPostgresReplicationLag")
     b.see("node=worker-", "job=kube-state-metrics")
     assert "uid=" not in b.text()
+    show_options(b)
     b.click("button", "Hide labels")
     for name in ("node", "job"):
         b.click(".menu label", name)

@@ -267,7 +267,7 @@ def test_ui_upstream_link_formats_open_the_right_page(w, b):
         ("alerts", ["TargetDown"]),
         ("rules?state=firing", ["TargetDown"]),
         ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]),
-        ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]),
+        ("#/alerts?undelivered=true", ["1 group not delivered", "Slow"]),
         ("#/status", ["replicas in sync", "401"]),
         ("config", ["scrape_configs"]),
         ("ui/silences/new?filter=a%3Dui", ["a = ui"]),
@@ -388,7 +388,7 @@ def test_ui_group_of_different_alerts_shows_shared_annotations(w, b):
             "persistentvolumeclaim=data-0",
             "pod=cart-1",
             "pod=cart-2",
-            "Group by",
+            "Options" if phone else "Group by",
         )
         assert b.texts(".about .cell") == [
             "ErrorBudgetBurn",

@@ -72,12 +72,10 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
     "reload",
   ).data?.data;
   const params = new URLSearchParams({ filter: SERVER_ALERTS, by: "alertname", silenced: "false" });
-  const groups =
-    useTocsinApi<Groups>(session.alerts ? "groups?" + params : null, 30_000).data?.groups ?? [];
+  params.set("limit", String(SERVER_ALERTS_MAX));
+  const alerts = useTocsinApi<Groups>(session.alerts ? "groups?" + params : null, 30_000).data;
 
   const failed = cluster?.replicas.filter((replica) => replica.up && replica.reloadFailed) ?? [];
-  const isCritical = (severities: string[]) => Number(severities.includes("critical"));
-  const alerts = [...groups].sort((a, b) => isCritical(b.severities) - isCritical(a.severities));
   return (
     <aside class="banner" aria-label="Server problems" aria-live="polite">
       {session.shadow && (
@@ -95,18 +93,18 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
           The affected component has not applied the change. The server log has the error.
         </Notice>
       )}
-      {alerts.slice(0, SERVER_ALERTS_MAX).map(({ labels, severities, examples: [alert] }) => (
-        <Notice severity={isCritical(severities) ? "critical" : (severities[0] ?? "")}>
+      {alerts?.groups.map(({ labels, severities, examples: [alert] }) => (
+        <Notice severity={severities[0] ?? ""}>
           <a href={`#/alert/${alert.fingerprint}`}>
             <b>{labels.alertname}</b>
           </a>{" "}
           {summaryOf(alert.annotations).slice(0, 200)}
         </Notice>
       ))}
-      {alerts.length > SERVER_ALERTS_MAX && (
+      {alerts && alerts.groupsTotal > alerts.groups.length && (
         <p>
           <a href={alertsLink(`{${SERVER_ALERTS}}`, "&inhibited=true&muted=true")}>
-            Show all {alerts.length} alerts about tocsin
+            Show all {alerts.groupsTotal} alerts about tocsin
           </a>
         </p>
       )}

@@ -2,7 +2,6 @@
  * the display: filters, silences and the page of an alert always use all labels. */
 import { createContext } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Group } from "./types";
 
 const STORAGE_KEY = "hiddenLabels";
 const DEFAULT = ["uid"];
@@ -27,13 +26,13 @@ export function useHiddenLabels(): [string[], (names: string[]) => void] {
   return [hidden, store];
 }
 
-/* A menu with a checkbox for each label of the groups' alerts and for each hidden label. */
+/* A menu with a checkbox for each of the label names and for each hidden label. */
 export function HiddenLabelsMenu({
-  groups,
+  labels,
   hidden,
   set,
 }: {
-  groups: Group[];
+  labels: string[];
   hidden: string[];
   set: (names: string[]) => void;
 }) {
@@ -46,9 +45,7 @@ export function HiddenLabelsMenu({
     return () => removeEventListener("click", closeIfOutside);
   }, []);
 
-  const names = new Set(hidden);
-  for (const group of open ? groups : [])
-    for (const name of Object.keys({ ...group.common, ...group.varying })) names.add(name);
+  const names = new Set([...hidden, ...labels]);
   names.delete("alertname");
   names.delete("severity");
   return (

@@ -3,7 +3,7 @@ import type { ComponentChildren, ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Live, SESSION_EXPIRED, useTocsinApi } from "./api";
 import { type Place, logIn, navigate, withParams } from "./router";
-import type { Labels } from "./types";
+import type { Labels, Mutes } from "./types";
 import { formatTime, formatIso, formatRelative } from "./time";
 
 export const LogInButton = () => (
@@ -300,6 +300,7 @@ export const ErrorMessage = ({ text }: { text: string }) =>
       {text} {text === SESSION_EXPIRED && <LogInButton />}
     </span>
   ) : null;
+export const groupsCount = (n: number) => `${n} group${n === 1 ? "" : "s"}`;
 export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;
 
 /* Returns, for each group ID or fingerprint, the number of alerts that fired in each of the last
@@ -309,6 +310,12 @@ export const useHourlyActivity = (ids: string[]) =>
     ids.length ? "activity?ids=" + ids.slice(0, 200).sort().join(",") : null,
     60_000,
   ).data ?? {};
+
+/* Returns how many alerts each of these silences or inhibiting alerts mutes. If the IDs are too many
+ * for a URL, it loads all counts. */
+export const useMutes = (ids: string[]) =>
+  useTocsinApi<Mutes>(ids.length ? "mutes?causes=" + (ids.length > 100 ? "" : ids.join(",")) : null)
+    .data;
 
 /* Draws one bar for each of the last 24 hours. A bar is 3 units wide and up to 14 units high. */
 export function ActivityBars({ hours }: { hours: number[] | undefined }) {

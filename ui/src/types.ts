@@ -37,19 +37,32 @@ export interface States {
   muted: number;
 }
 
-export interface Group {
+export interface Delivery {
+  integration: string;
+  result: "sent" | "failed" | "earlier" | "none";
+  at?: string;
+  error?: string;
+  step?: number; // the number of the escalation step
+  fallbackFor?: string; // the receiver that failed
+}
+export interface BriefGroup {
   id: string;
   receiver: string;
   labels: Labels; // the route's group_by labels
   common: Labels; // the other labels that all its alerts share
-  annotations: Labels; // the annotations that all its alerts share
+  summary?: string; // only with brief=true
   varying: Record<string, number>; // other labels, and how many values each has
   count: number;
   states: States;
-  severities: string[];
+  severities: string[]; // the highest first
+  since: string;
+  deliveries: Delivery[];
+  deliveriesTotal: number;
+}
+export interface Group extends BriefGroup {
+  annotations: Labels; // the annotations that all its alerts share
   alertNames?: AlertName[]; // absent if all alerts have the same name
   ackCounts?: Record<string, number>; // by acknowledgement ID: how many alerts of the group it covers
-  since: string;
   examples: Alert[];
 }
 export interface AlertName {
@@ -64,10 +77,26 @@ export type Acks = Record<
   string,
   { createdBy: string; comment: string; expiresAt: string; alerts: number }
 >; // by ID
-export interface Groups {
-  groups: Group[];
+export interface Totals {
   totals: States;
+  deliveryTotals: Record<string, number>; // numbers of groups
   receivers: string[];
+  expiring?: { id: string; createdBy: string; endsAt: string; alerts: number }[];
+  expiringTotal?: number;
+}
+export interface LabelCounts extends Totals {
+  count: number;
+  labelsTotal: number;
+  labels: {
+    name: string;
+    count: number;
+    valuesTotal: number;
+    values: { value: string; count: number; critical: number; warning: number }[];
+  }[];
+}
+export interface Groups extends Totals {
+  groups: Group[]; // one page
+  groupsTotal: number;
   acks: Acks;
 }
 export interface GroupAlerts {

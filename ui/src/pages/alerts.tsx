@@ -1,6 +1,8 @@
-/* The alert list, to which notifications link. It has the filters and one row per group (group.tsx). */
+/* The alert list, to which notifications link. It has the filters and one of three views: a card for
+ * each group (group.tsx), a grid, or an overview by label (overview.tsx). The server filters, sorts
+ * and counts, and returns one page of groups. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { get, useLive, useTocsinApi } from "../api";
+import { type Live, get, useLive, useTocsinApi } from "../api";
 import { HiddenLabels, HiddenLabelsMenu, useHiddenLabels } from "../hidden_labels";
 import {
   equals,
@@ -18,34 +20,25 @@ import {
   LabelList,
   LazyPage,
   Loaded,
-  Paged,
   Time,
   alertsCount,
+  groupsCount,
   useHourlyActivity,
   useStableOrder,
 } from "../parts";
 import { type Place, navigate, labelsLink, withParams } from "../router";
-import { now } from "../time";
+import { DAY_MS, now } from "../time";
 import type {
   HistoryEvent,
   Group,
   Groups,
+  LabelCounts,
   Matcher,
-  Mutes,
   Session,
-  Silence,
   States,
+  Totals,
 } from "../types";
-import {
-  Attempt,
-  GroupRow,
-  belongsTo,
-  fetchLastNotifications,
-  highestSeverity,
-  severityRank,
-  titleOf,
-  useLastNotifications,
-} from "./group";
+import { GroupRow } from "./group";
 
 const STATES: [state: keyof States, shape: string, label: string][] = [
   ["active", "▲", "firing"],
@@ -59,22 +52,34 @@ const isStateShown = (place: Place, state: keyof States) =>
     ? place.params.get(state) !== "false"
     : place.page === "group" || state === "active" || state === "acknowledged";
 
-const SOON_MS = 15 * 60_000;
+const DELIVERY_FILTERS: [parameter: string, shape: string, label: string][] = [
+  ["undelivered", "✖", "not delivered"],
+  ["escalated", "↑", "escalated"],
+  ["fallback", "↪", "fell back"],
+];
 
-/* The orders of the list, by the value of the `sort` parameter. */
-type Compare = (a: Group, b: Group) => number;
-// Groups without an active alert come after all others.
-const rank = (group: Group) =>
-  (group.states.active ? 0 : 100) + severityRank(highestSeverity(group.severities));
-const newestFirst: Compare = (a, b) => b.since.localeCompare(a.since);
-const ORDERS: Record<string, [title: string, compare: Compare]> = {
-  severity: ["Severity", (a, b) => rank(a) - rank(b)],
-  newest: ["Newest", newestFirst],
-  oldest: ["Oldest", (a, b) => newestFirst(b, a)],
-  count: ["Most alerts", (a, b) => b.count - a.count],
-  name: ["Name", (a, b) => sortName(a).localeCompare(sortName(b), "en", { numeric: true })],
+/* The titles of the values of the `sort` and `view` parameters. */
+const ORDERS = {
+  severity: "Severity",
+  newest: "Newest",
+  oldest: "Oldest",
+  count: "Most alerts",
+  name: "Name",
+  notified: "Last notified",
 };
-const sortName = (group: Group) => [titleOf(group), ...Object.values(group.labels)].join(" ");
+const VIEWS = { list: "List", grid: "Grid", labels: "Labels" };
+const GRID_PAGE = 120;
+
+/* Loads a page. If other groups have displaced the expanded one, it is loaded too, so that it does
+ * not disappear while the user reads it. */
+async function loadPage(query: string, offset: number, openId: string | null, signal: AbortSignal) {
+  const load = (rest: string) => get<Groups>(`api/v2/tocsin/groups?${query}&${rest}`, signal);
+  const page = await load("offset=" + offset);
+  if (!openId || page.groups.some((group) => group.id === openId))
+    return { ...page, displaced: [] };
+  const { groups, acks } = await load("group=" + openId);
+  return { ...page, displaced: groups, acks: { ...page.acks, ...acks } };
+}
 
 /* Returns the matchers to suggest in the filter, ordered by their number of alerts. */
 function hintsOf(groups: Group[]): string[] {
@@ -108,13 +113,19 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const by = hasCustomGrouping
     ? (place.params.get("group") ?? "").split(",").filter(Boolean)
     : null;
-  const order = Object.keys(ORDERS).find((o) => o === place.params.get("sort")) ?? "severity";
+  const choice = (name: string, titles: object) =>
+    Object.keys(titles).find((value) => value === place.params.get(name));
+  const order = choice("sort", ORDERS) ?? (receiver ? "notified" : "severity");
+  const view = choice("view", VIEWS) ?? "list";
+  const groupId = place.id || place.params.get("id");
+  // Pages differ in length, so the URL has the offsets of all pages that led to this one.
+  const offsets = place.params.get("pages")?.match(/\d+/g)?.map(Number) ?? [];
+  const [showsOptions, setShowsOptions] = useState(false);
   const [hiddenLabels, hideLabels] = useHiddenLabels();
   const [silenceMatchers, setSilenceMatchers] = useState<Matcher[] | null>(null);
-  /* The group that the user expanded. The choice is ignored when a link selects another
-   * receiver. */
-  const [chosen, setChosen] = useState<{ receiver: string; id: string }>();
-  const open = chosen?.receiver === receiver ? chosen.id : null;
+  // The group that the user expanded. The choice ends when the URL changes.
+  const [chosen, setChosen] = useState<{ query: string; id: string }>();
+  const open = chosen?.query === place.query ? chosen.id : null;
 
   const groupParams = filterParams(filter.matchers);
   if (receiver) groupParams.set("receiver", receiver);
@@ -122,46 +133,29 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   if (search) groupParams.set("search", search);
   for (const [state] of STATES) groupParams.set(state, String(isStateShown(place, state)));
   if (by) groupParams.set("by", by.join(","));
-  const live = useTocsinApi<Groups>("groups?" + groupParams);
+  const deliveryFilters = DELIVERY_FILTERS.filter(([name]) => place.params.has(name));
+  for (const [name] of deliveryFilters) groupParams.set(name, "true");
+  const isNarrowed = !!(filter.matchers.length || search || deliveryFilters.length || groupId);
 
-  const [failures, notifications] =
-    useLive(
-      (signal) =>
-        Promise.all([
-          fetchLastNotifications("failed=true&limit=500", signal),
-          fetchLastNotifications("limit=200", signal),
-        ]),
-      "last-notifications",
-    ).data ?? [];
-  const failureOf = (group: Group) => failures?.find((event) => belongsTo(event, group));
-  const undelivered = (live.data?.groups ?? [])
-    .filter(failureOf)
-    .reduce((n, group) => n + group.count, 0);
-  const onlyUndelivered = place.params.has("undelivered");
-  const groups = (live.data?.groups ?? [])
-    .filter(
-      (group) => (!onlyUndelivered || failureOf(group)) && (!place.id || group.id === place.id),
-    )
-    .sort((a, b) => ORDERS[order][1](a, b) || newestFirst(a, b) || a.id.localeCompare(b.id));
-  const activity = useHourlyActivity(by ? [] : groups.map((group) => group.id));
-  /* A notification's link names only the receiver. Expand the group of that receiver's last
-   * notification, and keep it expanded across refreshes. */
-  const notifiedGroupId = useMemo(
-    () =>
-      receiver
-        ? notifications?.find((event) => groups.some((group) => belongsTo(event, group)))?.groupId
-        : undefined,
-    [receiver, !notifications, !live.data],
+  let pageQuery = `${groupParams}&sort=${order}`;
+  if (groupId) pageQuery += "&group=" + encodeURIComponent(groupId);
+  if (view === "grid") pageQuery += "&brief=true&limit=" + GRID_PAGE;
+  const page = useLive(
+    view === "labels" ? null : (signal) => loadPage(pageQuery, offsets.at(-1) ?? 0, open, signal),
+    `${view} ${pageQuery} ${offsets}`,
   );
-  const expandedId = open ?? (groups.length === 1 ? groups[0].id : notifiedGroupId);
+  const labels = useTocsinApi<LabelCounts>(view === "labels" ? "labels?" + groupParams : null);
+  const live: Live<Totals> = view === "labels" ? labels : page;
+  const groups = page.data?.groups ?? [];
+  const activity = useHourlyActivity(by || view !== "list" ? [] : groups.map((group) => group.id));
   const [rows, updateButton] = useStableOrder(
-    [...groups].sort((a, b) => Number(b.id === notifiedGroupId) - Number(a.id === notifiedGroupId)),
+    [...(page.data?.displaced ?? []), ...groups],
     place.query,
   );
 
   // Suggestions come from the last list without a search, so that typing does not remove them.
   const unsearched = useRef<Group[]>([]);
-  if (live.data && !search) unsearched.current = live.data.groups;
+  if (page.data && !search) unsearched.current = page.data.groups;
   const hints = useMemo(() => hintsOf(unsearched.current), [unsearched.current]);
   const receiverName = live.data?.receivers.find((name) => quoteRegex(name) === receiver);
   /* The default template puts the unescaped receiver name into a regex parameter. Escape it, or
@@ -170,77 +164,93 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   useEffect(() => {
     if (needsEscaping) navigate(withParams(place, { receiver: quoteRegex(receiver) }), true);
   }, [needsEscaping]);
-  /* The group of the last notification may have resolved or been muted. In that case, point out
-   * that it is not among the rows. */
-  const lastNotification = receiverName
-    ? notifications?.find((event) => event.receiver?.replace(/\/[^/]*$/, "") === receiverName)
-    : undefined;
-  const unlistedNotification =
-    !filter.matchers.length &&
-    !search &&
-    !by &&
-    !onlyUndelivered &&
-    lastNotification &&
-    groups.length > 0 &&
-    !groups.some((group) => group.id === lastNotification.groupId)
-      ? lastNotification
-      : undefined;
+
+  /* Alertmanager's default link names only the receiver, and the group of its notification may have
+   * resolved or been muted. The only group is expanded if the link cannot mean another one. */
+  const recent = useTocsinApi<{ events: HistoryEvent[] }>(
+    receiverName || (groupId && !by)
+      ? "events?kind=notification&latest=true&limit=10&" +
+          new URLSearchParams(receiverName ? { receiver: receiverName } : { group: groupId! })
+      : null,
+  ).data?.events;
+  const listsAllGroups = !isNarrowed && !by && groups.length === page.data?.groupsTotal;
+  const unlisted = (recent ?? []).filter(
+    (event) =>
+      listsAllGroups &&
+      Date.parse(event.at) > now() - DAY_MS &&
+      !groups.some((group) => JSON.stringify(group.labels) === JSON.stringify(event.labels)),
+  );
+  const isAmbiguous = receiver && !isNarrowed && (!recent || unlisted.length > 0);
+  const expandedId = open ?? (page.data?.groupsTotal === 1 && !isAmbiguous ? groups[0]?.id : null);
   const total = live.data?.totals.active ?? 0;
   useEffect(() => showInTab(total), [total]);
 
+  /* Another selection or order starts on its first page. */
+  const change = (params: Record<string, string | null>, replace = false) =>
+    navigate(withParams(place, { ...params, pages: null, id: null }), replace);
   const setFilter = (matchers: Matcher[], kept = search) =>
-    navigate(
-      withParams(place, { search: kept, filter: matchers.length ? formatFilter(matchers) : null }),
-    );
+    change({ search: kept, filter: matchers.length ? formatFilter(matchers) : null });
   const pick = (name: string, value: string, negated: boolean) => {
     const matcher = { ...equals(name, value), isEqual: !negated };
     if (!filter.matchers.some((other) => isSameMatcher(other, matcher)))
       setFilter([...filter.matchers, matcher]);
   };
+  const pager = page.data && <Pager page={page.data} offsets={offsets} place={place} />;
   return (
-    <>
-      <FilterBox
-        matchers={filter.matchers}
-        rest={filter.rest}
-        setMatchers={(matchers) =>
-          setFilter(matchers, matchers.length > filter.matchers.length ? "" : search)
-        }
-        hints={hints}
-        search={search}
-        find={(text) => navigate(withParams(place, { search: text }), true)}
-      />
+    <HiddenLabels.Provider value={hiddenLabels}>
+      <div class="search-bar">
+        <FilterBox
+          matchers={filter.matchers}
+          rest={filter.rest}
+          setMatchers={(matchers) =>
+            setFilter(matchers, matchers.length > filter.matchers.length ? "" : search)
+          }
+          hints={hints}
+          search={search}
+          find={(text) => change({ search: text }, true)}
+        />
+        <button aria-expanded={showsOptions} onClick={() => setShowsOptions(!showsOptions)}>
+          Options
+        </button>
+        <div class={showsOptions ? "group" : "group folded"} role="group" aria-label="View">
+          {Object.entries(VIEWS).map(([value, title]) => (
+            <button aria-pressed={value === view} onClick={() => change({ view: value })}>
+              {title}
+            </button>
+          ))}
+        </div>
+      </div>
       <div class="tools">
         <div class="states" role="group" aria-label="Shown states" aria-live="polite">
           {STATES.map(([state, shape, word]) => (
             <button
               class={live.data?.totals[state] || state === "active" ? "" : "none"}
               aria-pressed={isStateShown(place, state)}
-              onClick={() =>
-                navigate(withParams(place, { [state]: String(!isStateShown(place, state)) }))
-              }
+              onClick={() => change({ [state]: String(!isStateShown(place, state)) })}
             >
               <span aria-hidden="true">{shape}</span> {live.data?.totals[state] ?? "–"} {word}
             </button>
           ))}
-          {(undelivered > 0 || onlyUndelivered) && (
-            <button
-              class="trouble"
-              aria-pressed={onlyUndelivered}
-              onClick={() =>
-                navigate(withParams(place, { undelivered: onlyUndelivered ? null : "true" }))
-              }
-            >
-              <span aria-hidden="true">✖</span> {undelivered} not delivered
-            </button>
-          )}
+          {DELIVERY_FILTERS.map(([name, shape, word]) => {
+            const count = live.data?.deliveryTotals[name] ?? 0,
+              isOn = place.params.has(name);
+            return (
+              (count > 0 || isOn) && (
+                <button
+                  class={name === "undelivered" ? "trouble" : ""}
+                  aria-pressed={isOn}
+                  onClick={() => change({ [name]: isOn ? null : "true" })}
+                >
+                  <span aria-hidden="true">{shape}</span> {groupsCount(count)} {word}
+                </button>
+              )
+            );
+          })}
         </div>
-        <div class="options">
+        <div class={showsOptions ? "options" : "options folded"}>
           <label class="option">
             Receiver{" "}
-            <select
-              value={receiver}
-              onChange={(e) => navigate(withParams(place, { receiver: e.currentTarget.value }))}
-            >
+            <select value={receiver} onChange={(e) => change({ receiver: e.currentTarget.value })}>
               <option value="">All</option>
               {(live.data?.receivers ?? []).map((name) => (
                 <option value={quoteRegex(name)}>{name}</option>
@@ -255,110 +265,118 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
               placeholder="route"
               value={by?.join(",") ?? ""}
               onChange={(e) =>
-                navigate(
-                  withParams(place, {
-                    group: e.currentTarget.value || null,
-                    customGrouping: e.currentTarget.value ? "true" : null,
-                  }),
-                )
+                change({
+                  group: e.currentTarget.value || null,
+                  customGrouping: e.currentTarget.value ? "true" : null,
+                })
               }
             />
           </label>
           <label class="option">
             Sort{" "}
-            <select
-              value={order}
-              onChange={(e) => navigate(withParams(place, { sort: e.currentTarget.value }))}
-            >
-              {Object.entries(ORDERS).map(([value, [title]]) => (
+            <select value={order} onChange={(e) => change({ sort: e.currentTarget.value })}>
+              {Object.entries(ORDERS).map(([value, title]) => (
                 <option value={value}>{title}</option>
               ))}
             </select>
           </label>
           <HiddenLabelsMenu
-            groups={live.data?.groups ?? []}
+            labels={
+              labels.data?.labels.map((label) => label.name) ??
+              groups.flatMap((group) => Object.keys({ ...group.common, ...group.varying }))
+            }
             hidden={hiddenLabels}
             set={hideLabels}
           />
         </div>
       </div>
       {updateButton}
-      {unlistedNotification && (
-        <section class="card">
-          <h2>The last notification was for a group that is not shown</h2>
-          <NotificationLine event={unlistedNotification} />
-        </section>
+      {(receiver || groupId) && (
+        <p class="pager">
+          {groupId ? "Only one group is selected." : `Only alerts for ${receiverName ?? receiver}.`}
+          <a
+            href={
+              place.id
+                ? "#/alerts"
+                : withParams(place, { [groupId ? "id" : "receiver"]: null, pages: null })
+            }
+          >
+            Show the others
+          </a>
+        </p>
       )}
-      {!!live.data?.totals.silenced && <EndingSoon />}
+      {groups.length > 0 && recent && unlisted.includes(recent[0]) && (
+        <Notifications
+          title="The last notification was for a group that is not shown"
+          events={[recent[0]]}
+        />
+      )}
+      {live.data && <EndingSoon totals={live.data} />}
       <Loaded live={live}>
         {(data) => {
-          const hidden = STATES.filter(
-            ([state]) => !isStateShown(place, state) && data.totals[state],
-          );
-          if (groups.length)
+          if (labels.data?.count)
             return (
-              <HiddenLabels.Provider value={hiddenLabels}>
-                <ul class="rows groups">
-                  <Paged items={rows} size={50}>
-                    {(group) => (
+              <LazyPage
+                load={async () => ({ default: (await import("./overview")).Overview })}
+                counts={labels.data}
+                place={place}
+                pick={pick}
+              />
+            );
+          if (page.data?.groupsTotal)
+            return (
+              <>
+                {pager}
+                {view === "grid" ? (
+                  <LazyPage
+                    load={async () => ({ default: (await import("./overview")).Grid })}
+                    groups={rows}
+                    place={place}
+                  />
+                ) : (
+                  <ul class="rows groups">
+                    {rows.map((group) => (
                       <GroupRow
                         key={group.id}
                         group={group}
-                        lastNotification={
-                          failureOf(group) ??
-                          notifications?.find((event) => belongsTo(event, group))
-                        }
                         hours={activity[group.id]}
                         filter={filter.matchers}
-                        acks={data.acks}
+                        acks={page.data!.acks}
                         open={expandedId === group.id}
                         pick={pick}
                         query={groupParams}
                         toggle={() =>
-                          setChosen({ receiver, id: expandedId === group.id ? "" : group.id })
+                          setChosen({
+                            query: place.query,
+                            id: expandedId === group.id ? "" : group.id,
+                          })
                         }
                         silence={setSilenceMatchers}
                         session={session}
                         reload={live.reload}
                       />
-                    )}
-                  </Paged>
-                </ul>
+                    ))}
+                  </ul>
+                )}
+                {groups.length > 0 && pager}
+                <Notifications
+                  title="Recent notifications for other groups"
+                  events={unlisted.filter((event) => event !== recent?.[0])}
+                />
                 <p class="dim updated">
                   Updated <Time at={live.at} seconds />
                 </p>
-              </HiddenLabels.Provider>
-            );
-          if (hidden.length)
-            return (
-              <Empty>
-                Not shown:{" "}
-                {hidden.map(([state, , word]) => `${data.totals[state]} ${word}`).join(", ")}.{" "}
-                <a
-                  href={withParams(
-                    place,
-                    Object.fromEntries(hidden.map(([state]) => [state, "true"])),
-                  )}
-                >
-                  Show them
-                </a>
-              </Empty>
+              </>
             );
           return (
             <>
-              <Empty>
-                {filter.matchers.length || receiver || search || onlyUndelivered || place.id ? (
-                  <>
-                    No firing alerts match. <a href="#/alerts">Show all</a>
-                  </>
-                ) : (
-                  "No alerts are firing."
-                )}
-              </Empty>
-              {(receiverName || place.id) && (
-                <RecentNotifications
-                  query={new URLSearchParams({ receiver: receiverName ?? "", group: place.id })}
-                />
+              <NoAlerts totals={data.totals} place={place} isFiltered={isNarrowed || !!receiver} />
+              <Notifications title="Recent notifications" events={recent ?? []} />
+              {receiverName && (
+                <p class="dim">
+                  {recent?.length === 0 && `The history has no notification to ${receiverName}. `}
+                  <a href="#/history?kind=notification">Show all notifications</a>
+                </p>
               )}
             </>
           );
@@ -373,56 +391,96 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           done={live.reload}
         />
       )}
-    </>
+    </HiddenLabels.Provider>
+  );
+}
+
+/* States which groups the page has, unless it has all, and links to the adjacent pages. */
+function Pager({ page, offsets, place }: { page: Groups; offsets: number[]; place: Place }) {
+  const start = offsets.at(-1) ?? 0,
+    end = start + page.groups.length;
+  const link = (title: string, pages: number[]) => (
+    <a class="button" href={withParams(place, { pages: pages.join("-") })}>
+      {title}
+    </a>
+  );
+  if (page.groups.length === page.groupsTotal) return null;
+  return (
+    <p class="pager">
+      {end > start
+        ? `Groups ${start + 1}–${end} of ${page.groupsTotal}`
+        : `The list now ends before this page, after ${groupsCount(page.groupsTotal)}.`}
+      {offsets.length > 1 && link("First", [])}
+      {start > 0 && link("Previous", offsets.slice(0, -1))}
+      {end < page.groupsTotal && link("Next", [...offsets, end])}
+    </p>
+  );
+}
+
+/* Explains why the list is empty. */
+function NoAlerts({
+  totals,
+  place,
+  isFiltered,
+}: {
+  totals: States;
+  place: Place;
+  isFiltered: boolean;
+}) {
+  const hidden = STATES.filter(([state]) => !isStateShown(place, state) && totals[state]);
+  if (hidden.length)
+    return (
+      <Empty>
+        Not shown: {hidden.map(([state, , word]) => `${totals[state]} ${word}`).join(", ")}.{" "}
+        <a href={withParams(place, Object.fromEntries(hidden.map(([state]) => [state, "true"])))}>
+          Show them
+        </a>
+      </Empty>
+    );
+  return isFiltered ? (
+    <Empty>
+      No firing alerts match. <a href="#/alerts">Show all</a>
+    </Empty>
+  ) : (
+    <Empty>No alerts are firing.</Empty>
   );
 }
 
 /* Warns about silences that expire soon and still mute alerts. */
-function EndingSoon() {
-  const active =
-    useLive(
-      (signal) => get<Silence[]>("api/v2/silences?expired=false&pending=false", signal),
-      "active",
-      60_000,
-    ).data ?? [];
-  const soon = active.filter(
-    (silence) => Date.parse(silence.endsAt) > now() && Date.parse(silence.endsAt) < now() + SOON_MS,
-  );
-  const mutes = useTocsinApi<Mutes>(soon.length ? "mutes" : null).data ?? {};
-  return (
-    <>
-      {soon
-        .filter((silence) => mutes[silence.id])
-        .slice(0, 3)
-        .map((silence) => (
-          <p class="warn">
-            ◌ <a href={`#/silences/${silence.id}`}>A silence by {silence.createdBy}</a> expires{" "}
-            <Time at={silence.endsAt} ago /> and still mutes {alertsCount(mutes[silence.id]!)}.
-          </p>
-        ))}
-    </>
-  );
-}
+const EndingSoon = ({ totals: { expiring = [], expiringTotal = 0 } }: { totals: Totals }) => (
+  <>
+    {expiring.map((silence) => (
+      <p class="warn">
+        ◌ <a href={`#/silences/${silence.id}`}>A silence by {silence.createdBy}</a> expires{" "}
+        <Time at={silence.endsAt} ago /> and still mutes {alertsCount(silence.alerts)}.
+      </p>
+    ))}
+    {expiringTotal > expiring.length && (
+      <p class="warn">
+        ◌ In total, <a href="#/silences">{expiringTotal} such silences</a> expire soon.
+      </p>
+    )}
+  </>
+);
 
-/* Lists recent notifications, so that a link remains useful after its alerts have resolved. */
-function RecentNotifications({ query }: { query: URLSearchParams }) {
-  const events = useLastNotifications("limit=5&" + query);
-  return events?.length ? (
+/* Lists notifications, so that a link remains useful after its alerts have resolved. */
+const Notifications = ({ title, events }: { title: string; events: HistoryEvent[] }) =>
+  events.length ? (
     <section class="card">
-      <h2>Recent notifications</h2>
+      <h2>{title}</h2>
       {events.map((event) => (
-        <NotificationLine event={event} />
+        <p class="head">
+          <span class={event.ok ? "dim" : "trouble"}>
+            ✉ {event.receiver} <Time at={event.at} /> {event.ok ? "✓" : `✖ ${event.error}`}
+          </span>{" "}
+          <LabelList labels={event.labels} />{" "}
+          <a href={labelsLink(Object.keys(event.labels).length ? "why" : "history", event.labels)}>
+            Show what happened
+          </a>
+        </p>
       ))}
     </section>
   ) : null;
-}
-
-const NotificationLine = ({ event }: { event: HistoryEvent }) => (
-  <p class="head">
-    <Attempt event={event} /> <LabelList labels={event.labels} />{" "}
-    <a href={labelsLink("why", event.labels)}>Show details</a>
-  </p>
-);
 
 /* The filter field. Enter adds the typed matchers. If `find` is given, plain text is searched as
  * it is typed. */

@@ -21,6 +21,7 @@ import {
   severityStyle,
   summaryOf,
   useHourlyActivity,
+  useMutes,
 } from "../parts";
 import { IfMaySilence } from "../roles";
 import { ALL_STATES, alertsLink, labelsLink } from "../router";
@@ -28,20 +29,20 @@ import { now, formatDuration } from "../time";
 import type {
   Acks,
   Alert,
-  AlertName,
-  HistoryEvent,
+  BriefGroup,
   Group,
   GroupAlerts,
   Labels,
   Match,
   Matcher,
-  Mutes,
   Session,
 } from "../types";
 import { ACK_ALERTS_MAX, AckButton, AlertAckButton, UnackButton } from "./ack";
+import { Deliveries, Escalations } from "./deliveries";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 
-const ALERTS_PAGE = 200,
+const ALERTS_FIRST = 50,
+  ALERTS_PAGE = 200,
   NAMES_PAGE = 20,
   MEMBERS_MAX = 2000;
 const TEXT_MAX = 200; // The alert's own page has the full text.
@@ -53,8 +54,6 @@ export function severityRank(severity = ""): number {
   const index = SEVERITIES.indexOf(severity.toLowerCase());
   return index >= 0 ? index : SEVERITIES.indexOf("warning") + 0.5;
 }
-export const highestSeverity = (severities: string[]) =>
-  [...severities].sort((a, b) => severityRank(a) - severityRank(b))[0] ?? "";
 
 /* Labels that name the affected object, most specific first. Workloads precede `pod`, and `instance` is last,
  * because for a workload's metrics those two labels identify the exporter. */
@@ -74,26 +73,6 @@ const OBJECT_LABELS = [
 ];
 export const objectLabel = (labels: Labels) => OBJECT_LABELS.find((name) => labels[name]);
 
-export const fetchLastNotifications = async (query: string, signal: AbortSignal) =>
-  (
-    await get<{ events: HistoryEvent[] }>(
-      "api/v2/tocsin/events?kind=notification&latest=true&" + query,
-      signal,
-    )
-  ).events;
-export const useLastNotifications = (query: string | null) =>
-  useLive(query ? (signal) => fetchLastNotifications(query, signal) : null, query ?? "").data;
-
-/* Excludes the notifications of an earlier group that had the same labels. */
-export const belongsTo = (event: HistoryEvent, group: Group) =>
-  event.groupId === group.id && (event.at >= group.since || Date.parse(group.since) > now());
-
-export const Attempt = ({ event }: { event: HistoryEvent }) => (
-  <span class={event.ok ? "dim" : "trouble"}>
-    ✉ {event.receiver} <Time at={event.at} /> {event.ok ? "✓" : `✖ ${event.error}`}
-  </span>
-);
-
 interface GroupProps {
   group: Group;
   query: URLSearchParams; // the parameters with which the list was loaded
@@ -111,7 +90,7 @@ function fetchAlerts({ group, query }: GroupProps, overrides: Labels, signal: Ab
 }
 
 /* Returns the alert name if all alerts share it, and otherwise the group's labels. */
-export const titleOf = (group: Group) =>
+export const titleOf = (group: BriefGroup) =>
   group.labels.alertname ??
   group.common.alertname ??
   (Object.entries(group.labels)
@@ -203,17 +182,14 @@ function FirstAlerts({
 }
 
 function AlertNames({ group, pick, expand }: GroupProps & { expand: () => void }) {
-  const rank = (alertName: AlertName) => severityRank(highestSeverity(alertName.severities));
-  const names = [...group.alertNames!].sort(
-    (a, b) => rank(a) - rank(b) || b.count - a.count || a.name.localeCompare(b.name),
-  );
+  const names = group.alertNames!;
   const omitted = group.varying.alertname - names.length;
   return (
     <ul class="names">
       <Paged items={names} size={NAMES_PAGE}>
         {(alertName) => (
           <li key={alertName.name} class={alertName.active ? "entry" : "entry handled"}>
-            <Severity labels={{ severity: highestSeverity(alertName.severities) }} />
+            <Severity labels={{ severity: alertName.severities[0] }} />
             <div class="about">
               <button
                 class="cell"
@@ -235,7 +211,6 @@ function AlertNames({ group, pick, expand }: GroupProps & { expand: () => void }
 }
 
 export function GroupRow({
-  lastNotification,
   hours,
   filter,
   acks,
@@ -243,16 +218,15 @@ export function GroupRow({
   toggle,
   ...props
 }: GroupProps & {
-  lastNotification: HistoryEvent | undefined;
   hours: number[] | undefined;
   filter: Matcher[];
   acks: Acks;
   open: boolean;
   toggle: () => void;
 }) {
-  const { group, query, session, pick, silence, reload } = props;
+  const { group, session, pick, silence, reload } = props;
   const shared: Labels = { ...group.common, ...group.labels };
-  const severity = highestSeverity(group.severities);
+  const severity = group.severities[0] ?? "";
 
   /* The group labels alone would also silence alerts with the same labels on other routes. */
   const matchers = [
@@ -295,11 +269,7 @@ export function GroupRow({
             {Date.parse(group.since) > now() ? "starts" : "started"} <Time at={group.since} ago />
           </span>
           <ActivityBars hours={hours} />
-          {lastNotification && !open ? (
-            <Attempt event={lastNotification} />
-          ) : (
-            !query.has("by") && <span class="dim">receiver: {group.receiver}</span>
-          )}
+          <Deliveries group={group} />
         </span>
       </div>
       <span class="actions">
@@ -321,6 +291,7 @@ export function GroupRow({
           Why
         </a>
       </span>
+      <Escalations group={group} />
       {group.alertNames || open ? (
         <Summary annotations={group.annotations} />
       ) : (
@@ -353,25 +324,20 @@ function ownLabels(alert: Alert, group: Group, hidden: string[]): Labels {
   return Object.fromEntries(names.map((name) => [name, alert.labels[name]]));
 }
 
-/* The details of a group: its common labels, notifications, graph and a table of its alerts. */
+/* The details of a group: its common labels, graph and a table of its alerts. */
 function ExpandedGroup(props: GroupProps) {
   const { group, query, session, pick, silence, reload } = props;
   const hidden = useContext(HiddenLabels);
-  const [limit, setLimit] = useState(ALERTS_PAGE);
+  const [limit, setLimit] = useState(ALERTS_FIRST);
   const live = useLive(
     (signal) => fetchAlerts(props, { limit: String(limit) }, signal),
     `${query} ${group.id}`,
     undefined,
     JSON.stringify([group.count, group.states, group.ackCounts, limit]),
   );
-  const alerts = [...(live.data?.alerts ?? [])].sort(
-    (a, b) =>
-      severityRank(a.labels.severity) - severityRank(b.labels.severity) ||
-      (a.labels.alertname ?? "").localeCompare(b.labels.alertname ?? ""),
-  );
-  const notifications = useLastNotifications(query.has("by") ? null : "group=" + group.id);
+  const alerts = live.data?.alerts ?? [];
   const activity = useHourlyActivity(alerts.map((alert) => alert.fingerprint));
-  const mutes = useTocsinApi<Mutes>("mutes").data;
+  const mutes = useMutes(alerts.map((alert) => alert.fingerprint));
   const isLocal = useIsLocal(alerts, session);
   const description = group.annotations.description;
 
@@ -460,18 +426,8 @@ function ExpandedGroup(props: GroupProps) {
           <LinkedText text={description} />
         </p>
       )}
-      {notifications && (
+      {!query.has("by") && (
         <p class="notified">
-          {notifications.map((event) =>
-            belongsTo(event, group) || !event.ok ? (
-              <Attempt event={event} />
-            ) : (
-              <span class="dim">✉ {event.receiver} not notified yet</span>
-            ),
-          )}
-          {notifications.length === 0 && (
-            <span class="dim">No notification has been recorded for this group.</span>
-          )}
           <a href={`#/group/${group.id}`}>Link to this group</a>
         </p>
       )}
@@ -480,6 +436,11 @@ function ExpandedGroup(props: GroupProps) {
       <Loaded live={live}>
         {(data) => (
           <div class="scroll">
+            {data.total > alerts.length && (
+              <p class="dim">
+                These are the {alerts.length} most severe of {data.total} alerts.
+              </p>
+            )}
             <table class="members">
               <thead>
                 <tr>
@@ -521,7 +482,12 @@ function RelatedAlerts({ labels, count }: { labels: Labels; count: number }) {
     "job",
   ].find((n) => labels[n]);
   const filter = name ? formatMatcher(equals(name, labels[name])) : "";
-  const live = useTocsinApi<Match>(filter && "match?" + new URLSearchParams({ filter }));
+  // Hiding every state leaves only the totals in the response.
+  const live = useTocsinApi<Match>(
+    filter &&
+      "match?active=0&acknowledged=0&silenced=0&inhibited=0&muted=0&" +
+        new URLSearchParams({ filter }),
+  );
   const more = (live.data?.count ?? 0) + (live.data?.alreadySilenced ?? 0) - count;
   if (more <= 0) return null;
   return (

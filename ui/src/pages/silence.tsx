@@ -18,12 +18,12 @@ import {
   Copy,
   Empty,
   Loaded,
-  Paged,
   Search,
   LinkedText,
   Time,
   ErrorMessage,
   alertsCount,
+  useMutes,
 } from "../parts";
 import { splitInterval, withInterval } from "../recurring";
 import { isInScope, possibleScope, useScopes } from "../roles";
@@ -583,34 +583,34 @@ function Actions({ silence, reload }: { silence: Silence; reload: () => void }) 
   );
 }
 
+interface SilenceList {
+  silences: Silence[]; // the first ones
+  total: number;
+  counts: Record<string, number>; // by state
+}
+const SILENCES_FIRST = 100,
+  SILENCES_MAX = 5000;
+
 export function SilencesPage({ place, session }: { place: Place; session: Session }) {
   const currentUser = session.user ?? loadAuthor(),
     author = place.params.get("author");
   const filter = filterOf(place.query);
-  const search = (place.params.get("search") ?? "").toLowerCase();
+  const search = place.params.get("search") ?? "";
   const state = place.params.get("state") ?? "active";
   const params = filterParams(filter.matchers);
+  params.set("state", state);
+  params.set("search", search);
+  params.set("author", author ?? "");
+  const [limit, setLimit] = useState(SILENCES_FIRST);
   const live = useLive(
-    async (signal) =>
-      (await get<Silence[]>("api/v2/silences?" + params, signal)).filter(
-        (silence) => !isAck(silence),
-      ),
-    "silences?" + params,
+    (signal) => get<SilenceList>(`api/v2/tocsin/silences?${params}&limit=${limit}`, signal),
+    String(params),
+    undefined,
+    String(limit),
   );
-  const matchesSearch = (silence: Silence) =>
-    !search ||
-    `${silence.createdBy} ${silence.comment} ${formatFilter(silence.matchers)}`
-      .toLowerCase()
-      .includes(search);
-  const listed = (live.data ?? [])
-    .filter(
-      (silence) =>
-        silence.status.state === state &&
-        matchesSearch(silence) &&
-        (!author || silence.createdBy === author),
-    )
-    .sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
-  const mutes = useTocsinApi<Mutes>("mutes", undefined, String(listed.length)).data;
+  const listed = live.data?.silences ?? [],
+    total = live.data?.total ?? 0;
+  const mutes = useMutes(listed.map((silence) => silence.id));
   const intervals = useTocsinApi<Interval[]>("intervals").data;
   const scopes = useScopes();
   const maySilence = scopes.length > 0;
@@ -632,7 +632,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             aria-pressed={option === state}
             onClick={() => navigate(withParams(place, { state: option }))}
           >
-            {option} {live.data?.filter((silence) => silence.status.state === option).length ?? "–"}
+            {option} {live.data?.counts[option] ?? "–"}
           </button>
         ))}
         <Search place={place} hint="creator, comment, label" name="search" />
@@ -651,6 +651,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             }
           >
             {selected.length ? `Deselect ${selected.length}` : `Select all ${changeable.length}`}
+            {total > listed.length && " shown"}
           </button>
         )}
         {maySilence && (
@@ -680,70 +681,76 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
         </div>
       )}
       <ErrorMessage text={error} />
+      {total > listed.length && (
+        <p class="pager">
+          Showing {listed.length} of {total} silences.
+          {limit < SILENCES_MAX && (
+            <button onClick={() => setLimit(Math.min(limit * 5, SILENCES_MAX))}>Show more</button>
+          )}
+        </p>
+      )}
       <Loaded live={live}>
         {() => {
           return listed.length ? (
             <ul class="rows">
-              <Paged items={listed}>
-                {(silence) => (
-                  <li class="row" key={silence.id}>
-                    <div class="head">
-                      {selectable && (
-                        <input
-                          type="checkbox"
-                          class="name"
-                          data-key="x"
-                          disabled={!mayChange(silence)}
-                          aria-label={`Select ${formatFilter(silence.matchers)}`}
-                          checked={selectedIds.includes(silence.id)}
-                          onChange={() =>
-                            setSelectedIds(
-                              selectedIds.includes(silence.id)
-                                ? selectedIds.filter((id) => id !== silence.id)
-                                : [...selectedIds, silence.id],
-                            )
-                          }
-                        />
+              {listed.map((silence) => (
+                <li class="row" key={silence.id}>
+                  <div class="head">
+                    {selectable && (
+                      <input
+                        type="checkbox"
+                        class="name"
+                        data-key="x"
+                        disabled={!mayChange(silence)}
+                        aria-label={`Select ${formatFilter(silence.matchers)}`}
+                        checked={selectedIds.includes(silence.id)}
+                        onChange={() =>
+                          setSelectedIds(
+                            selectedIds.includes(silence.id)
+                              ? selectedIds.filter((id) => id !== silence.id)
+                              : [...selectedIds, silence.id],
+                          )
+                        }
+                      />
+                    )}
+                    <span class="when">
+                      {state === "pending" ? (
+                        <>
+                          starts <Time at={silence.startsAt} ago />
+                        </>
+                      ) : (
+                        <>
+                          {state === "expired" ? "expired" : "expires"}{" "}
+                          <Time at={silence.endsAt} ago />
+                        </>
                       )}
-                      <span class="when">
-                        {state === "pending" ? (
-                          <>
-                            starts <Time at={silence.startsAt} ago />
-                          </>
-                        ) : (
-                          <>
-                            {state === "expired" ? "expired" : "expires"}{" "}
-                            <Time at={silence.endsAt} ago />
-                          </>
-                        )}
-                      </span>
-                      <a class="labels" href={`#/silences/${silence.id}`}>
-                        {[...splitInterval(silence.matchers).matchers]
-                          .sort((a, b) => a.name.localeCompare(b.name))
-                          .map((matcher) => (
-                            <span class="label">{formatMatcher(matcher)}</span>
-                          ))}
-                      </a>
-                      <span class="dim">{silence.createdBy}</span>
-                      {state === "active" &&
-                        mutes &&
-                        (mutes[silence.id] ? (
-                          <a href={affectedAlertsLink(silence)}>
-                            mutes {alertsCount(mutes[silence.id]!)}
-                          </a>
-                        ) : (
-                          <span class="warn">mutes nothing now</span>
+                    </span>
+                    <a class="labels" href={`#/silences/${silence.id}`}>
+                      {[...splitInterval(silence.matchers).matchers]
+                        .sort((a, b) => a.name.localeCompare(b.name))
+                        .map((matcher) => (
+                          <span class="label">{formatMatcher(matcher)}</span>
                         ))}
-                    </div>
-                    <Actions silence={silence} reload={live.reload} />
-                    <div class="summary">
-                      <LinkedText text={silence.comment} />
-                      {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
-                      <Recurrence silence={silence} intervals={intervals} />
-                    </div>
-                  </li>
-                )}
-              </Paged>
+                    </a>
+                    <span class="dim">{silence.createdBy}</span>
+                    {state === "active" &&
+                      mutes &&
+                      (mutes[silence.id] ? (
+                        <a href={affectedAlertsLink(silence)}>
+                          mutes {alertsCount(mutes[silence.id]!)}
+                        </a>
+                      ) : (
+                        <span class="warn">mutes nothing now</span>
+                      ))}
+                  </div>
+                  <Actions silence={silence} reload={live.reload} />
+                  <div class="summary">
+                    <LinkedText text={silence.comment} />
+                    {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
+                    <Recurrence silence={silence} intervals={intervals} />
+                  </div>
+                </li>
+              ))}
             </ul>
           ) : (
             <Empty>

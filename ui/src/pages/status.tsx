@@ -1,9 +1,10 @@
 /* The Status page: cluster consistency, receiver health and runtime information. */
-import { get, getV1, useLive } from "../api";
+import { get, getV1, useLive, useTocsinApi } from "../api";
 import { replicaName } from "../health";
-import { Loaded, Time, ServerText } from "../parts";
+import { Loaded, Time, ServerText, groupsCount } from "../parts";
+import { ALL_STATES } from "../router";
 import { formatDuration } from "../time";
-import type { AlertmanagerStatus, Cluster, HistoryEvent, Replica, Session } from "../types";
+import type { AlertmanagerStatus, Cluster, Replica, Session } from "../types";
 import { Heartbeats } from "./heartbeats";
 
 export function StatusPage({ session }: { session: Session }) {
@@ -117,35 +118,41 @@ function ReplicaRow({ replica }: { replica: Replica }) {
   );
 }
 
+interface Integration {
+  name: string;
+  at: string;
+  ok: boolean;
+  error?: string;
+  failingGroups: number;
+}
+const isHealthy = (integration: Integration) => integration.ok && !integration.failingGroups;
+
 /* Shows the result of each integration's last notification attempt on any replica. */
 function Receivers() {
-  const live = useLive(
-    (signal) =>
-      get<{ events: HistoryEvent[] }>(
-        "api/v2/tocsin/events?kind=notification&latest=true&limit=1000",
-        signal,
-      ),
-    "receivers",
-    30_000,
-  );
-  const last = new Map<string, HistoryEvent>();
-  for (const event of live.data?.events ?? [])
-    if (event.receiver && !last.has(event.receiver)) last.set(event.receiver, event);
+  const live = useTocsinApi<{ integrations: Integration[] }>("integrations", 30_000);
   return (
     <section class="card">
       <h1>Receivers</h1>
       <Loaded live={live}>
-        {() =>
-          last.size === 0 ? (
+        {({ integrations }) =>
+          integrations.length === 0 ? (
             <p class="dim">No notifications have been sent yet.</p>
           ) : (
             <ul class="plain">
-              {[...last]
-                .sort(([, a], [, event]) => Number(a.ok) - Number(event.ok))
-                .map(([name, event]) => (
-                  <li class={event.ok ? "" : "trouble"}>
-                    <span aria-hidden="true">{event.ok ? "✓" : "✖"}</span> <b>{name}</b>{" "}
-                    <Time at={event.at} /> {event.error}
+              {[...integrations]
+                .sort(
+                  (a, b) =>
+                    Number(isHealthy(a)) - Number(isHealthy(b)) || a.name.localeCompare(b.name),
+                )
+                .map(({ name, at, ok, error, failingGroups }) => (
+                  <li class={ok ? "" : "trouble"}>
+                    <span aria-hidden="true">{ok ? "✓" : "✖"}</span> <b>{name}</b> <Time at={at} />{" "}
+                    {error}{" "}
+                    {failingGroups > 0 && (
+                      <a class="trouble" href={"#/alerts?undelivered=true" + ALL_STATES}>
+                        {groupsCount(failingGroups)} not delivered
+                      </a>
+                    )}
                   </li>
                 ))}
             </ul>
