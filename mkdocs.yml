@@ -50,6 +50,7 @@ nav:
   - guides/messages.md
   - guides/ntfy.md
   - guides/backtest.md
+  - guides/noise.md
   - guides/check-routing.md
   - guides/acknowledge.md
   - guides/maintenance.md

@@ -112,7 +112,7 @@ paths:
       - {name: to, in: query, description: The latest time., schema: {$ref: "#/components/schemas/Time"}}
       - {name: latest, in: query, description: Return only the last event of each group and integration., schema: {type: boolean, default: false}}
       - {name: failed, in: query, description: Return only failed notifications., schema: {type: boolean, default: false}}
-      - {name: alertNames, in: query, description: Add the names of each notification's first 128 alerts., schema: {type: boolean, default: false}}
+      - {name: cursor, in: query, description: The value of next from the previous page., schema: {type: string}}
       responses:
         "200":
           description: The matching events of all replicas.
@@ -123,6 +123,47 @@ paths:
                 required: [events]
                 properties:
                   events: {type: array, items: {$ref: "#/components/schemas/Event"}}
+                  next: {type: string, description: The cursor of the next page. Absent if no older event matches.}
+        "400": {$ref: "#/components/responses/Error"}
+
+  /noise:
+    get:
+      summary: Aggregate the alert history by alert name and by receiver.
+      parameters:
+      - $ref: "#/components/parameters/filter"
+      - {name: receiver, in: query, description: Count only what was sent to this receiver., schema: {type: string}}
+      - {name: from, in: query, description: The start of the period., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: to, in: query, description: The end of the period. The default is now., schema: {$ref: "#/components/schemas/Time"}}
+      - {name: since, in: query, description: The length of the period if from is absent., schema: {type: string, default: 7d}}
+      - {name: sort, in: query, schema: {type: string, default: notifications, enum: [notifications, failures, firings, flaps, firing-time, acks, ack-time]}}
+      - {name: limit, in: query, description: The most rows of each ranking., schema: {type: integer, default: 20, minimum: 1, maximum: 5000}}
+      - {name: buckets, in: query, description: Add series of at most this many values. Its product with limit must not exceed 100000., schema: {type: integer, minimum: 2, maximum: 500}}
+      responses:
+        "200":
+          description: The report for all replicas.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [coverage, partlyAttributed, total, alerts, receivers]
+                properties:
+                  coverage:
+                    type: object
+                    description: The period that the figures cover.
+                    properties:
+                      from: {$ref: "#/components/schemas/Time"}
+                      to: {$ref: "#/components/schemas/Time"}
+                      shortened: {type: boolean, description: The history begins after the requested start.}
+                      full: {type: boolean, description: The size limit has dropped older events.}
+                      catchingUp: {type: boolean, description: The replica is fetching missed events from its peers.}
+                      bytes: {type: integer, description: The size of the whole history.}
+                      maxBytes: {type: integer, description: Its effective size limit.}
+                  seriesStart: {$ref: "#/components/schemas/Time"}
+                  stepMs: {type: integer, description: The length of a bucket.}
+                  partlyAttributed: {type: integer, description: The number of notifications with alerts whose names are unknown.}
+                  total: {$ref: "#/components/schemas/NoiseRow"}
+                  alerts: {$ref: "#/components/schemas/NoiseRanking"}
+                  receivers: {$ref: "#/components/schemas/NoiseRanking"}
         "400": {$ref: "#/components/responses/Error"}
 
   /heartbeats:
@@ -831,10 +872,35 @@ components:
         receiver: {type: string}
         group: {type: string, description: The group key or the silence ID.}
         groupId: {$ref: "#/components/schemas/ID"}
-        alertNames: {$ref: "#/components/schemas/Strings"}
         node: {type: string, description: The name of the replica on which the event occurred.}
         host: {type: string, description: A readable name for that replica.}
         labels: {$ref: "#/components/schemas/Labels"}
+
+    NoiseRanking:
+      type: object
+      required: [count, rows]
+      properties:
+        count: {type: integer, description: The number of rows before the limit was applied.}
+        rows: {type: array, items: {$ref: "#/components/schemas/NoiseRow"}}
+
+    NoiseRow:
+      type: object
+      properties:
+        name: {type: string}
+        notifications: {type: integer}
+        failures: {type: integer}
+        firings: {type: integer}
+        flaps: {type: integer, description: Firings within 30 minutes of the alert's last end.}
+        firingMs: {type: integer, description: The time during which any alert fired. It is 0 for a receiver and with the receiver parameter.}
+        acks: {type: integer}
+        medianAckMs: {type: integer, description: Measured from the first notification. It is 0 without acknowledgements.}
+        series:
+          type: object
+          description: One value for each bucket from seriesStart on.
+          properties:
+            notifications: {type: array, items: {type: integer}}
+            failures: {type: array, items: {type: integer}}
+            firing: {type: array, description: The most alerts that fired at once., items: {type: integer}}
 
     Explanation:
       type: object

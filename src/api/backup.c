@@ -107,10 +107,6 @@ static void encode_history(struct history_view *view, struct buf *out)
     arena_init(&arena, ARENA_NO_LIMIT);
 
     while (history_view_next(view, &arena, &event)) {
-        /* The encoder truncates to milliseconds, and a decoded value can be just below a whole
-         * one. */
-        event.seconds += 0.0005;
-
         const size_t start = out->n;
         history_write(out, &event);
         if (out->n > HISTORY_BYTES_MAX) {

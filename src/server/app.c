@@ -559,6 +559,9 @@ static bool check_options(const struct options *flags, const struct features *fe
                      "--auto-gomemlimit.ratio must be greater than 0 and less than or equal to 1.");
     if (ok && (flags->web.max_header_bytes < 8 << 10 || flags->web.max_header_bytes > 4 << 20))
         ok = err_set(err, ERR_INVALID, "--web.max-header-size must be between 8KiB and 4MiB");
+    if (ok && (flags->alerting.history_max_bytes < (int64_t)HISTORY_BYTES_MIN ||
+               flags->alerting.history_max_bytes > (int64_t)HISTORY_BYTES_MAX))
+        ok = err_set(err, ERR_INVALID, "--history.max-size must be between 1MiB and 1GiB");
     if (ok && (flags->cluster.shard < 0 || flags->cluster.shard > UINT16_MAX))
         ok = err_set(err, ERR_INVALID, "--cluster.shard must be between 0 and 65535");
     return ok && check_prometheus_options(flags, err);

@@ -28,6 +28,7 @@ PARAMETERS = urllib.parse.urlencode(
         "match_target": f'{{pod=~"{PATTERN}"}}',
         "metric_name_pattern": PATTERN,
         "query": "sum_over_time(quantile_over_time(0.5, sin(vector(time()))[1d:1s])[1d:1s])",
+        "buckets": 500,
         "start": 0,
         "end": 10000,
         "step": 1,

@@ -231,7 +231,7 @@ def test_responses_match_the_openapi_schemas():
     request("post", "/config/compare", body={"global": {}})
 
     # Each endpoint gets all of its described parameters that have an example here.
-    examples = {"filter": "team=db", "group": group["id"], "ids": group["id"], "alertNames": "true"}
+    examples = {"filter": "team=db", "group": group["id"], "ids": group["id"], "buckets": "10"}
     for path, operations in spec["paths"].items():
         if "get" not in operations:
             continue

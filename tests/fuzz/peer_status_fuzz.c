@@ -1,6 +1,6 @@
 /* Fuzzes the status messages and history events that peers send. The resulting state must be
  * listable and stay within its limits, and decoded data must survive a round trip. */
-#include "alert/history/history.h"
+#include "alert/history/catch_up.h"
 #include "cluster/peer_status.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@ static void again(const struct history_event *e, struct arena *a)
     struct history_event same;
     struct buf written = { 0 };
     history_write(&written, e);
-    history_merge(h, 1000000, buf_view(&written));
+    history_merge(h, 1000000, buf_view(&written), NULL, NULL);
     struct history_view *v = history_view(h);
     if (!history_view_next(v, a, &same) || same.at != e->at || !str_eq(same.text, e->text) ||
         !str_eq(same.node, e->node) ||
@@ -31,7 +31,7 @@ static void receive_events(struct str bytes)
     size_t n = 0;
     wall_ms last = INT64_MAX;
     arena_init(&a, ARENA_NO_LIMIT);
-    history_merge(h, 1000000, bytes);
+    history_merge(h, 1000000, bytes, NULL, NULL);
     struct history_view *v = history_view(h);
     for (; history_view_next(v, &a, &e); n++) {
         if (e.at > last)
@@ -41,6 +41,15 @@ static void receive_events(struct str bytes)
             again(&e, &a);
     }
     history_view_free(v);
+
+    /* The same bytes also serve as a page of missed events and as a request for one. */
+    struct history_catch_up *catch_up = history_catch_up_new(h, 1000000, /*retention_ms=*/1000000);
+    struct buf page = { 0 };
+    history_catch_up_add_peer(catch_up, 1000000, STR("peer"), /*shares_alerts=*/true);
+    history_catch_up_receive(catch_up, 1000000, bytes);
+    history_catch_up_respond(h, STR("self"), bytes, &page);
+    buf_deinit(&page);
+    history_catch_up_free(catch_up);
     history_free(h);
     arena_deinit(&a);
 }

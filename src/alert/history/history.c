@@ -6,14 +6,13 @@
  *   at its creation.
  * - B2: The total size stays within the limit, because starting a new block drops the oldest if
  *   necessary.
- * - B3: Events are ordered by time, with a tolerance of LATE_MS. An event that arrives later than
- *   that is sorted into position.
+ * - B3: Local events are appended, and the events of peers are inserted by time. An insertion
+ *   replaces the affected block with a copy, so its cost does not depend on the age of the event.
  * - B4: HISTORY_CHANGED and HISTORY_DUE events spend a credit that the other events earn, so they
  *   cannot displace them. */
 #include "alert/history/history.h"
 
 #include "base/bytes.h"
-#include "base/crypto/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -26,15 +25,8 @@
 #define BLOCK_BYTES  ((size_t)128 << 10)
 #define EVENT_MAX    ((size_t)64 << 10)
 #define LENGTH_BYTES 4 /* The length that follows each event in a block. */
-#define LATE_MS      30000
-
-/* The most events that one call scans, which takes a few milliseconds. */
-#define SCAN_EVENTS_MAX    20000
-#define RESPONSE_BYTES_MAX ((size_t)256 << 10)
-/* The size of the deduplication ring, which covers one response. */
-#define RECEIVED_HASHES_MAX 4096
-#define ITEM_BYTES          9 /* A list item is a fingerprint and a byte for the resolved flag. */
-#define CREDIT_MAX          BLOCK_BYTES
+#define ITEM_BYTES   9 /* A list item is a fingerprint and a byte for the resolved flag. */
+#define CREDIT_MAX   BLOCK_BYTES
 
 /* The most versions of an alert's annotations that are recorded, including the first. */
 #define VERSIONS_MAX 5
@@ -52,28 +44,56 @@ _Static_assert(sizeof(union alert_status) == sizeof(void *), "it is the value of
 
 struct block {
     struct refcount refs;
-    size_t used;
-    wall_ms newest; /* Only the owner uses newest and events. */
-    size_t events;
-    uint8_t bytes[BLOCK_BYTES];
+    size_t used, capacity;
+
+    /* The range of the events' times, and the latest origin_time(). Only the owner uses them. */
+    wall_ms oldest, newest, newest_origin;
+    uint8_t bytes[];
 };
 struct history {
     struct block **blocks; /* Ordered oldest first. */
-    size_t count, capacity, blocks_max;
+    size_t count, capacity;
+    size_t bytes, bytes_max; /* The total capacity of the blocks, and its limit. */
+    bool is_full, is_catching_up;
     struct buf unsaved, scratch;
-    wall_ms newest;
     size_t credit;       /* The remaining credit in bytes (B4). */
     struct map64 firing; /* Maps fingerprints to union alert_status. */
-
-    /* A ring of hashes of the events that were last received from peers. */
-    uint64_t received[RECEIVED_HASHES_MAX];
-    size_t received_next;
 };
 struct history_view {
     struct block **blocks;
     size_t count;
     size_t at; /* The number of unread bytes in blocks[count - 1]. */
+    struct history_extent extent;
 };
+
+/* An encoded event with the times by which it is stored and found. */
+struct entry {
+    struct str encoded;
+    wall_ms at, origin;
+    size_t order; /* The position in its list, which keeps sorting stable. */
+};
+struct entry_list {
+    struct entry *v;
+    size_t n, capacity;
+};
+
+/* Returns the time of the event on the clock of the replica that recorded it. */
+static wall_ms origin_time(const struct history_event *event)
+{
+    return (wall_ms)((uint64_t)event->at + event->ahead_ms);
+}
+
+static struct entry entry_of(const struct history_event *event, struct str encoded)
+{
+    return (struct entry){ .encoded = encoded, .at = event->at, .origin = origin_time(event) };
+}
+
+static void entry_list_add(struct entry_list *list, struct arena *arena, struct entry entry)
+{
+    ARENA_RESERVE(arena, list->v, list->capacity, list->n + 1);
+    entry.order = list->n;
+    list->v[list->n++] = entry;
+}
 
 static void release_block(struct block *block)
 {
@@ -84,7 +104,7 @@ static void release_block(struct block *block)
 struct history *history_new(size_t bytes_max)
 {
     struct history *history = MEM_NEW(struct history);
-    history->blocks_max = (bytes_max ? bytes_max : HISTORY_BYTES_MAX) / BLOCK_BYTES + 1;
+    history->bytes_max = bytes_max ? bytes_max : HISTORY_BYTES_MAX;
     history->credit = CREDIT_MAX;
     return history;
 }
@@ -154,13 +174,22 @@ static void encode_text(struct buf *out, struct str s)
     buf_str(out, s);
 }
 
+/* Rounds the duration, so that a decoded event encodes to the same value again. */
+static uint64_t duration_ms(const struct history_event *event)
+{
+    const double seconds_max = 1e12;
+    if (event->seconds > seconds_max)
+        return (uint64_t)(seconds_max * 1000);
+    return event->seconds > 0 ? (uint64_t)(event->seconds * 1000 + 0.5) : 0;
+}
+
 static void encode(struct buf *out, const struct history_event *event)
 {
     ASSERT(event->kind < HISTORY_KINDS); /* decode() would reject any other kind. */
     uvarint_write(out, (uint64_t)event->kind);
     varint_write(out, event->at);
     uvarint_write(out, event->count);
-    uvarint_write(out, (uint64_t)(event->seconds > 0 ? event->seconds * 1000 : 0));
+    uvarint_write(out, duration_ms(event));
     encode_text(out, event->group);
     encode_text(out, event->receiver);
     encode_text(out, event->text);
@@ -173,58 +202,92 @@ static void encode(struct buf *out, const struct history_event *event)
 
     /* The remaining fields are optional and positional. Each is written if it or a later one is
      * set. */
-    if (event->node.n || event->list.n || event->host.n)
+    const bool has_host = event->host.n || event->ahead_ms;
+    const bool has_list = event->list.n || has_host;
+    if (event->node.n || has_list)
         encode_text(out, event->node);
-    if (event->list.n || event->host.n) {
+    if (has_list) {
         uvarint_write(out, event->resolved);
         uvarint_write(out, event->truncated);
         encode_text(out, event->list);
     }
-    if (event->host.n)
+    if (has_host)
         encode_text(out, event->host);
+    if (event->ahead_ms)
+        uvarint_write(out, event->ahead_ms);
 }
 
-static void drop_oldest(struct history *history)
+static void remove_block(struct history *history, size_t index)
 {
-    ASSERT(history->count > 0);
-    release_block(history->blocks[0]);
+    ASSERT(index < history->count);
+    history->bytes -= history->blocks[index]->capacity;
+    release_block(history->blocks[index]);
     history->count--;
-    memmove(history->blocks, history->blocks + 1, history->count * sizeof *history->blocks);
+    memmove(history->blocks + index, history->blocks + index + 1,
+            (history->count - index) * sizeof *history->blocks);
+}
+
+static struct block *insert_block(struct history *history, size_t index, size_t capacity)
+{
+    struct block *block = mem_alloc_array(1, sizeof *block + capacity);
+    *block = (struct block){ .capacity = capacity, .oldest = INT64_MAX };
+    refcount_init(&block->refs);
+
+    MEM_RESERVE(history->blocks, history->capacity, history->count + 1);
+    memmove(history->blocks + index + 1, history->blocks + index,
+            (history->count - index) * sizeof *history->blocks);
+    history->blocks[index] = block;
+    history->count++;
+    history->bytes += capacity;
+    return block;
 }
 
 void history_drop_before(struct history *history, wall_ms before)
 {
-    while (history->count && history->blocks[0]->newest < before)
-        drop_oldest(history);
+    while (history->count && history->blocks[0]->newest < before) {
+        remove_block(history, 0);
+        history->is_full = false;
+    }
 }
 
-static struct block *block_with_room(struct history *history, size_t n)
+/* Restores B2. The block that is being filled does not count. */
+static void enforce_size_limit(struct history *history)
+{
+    while (history->bytes > history->bytes_max + BLOCK_BYTES) {
+        remove_block(history, 0);
+        history->is_full = true;
+    }
+}
+
+static size_t stored_bytes(struct entry entry)
+{
+    return entry.encoded.n + LENGTH_BYTES;
+}
+
+static void block_append(struct block *block, struct entry entry)
+{
+    ASSERT(block->used + stored_bytes(entry) <= block->capacity);
+    memcpy(block->bytes + block->used, entry.encoded.p, entry.encoded.n);
+    put_be32(block->bytes + block->used + entry.encoded.n, u32_from_size(entry.encoded.n));
+    block->used += stored_bytes(entry);
+    block->oldest = min_i64(block->oldest, entry.at);
+    block->newest = max_i64(block->newest, entry.at);
+    block->newest_origin = max_i64(block->newest_origin, entry.origin);
+}
+
+static void append(struct history *history, struct entry entry)
 {
     struct block *last = history->count ? history->blocks[history->count - 1] : NULL;
-    if (last && last->used + n <= BLOCK_BYTES)
-        return last;
-
-    if (history->count == history->blocks_max)
-        drop_oldest(history);
-    ASSERT(history->count < history->blocks_max); /* B2 */
-    MEM_RESERVE(history->blocks, history->capacity, history->count + 1);
-    last = MEM_NEW(struct block);
-    history->blocks[history->count++] = last;
-    refcount_init(&last->refs);
-    return last;
+    if (!last || last->used + stored_bytes(entry) > last->capacity)
+        last = insert_block(history, history->count, BLOCK_BYTES);
+    block_append(last, entry);
+    enforce_size_limit(history);
 }
 
-static void append(struct history *history, wall_ms at, struct str encoded)
+static void queue_for_file(struct history *history, struct str encoded)
 {
-    struct block *block = block_with_room(history, encoded.n + LENGTH_BYTES);
-    ASSERT(block == history->blocks[history->count - 1] &&
-           block->used + encoded.n + LENGTH_BYTES <= BLOCK_BYTES); /* B1 */
-    memcpy(block->bytes + block->used, encoded.p, encoded.n);
-    put_be32(block->bytes + block->used + encoded.n, u32_from_size(encoded.n));
-    block->used += encoded.n + LENGTH_BYTES;
-    block->newest = max_i64(at, block->newest);
-    block->events++;
-    history->newest = max_i64(at, history->newest);
+    uvarint_write(&history->unsaved, encoded.n);
+    buf_str(&history->unsaved, encoded);
 }
 
 /* Earns or spends credit for an event, and returns false if it must be dropped (B4). Annotation
@@ -251,9 +314,8 @@ void history_add(struct history *history, const struct history_event *event)
         !charge_credit(history, event->kind, history->scratch.n + LENGTH_BYTES))
         return;
 
-    append(history, event->at, buf_view(&history->scratch));
-    uvarint_write(&history->unsaved, history->scratch.n);
-    buf_str(&history->unsaved, buf_view(&history->scratch));
+    append(history, entry_of(event, buf_view(&history->scratch)));
+    queue_for_file(history, buf_view(&history->scratch));
 }
 
 enum history_kind history_last_of(const struct history *history, fingerprint fp)
@@ -338,14 +400,65 @@ static bool decode(struct str rest, struct arena *arena, struct history_event *e
         return false;
     if (rest.n && !uvarint_take_str(&rest, &event->host))
         return false;
+    if (rest.n && !uvarint_take(&rest, &event->ahead_ms))
+        return false;
     return rest.n == 0 && event->truncated <= event->count;
 }
 
-struct entry {
-    wall_ms at;
-    const uint8_t *bytes;
-    uint32_t n, order;
-};
+/* Decodes an event of a block, which contains only events that were encoded or validated here. */
+static struct history_event decode_stored(struct str encoded, struct arena *arena)
+{
+    struct history_event event;
+    const bool ok = decode(encoded, arena, &event);
+    ASSERT(ok);
+    return event;
+}
+
+/* Returns the event that ends at the offset *end, and moves *end to its start. */
+static struct str take_last(const struct block *block, size_t *end)
+{
+    const size_t n = get_be32(block->bytes + *end - LENGTH_BYTES);
+    ASSERT(n + LENGTH_BYTES <= *end);
+    *end -= n + LENGTH_BYTES;
+    return str_of((const char *)block->bytes + *end, n);
+}
+
+/* Lists the encoded events in the first `used` bytes of a block, oldest first. */
+static struct str_list list_events(const struct block *block, size_t used, struct arena *arena)
+{
+    size_t count = 0;
+    for (size_t end = used; end; count++)
+        take_last(block, &end);
+
+    struct str *events = arena_alloc_array(arena, count, sizeof *events);
+    for (size_t i = count; i > 0; i--)
+        events[i - 1] = take_last(block, &used);
+    return (struct str_list){ events, count };
+}
+
+/* Visits the events with a time from `from` to `to`. Returns false as soon as visit does. */
+static bool visit_block(const struct block *block, size_t used, wall_ms from, wall_ms to,
+                        history_event_fn *visit, void *arg)
+{
+    struct arena list_arena, event_arena;
+    arena_init(&list_arena, ARENA_NO_LIMIT);
+    arena_init(&event_arena, ARENA_NO_LIMIT);
+
+    const struct str_list events = list_events(block, used, &list_arena);
+    bool more = true;
+    for (size_t i = 0; more && i < events.n; i++) {
+        const struct history_event event = decode_stored(events.v[i], &event_arena);
+        if (event.at >= from && event.at <= to)
+            more = visit(arg, &event);
+        arena_reset(&event_arena);
+    }
+
+    arena_deinit(&event_arena);
+    arena_deinit(&list_arena);
+    return more;
+}
+
+/* ---- inserting by time ---- */
 
 static int by_time(const void *a, const void *b)
 {
@@ -355,57 +468,93 @@ static int by_time(const void *a, const void *b)
     return x->order < y->order ? -1 : 1;
 }
 
-/* Lists the events of a block, last first, and returns their number. They are numbered downwards
- * from `order`, so that sorting keeps the sequence of events with equal times. */
-static size_t list_entries(const struct block *block, struct entry *out, uint32_t order)
+/* Stores the entries in new blocks from the index on. The blocks get similar sizes, so that
+ * repeated insertions into a full block do not produce tiny ones. */
+static void build_blocks(struct history *history, size_t index, struct entry_list entries)
 {
-    size_t n = 0;
-    for (size_t at = block->used; at; n++) {
-        uint32_t size = get_be32(block->bytes + at - LENGTH_BYTES);
-        ASSERT(n < block->events && size + LENGTH_BYTES <= at);
-        at -= size + LENGTH_BYTES;
-        struct str s = str_of((const char *)block->bytes + at, size);
-        uint64_t kind;
-        out[n] =
-            (struct entry){ .bytes = block->bytes + at, .n = size, .order = order - (uint32_t)n };
-        bool ok = uvarint_take(&s, &kind) && varint_take(&s, &out[n].at);
-        ASSERT(ok);
+    size_t total_bytes = 0;
+    for (size_t i = 0; i < entries.n; i++)
+        total_bytes += stored_bytes(entries.v[i]);
+    const size_t target_bytes = total_bytes / (total_bytes / BLOCK_BYTES + 1);
+
+    for (size_t next = 0; next < entries.n; index++) {
+        size_t end = next, bytes = 0;
+        while (end < entries.n && bytes <= target_bytes &&
+               bytes + stored_bytes(entries.v[end]) <= BLOCK_BYTES) {
+            bytes += stored_bytes(entries.v[end]);
+            end++;
+        }
+
+        const bool is_newest = end == entries.n && index == history->count;
+        struct block *block = insert_block(history, index, is_newest ? BLOCK_BYTES : bytes);
+        for (; next < end; next++)
+            block_append(block, entries.v[next]);
     }
-    return n;
 }
 
-/* Sorts the events from the given time onwards (B3). It builds new blocks, because views may hold
- * the old ones (B1). */
-static void sort_from(struct history *history, wall_ms from)
+/* Replaces a block with copies that also contain the sorted entries. Views keep the old one (B1). */
+static void rewrite_block(struct history *history, size_t index, const struct entry *added,
+                          size_t n)
 {
-    size_t first = history->count, events = 0, n = 0;
-    while (first && history->blocks[first - 1]->newest >= from)
-        events += history->blocks[--first]->events;
+    const struct block *block = history->blocks[index];
+    struct entry_list merged = { 0 };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    size_t old_count = history->count - first;
-    struct block **old = mem_alloc_array(old_count, sizeof(struct block *));
-    struct entry *entries = mem_alloc_array(events, sizeof *entries);
-    for (size_t i = old_count; i-- > 0;) {
-        old[i] = history->blocks[first + i];
-        n += list_entries(old[i], entries + n, UINT32_MAX - (uint32_t)n);
+    const struct str_list stored = list_events(block, block->used, &arena);
+    size_t next = 0;
+    for (size_t i = 0; i < stored.n; i++) {
+        const struct history_event event = decode_stored(stored.v[i], &arena);
+        for (; next < n && added[next].at < event.at; next++)
+            entry_list_add(&merged, &arena, added[next]);
+        entry_list_add(&merged, &arena, entry_of(&event, stored.v[i]));
     }
-    ASSERT(n == events);
+    for (; next < n; next++)
+        entry_list_add(&merged, &arena, added[next]);
 
-    qsort(entries, n, sizeof *entries, by_time);
-    history->count = first;
-    for (size_t i = 0; i < n; i++)
-        append(history, entries[i].at, str_of((const char *)entries[i].bytes, entries[i].n));
+    build_blocks(history, index + 1, merged);
+    remove_block(history, index);
+    arena_deinit(&arena);
+}
 
-    for (size_t i = 0; i < old_count; i++)
-        release_block(old[i]);
-    mem_free(old);
-    mem_free(entries);
+static bool is_late(const struct history *history, wall_ms at)
+{
+    return history->count && at < history->blocks[history->count - 1]->newest;
+}
+
+/* Sorts the entries and stores each at the position of its time (B3). */
+static void insert_by_time(struct history *history, struct entry_list entries)
+{
+    if (entries.n == 0)
+        return;
+    qsort(entries.v, entries.n, sizeof *entries.v, by_time);
+
+    size_t late_count = 0;
+    while (late_count < entries.n && is_late(history, entries.v[late_count].at))
+        late_count++;
+
+    /* Going backwards keeps the remaining indexes valid when a block is split. */
+    size_t index = history->count;
+    for (size_t end = late_count; end > 0;) {
+        index--;
+        const wall_ms block_start = index ? history->blocks[index]->oldest : INT64_MIN;
+        size_t start = end;
+        while (start > 0 && entries.v[start - 1].at >= block_start)
+            start--;
+        if (start < end)
+            rewrite_block(history, index, entries.v + start, end - start);
+        end = start;
+    }
+    enforce_size_limit(history);
+
+    for (size_t i = late_count; i < entries.n; i++)
+        append(history, entries.v[i]);
 }
 
 size_t history_restore(struct history *history, struct str bytes)
 {
     size_t all = bytes.n, valid_bytes = 0;
-    wall_ms unsorted_from = INT64_MAX;
+    struct entry_list late = { 0 };
     struct arena arena;
     struct history_event event;
     struct str encoded;
@@ -413,11 +562,14 @@ size_t history_restore(struct history *history, struct str bytes)
     arena_init(&arena, ARENA_NO_LIMIT);
     while (uvarint_take_str(&bytes, &encoded) && encoded.n + LENGTH_BYTES <= BLOCK_BYTES &&
            decode(encoded, &arena, &event)) {
-        if (event.at < history->newest - LATE_MS)
-            unsorted_from = min_i64(unsorted_from, event.at);
-        append(history, event.at, encoded);
-        if (event.kind == HISTORY_FIRING || event.kind == HISTORY_MUTED ||
-            event.kind == HISTORY_RESOLVED) {
+        if (event.node.n && is_late(history, event.at))
+            entry_list_add(&late, &arena, entry_of(&event, encoded));
+        else
+            append(history, entry_of(&event, encoded));
+
+        /* The recorded state of an alert follows only the observations of this replica. */
+        if (!event.node.n && (event.kind == HISTORY_FIRING || event.kind == HISTORY_MUTED ||
+                              event.kind == HISTORY_RESOLVED)) {
             fingerprint fp = labels_fingerprint(event.labels);
             set_last(history, fp, event.kind);
 
@@ -425,14 +577,14 @@ size_t history_restore(struct history *history, struct str bytes)
             history_note_annotations(history, fp, /*hash=*/0);
         }
         valid_bytes = all - bytes.n;
-        arena_reset(&arena);
     }
 
-    if (unsorted_from != INT64_MAX)
-        sort_from(history, unsorted_from);
+    insert_by_time(history, late);
     arena_deinit(&arena);
     return valid_bytes;
 }
+
+/* ---- the exchange with peers ---- */
 
 void history_write(struct buf *out, const struct history_event *event)
 {
@@ -443,94 +595,123 @@ void history_write(struct buf *out, const struct history_event *event)
     buf_deinit(&encoded);
 }
 
-/* Returns true if a peer's event has not been received recently. An event can arrive both in a
- * broadcast and in responses to requests. */
-static bool is_first_receipt(struct history *history, struct str encoded)
+/* Returns a hash that is equal for all copies of an event, if they are attributed to `node`. */
+static uint64_t identity_of(const struct history_event *event, struct str node)
 {
-    uint64_t hash = hash_xxh64(encoded);
-    for (size_t i = 0; i < RECEIVED_HASHES_MAX; i++)
-        if (history->received[i] == hash)
-            return false;
-    history->received[history->received_next++ % RECEIVED_HASHES_MAX] = hash;
+    const uint64_t numbers[] = { (uint64_t)event->kind, (uint64_t)origin_time(event), event->count,
+                                 labels_fingerprint(event->labels) };
+    const struct str texts[] = { event->group, event->receiver, event->text, event->list, node };
+    uint64_t hash = str_hash(str_of((const char *)numbers, sizeof numbers), 0);
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        if (texts[i].n)
+            hash = str_hash(texts[i], hash + i);
+    return hash;
+}
+
+static bool add_identity(void *identities, const struct history_event *event)
+{
+    map64_put(identities, identity_of(event, event->node), identities);
     return true;
 }
 
-void history_merge(struct history *history, wall_ms now, struct str bytes)
+/* Collects the identities of the events in each block that could contain one of the entries. */
+static void collect_identities(const struct history *history, struct entry_list entries,
+                               struct map64 *identities)
 {
+    for (size_t i = 0; i < history->count; i++) {
+        const struct block *block = history->blocks[i];
+        for (size_t k = 0; k < entries.n; k++) {
+            if (entries.v[k].origin >= block->oldest &&
+                entries.v[k].origin <= block->newest_origin) {
+                visit_block(block, block->used, INT64_MIN, INT64_MAX, add_identity, identities);
+                break;
+            }
+        }
+    }
+}
+
+void history_merge(struct history *history, wall_ms now, struct str bytes, history_event_fn *accept,
+                   void *arg)
+{
+    struct entry_list received = { 0 }, missing = { 0 };
+    struct map64 known = { 0 };
     struct arena arena;
     struct history_event event;
     struct str encoded;
-    wall_ms unsorted_from = INT64_MAX, last = 0;
 
     arena_init(&arena, ARENA_NO_LIMIT);
-    while (uvarint_take_str(&bytes, &encoded) && encoded.n <= EVENT_MAX &&
+    while (uvarint_take_str(&bytes, &encoded) && encoded.n <= BLOCK_BYTES &&
            decode(encoded, &arena, &event)) {
-        event.at = min_i64(event.at, now);
+        if (encoded.n > EVENT_MAX || !event.node.n || event.at <= 0)
+            continue;
+        if (history_kind_is_broadcast(event.kind) || (accept && accept(arg, &event)))
+            entry_list_add(&received, &arena, entry_of(&event, encoded));
+    }
 
-        /* This range of kinds consists of the notification and silence events. */
-        if (event.kind >= HISTORY_SENT && event.kind <= HISTORY_SILENCE_EXPIRED && event.node.n &&
-            event.at > 0 && is_first_receipt(history, encoded)) {
-            bool disorder = event.at < last || event.at < history->newest - LATE_MS;
-            if (disorder)
-                unsorted_from = min_i64(unsorted_from, event.at);
-            last = event.at;
-            history_add(history, &event);
+    collect_identities(history, received, &known);
+    for (size_t i = 0; i < received.n; i++) {
+        event = decode_stored(received.v[i].encoded, &arena);
+
+        /* A local event can be stored without a node name, and return from a peer with one. */
+        if (map64_get(&known, identity_of(&event, event.node)) ||
+            map64_get(&known, identity_of(&event, STR_EMPTY)))
+            continue;
+        add_identity(&known, &event);
+
+        if (event.at > now) {
+            event.ahead_ms += (uint64_t)(event.at - now);
+            event.at = now;
         }
-        arena_reset(&arena);
+        buf_reset(&history->scratch);
+        encode(&history->scratch, &event);
+        encoded = arena_str(&arena, buf_view(&history->scratch));
+        entry_list_add(&missing, &arena, entry_of(&event, encoded));
+        queue_for_file(history, encoded);
     }
 
-    if (unsorted_from != INT64_MAX)
-        sort_from(history, unsorted_from);
+    insert_by_time(history, missing);
+    map64_deinit(&known);
     arena_deinit(&arena);
 }
 
-void history_latest_by_peer(struct history *history, const struct str *names, size_t n,
-                            wall_ms *since)
+wall_ms history_visit_page(const struct history *history, wall_ms since, history_event_fn *visit,
+                           void *arg)
 {
-    struct history_view *view = history_view(history);
-    struct history_event event = { 0 };
-    struct arena arena;
-    size_t missing = n, scanned = 0;
-    bool more = true;
+    /* A page is a range of times, because insertions change the positions of events. */
+    wall_ms until = INT64_MAX;
+    for (size_t i = 0; i + 1 < history->count; i++)
+        if (history->blocks[i]->newest > since)
+            until = min_i64(until, history->blocks[i]->newest);
 
-    arena_init(&arena, ARENA_NO_LIMIT);
-    memset(since, 0, n * sizeof *since);
-    for (; missing && scanned < SCAN_EVENTS_MAX; scanned++) {
-        more = history_view_next(view, &arena, &event);
-        if (!more)
+    for (size_t i = 0; i < history->count; i++) {
+        const struct block *block = history->blocks[i];
+        if (block->newest > since && block->oldest <= until &&
+            !visit_block(block, block->used, since + 1, until, visit, arg))
             break;
-        for (size_t i = 0; i < n && event.node.n; i++)
-            if (!since[i] && str_eq(names[i], event.node)) {
-                since[i] = event.at;
-                missing--;
-            }
-        arena_reset(&arena);
     }
-
-    /* If the scan stopped at its limit, events before that point are assumed to be known. */
-    for (size_t i = 0; i < n && more; i++)
-        since[i] = since[i] ? since[i] : event.at;
-
-    history_view_free(view);
-    arena_deinit(&arena);
+    return until;
 }
 
-void history_encode_since(struct history *history, struct str self, wall_ms since, struct buf *out)
+/* ---- views ---- */
+
+struct history_extent history_extent(const struct history *history)
 {
-    struct history_view *view = history_view(history);
-    struct history_event event;
-    struct arena arena;
-    arena_init(&arena, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < SCAN_EVENTS_MAX && out->n < RESPONSE_BYTES_MAX; i++) {
-        /* Events are ordered only within LATE_MS (B3). */
-        if (!history_view_next(view, &arena, &event) || event.at + LATE_MS < since)
-            break;
-        if (event.at > since && str_eq(event.node, self))
-            history_write(out, &event);
-        arena_reset(&arena);
+    struct history_extent extent = { .oldest = INT64_MAX,
+                                     .bytes_max = history->bytes_max,
+                                     .is_full = history->is_full,
+                                     .is_catching_up = history->is_catching_up };
+    if (history->count) {
+        extent.oldest = history->blocks[0]->oldest;
+        extent.newest = history->blocks[history->count - 1]->newest;
     }
-    history_view_free(view);
-    arena_deinit(&arena);
+    for (size_t i = 0; i < history->count; i++)
+        extent.bytes += history->blocks[i]->used;
+    return extent;
+}
+
+void history_set_catching_up(struct history *history, bool is_catching_up)
+{
+    history->is_catching_up = is_catching_up;
 }
 
 struct history_view *history_view(struct history *history)
@@ -538,6 +719,7 @@ struct history_view *history_view(struct history *history)
     struct history_view *view = MEM_NEW(struct history_view);
     view->blocks = mem_alloc_array(history->count, sizeof *view->blocks);
     view->count = history->count;
+    view->extent = history_extent(history);
     for (size_t i = 0; i < history->count; i++) {
         view->blocks[i] = history->blocks[i];
         refcount_retain(&view->blocks[i]->refs);
@@ -566,11 +748,20 @@ bool history_view_next(struct history_view *view, struct arena *arena, struct hi
     if (view->count == 0)
         return false;
 
-    const uint8_t *bytes = view->blocks[view->count - 1]->bytes;
-    size_t n = get_be32(bytes + view->at - LENGTH_BYTES);
-    ASSERT(n + LENGTH_BYTES <= view->at);
-    view->at -= n + LENGTH_BYTES;
-    bool ok = decode(str_of((const char *)bytes + view->at, n), arena, event);
-    ASSERT(ok); /* A block contains only events that were encoded or validated here. */
+    *event = decode_stored(take_last(view->blocks[view->count - 1], &view->at), arena);
     return true;
+}
+
+struct history_extent history_view_extent(const struct history_view *view)
+{
+    return view->extent;
+}
+
+void history_view_visit(const struct history_view *view, history_event_fn *visit, void *arg)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        const size_t used = i + 1 < view->count ? view->blocks[i]->used : view->at;
+        if (!visit_block(view->blocks[i], used, INT64_MIN, INT64_MAX, visit, arg))
+            break;
+    }
 }

@@ -19,7 +19,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define HISTORY_BYTES_MAX ((size_t)16 << 20)
+/* The range of --history.max-size. */
+#define HISTORY_BYTES_MIN ((size_t)1 << 20)
+#define HISTORY_BYTES_MAX ((size_t)1 << 30)
 
 /* The kinds of events, and the fields of struct history_event that each uses. */
 enum history_kind {
@@ -60,6 +62,9 @@ struct history_event {
      * from the end. */
     uint64_t resolved, truncated;
     struct str list; /* The first alerts of the notification, encoded by history_list_add(). */
+
+    /* How far `at` was moved back, because the event arrived with a time in the future. */
+    uint64_t ahead_ms;
 };
 
 /* How a notification reported an alert. */
@@ -112,18 +117,36 @@ bool history_note_annotations(struct history *history, fingerprint fp, uint64_t 
 /* Appends an encoded event for the other replicas. */
 void history_write(struct buf *out, const struct history_event *event);
 
-/* Adds the notification and silence events in a peer's message, up to the first malformed one. Each
- * replica observes the other kinds itself. Times are capped at now, and duplicates are ignored. */
-void history_merge(struct history *history, wall_ms now, struct str bytes);
+/* Returns true for the kinds that occur on one replica and are broadcast: notifications and
+ * silences. Each replica observes the other kinds itself. */
+static inline bool history_kind_is_broadcast(enum history_kind kind)
+{
+    return kind >= HISTORY_SENT && kind <= HISTORY_SILENCE_EXPIRED;
+}
 
-/* Sets since[i] to the time of the latest known event from the replica names[i], or to 0 if there
- * is none. It scans a limited number of events. */
-void history_latest_by_peer(struct history *history, const struct str *names, size_t n,
-                            wall_ms *since);
+/* A callback for one event, which is valid only during the call. */
+typedef bool history_event_fn(void *arg, const struct history_event *event);
 
-/* Appends the events of the replica `self` after `since`. If they exceed the limits, it appends the
- * newest. */
-void history_encode_since(struct history *history, struct str self, wall_ms since, struct buf *out);
+/* Inserts the events in a peer's message by time, up to the first malformed one. Times are capped
+ * at now, and events that the history already has are ignored. A kind that is not broadcast is
+ * inserted only if `accept`, which may be NULL, returns true. */
+void history_merge(struct history *history, wall_ms now, struct str bytes, history_event_fn *accept,
+                   void *arg);
+
+/* Visits the earliest events after `since`, about one block of them, until visit returns false.
+ * Returns the value of `since` for the next page, or INT64_MAX after the last one. */
+wall_ms history_visit_page(const struct history *history, wall_ms since, history_event_fn *visit,
+                           void *arg);
+
+/* The period that a history covers, and what limits it. */
+struct history_extent {
+    wall_ms oldest, newest; /* INT64_MAX and 0 if there are no events. */
+    size_t bytes, bytes_max;
+    bool is_full;        /* The size limit determines the oldest event. */
+    bool is_catching_up; /* Events that were missed are being fetched from peers. */
+};
+struct history_extent history_extent(const struct history *history);
+void history_set_catching_up(struct history *history, bool is_catching_up);
 
 /* Appends the encoded events that were added since the last call, for writing to the file. */
 void history_drain(struct history *history, struct buf *out);
@@ -145,5 +168,12 @@ void history_view_free(struct history_view *view);
 /* Decodes the next older event, or returns false at the end. Its strings point into the view, and
  * its label array is allocated in the arena. */
 bool history_view_next(struct history_view *view, struct arena *arena, struct history_event *event);
+
+/* Returns the extent that the history had when the view was taken. */
+struct history_extent history_view_extent(const struct history_view *view);
+
+/* Visits the events that history_view_next() has not returned, oldest first, until visit returns
+ * false. The view can be read again afterwards. */
+void history_view_visit(const struct history_view *view, history_event_fn *visit, void *arg);
 
 #endif

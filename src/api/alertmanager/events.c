@@ -6,10 +6,11 @@
  * - from and to bound the time, and limit bounds the number of events.
  * - latest=true returns only the last event for each integration of a group.
  * - failed=true returns only failed notifications.
- * - alertNames=true adds the names of its alerts to each notification.
+ * - cursor continues after the page whose response had that value in `next`.
  *
  * The handler scans a view of the history outside the alert thread, until it has enough events or
  * reaches the end. */
+#include "api/alertmanager/events_int.h"
 #include "api/alertmanager/listing_int.h"
 #include "api/time_param.h"
 #include "base/json/writer.h"
@@ -19,8 +20,7 @@
 
 #define LIMIT_DEFAULT 100
 
-/* Events from peers are stored in order of arrival but carry the peer's timestamp, so the scan
- * continues this far past `from`. */
+/* Events are out of order if the clock was set back, so the scan continues this far past `from`. */
 #define SKEW_MS 60000
 
 static const struct {
@@ -120,24 +120,27 @@ static void describe_event(struct buf *out, const struct history_event *event, s
         buf_printf(out, "%s%.*s", event->kind == HISTORY_FAILED ? ": " : " ", STR_ARG(event->text));
 }
 
+/* A position in the scan: the earliest time so far, and the number of events since the first one
+ * with that time. It remains valid while events are added, and on another replica. */
+struct event_position {
+    int64_t at, index;
+};
+
 struct event_query {
     struct matchers filters;
     struct str kind, receiver;
     uint64_t alert, group; /* A value of 0 matches any ID. */
     int64_t from, to, limit;
-    bool latest, failed, with_names;
+    bool latest, failed;
+    struct event_position cursor; /* The first position of the page. */
 
-    /* With with_names: maps a fingerprint to a struct str in the request's arena. */
-    struct map64 alert_names;
     struct map64 seen; /* With latest: the pairs of group and integration that have been seen. */
 
     /* Fingerprints of the history's alerts that match or do not match the filter. */
     struct map64 wanted, unwanted;
 };
 
-/* Returns the receiver name. Notification events store the integration, as in
- * "<receiver>/webhook[0]". */
-static struct str receiver_of(const struct history_event *event)
+struct str api_event_receiver(const struct history_event *event)
 {
     if (event->kind == HISTORY_DUE)
         return event->receiver;
@@ -166,17 +169,15 @@ static bool passes_parameters(struct event_query *query, const struct history_ev
         (query->kind.n && !str_eq(query->kind, str_c(event_types[event->kind].kind))))
         return false;
     if ((query->alert && query->alert != labels_fingerprint(event->labels)) ||
-        (query->receiver.n && !str_eq(query->receiver, receiver_of(event))))
+        (query->receiver.n && !str_eq(query->receiver, api_event_receiver(event))))
         return false;
-    if (query->group && query->group != listing_group_id(event->group, receiver_of(event)))
+    if (query->group && query->group != listing_group_id(event->group, api_event_receiver(event)))
         return false;
     return is_latest(query, event) && (!query->failed || event->kind == HISTORY_FAILED);
 }
 
-/* Applies the filter to an event's labels. A group has only some labels of its alerts, so matchers
- * on other labels are skipped; at least one matcher must apply. */
-static bool labels_pass(const struct matchers *matchers, const struct history_event *event,
-                        struct labels labels)
+bool api_event_labels_match(const struct matchers *matchers, const struct history_event *event,
+                            struct labels labels)
 {
     size_t applied = 0;
     for (size_t i = 0; labels.n && i < matchers->n; i++) {
@@ -206,29 +207,11 @@ static bool matches_filter(const struct event_query *query, const struct history
             return true;
         all_known = all_known && map64_get(&query->unwanted, fp);
     }
-    return !all_known && labels_pass(&query->filters, event, labels);
+    return !all_known && api_event_labels_match(&query->filters, event, labels);
 }
 
-/* Writes the distinct names of the alerts that a notification lists, as far as the history has
- * their labels. */
-static void write_alert_names(struct json_writer *w, const struct event_query *query,
-                              const struct history_event *event)
-{
-    struct map written = { 0 };
-    jw_key_array(w, STR("alertNames"));
-    for (size_t i = 0; i < history_list_count(event) && i < event->count - event->truncated; i++) {
-        fingerprint fp;
-        history_list_at(event, i, &fp);
-        struct str *name = map64_get(&query->alert_names, fp);
-        if (name && name->n && !map_put(&written, *name, name))
-            jw_str(w, *name);
-    }
-    jw_array_end(w);
-    map_deinit(&written);
-}
-
-static void write_event(struct json_writer *w, const struct event_query *query,
-                        const struct history_event *event, struct labels labels)
+static void write_event(struct json_writer *w, const struct history_event *event,
+                        struct labels labels)
 {
     struct buf text = { 0 };
     jw_object(w);
@@ -243,12 +226,10 @@ static void write_event(struct json_writer *w, const struct event_query *query,
     if (event->receiver.n) {
         jw_kv(w, STR("receiver"), event->receiver);
         buf_reset(&text);
-        fingerprint_write(&text, listing_group_id(event->group, receiver_of(event)));
+        fingerprint_write(&text, listing_group_id(event->group, api_event_receiver(event)));
         jw_kv(w, STR("groupId"), buf_view(&text));
     }
 
-    if (query->with_names && (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED))
-        write_alert_names(w, query, event);
     if (event->group.n)
         jw_kv(w, STR("group"), event->group);
     if (event->node.n)
@@ -264,10 +245,39 @@ static void events_end(void *arg)
 {
     struct event_query *query = arg;
     map64_deinit(&query->seen);
-    map64_deinit(&query->alert_names);
     map64_deinit(&query->wanted);
     map64_deinit(&query->unwanted);
     matchers_deinit(&query->filters);
+}
+
+/* Records whether an alert matches the filter. This needs a separate pass, because the events with
+ * an alert's labels are older than its notifications. */
+static bool index_alert(void *arg, const struct history_event *event)
+{
+    const struct api_call *call = arg;
+    struct event_query *query = call->op.state;
+    if (event->labels.n == 0)
+        return true;
+
+    const fingerprint fp = labels_fingerprint(event->labels);
+    if (map64_get(&query->wanted, fp) || map64_get(&query->unwanted, fp))
+        return true;
+    const bool matches = api_matches(call, &query->filters, event->labels);
+    map64_put(matches ? &query->wanted : &query->unwanted, fp, query);
+    api_hold(call, 2 * sizeof(struct map64_slot));
+    return !api_cancelled(call);
+}
+
+static struct event_position next_position(struct event_position position, wall_ms at)
+{
+    if (at < position.at)
+        return (struct event_position){ at, 0 };
+    return (struct event_position){ position.at, position.index + 1 };
+}
+
+static bool precedes(struct event_position a, struct event_position b)
+{
+    return a.at > b.at || (a.at == b.at && a.index < b.index);
 }
 
 static void write_events(struct api_op *op)
@@ -279,26 +289,35 @@ static void write_events(struct api_op *op)
     struct history_event event;
     if (!api_op_ok(op, 503, events_end))
         return;
+    if (query->filters.n)
+        history_view_visit(op->history, index_alert, call);
 
     arena_init(&scratch, ARENA_NO_LIMIT);
     api_body_begin(call, &w);
     jw_object(&w);
     jw_key_array(&w, STR("events"));
-    int64_t written = 0;
-    while (written < query->limit && !api_cancelled(call)) {
+    struct event_position position = { .at = INT64_MAX };
+    int64_t found = 0;
+    while (found <= query->limit && !api_cancelled(call)) {
         arena_reset(&scratch);
         if (!history_view_next(op->history, &scratch, &event) || event.at < query->from - SKEW_MS)
             break;
-        if (!passes_parameters(query, &event))
+        position = next_position(position, event.at);
+        if (!passes_parameters(query, &event) || precedes(position, query->cursor))
             continue;
 
         struct labels labels = listing_event_labels(&scratch, &event);
-        if (matches_filter(query, &event, labels)) {
-            write_event(&w, query, &event, labels);
-            written++;
-        }
+        if (!matches_filter(query, &event, labels))
+            continue;
+        found++;
+        if (found <= query->limit)
+            write_event(&w, &event, labels);
     }
     jw_array_end(&w);
+    if (found > query->limit)
+        jw_kv(
+            &w, STR("next"),
+            arena_printf(&scratch, "%lld.%lld", (long long)position.at, (long long)position.index));
     jw_object_end(&w);
 
     history_view_free(op->history);
@@ -307,43 +326,19 @@ static void write_events(struct api_op *op)
     api_body_end_tagged(call);
 }
 
-/* Collects the filter result and the name of each alert. This needs a separate pass because the
- * events with an alert's labels are older than its notifications. */
-static void index_alerts(struct api_op *op)
+static bool read_cursor(struct api_call *call, struct event_position *cursor)
 {
-    const struct api_call *call = op->user;
-    struct event_query *query = op->state;
-    struct arena scratch;
-    struct history_event event;
-    if (!api_op_ok(op, 503, events_end))
-        return;
-    arena_init(&scratch, ARENA_NO_LIMIT);
-    for (;;) {
-        arena_reset(&scratch);
-        if (!history_view_next(op->history, &scratch, &event))
-            break;
-        if (event.labels.n == 0)
-            continue;
-        fingerprint fp = labels_fingerprint(event.labels);
-        if (query->filters.n)
-            map64_put(api_matches(call, &query->filters, event.labels) ? &query->wanted
-                                                                       : &query->unwanted,
-                      fp, query);
-        if (query->with_names && !map64_get(&query->alert_names, fp)) {
-            struct str *name = ARENA_NEW(call->req->arena, struct str);
-            *name = arena_str(call->req->arena, labels_get(event.labels, STR("alertname")));
-            map64_put(&query->alert_names, fp, name);
-        }
-    }
-
-    arena_deinit(&scratch);
-    history_view_free(op->history);
-
-    /* This pass has consumed the view, so the second one needs a new view. */
-    api_submit(op->user, API_HISTORY, write_events);
+    struct str rest = http_param_get(&call->params, STR("cursor")), time;
+    *cursor = (struct event_position){ .at = INT64_MAX };
+    if (rest.n == 0)
+        return true;
+    if (str_split(&rest, '.', &time) && num_parse_i64(time, 10, &cursor->at) &&
+        num_parse_i64(rest, 10, &cursor->index))
+        return true;
+    return api_respond_bad(call, STR("cursor: the value of next in an earlier response"));
 }
 
-static bool read_time(struct api_call *call, struct str name, int64_t *ms)
+bool api_event_param_time(struct api_call *call, struct str name, int64_t *ms)
 {
     struct str text = http_param_get(&call->params, name);
     struct wire_time t;
@@ -364,18 +359,17 @@ void api_get_events(struct api_call *call)
     query->receiver = http_param_get(&call->params, STR("receiver"));
     query->latest = api_param_bool(call, STR("latest"), /*fallback=*/false);
     query->failed = api_param_bool(call, STR("failed"), /*fallback=*/false);
-    query->with_names = api_param_bool(call, STR("alertNames"), /*fallback=*/false);
     query->limit = LIMIT_DEFAULT;
     query->to = INT64_MAX;
 
-    if (!listing_param_limit(call, &query->limit) || !read_time(call, STR("from"), &query->from) ||
-        !read_time(call, STR("to"), &query->to) ||
+    if (!listing_param_limit(call, &query->limit) ||
+        !api_event_param_time(call, STR("from"), &query->from) ||
+        !api_event_param_time(call, STR("to"), &query->to) ||
         !listing_param_id(call, STR("fingerprint"), &query->alert) ||
         !listing_param_id(call, STR("group"), &query->group) ||
-        !api_param_filter(call, &query->filters))
+        !read_cursor(call, &query->cursor) || !api_param_filter(call, &query->filters))
         return;
 
     call->op.state = query;
-    api_submit(call, API_HISTORY,
-               query->filters.n || query->with_names ? index_alerts : write_events);
+    api_submit(call, API_HISTORY, write_events);
 }

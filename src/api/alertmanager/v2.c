@@ -197,6 +197,7 @@ static const struct api_route routes[] = {
     { { "POST", "/tocsin/heartbeats/:name" }, api_post_heartbeat, ACCESS_SEND, CLASS_CRITICAL, 0 },
     { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, CLASS_READ, 0 },
+    { { "GET", "/tocsin/noise" }, api_get_noise, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/receivers/test" }, api_post_receiver_test, ACCESS_ADMIN, CLASS_WRITE, 0 },
     { { "POST", "/tocsin/config/compare" }, api_post_config_compare, ACCESS_ADMIN, CLASS_WRITE, 0 },

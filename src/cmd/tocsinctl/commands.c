@@ -108,6 +108,15 @@ static const struct flag alert_history_flags[] = {
     CTL_FLAG(BOOL, alert.failed, "failed", 0, "false", "List only notifications that failed."),
 };
 
+static const struct flag alert_top_flags[] = {
+    CTL_FLAG(GO_DURATION, within_ns, "since", 0, "7d", "Report on this period, which ends now."),
+    CTL_FLAG(ENUM, alert.sort, "sort", 0, "notifications", "Column by which the rows are ranked.",
+             .choices = "notifications,failures,firings,flaps,firing-time,acks,ack-time"),
+    CTL_FLAG(I64, limit, "limit", 0, "10", "List at most this many alert names and receivers."),
+    CTL_FLAG(STR, receiver, "receiver", 'r', NULL,
+             "Count only what was sent to the receiver with this name.", .placeholder = "NAME"),
+};
+
 static const struct command alert_commands[] = {
     {
         .name = "query",
@@ -156,6 +165,20 @@ static const struct command alert_commands[] = {
                 "too.\n\n" MATCHER_SYNTAX,
         .examples = "% alert history DiskFull --since=7d\n"
                     "% alert history --failed --receiver=on-call",
+    },
+    {
+        .name = "top",
+        .run = ctl_alert_top,
+        .is_extension = true,
+        FLAGS(alert_top_flags),
+        ARGS(matcher_args),
+        .help =
+            "Rank alert names and receivers by their notifications.\n\n"
+            "The report includes all replicas, and states the period that the history covers. "
+            "A flap is a firing within 30 minutes of the alert's last end. The ack time is the "
+            "median time from the first notification to the acknowledgement.\n\n" MATCHER_SYNTAX,
+        .examples = "% alert top --since=30d --receiver=on-call\n"
+                    "% alert top team=db --sort=flaps",
     },
     {
         .name = "why",

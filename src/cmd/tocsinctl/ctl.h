@@ -61,7 +61,7 @@ struct ctl_flags {
     /* The remaining flags, by the command that they mainly belong to. */
     struct {
         bool inhibited, silenced, active, unprocessed, failed;
-        struct str generator_url;
+        struct str generator_url, sort;
     } alert;
     struct {
         bool expired, require_comment, force, preview, dry_run;
@@ -379,6 +379,7 @@ int ctl_alert_query(struct ctl *ctl);
 int ctl_alert_add(struct ctl *ctl);
 int ctl_alert_watch(struct ctl *ctl);
 int ctl_alert_history(struct ctl *ctl);
+int ctl_alert_top(struct ctl *ctl);
 int ctl_alert_why(struct ctl *ctl);
 int ctl_alert_ack(struct ctl *ctl);
 int ctl_silence_query(struct ctl *ctl);

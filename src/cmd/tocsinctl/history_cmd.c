@@ -2,16 +2,19 @@
  * server returns the newest events first. The table reverses them, so that it reads like a log. */
 #include "cmd/tocsinctl/alerts_int.h"
 
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 
+#define PAGE_EVENTS_MAX 5000 /* The largest limit that the API accepts. */
+
+/* Returns the path without the parameters that select a page. */
 static struct str request_path(struct ctl *ctl)
 {
-    struct buf path = { 0 }, from = { 0 };
-    buf_printf(&path, "/tocsin/events?limit=%lld", (long long)ctl->flags.limit);
-    rfc3339_write_ms(&from,
+    struct buf path = { 0 };
+    buf_c(&path, "/tocsin/events?from=");
+    rfc3339_write_ms(&path,
                      wire_time_from_ms(clock_wall_ms() - ctl->flags.within_ns / CTL_NS_PER_MS));
-    http_form_add(&path, "from", arena_str_take(ctl->arena, &from));
 
     alerts_filter_query(ctl, &path);
     if (ctl->flags.receiver.n)
@@ -46,30 +49,49 @@ static bool print_events(struct ctl *ctl, const json_t *events)
     return true;
 }
 
+/* Appends the newest --limit events to the array, with as many requests as necessary. */
+static bool fetch_events(struct ctl *ctl, json_t *events)
+{
+    const struct str base_path = request_path(ctl);
+    struct str cursor = STR_EMPTY;
+    for (int64_t wanted = ctl->flags.limit; wanted > 0; wanted -= PAGE_EVENTS_MAX) {
+        struct buf path = { 0 };
+        struct str body;
+        buf_printf(&path, "%.*s&limit=%lld", STR_ARG(base_path),
+                   (long long)min_i64(wanted, PAGE_EVENTS_MAX));
+        if (cursor.n)
+            http_form_add(&path, "cursor", cursor);
+        if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY,
+                        "/tocsin/events", "getEvents", &body))
+            return false;
+
+        json_t *page = ctl_json_parse(body, &ctl->err);
+        if (!page)
+            return false;
+        json_array_extend(events, json_object_get(page, "events"));
+        cursor = js_copy(ctl->arena, page, "next");
+        json_decref(page);
+        if (cursor.n == 0)
+            return true;
+    }
+
+    ctl_warn(ctl, STR("older events are not listed; raise --limit to list them"));
+    return true;
+}
+
 int ctl_alert_history(struct ctl *ctl)
 {
-    struct str body;
     if (ctl->flags.within_ns <= 0 || ctl->flags.limit <= 0)
         return ctl_failf(ctl, "--since and --limit must be greater than 0");
-    if (!ctl_api_ok(ctl, "GET", request_path(ctl), /*body=*/STR_EMPTY, "/tocsin/events",
-                    "getEvents", &body))
-        return ctl_fail(ctl);
 
-    json_t *response = ctl_json_parse(body, &ctl->err);
-    if (!response)
-        return ctl_fail(ctl);
-
-    const json_t *events = js_at(response, "events");
-    if (json_array_size(events) == (size_t)ctl->flags.limit)
-        ctl_warn(ctl, STR("older events may be missing; raise --limit to list them"));
-
-    bool ok = true;
-    if (str_eq(ctl->flags.output, STR("json"))) {
-        buf_str(&ctl->out, ctl_json_member_text(ctl->arena, body, "events", STR("[]")));
+    json_t *events = json_array();
+    bool ok = fetch_events(ctl, events);
+    if (ok && str_eq(ctl->flags.output, STR("json"))) {
+        buf_str(&ctl->out, js_format(ctl->arena, events));
         buf_byte(&ctl->out, '\n');
-    } else {
+    } else if (ok) {
         ok = print_events(ctl, events);
     }
-    json_decref(response);
+    json_decref(events);
     return ok ? 0 : ctl_fail(ctl);
 }

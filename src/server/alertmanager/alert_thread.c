@@ -228,7 +228,7 @@ void alert_thread_step(struct alert_thread *thread, struct replica_event event)
         replica_step(thread->replica, alert_thread_now(thread), &event);
     for (size_t i = 0; i < effects.n; i++)
         perform(thread, &effects.v[i]);
-    history_log_catch_up(thread->history);
+    history_log_save_soon(thread->history);
     if (thread->shadow)
         shadow_thread_observe(thread->shadow, &alert_engine_output(thread->engine)->notify);
 
@@ -625,9 +625,16 @@ static bool start(struct alert_thread *thread, struct err *err)
         disk_thread_start(thread->loop, dir, &thread->disk_stats, disk_done, thread, err);
     if (!thread->disk)
         return false;
-    thread->history = history_log_start(thread->loop, process->fs, dir,
-                                        process->options->alerting.history_retention_ms,
-                                        process->alerts_bytes_max / 4, err);
+
+    struct history_log_options history = {
+        .dir = dir,
+        .retention_ms = process->options->alerting.history_retention_ms,
+        .bytes_max = (size_t)process->options->alerting.history_max_bytes,
+        .shares_alerts = process->options->cluster.share_alerts,
+    };
+    if (process->alerts_bytes_max)
+        history.bytes_max = min_size(history.bytes_max, process->alerts_bytes_max / 4);
+    thread->history = history_log_start(thread->loop, process->fs, &history, err);
     if (!thread->history)
         return false;
 

@@ -2,21 +2,24 @@
  * the history file. Events are batched for HISTORY_DELAY_MS before they are sent and written. */
 #include "server/alertmanager/history_log.h"
 
+#include "alert/history/catch_up.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/wire/varint.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
 #include "io/os/mailbox.h"
 #include "silence/ack.h"
 
-#define FILE_BYTES_MAX  (HISTORY_BYTES_MAX / 2)
+#define READ_BYTES      ((size_t)512 << 10) /* Larger than any event. */
 #define INBOX_MAX       64
 #define ANNOTATIONS_MAX 512 /* The most bytes of annotations that a change event shows. */
 
-/* The most bytes to broadcast per batch. Peers see the remaining notifications in the notification
- * log. */
+/* The pause between two pages of missed events, which leaves the thread and the network to
+ * alerting. */
+#define PAGE_PAUSE_MS 5
+
+/* A batch of this size is broadcast without waiting for HISTORY_DELAY_MS. */
 #define SHARED_BYTES_MAX ((size_t)256 << 10)
 
 struct history_message {
@@ -32,8 +35,10 @@ struct history_log {
     struct loop_thread thread;
     struct arena arena;
 
-    /* Length-prefixed requests from peers that are not known as members yet. */
-    struct buf early_requests;
+    struct history_catch_up *catch_up;
+    struct loop_timer request_timer;
+    bool shares_alerts;
+
     struct buf receiver, list; /* Scratch buffers for the event that is being built. */
     struct str_list members;   /* The names of the current members, allocated in `names`. */
     struct arena names;
@@ -51,6 +56,7 @@ struct history_log {
     /* The length of the complete events in the file. A torn tail is truncated, because it would
      * hide later events. */
     uint64_t size;
+    uint64_t size_max;
     bool failing;
 };
 
@@ -60,7 +66,7 @@ struct history_log {
 static bool append(struct history_log *log, struct str bytes, struct err *err)
 {
     struct str path = buf_view(&log->path);
-    if (log->file && log->size + bytes.n > FILE_BYTES_MAX) {
+    if (log->file && log->size + bytes.n > log->size_max) {
         log->fs->close(log->fs, log->file);
         log->file = NULL;
         if (!log->fs->rename(log->fs, path, buf_view(&log->old_path), err))
@@ -94,13 +100,24 @@ static void write_message(void *arg, struct mailbox_message *m)
 static size_t restore(struct history_log *log, struct str path)
 {
     size_t valid_bytes = 0;
-    struct buf bytes = { 0 };
+    struct fs_file *file;
     struct err err = { 0 };
-    if (fs_read_file(log->fs, path, HISTORY_BYTES_MAX, &bytes, &err))
-        valid_bytes = history_restore(log->history, buf_view(&bytes));
-    else if (err.code != ERR_NOT_FOUND)
+    bool ok = log->fs->open(log->fs, path, FS_READ, &file, &err);
+    if (ok) {
+        /* Each read starts with the event that the previous one cut off. */
+        char *chunk = mem_alloc_array(READ_BYTES, 1);
+        size_t read_bytes, restored_bytes;
+        do {
+            ok = log->fs->read(log->fs, file, valid_bytes, chunk, READ_BYTES, &read_bytes, &err);
+            restored_bytes = ok ? history_restore(log->history, str_of(chunk, read_bytes)) : 0;
+            valid_bytes += restored_bytes;
+        } while (restored_bytes > 0);
+        mem_free(chunk);
+        log->fs->close(log->fs, file);
+    }
+
+    if (!ok && err.code != ERR_NOT_FOUND)
         log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
-    buf_deinit(&bytes);
     return valid_bytes;
 }
 
@@ -140,7 +157,7 @@ struct history *history_log_core(struct history_log *log)
     return log->retention_ms ? log->history : NULL;
 }
 
-void history_log_catch_up(struct history_log *log)
+void history_log_save_soon(struct history_log *log)
 {
     if (log && history_has_unsaved(log->history))
         schedule_flush(log);
@@ -152,8 +169,10 @@ static void add_and_share(struct history_log *log, struct history_event *event)
     event->node = log->self;
     event->host = log->self_host;
     history_add(log->history, event);
-    if (log->send && log->members.n > 1 && log->shared.n < SHARED_BYTES_MAX)
+    if (log->send && log->members.n > 1)
         history_write(&log->shared, event);
+    if (log->shared.n >= SHARED_BYTES_MAX)
+        broadcast_events(log);
     schedule_flush(log);
 }
 
@@ -163,74 +182,45 @@ void history_log_set_sender(struct history_log *log, history_send_fn *send, void
     log->send_arg = arg;
 }
 
-/* Responds to a request, which consists of a varint start time and the requester's name. A
- * rejoining peer may send it before this node sees it as a member. Such a request is kept until the
- * next membership change, because no response can be sent yet. */
-static void respond(struct history_log *log, struct str request)
+/* Requests the next page of missed events, if any peer is left to ask. */
+static void request_page(void *arg)
 {
-    enum { EARLY_BYTES_MAX = 4096 };
-    const struct str whole = request;
-    struct buf events = { 0 };
-    wall_ms since;
-    if (!log->send || !varint_take(&request, &since) || request.n == 0)
-        return;
-
-    /* With the time removed, `request` holds only the requester's name. */
-    if (!str_among(log->members.v, log->members.n, request)) {
-        if (log->early_requests.n > EARLY_BYTES_MAX)
-            buf_reset(&log->early_requests);
-        if (whole.n < EARLY_BYTES_MAX) {
-            uvarint_write(&log->early_requests, whole.n);
-            buf_str(&log->early_requests, whole);
-        }
-        return;
+    struct history_log *log = arg;
+    struct buf request = { 0 };
+    const struct str peer =
+        history_catch_up_request(log->catch_up, clock_wall_ms(), log->self, &request);
+    if (peer.n) {
+        log->send(log->send_arg, peer, STR(HISTORY_REQUEST_KEY), buf_view(&request));
+        loop_timer_in(log->owner, &log->request_timer, HISTORY_CATCH_UP_RETRY_MS);
     }
-
-    history_encode_since(log->history, log->self, since, &events);
-    if (events.n)
-        log->send(log->send_arg, request, STR(HISTORY_GOSSIP_KEY), buf_view(&events));
-    buf_deinit(&events);
+    buf_deinit(&request);
 }
 
-static void respond_to_early_requests(struct history_log *log)
+static void send_page(struct history_log *log, struct str request)
 {
-    struct buf requests = log->early_requests;
-    uint64_t length;
-    log->early_requests = (struct buf){ 0 };
-    struct str rest = buf_view(&requests);
-    while (uvarint_take(&rest, &length)) {
-        respond(log, str_sub(rest, 0, length));
-        rest = str_from(rest, length);
-    }
-    buf_deinit(&requests);
+    struct buf page = { 0 };
+    const struct str peer = history_catch_up_respond(log->history, log->self, request, &page);
+
+    /* Events are broadcast only to members. A peer that is not known as one yet would miss those
+     * after its last page, so it has to repeat the request. */
+    if (log->send && str_among(log->members.v, log->members.n, peer))
+        log->send(log->send_arg, peer, STR(HISTORY_PAGE_KEY), buf_view(&page));
+    buf_deinit(&page);
 }
 
 void history_log_receive(struct history_log *log, wall_ms now, struct str key, struct str bytes)
 {
     if (log->retention_ms == 0)
         return;
-    if (str_eq(key, STR(HISTORY_REQUEST_KEY))) {
-        respond(log, bytes);
-        return;
-    }
-    history_merge(log->history, now, bytes);
-    schedule_flush(log);
-}
 
-/* Requests from each new peer the events since the last one that is known from it. */
-static void request_missed_events(struct history_log *log, const struct str *names, size_t n)
-{
-    wall_ms *since = mem_alloc_array(n, sizeof *since);
-    struct buf request = { 0 };
-    history_latest_by_peer(log->history, names, n, since);
-    for (size_t i = 0; i < n; i++) {
-        buf_reset(&request);
-        varint_write(&request, since[i]);
-        buf_str(&request, log->self);
-        log->send(log->send_arg, names[i], STR(HISTORY_REQUEST_KEY), buf_view(&request));
-    }
-    buf_deinit(&request);
-    mem_free(since);
+    if (str_eq(key, STR(HISTORY_GOSSIP_KEY)))
+        history_merge(log->history, now, bytes, /*accept=*/NULL, /*arg=*/NULL);
+    else if (str_eq(key, STR(HISTORY_REQUEST_KEY)))
+        send_page(log, bytes);
+    else if (str_eq(key, STR(HISTORY_PAGE_KEY)) &&
+             history_catch_up_receive(log->catch_up, now, bytes))
+        loop_timer_in(log->owner, &log->request_timer, PAGE_PAUSE_MS);
+    history_log_save_soon(log);
 }
 
 void history_log_notice(struct history_log *log, wall_ms now, const struct notify_notice *notice)
@@ -310,7 +300,7 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
 
     if (fires && history_note_annotations(log->history, alert->fp, annotations_hash(alert)))
         add_change(log, now, alert);
-    history_log_catch_up(log);
+    history_log_save_soon(log);
 }
 
 /* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and
@@ -402,9 +392,8 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
     struct arena texts;
     arena_init(&texts, ARENA_NO_LIMIT);
     struct str *names = arena_alloc_array(&texts, members->n, sizeof *names);
-    struct str *joined = mem_alloc_array(members->n, sizeof *joined);
     struct str *hosts = arena_alloc_array(&texts, members->n, sizeof *hosts);
-    size_t joined_count = 0, old_cursor = 0, new_cursor = 0;
+    size_t old_cursor = 0, new_cursor = 0;
     for (size_t i = 0; i < members->n; i++) {
         names[i] = arena_str(&texts, members->v[i].name);
         hosts[i] = arena_str(&texts, display_names[i]);
@@ -416,14 +405,18 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
                                           .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
 
         /* Only tocsin replicas send a status, and only they have a history to request. */
-        if (i != members->self && members->v[i].sends_status && is_new)
-            joined[joined_count++] = names[i];
+        if (log->send && i != members->self && members->v[i].sends_status && is_new)
+            history_catch_up_add_peer(log->catch_up, now, names[i],
+                                      log->shares_alerts && !members->v[i].differs);
     }
 
-    for (size_t i = 0; i < log->members.n; i++)
-        if (!sorted_contains(names, members->n, &new_cursor, log->members.v[i]))
-            history_add(log->history, &(struct history_event){
-                                          .kind = HISTORY_LEFT, .at = now, .text = log->hosts[i] });
+    for (size_t i = 0; i < log->members.n; i++) {
+        if (sorted_contains(names, members->n, &new_cursor, log->members.v[i]))
+            continue;
+        history_add(log->history, &(struct history_event){
+                                      .kind = HISTORY_LEFT, .at = now, .text = log->hosts[i] });
+        history_catch_up_remove_peer(log->catch_up, log->members.v[i]);
+    }
 
     arena_deinit(&log->names);
     log->members = (struct str_list){ names, members->n };
@@ -433,10 +426,8 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
     log->self_host =
         members->n && !str_eq(hosts[members->self], log->self) ? hosts[members->self] : STR_EMPTY;
 
-    if (log->send && joined_count)
-        request_missed_events(log, joined, joined_count);
-    respond_to_early_requests(log);
-    mem_free(joined);
+    if (!timer_is_armed(&log->request_timer.entry))
+        request_page(log);
     schedule_flush(log);
 }
 
@@ -455,23 +446,27 @@ static void stop_loop(void *arg)
     loop_stop(log->loop);
 }
 
-struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
-                                      int64_t retention_ms, size_t bytes_max, struct err *err)
+struct history_log *history_log_start(struct loop *owner, struct fs *fs,
+                                      const struct history_log_options *options, struct err *err)
 {
     struct history_log *log = MEM_NEW(struct history_log);
-    log->retention_ms = retention_ms;
-    log->history = history_new(min_size(bytes_max, HISTORY_BYTES_MAX));
+    log->retention_ms = options->retention_ms;
+    log->shares_alerts = options->shares_alerts;
+    log->history = history_new(options->bytes_max);
+    log->size_max = options->bytes_max / 2;
     log->owner = owner;
     log->fs = fs;
     log->timer = (struct loop_timer){ .fire = flush_events, .arg = log };
+    log->request_timer = (struct loop_timer){ .fire = request_page, .arg = log };
     arena_init(&log->arena, ARENA_NO_LIMIT);
-    buf_printf(&log->path, "%.*s/history", STR_ARG(dir));
-    buf_printf(&log->old_path, "%.*s/history.old", STR_ARG(dir));
+    buf_printf(&log->path, "%.*s/history", STR_ARG(options->dir));
+    buf_printf(&log->old_path, "%.*s/history.old", STR_ARG(options->dir));
 
-    if (retention_ms) {
+    if (log->retention_ms) {
         restore(log, buf_view(&log->old_path));
         log->size = restore(log, buf_view(&log->path));
     }
+    log->catch_up = history_catch_up_new(log->history, clock_wall_ms(), log->retention_ms);
 
     log->loop = loop_new("history");
     log->inbox = mailbox_new(log->loop, "history", INBOX_MAX, write_message, log);
@@ -486,6 +481,7 @@ void history_log_stop(struct history_log *log)
     if (!log)
         return;
     loop_timer_stop(log->owner, &log->timer);
+    loop_timer_stop(log->owner, &log->request_timer);
     flush_events(log);
     loop_thread_stop_by(&log->thread, stop_loop, log);
 
@@ -494,13 +490,13 @@ void history_log_stop(struct history_log *log)
     if (log->file)
         log->fs->close(log->fs, log->file);
 
+    history_catch_up_free(log->catch_up);
     history_free(log->history);
     arena_deinit(&log->arena);
     arena_deinit(&log->names);
     buf_deinit(&log->shared);
     buf_deinit(&log->receiver);
     buf_deinit(&log->list);
-    buf_deinit(&log->early_requests);
     buf_deinit(&log->path);
     buf_deinit(&log->old_path);
     mem_free(log);

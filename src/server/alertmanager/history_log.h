@@ -22,17 +22,23 @@
 /* Carries notification and silence events to the other replicas. */
 #define HISTORY_GOSSIP_KEY "tocsin.event"
 
-/* Requests the events that a peer recorded while the two nodes were disconnected. */
-#define HISTORY_REQUEST_KEY "tocsin.event.ask"
+/* Carry the requests for missed events and their responses (alert/history/catch_up.h). */
+#define HISTORY_REQUEST_KEY "tocsin.event.fetch"
+#define HISTORY_PAGE_KEY    "tocsin.event.page"
 
 struct history_log;
+struct history_log_options {
+    struct str dir;
+    int64_t retention_ms; /* 0 disables the history. */
+    size_t bytes_max;     /* The limit in memory, and of both files together. */
+    bool shares_alerts;   /* --cluster.share-alerts */
+};
 
 /* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a
- * corrupt tail is discarded. Call it before the owner loop runs. A retention_ms of 0 disables the
- * history. It keeps at most bytes_max bytes in memory, and never more than HISTORY_BYTES_MAX.
- * Returns NULL with err set on failure. */
-MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
-                                                 int64_t retention_ms, size_t bytes_max,
+ * corrupt tail is discarded. Call it before the owner loop runs. Returns NULL with err set on
+ * failure. */
+MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs,
+                                                 const struct history_log_options *options,
                                                  struct err *err);
 
 /* Sends a message to the named replica, or to all if `to` is empty. It is called on the alert
@@ -40,7 +46,7 @@ MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *
 typedef void history_send_fn(void *arg, struct str to, struct str key, struct str bytes);
 void history_log_set_sender(struct history_log *log, history_send_fn *send, void *arg);
 
-/* Processes a peer's message with one of the two keys above. */
+/* Processes a peer's message with one of the keys above. */
 void history_log_receive(struct history_log *log, wall_ms now, struct str key, struct str bytes);
 
 /* Writes the remaining events, joins the thread and frees log, which may be NULL. */
@@ -60,8 +66,8 @@ void history_log_members(struct history_log *log, wall_ms now, const struct send
 struct history_view *history_log_view(struct history_log *log, wall_ms now);
 
 /* Returns the history for code that adds events directly, or NULL if it is disabled. Call
- * history_log_catch_up() afterwards to schedule the write. */
+ * history_log_save_soon() afterwards to schedule the write. */
 struct history *history_log_core(struct history_log *log);
-void history_log_catch_up(struct history_log *log);
+void history_log_save_soon(struct history_log *log);
 
 #endif

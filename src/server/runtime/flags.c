@@ -106,8 +106,10 @@ static const struct flag flags[] = {
       "How often expired silences and notification log entries are removed and a snapshot is "
       "written. The journal holds the changes between snapshots."),
     F(PROM_DURATION, alerting.history_retention_ms, "history.retention", "7d",
-      "How long the alert history keeps an event. The history never exceeds 16 MiB. 0 disables "
-      "it."),
+      "How long the alert history keeps an event. 0 disables the history."),
+    F(BYTES, alerting.history_max_bytes, "history.max-size", "64MiB",
+      "Size at which the alert history drops its oldest events, from 1MiB to 1GiB. It applies to "
+      "memory and to disk. A low memory limit reduces it."),
     F(I64, alerting.silences_max, "silences.max-silences", "0",
       "Reject a new silence while this many are stored. Expired silences count until they are "
       "removed. 0 or less disables the limit."),

@@ -40,7 +40,7 @@ struct alerting_flag_values {
     bool storage_path_on_command_line; /* See server/data_dirs.h. */
     struct str storage_path;
     int64_t data_retention_ns;
-    int64_t history_retention_ms;
+    int64_t history_retention_ms, history_max_bytes;
     int64_t data_maintenance_interval_ns;
     int64_t silences_max;
     int64_t silences_max_size_bytes;

@@ -182,8 +182,8 @@ static void peer_events_are_added_with_peer_name(void **state)
     history_write(&updates, &e);
     e = (struct history_event){ .kind = HISTORY_SENT, .at = 7 }; /* This event has no node name. */
     history_write(&updates, &e);
-    history_merge(h, 50, buf_view(&updates));
-    history_merge(h, 50, STR("\5nonsense"));
+    history_merge(h, 50, buf_view(&updates), NULL, NULL);
+    history_merge(h, 50, STR("\5nonsense"), NULL, NULL);
     struct history_view *v = history_view(h);
     assert_true(history_view_next(v, &a, &e));
     assert_int_equal(e.at, 50);
@@ -195,66 +195,6 @@ static void peer_events_are_added_with_peer_name(void **state)
     assert_true(file.n > 0); /* Peer events are persisted too. */
     history_view_free(v);
     history_free(h);
-    buf_deinit(&updates);
-    buf_deinit(&file);
-    arena_deinit(&a);
-}
-
-static void rejoining_peer_receives_missed_events_in_order(void **state)
-{
-    struct history *here = history_new(0), *there = history_new(0);
-    const struct str names[] = { STR("there"), STR("nobody") };
-    struct history_event e = { .kind = HISTORY_SENT, .node = STR("there") };
-    struct arena a;
-    struct buf updates = { 0 }, file = { 0 };
-    wall_ms since[2];
-    (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (int i = 1; i <= 9; i++) {
-        e.at = i * 100000;
-        history_add(there, &e);
-        buf_reset(&updates);
-        history_write(&updates, &e);
-        if (i < 4) /* The replica is disconnected after these events. */
-            history_merge(here, 10000000, buf_view(&updates));
-    }
-    e = (struct history_event){ .kind = HISTORY_SENT, .at = 750000, .node = STR("here") };
-    history_add(here, &e);
-    history_latest_by_peer(here, names, 2, since);
-    assert_int_equal(since[0], 300000);
-    assert_int_equal(since[1], 0);
-    buf_reset(&updates);
-
-    /* A peer may request any start time. */
-    history_encode_since(there, STR("there"), INT64_MIN, &updates);
-    assert_true(updates.n > 0);
-    buf_reset(&updates);
-    history_encode_since(there, STR("there"), since[0], &updates);
-    struct history_view *before = history_view(here);
-    history_merge(here, 10000000, buf_view(&updates));
-    history_merge(here, 10000000, buf_view(&updates)); /* The response arrives twice. */
-    history_drain(here, &file);
-    struct history *again = history_new(0); /* The file has the events in arrival order. */
-    history_restore(again, buf_view(&file));
-    struct history_view *views[] = { history_view(here), history_view(again) };
-    for (size_t k = 0; k < ARRAY_LEN(views); k++) {
-        wall_ms last = 1000000;
-        size_t n = 0;
-        for (; history_view_next(views[k], &a, &e); n++) {
-            assert_true(e.at < last);
-            last = e.at;
-        }
-        assert_int_equal(n, 10);
-        history_view_free(views[k]);
-    }
-    assert_true(history_view_next(before, &a, &e)); /* An existing view is unaffected. */
-    assert_int_equal(e.at, 750000);
-    assert_true(history_view_next(before, &a, &e));
-    assert_int_equal(e.at, 300000);
-    history_view_free(before);
-    history_free(here);
-    history_free(there);
-    history_free(again);
     buf_deinit(&updates);
     buf_deinit(&file);
     arena_deinit(&a);
@@ -306,7 +246,7 @@ static void notification_event_lists_alerts_or_reports_unknown(void **state)
 
 /* ---- Bounds and order, exactly ---- */
 
-enum { BLOCK_BYTES = 128 << 10, LATE_MS = 30000 };
+enum { BLOCK_BYTES = 128 << 10 };
 
 struct fixture {
     struct history *h;
@@ -390,7 +330,8 @@ static void event_encoding_is_exact_and_truncation_is_rejected(void **state)
                                                      0.25,
                                                      1,
                                                      2,
-                                                     buf_view(&list) });
+                                                     buf_view(&list),
+                                                     0 });
     assert_int_equal(w.bytes.n, sizeof whole - 1);
     assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
     for (size_t n = 1; n < w.bytes.n;
@@ -516,25 +457,36 @@ static void alert_stays_muted_and_annotation_versions_are_limited(void **state)
     end(&again);
 }
 
-static void events_over_30_seconds_late_are_sorted_in(void **state)
+static void event_from_a_fast_clock_is_recognized_after_a_restart(void **state)
 {
     (void)state;
-    for (int i = 0; i < 4; i++) {
-        struct fixture w;
-        const wall_ms late_ms = LATE_MS + i % 2;
-        begin(&w, 0);
-        write_one(&w, HISTORY_SENT, 100000 - late_ms, 1, "b");
-        write_one(&w, HISTORY_SENT, 100000, 2, "b");
-        history_restore(w.h, buf_view(&w.bytes));
-        buf_reset(&w.bytes);
-        write_one(&w, HISTORY_SENT, 100000 - late_ms, 3, "b");
-        if (i < 2)
-            history_restore(w.h, buf_view(&w.bytes));
-        else
-            history_merge(w.h, 200000, buf_view(&w.bytes));
-        assert_string_equal(order(&w), i % 2 ? "132" : "123");
-        end(&w);
-    }
+    struct fixture w, again;
+    begin(&w, 0);
+    begin(&again, 0);
+    write_one(&w, HISTORY_SENT, 900000, 1, "b");
+    history_merge(w.h, 1000, buf_view(&w.bytes), NULL, NULL);
+    history_drain(w.h, &again.bytes);
+    history_restore(again.h, buf_view(&again.bytes));
+    history_merge(again.h, 2000000, buf_view(&w.bytes), NULL, NULL);
+    assert_string_equal(order(&again), "1");
+    end(&w);
+    end(&again);
+}
+
+static void insertion_does_not_change_an_existing_view(void **state)
+{
+    (void)state;
+    struct fixture w;
+    struct history_event event;
+    begin(&w, 0);
+    add_event(w.h, HISTORY_SENT, 10);
+    add_event(w.h, HISTORY_SENT, 30);
+    assert_int_equal(newest(&w).at, 30);
+    write_one(&w, HISTORY_SENT, 20, 1, "b");
+    history_merge(w.h, 50, buf_view(&w.bytes), NULL, NULL);
+    assert_string_equal(order(&w), "313");
+    assert_true(history_view_next(w.view, &w.arena, &event) && event.at == 10);
+    end(&w);
 }
 
 static void sorting_spans_multiple_blocks(void **state)
@@ -547,7 +499,7 @@ static void sorting_spans_multiple_blocks(void **state)
     write_one(&w, HISTORY_SENT, 7, 0, "b");
     write_one(&w, HISTORY_SENT, 3, 9, "b");
     write_one(&w, HISTORY_SENT, 3, 0, "b");
-    history_merge(w.h, 100, buf_view(&w.bytes));
+    history_merge(w.h, 100, buf_view(&w.bytes), NULL, NULL);
     assert_string_equal(order(&w), "12390456708");
     end(&w);
 }
@@ -560,51 +512,9 @@ static void only_peer_notifications_and_silences_are_merged_once(void **state)
     write_one(&w, HISTORY_SENT, 0, 0, "b");
     for (int kind = 0; kind < HISTORY_KINDS; kind++)
         write_one(&w, (enum history_kind)kind, 1, kind, "b");
-    history_merge(w.h, 5, buf_view(&w.bytes));
-    history_merge(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes), NULL, NULL);
+    history_merge(w.h, 5, buf_view(&w.bytes), NULL, NULL);
     assert_string_equal(order(&w), "2345");
-    end(&w);
-}
-
-static void response_has_own_events_since_time_despite_late_ones(void **state)
-{
-    (void)state;
-    struct fixture w, other;
-    wall_ms since[3];
-    begin(&w, 0);
-    begin(&other, 0);
-    write_one(&w, HISTORY_SENT, 100000, 1, "a");
-    write_one(&w, HISTORY_SENT, 100001, 2, "a");
-    write_one(&w, HISTORY_SENT, 100002, 3, "b");
-    write_one(&w, HISTORY_SENT, 100003, 4, "a");
-    write_one(&w, HISTORY_SENT, 100004, 5, "");
-    history_restore(w.h, buf_view(&w.bytes));
-    history_latest_by_peer(w.h, (struct str[]){ STR("a"), STR("b"), STR("") }, 3, since);
-    assert_true(since[0] == 100003 && since[1] == 100002 && since[2] == 0);
-    history_add(w.h, &(struct history_event){ .at = 100000 - LATE_MS });
-    history_encode_since(w.h, STR("a"), 100000, &other.bytes);
-    history_merge(other.h, 200000, buf_view(&other.bytes));
-    assert_string_equal(order(&other), "24");
-    end(&w);
-    end(&other);
-}
-
-static void peer_requests_are_limited_in_events_and_bytes(void **state)
-{
-    (void)state;
-    struct fixture w;
-    wall_ms since;
-    begin(&w, 0);
-    for (int i = 1; i <= 20001; i++)
-        history_add(w.h, &(struct history_event){ .at = i,
-                                                  .node = i <= 2 ? STR("a") : STR("b"),
-                                                  .text = STR("0123456789") });
-    history_latest_by_peer(w.h, &(struct str){ "c", 1 }, 1, &since);
-    assert_int_equal(since, 2);
-    history_encode_since(w.h, STR("a"), 0, &w.bytes);
-    assert_int_equal(w.bytes.n, 1 + (size_t)w.bytes.p[0]);
-    history_encode_since(w.h, STR("b"), 0, &w.bytes);
-    assert_in_range(w.bytes.n, 256 << 10, (256 << 10) + 30);
     end(&w);
 }
 
@@ -637,7 +547,7 @@ static void event_size_is_limited_for_files_and_peers(void **state)
     write_sized(&w, 3, 65536);
     write_sized(&w, 4, 65537);
     assert_int_equal(w.bytes.n, 3 + 65536 + 3 + 65537);
-    history_merge(w.h, 5, buf_view(&w.bytes));
+    history_merge(w.h, 5, buf_view(&w.bytes), NULL, NULL);
     assert_string_equal(order(&w), "13");
     assert_int_equal(
         history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")),
@@ -646,26 +556,7 @@ static void event_size_is_limited_for_files_and_peers(void **state)
     history_free(NULL);
 }
 
-static void last_4096_received_events_are_deduplicated(void **state)
-{
-    (void)state;
-    struct fixture w;
-    begin(&w, 0);
-    for (int n = 0; n <= 4096; n++)
-        write_one(&w, HISTORY_SENT, 1, n, "b");
-    write_one(&w, HISTORY_SENT, 1, 1, "b");
-    write_one(&w, HISTORY_SENT, 1, 4095, "b");
-    history_merge(w.h, 5, buf_view(&w.bytes));
-    assert_int_equal(newest(&w).count, 4096);
-    buf_reset(&w.bytes);
-    write_one(&w, HISTORY_SENT, 1, 4096, "b");
-    write_one(&w, HISTORY_SENT, 1, 0, "b");
-    history_merge(w.h, 5, buf_view(&w.bytes));
-    assert_int_equal(newest(&w).count, 0);
-    end(&w);
-}
-
-static void sorting_starts_at_earliest_late_event(void **state)
+static void insertion_keeps_the_order_of_local_events(void **state)
 {
     (void)state;
     for (int received = 0; received < 2; received++) {
@@ -677,16 +568,16 @@ static void sorting_starts_at_earliest_late_event(void **state)
         history_add(w.h, &(struct history_event){ .at = 99999, .count = 8 });
         write_one(&w, HISTORY_SENT, 99998, 9, "b");
         write_one(&w, HISTORY_SENT, 99998, 9, "c");
-        history_merge(w.h, 200000, buf_view(&w.bytes));
-        assert_string_equal(order(&w), "1234567899");
+        history_merge(w.h, 200000, buf_view(&w.bytes), NULL, NULL);
+        assert_string_equal(order(&w), "1234569978");
         buf_reset(&w.bytes);
         write_one(&w, HISTORY_SENT, 1, 0, "b");
         write_one(&w, HISTORY_SENT, 5, 0, "b");
         if (received)
-            history_merge(w.h, 200000, buf_view(&w.bytes));
+            history_merge(w.h, 200000, buf_view(&w.bytes), NULL, NULL);
         else
             history_restore(w.h, buf_view(&w.bytes));
-        assert_string_equal(order(&w), "102345069987");
+        assert_string_equal(order(&w), "102345069978");
         end(&w);
     }
 }
@@ -709,7 +600,6 @@ int main(void)
         cmocka_unit_test(restore_with_torn_tail_keeps_earlier_events),
         cmocka_unit_test(alert_that_keeps_firing_is_recorded_once),
         cmocka_unit_test(change_and_due_events_do_not_displace_others),
-        cmocka_unit_test(rejoining_peer_receives_missed_events_in_order),
         cmocka_unit_test(peer_events_are_added_with_peer_name),
         cmocka_unit_test(notification_event_lists_alerts_or_reports_unknown),
         cmocka_unit_test(event_encoding_is_exact_and_truncation_is_rejected),
@@ -718,14 +608,12 @@ int main(void)
         cmocka_unit_test(blocks_fill_completely_and_are_dropped_whole),
         cmocka_unit_test(credit_limits_change_and_due_events),
         cmocka_unit_test(alert_stays_muted_and_annotation_versions_are_limited),
-        cmocka_unit_test(events_over_30_seconds_late_are_sorted_in),
+        cmocka_unit_test(event_from_a_fast_clock_is_recognized_after_a_restart),
+        cmocka_unit_test(insertion_does_not_change_an_existing_view),
         cmocka_unit_test(sorting_spans_multiple_blocks),
         cmocka_unit_test(only_peer_notifications_and_silences_are_merged_once),
-        cmocka_unit_test(response_has_own_events_since_time_despite_late_ones),
-        cmocka_unit_test(peer_requests_are_limited_in_events_and_bytes),
         cmocka_unit_test(event_size_is_limited_for_files_and_peers),
-        cmocka_unit_test(last_4096_received_events_are_deduplicated),
-        cmocka_unit_test(sorting_starts_at_earliest_late_event),
+        cmocka_unit_test(insertion_keeps_the_order_of_local_events),
         cmocka_unit_test(happened_at_subtracts_seconds_unless_before_1970),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

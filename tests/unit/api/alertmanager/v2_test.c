@@ -475,17 +475,12 @@ int main(void)
         { 0 },
     };
     static const char *const paths[] = {
-        "tests/unit/api/alertmanager/v2.scn",
-        "tests/unit/api/alertmanager/alerts.scn",
-        "tests/unit/api/alertmanager/silences.scn",
-        "tests/unit/api/alertmanager/summary.scn",
-        "tests/unit/api/alertmanager/counts.scn",
-        "tests/unit/api/alertmanager/events.scn",
-        "tests/unit/api/alertmanager/cluster.scn",
-        "tests/unit/api/alertmanager/why.scn",
-        "tests/unit/api/alertmanager/why_rules.scn",
-        "tests/unit/api/alertmanager/acks.scn",
-        NULL,
+        "tests/unit/api/alertmanager/v2.scn",       "tests/unit/api/alertmanager/alerts.scn",
+        "tests/unit/api/alertmanager/silences.scn", "tests/unit/api/alertmanager/summary.scn",
+        "tests/unit/api/alertmanager/counts.scn",   "tests/unit/api/alertmanager/events.scn",
+        "tests/unit/api/alertmanager/noise.scn",    "tests/unit/api/alertmanager/cluster.scn",
+        "tests/unit/api/alertmanager/why.scn",      "tests/unit/api/alertmanager/why_rules.scn",
+        "tests/unit/api/alertmanager/acks.scn",     NULL,
     };
     return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }

@@ -1,0 +1,473 @@
+/* Computes the noise report in three passes over the history, each from the oldest event:
+ *
+ * 1. Index the alerts, because a notification lists only their fingerprints.
+ * 2. Replay the events and count. Events before the period only establish the state of the alerts.
+ * 3. Replay them again to fill the buckets, which only the rows within the limit get. */
+#include "api/alertmanager/noise_report.h"
+
+#include "api/alertmanager/events_int.h"
+#include "api/alertmanager/listing_int.h"
+#include "base/map.h"
+#include "base/minmax.h"
+
+#include <stdlib.h>
+
+#define EVENTS_PER_CHECK 256 /* How often a pass checks whether the call is cancelled. */
+
+/* A row while it is being counted. */
+struct tally {
+    struct noise_row row;
+    uint64_t last_event; /* An event counts once, however many of the row's alerts it lists. */
+    uint32_t firing;     /* The number of alerts that have been firing since firing_since. */
+    wall_ms firing_since;
+    int64_t *ack_delays_ms; /* Has row.figures[NOISE_ACKS] elements. */
+    size_t ack_delays_capacity;
+    int64_t sort_value;
+};
+
+/* The notifications of one receiver about one firing alert. */
+struct recipient {
+    struct recipient *next;
+    struct tally *receiver;
+    wall_ms first_at; /* The first one of the current firing, or 0. */
+
+    /* One that was sent while the alert did not fire here, or 0. A peer can notify before this
+     * replica receives the alert. */
+    wall_ms early_at;
+};
+
+struct alert_track {
+    struct tally *name; /* NULL if the alert does not match the filter. */
+    struct recipient *recipients;
+    wall_ms fired_at, ended_at; /* 0 if the history has no such event. */
+    bool fired_before_history;
+    bool firing, flapped, acknowledged;
+};
+
+struct replay {
+    const struct api_call *call;
+    const struct noise_query *query;
+    struct arena *arena;
+    struct arena scratch;
+    struct map64 alerts;         /* Maps fingerprints to struct alert_track. */
+    struct map names, receivers; /* Map names to struct tally. */
+    struct tally total;
+    int64_t partly_attributed;
+    uint64_t event_number;
+    size_t held_bytes; /* The memory of the maps that has been charged to the call. */
+};
+
+static struct tally *tally_get(struct replay *replay, struct map *tallies, struct str name)
+{
+    struct tally *tally = map_get(tallies, name);
+    if (!tally) {
+        tally = ARENA_NEW(replay->arena, struct tally);
+        tally->row.name = arena_str(replay->arena, name);
+        map_put(tallies, tally->row.name, tally);
+    }
+    return tally;
+}
+
+/* Starts the work for one event. Returns false if the call is cancelled. */
+static bool begin_event(struct replay *replay)
+{
+    arena_reset(&replay->scratch);
+    replay->event_number++;
+    if (replay->event_number % EVENTS_PER_CHECK)
+        return true;
+
+    const size_t bytes = replay->alerts.capacity * sizeof(struct map64_slot) +
+                         replay->names.capacity * sizeof(struct map_slot);
+    api_hold(replay->call, bytes - replay->held_bytes);
+    replay->held_bytes = bytes;
+    return !api_cancelled(replay->call);
+}
+
+/* ---- Indexing ---- */
+
+static void index_alert(struct replay *replay, struct labels labels, bool fired_before_history)
+{
+    const fingerprint fp = labels_fingerprint(labels);
+    if (map64_get(&replay->alerts, fp))
+        return;
+
+    struct alert_track *alert = ARENA_NEW(replay->arena, struct alert_track);
+    alert->fired_before_history = fired_before_history;
+    if (!replay->query->filters.n || api_matches(replay->call, &replay->query->filters, labels))
+        alert->name = tally_get(replay, &replay->names, labels_get(labels, STR("alertname")));
+    map64_put(&replay->alerts, fp, alert);
+}
+
+static bool index_event(void *arg, const struct history_event *event)
+{
+    if (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED)
+        index_alert(arg, event->labels, /*fired_before_history=*/event->kind == HISTORY_RESOLVED);
+    return begin_event(arg);
+}
+
+static void index_current_alerts(struct replay *replay, const struct dispatch_view *current)
+{
+    for (size_t i = 0; current && i < current->alerts_count && begin_event(replay); i++) {
+        const struct dispatch_alert_row *row = &current->alerts[i];
+        index_alert(replay, alert_labels(row->alert, &replay->scratch),
+                    /*fired_before_history=*/wire_time_cmp(row->ends_at, replay->call->now) >= 0);
+    }
+}
+
+/* ---- Counting ---- */
+
+static bool in_period(const struct replay *replay, wall_ms at)
+{
+    return at >= replay->query->from && at <= replay->query->to;
+}
+
+static size_t bucket_index(const struct replay *replay, wall_ms at)
+{
+    const size_t index = (size_t)((at - replay->query->buckets_start) / replay->query->step_ms);
+    ASSERT(index < replay->query->buckets_count);
+    return index;
+}
+
+/* Accounts for the row's firing alerts up to a time. Call it before their number changes. */
+static void advance_firing(const struct replay *replay, struct tally *tally, wall_ms until)
+{
+    const wall_ms since = max_i64(tally->firing_since, replay->query->from);
+    if (until < since)
+        return;
+    tally->firing_since = until;
+    if (tally->firing == 0)
+        return;
+
+    tally->row.figures[NOISE_FIRING_MS] += until - since;
+    if (!tally->row.buckets)
+        return;
+    for (size_t i = bucket_index(replay, since); i <= bucket_index(replay, until); i++) {
+        uint32_t *peak = &tally->row.buckets[i].values[NOISE_SERIES_FIRING];
+        *peak = max_u32(*peak, tally->firing);
+    }
+}
+
+static void set_firing(struct replay *replay, struct alert_track *alert, wall_ms at, bool firing)
+{
+    alert->firing = firing;
+
+    /* The history does not record to which receivers a firing alert is routed. */
+    if (replay->query->receiver.n)
+        return;
+    struct tally *tallies[] = { alert->name, &replay->total };
+    for (size_t i = 0; i < ARRAY_LEN(tallies); i++) {
+        advance_firing(replay, tallies[i], at);
+        if (firing)
+            tallies[i]->firing++;
+        else
+            tallies[i]->firing--;
+    }
+}
+
+static void count_firing(const struct replay *replay, struct tally *tally,
+                         const struct alert_track *alert)
+{
+    if (!alert->fired_at || !in_period(replay, alert->fired_at))
+        return;
+    tally->row.figures[NOISE_FIRINGS]++;
+    if (alert->flapped)
+        tally->row.figures[NOISE_FLAPS]++;
+}
+
+/* Counts the current firing for a receiver at its first notification. A report for one receiver
+ * counts only such firings. */
+static void count_first_notification(struct replay *replay, const struct alert_track *alert,
+                                     struct recipient *recipient, wall_ms at)
+{
+    recipient->first_at = at;
+    count_firing(replay, recipient->receiver, alert);
+    if (replay->query->receiver.n) {
+        count_firing(replay, alert->name, alert);
+        count_firing(replay, &replay->total, alert);
+    }
+}
+
+static void replay_state_change(struct replay *replay, const struct history_event *event)
+{
+    struct alert_track *alert = map64_get(&replay->alerts, labels_fingerprint(event->labels));
+    const bool firing = event->kind == HISTORY_FIRING;
+
+    /* After a restart, both a peer and this replica can have recorded the same change. */
+    if (!alert || !alert->name || alert->firing == firing)
+        return;
+    set_firing(replay, alert, event->at, firing);
+    if (!firing) {
+        alert->ended_at = history_happened_at(event);
+        return;
+    }
+
+    alert->fired_at = event->at;
+    alert->flapped = alert->ended_at && event->at - alert->ended_at <= NOISE_FLAP_WINDOW_MS;
+    alert->acknowledged = false;
+    if (!replay->query->receiver.n) {
+        count_firing(replay, alert->name, alert);
+        count_firing(replay, &replay->total, alert);
+    }
+
+    for (struct recipient *recipient = alert->recipients; recipient; recipient = recipient->next) {
+        recipient->first_at = 0;
+        if (recipient->early_at && recipient->early_at >= history_happened_at(event))
+            count_first_notification(replay, alert, recipient, recipient->early_at);
+        recipient->early_at = 0;
+    }
+}
+
+/* Records that a notification reported the alert as firing. */
+static void note_recipient(struct replay *replay, struct alert_track *alert, struct tally *receiver,
+                           const struct history_event *event)
+{
+    struct recipient *recipient = alert->recipients;
+    while (recipient && recipient->receiver != receiver)
+        recipient = recipient->next;
+    if (!recipient) {
+        recipient = ARENA_NEW(replay->arena, struct recipient);
+        *recipient = (struct recipient){ .next = alert->recipients, .receiver = receiver };
+        alert->recipients = recipient;
+    }
+
+    if (!alert->firing && history_happened_at(event) > alert->ended_at)
+        recipient->early_at = event->at;
+    else if (!recipient->first_at)
+        count_first_notification(replay, alert, recipient, event->at);
+}
+
+static void count_notification(const struct replay *replay, struct tally *tally,
+                               const struct history_event *event)
+{
+    if (!in_period(replay, event->at) || tally->last_event == replay->event_number)
+        return;
+    tally->last_event = replay->event_number;
+
+    const bool sent = event->kind == HISTORY_SENT;
+    tally->row.figures[sent ? NOISE_NOTIFICATIONS : NOISE_FAILURES]++;
+    if (tally->row.buckets) {
+        struct noise_bucket *bucket = &tally->row.buckets[bucket_index(replay, event->at)];
+        bucket->values[sent ? NOISE_SERIES_NOTIFICATIONS : NOISE_SERIES_FAILURES]++;
+    }
+}
+
+static void replay_notification(struct replay *replay, const struct history_event *event)
+{
+    const struct str receiver_name = api_event_receiver(event);
+    if (replay->query->receiver.n && !str_eq(replay->query->receiver, receiver_name))
+        return;
+    struct tally *receiver = tally_get(replay, &replay->receivers, receiver_name);
+
+    bool matches = false, all_known = history_list_is_complete(event);
+    for (size_t i = 0; i < history_list_count(event) && i < event->count - event->truncated; i++) {
+        fingerprint fp;
+        const enum history_part part = history_list_at(event, i, &fp);
+        struct alert_track *alert = map64_get(&replay->alerts, fp);
+        all_known = all_known && alert;
+        if (!alert || !alert->name)
+            continue;
+
+        matches = true;
+        count_notification(replay, alert->name, event);
+        if (event->kind == HISTORY_SENT && part == HISTORY_PART_FIRING)
+            note_recipient(replay, alert, receiver, event);
+    }
+
+    /* The labels of the group stand in for the alerts that are unknown. */
+    if (!all_known && in_period(replay, event->at) && !api_cancelled(replay->call)) {
+        const struct labels group = listing_event_labels(&replay->scratch, event);
+        const struct str name = labels_get(group, STR("alertname"));
+        matches = matches || api_event_labels_match(&replay->query->filters, event, group);
+        if (matches && name.n)
+            count_notification(replay, tally_get(replay, &replay->names, name), event);
+        else if (matches && event->kind == HISTORY_SENT)
+            replay->partly_attributed++;
+    }
+
+    if (matches) {
+        count_notification(replay, receiver, event);
+        count_notification(replay, &replay->total, event);
+    }
+}
+
+/* Counts an acknowledgement once for the row, with the longest delay among its alerts. */
+static void count_ack(const struct replay *replay, struct tally *tally, int64_t delay_ms)
+{
+    size_t count = (size_t)tally->row.figures[NOISE_ACKS];
+    if (tally->last_event != replay->event_number) {
+        tally->last_event = replay->event_number;
+        ARENA_RESERVE(replay->arena, tally->ack_delays_ms, tally->ack_delays_capacity, count + 1);
+        tally->ack_delays_ms[count++] = 0;
+        tally->row.figures[NOISE_ACKS]++;
+    }
+    tally->ack_delays_ms[count - 1] = max_i64(tally->ack_delays_ms[count - 1], delay_ms);
+}
+
+/* A silence event is an acknowledgement if it lists alerts. */
+static void replay_ack(struct replay *replay, const struct history_event *event)
+{
+    for (size_t i = 0; i < history_list_count(event); i++) {
+        fingerprint fp;
+        history_list_at(event, i, &fp);
+        struct alert_track *alert = map64_get(&replay->alerts, fp);
+
+        /* The first notification of an alert is unknown if it fired before the oldest event. */
+        if (!alert || !alert->fired_at || alert->acknowledged)
+            continue;
+        alert->acknowledged = true;
+        if (!in_period(replay, event->at))
+            continue;
+
+        for (const struct recipient *recipient = alert->recipients; recipient;
+             recipient = recipient->next) {
+            if (!recipient->first_at)
+                continue;
+            const int64_t delay_ms = event->at - recipient->first_at;
+            count_ack(replay, recipient->receiver, delay_ms);
+            count_ack(replay, alert->name, delay_ms);
+            count_ack(replay, &replay->total, delay_ms);
+        }
+    }
+}
+
+static bool replay_event(void *arg, const struct history_event *event)
+{
+    struct replay *replay = arg;
+    if (!begin_event(replay))
+        return false;
+    if (event->at < 0 || event->at > replay->query->to)
+        return true;
+
+    if (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED)
+        replay_state_change(replay, event);
+    else if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED)
+        replay_notification(replay, event);
+    else if (event->kind == HISTORY_SILENCED)
+        replay_ack(replay, event);
+    return true;
+}
+
+/* ---- Passes ---- */
+
+static void reset_tally(const struct replay *replay, struct tally *tally)
+{
+    memset(tally->row.figures, 0, sizeof tally->row.figures);
+    tally->firing = 0;
+    tally->firing_since = replay->query->from;
+}
+
+static int by_delay(const void *a, const void *b)
+{
+    const int64_t *x = a, *y = b;
+    return (*x > *y) - (*x < *y);
+}
+
+static void finish_tally(const struct replay *replay, struct tally *tally)
+{
+    advance_firing(replay, tally, replay->query->to);
+
+    const size_t count = (size_t)tally->row.figures[NOISE_ACKS];
+    if (count) {
+        int64_t *delays = tally->ack_delays_ms;
+        qsort(delays, count, sizeof *delays, by_delay);
+        tally->row.figures[NOISE_ACK_MS] = (delays[(count - 1) / 2] + delays[count / 2]) / 2;
+    }
+    tally->sort_value = tally->row.figures[replay->query->sort];
+}
+
+static void for_each_tally(struct replay *replay,
+                           void (*apply)(const struct replay *replay, struct tally *tally))
+{
+    apply(replay, &replay->total);
+    for (size_t i = 0, cursor = 0; i < replay->names.count; i++)
+        apply(replay, map_next(&replay->names, &cursor));
+    for (size_t i = 0, cursor = 0; i < replay->receivers.count; i++)
+        apply(replay, map_next(&replay->receivers, &cursor));
+}
+
+static void replay_history(struct replay *replay, const struct history_view *history)
+{
+    replay->partly_attributed = 0;
+    for_each_tally(replay, reset_tally);
+    for (size_t i = 0, cursor = 0; i < replay->alerts.count; i++) {
+        struct alert_track *alert = map64_next(&replay->alerts, &cursor);
+        *alert = (struct alert_track){ .name = alert->name,
+                                       .fired_before_history = alert->fired_before_history };
+        if (alert->name && alert->fired_before_history)
+            set_firing(replay, alert, replay->query->from, /*firing=*/true);
+    }
+
+    history_view_visit(history, replay_event, replay);
+    for_each_tally(replay, finish_tally);
+}
+
+static int by_rank(const void *a, const void *b)
+{
+    const struct tally *x = *(struct tally *const *)a, *y = *(struct tally *const *)b;
+    if (x->sort_value != y->sort_value)
+        return x->sort_value > y->sort_value ? -1 : 1;
+
+    /* Only counts break a tie, because times differ slightly between replicas. */
+    for (size_t i = NOISE_NOTIFICATIONS; i <= NOISE_FLAPS; i++)
+        if (x->row.figures[i] != y->row.figures[i])
+            return x->row.figures[i] > y->row.figures[i] ? -1 : 1;
+    return str_cmp(x->row.name, y->row.name);
+}
+
+/* Gives the row its buckets, and returns a copy that shares them. */
+static struct noise_row select_row(const struct replay *replay, struct tally *tally)
+{
+    if (replay->query->buckets_count)
+        tally->row.buckets = arena_alloc_array(replay->arena, replay->query->buckets_count,
+                                               sizeof *tally->row.buckets);
+    return tally->row;
+}
+
+static struct noise_table select_rows(const struct replay *replay, const struct map *tallies)
+{
+    static const int64_t no_activity[NOISE_FIGURES];
+    struct noise_table table = { 0 };
+    struct tally **ranked =
+        arena_alloc_array(replay->arena, tallies->count, sizeof(struct tally *));
+    for (size_t i = 0, cursor = 0; i < tallies->count; i++) {
+        struct tally *tally = map_next(tallies, &cursor);
+        if (memcmp(tally->row.figures, no_activity, sizeof no_activity) != 0)
+            ranked[table.total_count++] = tally;
+    }
+    if (table.total_count)
+        qsort(ranked, table.total_count, sizeof(struct tally *), by_rank);
+
+    table.rows_count = min_size(table.total_count, replay->query->limit);
+    table.rows = arena_alloc_array(replay->arena, table.rows_count, sizeof *table.rows);
+    for (size_t i = 0; i < table.rows_count; i++)
+        table.rows[i] = select_row(replay, ranked[i]);
+    return table;
+}
+
+struct noise_report noise_report_compute(const struct api_call *call,
+                                         const struct noise_query *query,
+                                         const struct history_view *history,
+                                         const struct dispatch_view *current)
+{
+    struct replay replay = { .call = call, .query = query, .arena = call->req->arena };
+    arena_init(&replay.scratch, ARENA_NO_LIMIT);
+
+    history_view_visit(history, index_event, &replay);
+    index_current_alerts(&replay, current);
+    replay_history(&replay, history);
+
+    const struct noise_report report = {
+        .total = select_row(&replay, &replay.total),
+        .alerts = select_rows(&replay, &replay.names),
+        .receivers = select_rows(&replay, &replay.receivers),
+        .partly_attributed = replay.partly_attributed,
+    };
+    if (query->buckets_count)
+        replay_history(&replay, history);
+
+    map64_deinit(&replay.alerts);
+    map_deinit(&replay.names);
+    map_deinit(&replay.receivers);
+    arena_deinit(&replay.scratch);
+    return report;
+}

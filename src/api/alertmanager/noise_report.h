@@ -1,0 +1,75 @@
+/* Computes the noise report from a view of the alert history: notifications, firings, flaps and the
+ * time to acknowledge, in total, by alert name and by receiver. docs/guides/noise.md defines the
+ * figures.
+ *
+ * A report takes at most three passes over the view. Its memory is proportional to the number of
+ * alerts in the history, and is charged to the request. It runs on the thread of that request. */
+#ifndef TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
+#define TOCSIN_API_ALERTMANAGER_NOISE_REPORT_H
+
+#include "api/api.h"
+
+/* An alert flaps if it fires again at most this long after it ended. */
+#define NOISE_FLAP_WINDOW_MS (30 * 60 * 1000)
+
+enum noise_figure {
+    NOISE_NOTIFICATIONS,
+    NOISE_FAILURES,
+    NOISE_FIRINGS,
+    NOISE_FLAPS,
+    NOISE_FIRING_MS, /* The time during which any alert fired. It is 0 for a receiver. */
+    NOISE_ACKS,
+    NOISE_ACK_MS, /* The median time to acknowledge. */
+    NOISE_FIGURES,
+};
+
+enum noise_series {
+    NOISE_SERIES_NOTIFICATIONS,
+    NOISE_SERIES_FAILURES,
+    NOISE_SERIES_FIRING, /* The most alerts that fired at once. It is 0 for a receiver. */
+    NOISE_SERIES,
+};
+struct noise_bucket {
+    uint32_t values[NOISE_SERIES];
+};
+
+struct noise_query {
+    wall_ms from, to; /* Both are inclusive. */
+    struct matchers filters;
+    struct str receiver; /* An empty name selects all receivers. */
+    enum noise_figure sort;
+    size_t limit; /* The most rows of each table. */
+
+    /* The buckets must cover the period, unless their number is 0. */
+    wall_ms buckets_start;
+    int64_t step_ms;
+    size_t buckets_count;
+};
+
+struct noise_row {
+    struct str name;
+    int64_t figures[NOISE_FIGURES];
+    struct noise_bucket *buckets; /* NULL if the query has none. */
+};
+struct noise_table {
+    struct noise_row *rows; /* In descending order of the query's figure. */
+    size_t rows_count;
+    size_t total_count; /* The number of rows before the limit was applied. */
+};
+struct noise_report {
+    struct noise_row total;
+    struct noise_table alerts, receivers;
+
+    /* The number of notifications with alerts whose names are unknown. */
+    int64_t partly_attributed;
+};
+
+/* Returns the report, allocated in the arena of the call. `current`, which may be NULL, supplies the
+ * alerts that have been firing since before the oldest event. The result is incomplete if the call
+ * is cancelled. */
+struct noise_report noise_report_compute(const struct api_call *call,
+                                         const struct noise_query *query,
+                                         const struct history_view *history,
+                                         const struct dispatch_view *current);
+
+#endif
