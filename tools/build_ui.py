@@ -59,6 +59,7 @@ def bundle(args):
             "--splitting",
             "--format=esm",
             "--minify",
+            "--loader:.page.css=text",
             "--target=es2022",
             "--jsx=automatic",
             "--jsx-import-source=preact",

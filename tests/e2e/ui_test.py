@@ -17,6 +17,7 @@ PAGES = (
     "#/silences",
     "#/silences/new?filter=a%3D%22b%22",
     "#/history",
+    "#/noise",
     "#/why?filter=alertname%3D%22DiskFull%22",
     "#/help",
     "#/routes?filter=team%3Ddb",
@@ -448,6 +449,22 @@ def test_ui_history_marks_notifications_with_several_alert_names(w, b):
         "a mark in each lane",
         lambda: len(b.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14,
     )
+
+    # Later events push the notification off the first page, but not off the timeline.
+    post_alerts(server.port, *[alert("Storm", {"n": str(n)}) for n in range(1100)])
+    b.load(server.port, "#/history")
+    b.see("Covers", "Showing events 1 to 50. Older events exist.")
+    b.find(".lanes tr:has(rect.sent)", "Name")
+    b.press("a", "Older")
+    b.see("Showing events 51 to 100.")
+
+    b.press("a", "Noise report")
+    b.see("The history has no older events", "Notifications per", "1,114")
+    b.press("button", "Firings")
+    b.find(".noise-ranking tbody tr:first-child", "Storm")
+    b.press("a", "Name3")
+    b.see("sent to", 'firing {alertname="Name3"')
+    wait_for("only the lane of that name", lambda: b.texts(".lanes th") == ["Name3"])
 
 
 @in_browser

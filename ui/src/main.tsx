@@ -90,6 +90,12 @@ const PAGES: Record<string, Page> = {
     component: "alerts",
     render: (props) => <LazyPage load={() => import("./pages/history")} {...props} />,
   },
+  noise: {
+    title: "Noise report",
+    section: "History",
+    component: "alerts",
+    render: (props) => <LazyPage load={() => import("./pages/noise")} {...props} />,
+  },
   shadow: {
     title: "Shadow",
     component: "shadow",

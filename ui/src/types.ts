@@ -165,7 +165,6 @@ export interface HistoryEvent {
   receiver?: string;
   node?: string;
   host?: string;
-  alertNames?: string[];
 }
 
 export interface AlertmanagerStatus {

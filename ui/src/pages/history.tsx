@@ -1,13 +1,25 @@
-/* The History page. A timeline shows when each alert name fired and when notifications were
- * sent, and a table below it lists the events. */
-import { useRef, useState } from "preact/hooks";
-import { get, useLive } from "../api";
-import { filterOf, filterParams, formatFilter } from "../matchers";
+/* The History page. A timeline shows when each alert name fired and when notifications were sent.
+ * The server aggregates it from all events of the period. A table below it lists one page of them. */
+import { useState } from "preact/hooks";
+import { get, useLive, useTocsinApi } from "../api";
 import { Empty, Loaded, Time, ServerText } from "../parts";
-import { type Place, navigate, withParams } from "../router";
-import { DAY_MS, formatTime, formatIso, now, parseDuration } from "../time";
+import { type Place, withParams } from "../router";
+import { DAY_MS, formatIso, now, parseDuration } from "../time";
 import type { HistoryEvent } from "../types";
-import { FilterBox } from "./alerts";
+import {
+  type Report,
+  type Row,
+  Controls,
+  Coverage,
+  MoreRows,
+  NameLink,
+  Plot,
+  ROWS_MAX,
+  TimeAxis,
+  apiParams,
+  formatCount,
+  select,
+} from "./history_parts";
 
 const KINDS = {
   alert: "alerts",
@@ -16,58 +28,12 @@ const KINDS = {
   silence: "silences",
   cluster: "cluster",
 };
-const SPANS = ["1h", "6h", "1d", "1w"];
-const WIDTH = 1000,
-  LANES_MAX = 12,
-  HEIGHT = 18,
-  ROWS_MAX = 300;
+const LANES_DEFAULT = 12;
+const PAGE_EVENTS = 50;
 
 /* Shortens very long words by removing the middle, which is the least distinctive part. */
 const shortened = (text: string) =>
   text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
-
-interface Lane {
-  name: string;
-  periods: [number, number][];
-  notifications: { at: number; ok: boolean; text: string }[];
-}
-
-/* Builds one timeline lane per alert name from events ordered newest first. A lane shows the
- * periods in which any alert with that name was firing. */
-function lanesOf(events: HistoryEvent[], from: number, to: number): Lane[] {
-  const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
-  const laneOf = (name: string) => {
-    if (!lanes.has(name))
-      lanes.set(name, { name, periods: [], notifications: [], firing: new Set(), since: from });
-    return lanes.get(name)!;
-  };
-  for (const event of [...events].reverse()) {
-    const at = Date.parse(event.at);
-    if (event.kind === "notification") {
-      /* The labels of a notification are those of its group, which need not include the alert name. */
-      for (const name of event.labels.alertname
-        ? [event.labels.alertname]
-        : (event.alertNames ?? []))
-        laneOf(name).notifications.push({ at, ok: event.ok, text: event.text });
-      continue;
-    }
-    if (!event.labels.alertname) continue;
-    const lane = laneOf(event.labels.alertname),
-      alertKey = JSON.stringify(event.labels);
-    if (event.text.startsWith("firing")) {
-      if (!lane.firing.size) lane.since = at;
-      lane.firing.add(alertKey);
-    } else if (event.text.startsWith("resolved")) {
-      // The first resolution may end a period that began before the time range.
-      const wasFiring = lane.firing.delete(alertKey) || !lane.periods.length;
-      if (wasFiring && !lane.firing.size) lane.periods.push([lane.since, at]);
-    }
-  }
-  for (const lane of lanes.values()) if (lane.firing.size) lane.periods.push([lane.since, to]);
-  return [...lanes.values()].sort(
-    (a, b) => b.periods.length + b.notifications.length - a.periods.length - a.notifications.length,
-  );
-}
 
 interface Run {
   event: HistoryEvent; // the newest one
@@ -95,205 +61,216 @@ function runsOf(events: HistoryEvent[]): Run[] {
   return runs;
 }
 
-function Lanes({
-  events,
-  from,
-  to,
-  zoom,
-}: {
-  events: HistoryEvent[];
-  from: number;
-  to: number;
-  zoom: (from: number, to: number) => void;
-}) {
-  const dragStart = useRef(NaN);
-  const timeAt = (e: MouseEvent) =>
-    from + ((to - from) * e.offsetX) / (e.currentTarget as Element).clientWidth;
-  const endDrag = (e: MouseEvent) => {
-    const a = dragStart.current,
-      b = timeAt(e);
-    dragStart.current = NaN;
-    // A very short drag is a click.
-    if (Math.abs(a - b) > (to - from) / 200) zoom(Math.min(a, b), Math.max(a, b));
-  };
-  const [expanded, setExpanded] = useState(false);
-  const all = lanesOf(events, from, to),
-    lanes = expanded ? all : all.slice(0, LANES_MAX);
-  const x = (at: number) => Math.max(0, Math.min(WIDTH, ((at - from) / (to - from)) * WIDTH));
-  const timeline = (
-    <table class="lanes" aria-hidden="true">
-      <tbody>
-        {lanes.map((lane) => (
-          <tr>
-            <th>{lane.name}</th>
-            <td>
-              <svg
-                viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
-                preserveAspectRatio="none"
-                onMouseDown={(e) => {
-                  dragStart.current = timeAt(e);
-                }}
-                onMouseUp={endDrag}
-              >
-                <rect class="idle" x={0} y={HEIGHT - 2} width={WIDTH} height={1} />
-                {lane.periods.map(([a, b]) => (
-                  <rect
-                    class="fires"
-                    x={x(a)}
-                    y={4}
-                    width={Math.max(2, x(b) - x(a))}
-                    height={HEIGHT - 6}
-                  />
-                ))}
-                {lane.notifications.map((notification) => (
-                  <rect
-                    class={notification.ok ? "sent" : "refused"}
-                    x={x(notification.at) - 1}
-                    y={0}
-                    width={3}
-                    height={HEIGHT}
-                  >
-                    <title>{`${formatTime(notification.at, true)} ${notification.text}`}</title>
-                  </rect>
-                ))}
-              </svg>
-            </td>
-          </tr>
-        ))}
-        <tr class="dim">
-          <th />
-          <td>
-            <span>{formatTime(from)}</span>
-            <span>{formatTime((from + to) / 2)}</span>
-            <span>{formatTime(to)}</span>
-          </td>
-        </tr>
-      </tbody>
-      <caption>
-        <i class="fires" /> firing <i class="sent" /> sent <i class="refused" /> failed · drag to
-        zoom
-      </caption>
-    </table>
+/* Draws one row of the timeline. Any firing fills at least half of the height, so that the time
+ * before a storm does not look quiet. */
+function Lane({ place, report, row }: { place: Place; report: Report; row: Row }) {
+  const { firing, notifications, failures } = row.series;
+  const peak = Math.max(...firing);
+  const area = firing.map((count, i) =>
+    count ? `M${i} 100v-${50 + (40 * count) / peak}h1V100` : "",
   );
+  const markWidth = Math.min(0.5, firing.length / 200);
+  const marks = (counts: number[], style: string, offset: number) =>
+    counts.map(
+      (count, i) =>
+        count > 0 && <rect class={style} x={i + offset} width={markWidth} y={60} height={40} />,
+    );
+  const describe = (i: number) => [
+    ...(firing[i] ? [`${formatCount(firing[i])} firing`] : []),
+    `${formatCount(notifications[i])} sent, ${formatCount(failures[i])} failed`,
+  ];
   return (
-    <>
-      {timeline}
-      {all.length > lanes.length && (
-        <p class="dim">
-          Showing {lanes.length} of {all.length} alert names.{" "}
-          <button onClick={() => setExpanded(true)}>Show all</button>
-        </p>
+    <Plot
+      place={place}
+      report={report}
+      label={`Firings: ${row.firings}, notifications: ${row.notifications}, failures: ${row.failures}`}
+      describe={describe}
+    >
+      <path class="fires" d={area.join("")} />
+      {marks(notifications, "sent", 0.5 - markWidth)}
+      {marks(failures, "refused", 0.5)}
+    </Plot>
+  );
+}
+
+function Timeline({ place, span }: { place: Place; span: string }) {
+  const [limit, setLimit] = useState(LANES_DEFAULT);
+  const params = apiParams(place, ["receiver", "from", "to"], {
+    since: span,
+    sort: "firing-time",
+    buckets: "200",
+    limit: String(limit),
+  });
+  return (
+    <Loaded live={useTocsinApi<Report>("noise?" + params)}>
+      {(report) => (
+        <>
+          <Coverage report={report} />
+          {report.alerts.count > 0 && (
+            <section class="history-panel">
+              <div class="history-head">
+                <h2>{place.params.has("receiver") ? "Most notified" : "Longest firing"}</h2>
+                <MoreRows
+                  ranking={report.alerts}
+                  noun="alert names"
+                  expand={() => setLimit(ROWS_MAX)}
+                />
+              </div>
+              <table class="lanes">
+                <tbody>
+                  {report.alerts.count > report.alerts.rows.length && (
+                    <tr>
+                      <th scope="row">All alerts</th>
+                      <td>
+                        <Lane place={place} report={report} row={report.total} />
+                      </td>
+                    </tr>
+                  )}
+                  {report.alerts.rows.map((row) => (
+                    <tr key={row.name}>
+                      <th scope="row">
+                        <NameLink place={place} name={row.name} span={span} />
+                      </th>
+                      <td>
+                        <Lane place={place} report={report} row={row} />
+                      </td>
+                    </tr>
+                  ))}
+                  <tr>
+                    <td />
+                    <td>
+                      <TimeAxis report={report} />
+                    </td>
+                  </tr>
+                </tbody>
+              </table>
+              <div class="history-legend">
+                <span>
+                  <i class="fires" /> firing
+                </span>
+                <span>
+                  <i class="sent" /> sent
+                </span>
+                <span>
+                  <i class="refused" /> failed
+                </span>
+                <span>drag to zoom</span>
+              </div>
+            </section>
+          )}
+        </>
       )}
-    </>
+    </Loaded>
+  );
+}
+
+interface EventPage {
+  events: HistoryEvent[];
+  next?: string;
+}
+
+/* The URL has the cursor of each page up to the current one, which allows going back. */
+function Pager({ place, page }: { place: Place; page: EventPage }) {
+  const cursors = place.params.getAll("cursor");
+  const skipped = cursors.length * PAGE_EVENTS;
+  if (!skipped && !page.next) return null;
+  return (
+    <div class="tools">
+      {page.events.length > 0 && (
+        <span class="dim">
+          Showing events {skipped + 1} to {skipped + page.events.length}.
+          {page.next && " Older events exist."}
+        </span>
+      )}
+      {skipped > 0 && (
+        <a class="button" href={withParams(place, { cursor: cursors.slice(0, -1) })}>
+          Newer
+        </a>
+      )}
+      {page.next && (
+        <a class="button" href={withParams(place, { cursor: [...cursors, page.next] })}>
+          Older
+        </a>
+      )}
+    </div>
+  );
+}
+
+const EventRow = ({ event, times, since }: Run) => (
+  <tr class={event.ok ? "" : "bad"}>
+    <td>
+      <Time at={event.at} seconds />
+    </td>
+    <td>{event.kind}</td>
+    <td>
+      <ServerText text={shortened(event.text)} />
+      {times > 1 && (
+        <b>
+          {" "}
+          {times} times since <Time at={since} seconds />
+        </b>
+      )}
+    </td>
+    <td class="dim">{event.host ?? event.node}</td>
+  </tr>
+);
+
+function Events({ place, span }: { place: Place; span: string }) {
+  const kind = place.params.get("kind");
+  const load = (signal: AbortSignal) => {
+    const to = Date.parse(place.params.get("to") ?? "") || now();
+    const params = apiParams(
+      place,
+      ["receiver", "from", "to", "kind", "failed", "group", "fingerprint", "cursor"],
+      { from: formatIso(to - (parseDuration(span) ?? DAY_MS)), limit: String(PAGE_EVENTS) },
+    );
+    return get<EventPage>("api/v2/tocsin/events?" + params, signal);
+  };
+  return (
+    <section class="history-panel">
+      <div class="history-head">
+        <h2>Events</h2>
+        <div class="tools">
+          {Object.entries(KINDS).map(([value, name]) => (
+            <button
+              aria-pressed={kind === value}
+              onClick={() => select(place, { kind: kind === value ? null : value })}
+            >
+              {name}
+            </button>
+          ))}
+        </div>
+      </div>
+      <Loaded live={useLive(load, place.query)}>
+        {(page) => (
+          <>
+            <Pager place={place} page={page} />
+            {page.events.length ? (
+              <table class="events">
+                <tbody>
+                  {runsOf(page.events).map((run) => (
+                    <EventRow {...run} />
+                  ))}
+                </tbody>
+              </table>
+            ) : (
+              <Empty>No events match.</Empty>
+            )}
+            {page.next && <Pager place={place} page={page} />}
+          </>
+        )}
+      </Loaded>
+    </section>
   );
 }
 
 export default function HistoryPage({ place }: { place: Place }) {
-  const filter = filterOf(place.query);
-  const kind = place.params.get("kind") ?? "";
   const span = place.params.get("span") ?? "1d";
-  const toParam = place.params.get("to");
-  const hasRange = place.params.has("span") || place.params.has("from"); // otherwise start at the first event
-  const eventParams = new URLSearchParams(place.params);
-  eventParams.set("alertNames", "true");
-  eventParams.delete("span");
-  eventParams.delete("filter");
-  filterParams(filter.matchers).forEach((m) => eventParams.append("filter", m));
-  if (!eventParams.has("limit")) eventParams.set("limit", "1000");
-  const load = async (signal: AbortSignal) => {
-    const to = toParam ? Date.parse(toParam) : now();
-    const from = Date.parse(place.params.get("from") ?? "") || to - (parseDuration(span) ?? DAY_MS);
-    eventParams.set("from", new Date(from).toISOString());
-    return {
-      from,
-      to,
-      ...(await get<{ events: HistoryEvent[] }>("api/v2/tocsin/events?" + eventParams, signal)),
-    };
-  };
-  const live = useLive(load, "events?" + place.params);
   return (
     <>
-      <FilterBox
-        matchers={filter.matchers}
-        rest={filter.rest}
-        setMatchers={(matchers) =>
-          navigate(withParams(place, { filter: matchers.length ? formatFilter(matchers) : null }))
-        }
-      />
-      <div class="tools">
-        {Object.entries(KINDS).map(([value, name]) => (
-          <button
-            aria-pressed={kind === value}
-            onClick={() => navigate(withParams(place, { kind: kind === value ? null : value }))}
-          >
-            {name}
-          </button>
-        ))}
-        <span class="group" role="group" aria-label="Time range">
-          {SPANS.map((option) => (
-            <button
-              aria-pressed={option === span && hasRange && !toParam}
-              onClick={() => navigate(withParams(place, { span: option, from: null, to: null }))}
-            >
-              {option}
-            </button>
-          ))}
-        </span>
-      </div>
-      <Loaded live={live}>
-        {(data) =>
-          data.events.length ? (
-            <>
-              <Lanes
-                events={data.events}
-                from={
-                  hasRange
-                    ? data.from
-                    : Math.max(
-                        data.from,
-                        data.to -
-                          1.05 * Math.max(60_000, data.to - Date.parse(data.events.at(-1)!.at)),
-                      )
-                }
-                to={data.to}
-                zoom={(a, b) =>
-                  navigate(withParams(place, { from: formatIso(a), to: formatIso(b) }))
-                }
-              />
-              <table class="events">
-                <tbody>
-                  {runsOf(data.events)
-                    .slice(0, ROWS_MAX)
-                    .map(({ event, times, since }) => (
-                      <tr class={event.ok ? "" : "bad"}>
-                        <td>
-                          <Time at={event.at} seconds />
-                        </td>
-                        <td>{event.kind}</td>
-                        <td>
-                          <ServerText text={shortened(event.text)} />
-                          {times > 1 && (
-                            <b>
-                              {" "}
-                              {times} times since <Time at={since} seconds />
-                            </b>
-                          )}
-                        </td>
-                        <td class="dim">{event.host ?? event.node}</td>
-                      </tr>
-                    ))}
-                </tbody>
-              </table>
-              {(runsOf(data.events).length > ROWS_MAX ||
-                data.events.length >= Number(eventParams.get("limit"))) && (
-                <p class="dim">More events exist. Narrow the filter or time range.</p>
-              )}
-            </>
-          ) : (
-            <Empty>No events match.</Empty>
-          )
-        }
-      </Loaded>
+      <Controls place={place} span={span} />
+      <Timeline place={place} span={span} />
+      <Events place={place} span={span} />
     </>
   );
 }

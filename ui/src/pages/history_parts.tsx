@@ -1,0 +1,249 @@
+/* The parts that the History and Noise pages share: the report from the server, the controls that
+ * select it, the statement of the period that it covers, and the plots. */
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { filterOf, filterParams, formatFilter, fromLabels } from "../matchers";
+import { Time } from "../parts";
+import { type Place, navigate, withParams } from "../router";
+import { addStyles } from "../styles";
+import { formatDuration, formatIso, formatTime } from "../time";
+import { FilterBox } from "./alerts";
+import styles from "./history.page.css";
+
+addStyles(styles);
+
+export interface Row {
+  name: string;
+  notifications: number;
+  failures: number;
+  firings: number;
+  flaps: number;
+  firingMs: number;
+  acks: number;
+  medianAckMs: number;
+  series: { notifications: number[]; failures: number[]; firing: number[] };
+}
+export interface Ranking {
+  count: number;
+  rows: Row[];
+}
+export interface Report {
+  coverage: { from: string; to: string; shortened: boolean; full: boolean; catchingUp: boolean };
+  seriesStart: string;
+  stepMs: number;
+  partlyAttributed: number;
+  total: Row;
+  alerts: Ranking;
+  receivers: Ranking;
+}
+
+const SPANS = ["1h", "6h", "1d", "1w", "30d"];
+const SELECTION = ["filter", "receiver", "span", "from", "to"];
+export const ROWS_MAX = 200;
+
+export const formatCount = (count: number) => count.toLocaleString("en-US");
+
+/* Returns the API parameters for the page's filter and for the named parameters of its URL. */
+export function apiParams(place: Place, names: string[], more: Record<string, string>) {
+  const params = filterParams(filterOf(place.query).matchers);
+  for (const [name, value] of Object.entries(more)) params.set(name, value);
+  for (const [name, value] of place.params) if (names.includes(name)) params.set(name, value);
+  return params;
+}
+
+/* Returns a link to one of the two pages that keeps the selection, except for `change`. */
+export function selectionLink(page: string, place: Place, change: Record<string, string> = {}) {
+  const kept = Object.fromEntries([...place.params].filter(([name]) => SELECTION.includes(name)));
+  return (
+    `#/${page}?` + new URLSearchParams({ ...kept, ...change }).toString().replace(/\+/g, "%20")
+  );
+}
+
+/* Links an alert name to its timeline and events. */
+export function NameLink({ place, name, span }: { place: Place; name: string; span: string }) {
+  const others = filterOf(place.query).matchers.filter((matcher) => matcher.name !== "alertname");
+  const filter = formatFilter([...others, ...fromLabels({ alertname: name })]);
+  return (
+    <a href={selectionLink("history", place, { filter, span })} title={name}>
+      {name || "(no name)"}
+    </a>
+  );
+}
+
+/* Changes the selection, which also returns to the first page of events. */
+export const select = (place: Place, change: Record<string, string | null>) =>
+  navigate(withParams(place, { ...change, cursor: null }));
+
+export function Controls({ place, span }: { place: Place; span: string }) {
+  const filter = filterOf(place.query);
+  const receiver = place.params.get("receiver");
+  return (
+    <>
+      <div class="tabs">
+        {Object.entries({ history: "Timeline", noise: "Noise report" }).map(([page, title]) => (
+          <a
+            href={selectionLink(page, place)}
+            aria-current={page === place.page ? "page" : undefined}
+          >
+            {title}
+          </a>
+        ))}
+      </div>
+      <FilterBox
+        matchers={filter.matchers}
+        rest={filter.rest}
+        setMatchers={(matchers) =>
+          select(place, { filter: matchers.length ? formatFilter(matchers) : null })
+        }
+      />
+      <div class="tools">
+        <span class="group" role="group" aria-label="Time range">
+          {SPANS.map((option) => (
+            <button
+              aria-pressed={option === span && !place.params.has("from")}
+              onClick={() => select(place, { span: option, from: null, to: null })}
+            >
+              {option}
+            </button>
+          ))}
+        </span>
+        {receiver && (
+          <button title="Show all receivers" onClick={() => select(place, { receiver: null })}>
+            Receiver: <b>{receiver}</b> <span aria-hidden="true">×</span>
+          </button>
+        )}
+      </div>
+    </>
+  );
+}
+
+/* States the period of a report, and everything that is known to be missing from it. */
+export function Coverage({ report }: { report: Report }) {
+  const { from, to, shortened, full, catchingUp } = report.coverage;
+  return (
+    <p class="coverage">
+      <b>Covers {formatDuration(Date.parse(to) - Date.parse(from))}</b>, from <Time at={from} /> to{" "}
+      <Time at={to} />. {shortened && !full && "The history has no older events. "}
+      <span class="warn">
+        {shortened &&
+          full &&
+          "Older events were dropped because the history is full (--history.max-size). "}
+        {catchingUp && "This replica is still fetching missed events from its peers. "}
+        {report.partlyAttributed > 0 &&
+          `The history lacks some alert names for ${formatCount(report.partlyAttributed)} of the notifications.`}
+      </span>
+    </p>
+  );
+}
+
+/* States that a ranking has more rows than are shown, and offers them. */
+export function MoreRows({
+  ranking,
+  noun,
+  expand,
+}: {
+  ranking: Ranking;
+  noun: string;
+  expand: () => void;
+}) {
+  if (ranking.count === ranking.rows.length) return null;
+  return (
+    <span class="dim">
+      Showing {ranking.rows.length} of {formatCount(ranking.count)} {noun}.{" "}
+      {ranking.rows.length < ROWS_MAX ? (
+        <button onClick={expand}>Show {ranking.count > ROWS_MAX ? ROWS_MAX : "all"}</button>
+      ) : (
+        "Use the filter to find the others."
+      )}
+    </span>
+  );
+}
+
+const bucketsCount = (report: Report) => report.total.series.firing.length;
+const bucketStart = (report: Report, index: number) =>
+  Date.parse(report.seriesStart) + index * report.stepMs;
+const formatBucket = (report: Report, index: number) =>
+  formatTime(bucketStart(report, index), report.stepMs < 60_000);
+
+export const TimeAxis = ({ report }: { report: Report }) => (
+  <div class="time-axis">
+    {[0, 0.25, 0.5, 0.75, 1].map((share) => (
+      <span>{formatBucket(report, share * bucketsCount(report))}</span>
+    ))}
+  </div>
+);
+
+/* A drawing area that is one unit wide for each bucket and 100 units high. Pointing at a bucket shows
+ * its description, and dragging zooms in. */
+export function Plot({
+  place,
+  report,
+  label,
+  describe,
+  children,
+}: {
+  place: Place;
+  report: Report;
+  label: string;
+  describe: (bucket: number) => string[];
+  children: ComponentChildren;
+}) {
+  const [pointed, setPointed] = useState<number | null>(null);
+  const [dragStart, setDragStart] = useState<number | null>(null);
+  const count = bucketsCount(report);
+  const bucketAt = (event: MouseEvent) => {
+    const box = (event.currentTarget as Element).getBoundingClientRect();
+    return Math.max(
+      0,
+      Math.min(count - 1, Math.floor((count * (event.clientX - box.left)) / box.width)),
+    );
+  };
+
+  const current = Math.min(pointed ?? 0, count - 1);
+  const first = Math.min(current, dragStart ?? current);
+  const last = Math.max(current, dragStart ?? current);
+  const endDrag = () => {
+    setDragStart(null);
+    if (last > first)
+      select(place, {
+        from: formatIso(bucketStart(report, first)),
+        to: formatIso(bucketStart(report, last + 1) - 1),
+      });
+  };
+  const tipSide =
+    current < count / 2
+      ? { left: `${(100 * current) / count}%` }
+      : { right: `${100 - (100 * (current + 1)) / count}%` };
+  return (
+    <div class="history-plot">
+      <svg
+        viewBox={`0 0 ${count} 100`}
+        preserveAspectRatio="none"
+        role="img"
+        aria-label={label}
+        onMouseMove={(event) => setPointed(bucketAt(event))}
+        onMouseDown={(event) => setDragStart(bucketAt(event))}
+        onMouseUp={endDrag}
+        onMouseLeave={() => {
+          setPointed(null);
+          setDragStart(null);
+        }}
+      >
+        {children}
+        {pointed !== null && (
+          <rect class="pointed" x={first} width={last - first + 1} height={100} />
+        )}
+      </svg>
+      {pointed !== null && (
+        <div class="history-tip" style={tipSide}>
+          <b>
+            {formatBucket(report, current)} to {formatBucket(report, current + 1)}
+          </b>
+          {describe(current).map((line) => (
+            <div>{line}</div>
+          ))}
+        </div>
+      )}
+    </div>
+  );
+}
