@@ -61,8 +61,9 @@ struct history {
 };
 struct history_view {
     struct block **blocks;
-    size_t count;
-    size_t at; /* The number of unread bytes in blocks[count - 1]. */
+    size_t retained_count; /* All blocks are kept, because returned events point into them. */
+    size_t count;          /* The blocks up to the one that is being read. */
+    size_t at;             /* The number of unread bytes in blocks[count - 1]. */
     struct history_extent extent;
 };
 
@@ -718,6 +719,7 @@ struct history_view *history_view(struct history *history)
 {
     struct history_view *view = MEM_NEW(struct history_view);
     view->blocks = mem_alloc_array(history->count, sizeof *view->blocks);
+    view->retained_count = history->count;
     view->count = history->count;
     view->extent = history_extent(history);
     for (size_t i = 0; i < history->count; i++) {
@@ -733,7 +735,7 @@ void history_view_free(struct history_view *view)
 {
     if (!view)
         return;
-    for (size_t i = 0; i < view->count; i++)
+    for (size_t i = 0; i < view->retained_count; i++)
         release_block(view->blocks[i]);
     mem_free(view->blocks);
     mem_free(view);
@@ -742,7 +744,7 @@ void history_view_free(struct history_view *view)
 bool history_view_next(struct history_view *view, struct arena *arena, struct history_event *event)
 {
     while (view->count && view->at == 0) {
-        release_block(view->blocks[--view->count]);
+        view->count--;
         view->at = view->count ? view->blocks[view->count - 1]->used : 0;
     }
     if (view->count == 0)

@@ -486,6 +486,11 @@ static void insertion_does_not_change_an_existing_view(void **state)
     history_merge(w.h, 50, buf_view(&w.bytes), NULL, NULL);
     assert_string_equal(order(&w), "313");
     assert_true(history_view_next(w.view, &w.arena, &event) && event.at == 10);
+
+    /* The strings of an event remain valid after the view has moved past its block. */
+    const struct str text = event.text;
+    assert_false(history_view_next(w.view, &w.arena, &event));
+    assert_true(str_eq(text, STR("500")));
     end(&w);
 }
 
