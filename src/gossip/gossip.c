@@ -149,9 +149,6 @@ static void handle_event(struct gossip *gossip, const struct gossip_event *event
     case GOSSIP_STREAM_CLOSED:
         stream_handle_closed(gossip, event->stream, event->bytes);
         break;
-    case GOSSIP_STREAM_REFUSED:
-        stream_handle_refused(gossip, event->stream, event->bytes);
-        break;
     case GOSSIP_BROADCAST:
         broadcast_submit(gossip, event->key, event->bytes, event->relay);
         break;

@@ -167,8 +167,6 @@ enum gossip_event_kind {
     /* `stream` has closed or failed to connect. `bytes` is the error, or empty for a normal close.
      */
     GOSSIP_STREAM_CLOSED,
-    /* Like GOSSIP_STREAM_CLOSED, but the connection was refused, so no process listens there. */
-    GOSSIP_STREAM_REFUSED,
     /* Broadcasts `bytes` under `key`. Alertmanager's keys take one length-delimited record, and
      * tocsin's keys take any message. `relay` marks an update that was received from a peer. */
     GOSSIP_BROADCAST,
@@ -199,7 +197,7 @@ struct gossip_event {
 
 enum gossip_effect_kind {
     GOSSIP_SEND_PACKET, /* Send `bytes` to addr from the bound socket. */
-    /* Connect `stream` (odd) to addr, and report GOSSIP_STREAM_OPENED, _CLOSED or _REFUSED. */
+    /* Connect `stream` (odd) to addr, and report GOSSIP_STREAM_OPENED or _CLOSED. */
     GOSSIP_DIAL,
     GOSSIP_WRITE, /* Write `bytes` to `stream`. */
     GOSSIP_CLOSE, /* Close `stream` after pending writes, and report no further events for it. */
@@ -211,9 +209,8 @@ enum gossip_effect_kind {
     GOSSIP_NEED_STATE,
     /* The node `name` at addr, possibly the local one, became a member. `bytes` is its metadata. */
     GOSSIP_MEMBER_JOINED,
-    /* The node `name` is no longer a member. If `dead` is set, it failed, and its process may only
-     * be suspended or partitioned. Otherwise it left gracefully or its address refuses connections.
-     */
+    /* The node `name` is no longer a member. If `dead` is set, it failed. Otherwise it announced
+     * that it was leaving. */
     GOSSIP_MEMBER_LEFT,
     GOSSIP_MEMBER_UPDATED, /* A member's metadata changed. */
     GOSSIP_JOINED, /* The GOSSIP_JOIN `tag` has ended. Unless `ok` is set, `bytes` is the error. */

@@ -113,10 +113,6 @@ struct node {
     uint8_t name_bytes;
     bool tocsin; /* The metadata identifies the node as tocsin. */
 
-    /* A connection was refused since the node was last seen alive, so its process has exited. A
-     * suspended process would not refuse connections. */
-    bool exited;
-
     /* The number of probes that must still succeed by UDP before the fallback to TCP ends. */
     uint8_t udp_probes_missing;
     uint16_t meta_bytes;
@@ -406,8 +402,6 @@ void members_set_meta(struct gossip *gossip, struct str meta);
 void members_alive(struct gossip *gossip, const struct msg_alive *message);
 void members_suspect(struct gossip *gossip, const struct msg_failure *message);
 void members_dead(struct gossip *gossip, const struct msg_failure *message);
-/* Records that a connection to addr was refused, which means that the process there has exited. */
-void members_connection_refused(struct gossip *gossip, struct gossip_addr addr);
 /* Appends the node list of a push/pull, which has gossip->nodes_count entries. */
 void members_encode(const struct gossip *gossip, struct buf *out);
 /* Returns whether every live node, known or in the list, understands the protocol versions that all
@@ -533,7 +527,6 @@ void stream_handle_opened(struct gossip *gossip, uint64_t id);
 void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes);
 void stream_handle_eof(struct gossip *gossip, uint64_t id);
 void stream_handle_closed(struct gossip *gossip, uint64_t id, struct str why);
-void stream_handle_refused(struct gossip *gossip, uint64_t id, struct str why);
 void stream_handle_state(struct gossip *gossip, uint64_t tag, struct str state);
 
 /* Opens a TCP ping to the probed node and returns the stream's ID. */

@@ -185,7 +185,6 @@ static void transition(struct gossip *gossip, struct node *node, const struct re
     if (to == GOSSIP_ALIVE) {
         node->addr = report->addr;
         memcpy(node->vsn, report->vsn, VSN_BYTES);
-        node->exited = false;
         admission_cancel_move(gossip, node);
     }
     broadcast(gossip, report);
@@ -203,9 +202,7 @@ static void transition(struct gossip *gossip, struct node *node, const struct re
         outbox_drop(gossip, node);
         admission_resume_move(gossip, node);
         struct gossip_effect *left = notify_owner(gossip, GOSSIP_MEMBER_LEFT, node);
-        /* `dead` tells the owner that the process may still be running, which a refused connection
-         * has ruled out. */
-        left->dead = to == GOSSIP_DEAD && !node->exited;
+        left->dead = to == GOSSIP_DEAD;
     } else if (meta_differs) {
         notify_owner(gossip, GOSSIP_MEMBER_UPDATED, node);
     }
@@ -471,17 +468,6 @@ void members_dead(struct gossip *gossip, const struct msg_failure *message)
     /* The protocol has no leave message. A node that leaves reports itself as dead. */
     apply_message(gossip, str_eq(message->from, message->node) ? GOSSIP_GONE : GOSSIP_DEAD,
                   message);
-}
-
-void members_connection_refused(struct gossip *gossip, struct gossip_addr addr)
-{
-    for (size_t i = 0; i < gossip->nodes_count; i++) {
-        struct node *node = gossip->nodes[i];
-
-        /* The owner learns this later from the GOSSIP_MEMBER_LEFT effect. */
-        if (node != gossip->self && gossip_addr_eq(node->addr, addr))
-            node->exited = true;
-    }
 }
 
 /* ---- push/pull ---- */

@@ -219,7 +219,6 @@ static enum probe_phase await_udp(struct gossip *gossip)
  * change. The health score improves, unless the local socket rejected the ping. */
 static enum probe_phase succeed(struct gossip *gossip)
 {
-    gossip->probe.node->exited = false;
     admission_cancel_move(gossip, gossip->probe.node);
     if (!gossip->probe.send_failed)
         probe_add_health(gossip, -1);

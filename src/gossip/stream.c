@@ -745,13 +745,3 @@ void stream_handle_closed(struct gossip *gossip, uint64_t id, struct str why)
         stream->role == STREAM_USER && stream->phase == STREAM_READING && why.n == 0; /* E4 */
     finish_stream(gossip, stream, sent, why.n != 0 ? why : STR("EOF"));
 }
-
-void stream_handle_refused(struct gossip *gossip, uint64_t id, struct str why)
-{
-    const struct stream *stream = map64_get(&gossip->tcp.streams, id);
-    if (!stream)
-        return;
-    struct gossip_addr addr = stream->addr;
-    stream_handle_closed(gossip, id, why);
-    members_connection_refused(gossip, addr);
-}

@@ -268,12 +268,11 @@ static void conn_closed(void *arg, const struct err *why)
         if (uses_tls(transport) && conn->outgoing && reason.code != ERR_NONE)
             counter_add(&transport->options.stats->tls_write_errors_stream, 1);
         conn_free(conn);
-        /* ERR_NONE is an orderly close, and ERR_UNAVAILABLE is a refused connection. */
+        /* ERR_NONE is an orderly close. */
         if (reason.code == ERR_NONE)
             report_event(transport, GOSSIP_STREAM_EOF, stream, addr, STR_EMPTY);
-        report_event(transport,
-                     reason.code == ERR_UNAVAILABLE ? GOSSIP_STREAM_REFUSED : GOSSIP_STREAM_CLOSED,
-                     stream, addr, reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
+        report_event(transport, GOSSIP_STREAM_CLOSED, stream, addr,
+                     reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
         return;
     }
 

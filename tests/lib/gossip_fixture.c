@@ -692,9 +692,9 @@ static void wake(struct gossip_sim *w, size_t i)
 static void happen(struct gossip_sim *w, struct event *e)
 {
     static const enum gossip_event_kind stream_events[] = {
-        [EV_OPENED] = GOSSIP_STREAM_OPENED,    [EV_BYTES] = GOSSIP_STREAM_BYTES,
-        [EV_EOF] = GOSSIP_STREAM_EOF,          [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
-        [EV_REJECTED] = GOSSIP_STREAM_REFUSED,
+        [EV_OPENED] = GOSSIP_STREAM_OPENED,   [EV_BYTES] = GOSSIP_STREAM_BYTES,
+        [EV_EOF] = GOSSIP_STREAM_EOF,         [EV_CLOSED] = GOSSIP_STREAM_CLOSED,
+        [EV_REJECTED] = GOSSIP_STREAM_CLOSED,
     };
     struct gossip_event ev = { .addr = e->addr,
                                .stream = e->stream,

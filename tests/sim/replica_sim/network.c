@@ -100,7 +100,7 @@ static void read_socket(struct sim *s, struct event *e)
     if (!socket->open)
         return;
 
-    if (e->kind == GOSSIP_STREAM_CLOSED || e->kind == GOSSIP_STREAM_REFUSED)
+    if (e->kind == GOSSIP_STREAM_CLOSED)
         socket_close(socket);
     node_step_gossip(e->node,
                      &(struct gossip_event){ .kind = (enum gossip_event_kind)e->kind,
@@ -137,7 +137,7 @@ static void receive_segment(struct sim *s, struct event *e)
     to->segments_received++;
 
     if (connects && to->node->state == NODE_DOWN) {
-        send_segment(to, GOSSIP_STREAM_REFUSED, STR("connection refused"));
+        send_segment(to, GOSSIP_STREAM_CLOSED, STR("connection refused"));
         return;
     }
     if (connects) {

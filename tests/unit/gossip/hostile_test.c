@@ -460,11 +460,11 @@ static void any_message(struct buf *b, uint32_t requested)
 static struct gossip_event any_event(struct str message)
 {
     static const enum gossip_event_kind kinds[] = {
-        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET,         GOSSIP_PACKET,
-        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET_FAILED,  GOSSIP_STREAM_ACCEPTED,
-        GOSSIP_STREAM_OPENED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_BYTES,   GOSSIP_STREAM_BYTES,
-        GOSSIP_STREAM_EOF,    GOSSIP_STREAM_CLOSED, GOSSIP_STREAM_REFUSED, GOSSIP_STATE,
-        GOSSIP_STATE,         GOSSIP_BROADCAST,     GOSSIP_SEND,           GOSSIP_JOIN,
+        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET,
+        GOSSIP_PACKET,        GOSSIP_PACKET,        GOSSIP_PACKET_FAILED, GOSSIP_STREAM_ACCEPTED,
+        GOSSIP_STREAM_OPENED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_BYTES,  GOSSIP_STREAM_BYTES,
+        GOSSIP_STREAM_EOF,    GOSSIP_STREAM_CLOSED, GOSSIP_STREAM_CLOSED, GOSSIP_STATE,
+        GOSSIP_STATE,         GOSSIP_BROADCAST,     GOSSIP_SEND,          GOSSIP_JOIN,
         GOSSIP_COMPARE,
     };
     static const struct str keys[] = { STR_INIT("sil"), STR_INIT("tocsin.x") };

@@ -607,7 +607,7 @@ static void unsent_leave_times_out_and_is_reported_once(void **state)
     assert_int_equal(one_effects(&o, GOSSIP_LEFT), 0);
 }
 
-static void address_lookup_finds_members_and_self_never_ends(void **state)
+static void address_lookup_finds_only_members(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
@@ -615,8 +615,6 @@ static void address_lookup_finds_members_and_self_never_ends(void **state)
     assert_non_null(node_by_addr(o.g, one_addr(2)));
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_null(node_by_addr(o.g, one_addr(2)));
-    members_connection_refused(o.g, one_addr(1));
-    assert_false(o.g->self->exited);
 }
 
 static void departed_self_never_expires_and_ignores_alive(void **state)
@@ -688,7 +686,7 @@ int main(void)
         T(unconfirmed_suspicion_lasts_six_times_longer),
         T(expired_node_loses_its_metric_series),
         T(unsent_leave_times_out_and_is_reported_once),
-        T(address_lookup_finds_members_and_self_never_ends),
+        T(address_lookup_finds_only_members),
         T(departed_self_never_expires_and_ignores_alive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -645,16 +645,6 @@ static void failed_probe_suspects_the_current_incarnation(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
 }
 
-static void ack_cancels_an_earlier_refused_connection(void **state)
-{
-    (void)state;
-    one_alive(&o, "a", 2, 1);
-    members_connection_refused(o.g, one_addr(2));
-    ack(until_ping());
-    one_failure(&o, MSG_DEAD, "a", "b", 1);
-    assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-}
-
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -663,7 +653,6 @@ int main(void)
         T(probe_without_ack_escalates_then_suspects),
         T(nacks_prevent_health_penalty),
         T(failed_probe_suspects_the_current_incarnation),
-        T(ack_cancels_an_earlier_refused_connection),
         T(late_relayed_ack_completes_probe),
         T(tcp_ack_prevents_suspicion_when_udp_is_lost),
         T(tcp_ping_is_aborted_at_probe_end),

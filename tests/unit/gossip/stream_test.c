@@ -210,47 +210,18 @@ static void joins_fail_with_a_reason(void **state)
     assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
-/* ---- refused connections, which show that a process has exited ---- */
+/* ---- refused connections ---- */
 
-static void rejected_by(unsigned n)
-{
-    struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(n), .tag = 1 };
-    one_step(&o, &ev);
-    one_stream(&o, GOSSIP_STREAM_REFUSED, one_effect(&o, GOSSIP_DIAL)->stream,
-               STR("connection refused"));
-}
-
-static void refused_connection_marks_peer_as_exited(void **state)
-{
-    (void)state;
-    one_alive(&o, "a", 2, 1);
-    one_alive(&o, "b", 3, 1);
-    rejected_by(2);
-    assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
-    assert_null(one_effect(&o, GOSSIP_MEMBER_LEFT)); /* The node is still a member. */
-    one_failure(&o, MSG_DEAD, "a", "b", 1);
-    assert_false(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-    one_failure(&o, MSG_DEAD, "b", "a", 1);
-    assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-}
-
-static void alive_after_refused_connection_clears_exit_mark(void **state)
-{
-    (void)state;
-    one_alive(&o, "a", 2, 1);
-    rejected_by(2);
-    one_alive(&o, "a", 2, 2);
-    one_failure(&o, MSG_DEAD, "a", "b", 2);
-    assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
-}
-
-static void other_stream_errors_do_not_mark_exit(void **state)
+static void killed_peer_is_reported_as_failed(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
     struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = one_addr(2), .tag = 1 };
     one_step(&o, &ev);
-    one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("i/o timeout"));
+    one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream,
+               STR("connection refused"));
+    assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
+    assert_null(one_effect(&o, GOSSIP_MEMBER_LEFT)); /* The node is still a member. */
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
 }
@@ -986,8 +957,7 @@ static void events_for_closed_streams_are_ignored(void **state)
     const uint64_t id = join();
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_CLOSED, id, STR_EMPTY);
-    for (enum gossip_event_kind kind = GOSSIP_STREAM_OPENED; kind <= GOSSIP_STREAM_REFUSED;
-         kind++) {
+    for (enum gossip_event_kind kind = GOSSIP_STREAM_OPENED; kind <= GOSSIP_STREAM_CLOSED; kind++) {
         one_stream(&o, kind, id, STR("x"));
         assert_int_equal(o.out.count, 0);
     }
@@ -1099,9 +1069,7 @@ int main(void)
         T(request_has_tocsin_keys_only_for_tocsin_peer),
         T(join_merges_response_and_succeeds),
         T(joins_fail_with_a_reason),
-        T(refused_connection_marks_peer_as_exited),
-        T(alive_after_refused_connection_clears_exit_mark),
-        T(other_stream_errors_do_not_mark_exit),
+        T(killed_peer_is_reported_as_failed),
         T(state_sync_contacts_all_upstream_and_two_tocsin_peers),
         T(state_sync_in_progress_is_not_restarted),
         T(versions_without_a_common_range_merge_nothing),
