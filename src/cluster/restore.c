@@ -307,18 +307,36 @@ static bool restore_file(struct alert_engine *engine, enum engine_file_kind whic
     return ok || err_wrap(err, "error loading %s snapshot", name);
 }
 
-/* Returns true and logs a warning if a file's checksum differs from the recorded one (R2). An empty
- * file has no records to verify. */
-static bool checksum_mismatch(const struct restoring *restore, const char *name, uint32_t written,
-                              uint32_t read)
+/* Returns true if a file was written after `alerts`, which tocsin writes last. */
+static bool is_newer_than_checksums(struct alert_engine *engine, enum engine_file_kind which)
 {
-    bool mismatch = restore->has_sums && read != 0 && read != written;
-    if (mismatch)
+    const struct engine_file *files = engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files;
+    struct fs_stat snapshot, checksums;
+    struct err ignored;
+    return engine->fs->stat(engine->fs, files[which].path, &snapshot, &ignored) &&
+           engine->fs->stat(engine->fs, files[ENGINE_FILE_ALERTS].path, &checksums, &ignored) &&
+           snapshot.mtime_ms > checksums.mtime_ms;
+}
+
+/* Returns true if a file's checksum differs from the recorded one (R2). That suggests damage only
+ * if the file has not been written since. An empty file has no records to verify. */
+static bool checksum_mismatch(const struct restoring *restore, enum engine_file_kind which,
+                              const char *name, uint32_t written, uint32_t read)
+{
+    if (!restore->has_sums || read == 0 || read == written)
+        return false;
+
+    if (is_newer_than_checksums(restore->engine, which))
+        ENGINE_LOG(restore->engine, LOG_INFO,
+                   "Loaded a snapshot that was written after tocsin last saved its state, for "
+                   "example by Alertmanager",
+                   LOG_CSTR("snapshot", name));
+    else
         ENGINE_LOG(restore->engine, LOG_WARN,
                    "Snapshot checksum does not match; it was loaded, but differing records from "
                    "peers take precedence",
                    LOG_CSTR("snapshot", name));
-    return mismatch;
+    return true;
 }
 
 static bool read_snapshots(struct restoring *restore, struct err *err)
@@ -331,9 +349,11 @@ static bool read_snapshots(struct restoring *restore, struct err *err)
                      err) &&
         read_alerts_file(restore, err);
 
-    if (ok && checksum_mismatch(restore, "notification log", restore->sums.nflog, read.nflog))
+    if (ok && checksum_mismatch(restore, ENGINE_FILE_NFLOG, "notification log", restore->sums.nflog,
+                                read.nflog))
         nflog_mark_unverified(engine->nflog);
-    if (ok && checksum_mismatch(restore, "silences", restore->sums.silences, read.silences))
+    if (ok && checksum_mismatch(restore, ENGINE_FILE_SILENCES, "silences", restore->sums.silences,
+                                read.silences))
         silence_store_mark_unverified(engine->silences);
     return ok;
 }

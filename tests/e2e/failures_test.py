@@ -181,8 +181,11 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
     wait_for("the other has it", c.nodes[1].silences, 10)
     assert node.stop() == 0
     with open(os.path.join(node.storage, "silences"), "r+b") as f:
+        before = os.stat(f.fileno())
         changed = f.read().replace(b"quiet", b"quieT")
         os.pwrite(f.fileno(), changed, 0)
+        # A fault of the disk does not change the modification time.
+        os.utime(f.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
     node.restart()
     c.wait_whole()
     for n in c.nodes:
@@ -192,6 +195,23 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
             10,
         )
     assert "Snapshot checksum does not match" in node.output()
+
+
+def test_snapshot_of_another_program_loads_without_a_warning():
+    config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
+    own, other = Server(config), Server(config)
+    for server in own, other:
+        last_id = post_silence(server.port, silence({"tag": "quiet"}))
+        assert server.stop() == 0
+    path = os.path.join(own.storage, "silences")
+    os.replace(os.path.join(other.storage, "silences"), path)
+    os.utime(path, (time.time() + 1,) * 2)
+
+    again = Server(config, storage=own.directory)
+    assert last_id in [s["id"] for s in get_json(again.port, "/api/v2/silences")]
+    assert again.stop() == 0
+    assert "for example by Alertmanager" in again.output()
+    assert "checksum does not match" not in again.output()
 
 
 def test_clock_skew_is_reported_and_not_corrected():
