@@ -186,6 +186,13 @@ paths:
                     lastReceivedAt: {$ref: "#/components/schemas/Time"}
                     dueAt: {$ref: "#/components/schemas/Time"}
   /heartbeats/{name}:
+    get:
+      summary: Ping a heartbeat, for clients that cannot send POST.
+      parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200": {description: The ping is recorded.}
+        "404": {$ref: "#/components/responses/Error"}
     post:
       summary: Ping a heartbeat.
       parameters:
@@ -930,6 +937,32 @@ components:
         alerts: {type: integer, description: The alerts that end at this route.}
         subtreeAlerts: {type: integer, description: The alerts that end at this route or below it.}
         matched: {type: boolean, description: The labels of the filter select this route.}
+        integrations: {type: array, items: {type: string}, description: The kinds of integration that the receiver has.}
+        fallback: {$ref: "#/components/schemas/DelayedReceiver"}
+        escalation: {type: array, items: {$ref: "#/components/schemas/DelayedReceiver"}}
+        groupBy: {type: array, items: {type: string}}
+        groupWaitSeconds: {type: number}
+        groupIntervalSeconds: {type: number}
+        repeatIntervalSeconds: {type: number}
+        muteTimeIntervals: {type: array, items: {$ref: "#/components/schemas/RouteInterval"}}
+        activeTimeIntervals: {type: array, items: {$ref: "#/components/schemas/RouteInterval"}}
+
+    DelayedReceiver:
+      type: object
+      description: An escalation step or a fallback.
+      required: [afterSeconds, receiver, integrations]
+      properties:
+        afterSeconds: {type: number}
+        receiver: {type: string}
+        integrations: {type: array, items: {type: string}}
+        fallback: {$ref: "#/components/schemas/DelayedReceiver"}
+
+    RouteInterval:
+      type: object
+      required: [name, containsNow]
+      properties:
+        name: {type: string}
+        containsNow: {type: boolean, description: The current time is in the interval.}
 
     Replica:
       type: object

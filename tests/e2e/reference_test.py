@@ -233,7 +233,7 @@ def test_responses_match_the_openapi_schemas():
     # Each endpoint gets all of its described parameters that have an example here.
     examples = {"filter": "team=db", "group": group["id"], "ids": group["id"], "buckets": "10"}
     for path, operations in spec["paths"].items():
-        if "get" not in operations:
+        if "get" not in operations or "content" not in operations["get"]["responses"]["200"]:
             continue
         parameters = [resolve(spec, p) for p in operations["get"].get("parameters", [])]
         query = {p["name"]: examples[p["name"]] for p in parameters if p["name"] in examples}

@@ -180,9 +180,11 @@ def test_route_tables_give_every_write_a_role_that_read_lacks():
     for route in routes():
         if route.pattern in ("/-/healthy", "/-/ready"):
             expected = "probe"
+        elif route.pattern.endswith("/heartbeats/:name"):
+            expected = "send"
         elif route.method in ("GET", "HEAD") or re.fullmatch(queries, route.pattern):
             expected = "read"
-        elif re.search(r"/(alerts|heartbeats/:name|write|push|otlp/v1/metrics)$", route.pattern):
+        elif re.search(r"/(alerts|write|push|otlp/v1/metrics)$", route.pattern):
             expected = "send"
         elif re.search(r"/(silences?|acks)\b", route.pattern):
             expected = "silence"

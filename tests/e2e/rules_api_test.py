@@ -180,3 +180,30 @@ def test_failed_rule_file_does_not_block_others_and_is_retried():
     os.rmdir(blocked)
     post(server, "/config/v1/rules/free", "g", "two", 2)
     assert os.path.isfile(blocked)
+
+
+def test_definition_of_a_group_has_all_its_settings():
+    definition = """groups:
+- name: "true"
+  interval: 1m30s
+  query_offset: 0s
+  limit: 7
+  rules:
+  - alert: Down
+    expr: '{job="a"} == 0'
+    for: 5m
+    keep_firing_for: 1h
+    labels:
+      tier: "1"
+    annotations:
+      summary: '{{ $labels.job }} is down'
+  - record: one
+    expr: vector(1)
+"""
+    directory = scratch()
+    with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
+        f.write(definition)
+    server = Server(CONFIG, storage=directory, extra=[f"--storage.tsdb.path={directory}/tsdb"])
+    listed = lambda query: get_json(server.port, "/api/v1/rules" + query)["data"]["groups"]
+    assert "definition" not in wait_for("the group", lambda: listed(""))[0]
+    assert listed("?definitions=true")[0]["definition"] == definition

@@ -54,6 +54,82 @@ static void count_routes(struct counts_request *request, struct route_count *cou
     }
 }
 
+static void write_seconds(struct json_writer *w, struct str key, int64_t duration_ms)
+{
+    jw_kv_f64(w, key, (double)duration_ms / 1000);
+}
+
+static void write_grouping(struct json_writer *w, const struct route *route)
+{
+    jw_key_array(w, STR("groupBy"));
+    if (route->group_by_all)
+        jw_str(w, STR("..."));
+    else
+        for (size_t i = 0; i < route->group_by_count; i++)
+            jw_str(w, route->group_by[i]);
+    jw_array_end(w);
+    write_seconds(w, STR("groupWaitSeconds"), route->group_wait_ms);
+    write_seconds(w, STR("groupIntervalSeconds"), route->group_interval_ms);
+    write_seconds(w, STR("repeatIntervalSeconds"), route->repeat_interval_ms);
+}
+
+static void write_intervals(struct listing *listing, struct str key,
+                            const struct notify_window *windows, size_t count)
+{
+    struct json_writer *w = &listing->json;
+    if (count == 0)
+        return;
+
+    jw_key_array(w, key);
+    for (size_t i = 0; i < count; i++) {
+        jw_object(w);
+        jw_kv(w, STR("name"), windows[i].name);
+        jw_kv_bool(w, STR("containsNow"),
+                   notify_window_count_matches(&windows[i], listing->now) > 0);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+}
+
+/* Writes the receiver of a configured or derived route, its integrations and its fallbacks. */
+static void write_destination(struct listing *listing, const struct route *route)
+{
+    struct json_writer *w = &listing->json;
+    const struct notify_receiver *receiver = &listing->view->receivers->v[route->receiver_index];
+    jw_kv(w, STR("receiver"), route->receiver);
+    jw_key_array(w, STR("integrations"));
+    for (size_t i = 0; i < receiver->n; i++)
+        if (receiver->v[i].idx == 0)
+            jw_str(w, str_c(receiver->v[i].name));
+    jw_array_end(w);
+
+    if (route->fallback) {
+        jw_key_object(w, STR("fallback"));
+        write_seconds(w, STR("afterSeconds"), route->fallback->fallback_after_ms);
+        write_destination(listing, route->fallback);
+        jw_object_end(w);
+    }
+}
+
+static void write_escalation(struct listing *listing, const struct route *route)
+{
+    struct json_writer *w = &listing->json;
+    if (!route->escalation_id)
+        return;
+
+    jw_key_array(w, STR("escalation"));
+    for (size_t i = 0; i < route->derived_count; i++) {
+        const struct route *step = route_tree_at(listing->view->routes, route->derived_first + i);
+        if (step->kind != ROUTE_ESCALATION)
+            continue;
+        jw_object(w);
+        write_seconds(w, STR("afterSeconds"), step->step_after_ms);
+        write_destination(listing, step);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+}
+
 static void write_routes(struct counts_request *request)
 {
     const struct route_tree *tree = request->listing.view->routes;
@@ -81,7 +157,13 @@ static void write_routes(struct counts_request *request)
         buf_reset(&text);
         matchers_write(&text, &route->matchers);
         jw_kv(w, STR("matchers"), buf_view(&text));
-        jw_kv(w, STR("receiver"), route->receiver);
+        write_destination(&request->listing, route);
+        write_escalation(&request->listing, route);
+        write_grouping(w, route);
+        write_intervals(&request->listing, STR("muteTimeIntervals"), route->mute,
+                        route->mute_count);
+        write_intervals(&request->listing, STR("activeTimeIntervals"), route->active,
+                        route->active_count);
         jw_kv_bool(w, STR("continue"), route->continues);
         jw_kv_u64(w, STR("alerts"), counts[i].direct);
         jw_kv_u64(w, STR("subtreeAlerts"), counts[i].subtree);

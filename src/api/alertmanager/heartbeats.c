@@ -1,7 +1,8 @@
 /* GET /api/v2/tocsin/heartbeats lists the configured heartbeats with their state.
  *
  * POST /api/v2/tocsin/heartbeats/<name> pings one. The body is ignored, so the URL can be the
- * target of another server's webhook. A ping is persisted like a posted alert. */
+ * target of another server's webhook. GET does the same, for clients that can only fetch a URL.
+ * A ping is persisted like a posted alert. */
 #include "api/api.h"
 
 static struct str state_name(const struct heartbeat_status *heartbeat)

@@ -169,6 +169,9 @@ static void post_alerts(struct api_call *call)
 
 /* ---- Routing ---- */
 
+/* The flag of a route that neither reads nor returns a body, and so accepts all media types. */
+enum { ANY_MEDIA_TYPE = 1 };
+
 static const struct api_route routes[] = {
     { { "GET", "/alerts" }, api_get_alerts, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/alerts" }, post_alerts, ACCESS_SEND, CLASS_CRITICAL, 0 },
@@ -194,7 +197,16 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/alerts" }, api_get_group_alerts, ACCESS_READ, CLASS_READ, 0 },
     { { "POST", "/tocsin/acks" }, api_post_acks, ACCESS_SILENCE, CLASS_CRITICAL, 0 },
     { { "GET", "/tocsin/heartbeats" }, api_get_heartbeats, ACCESS_READ, CLASS_READ, 0 },
-    { { "POST", "/tocsin/heartbeats/:name" }, api_post_heartbeat, ACCESS_SEND, CLASS_CRITICAL, 0 },
+    { { "POST", "/tocsin/heartbeats/:name" },
+      api_post_heartbeat,
+      ACCESS_SEND,
+      CLASS_CRITICAL,
+      ANY_MEDIA_TYPE },
+    { { "GET", "/tocsin/heartbeats/:name" },
+      api_post_heartbeat,
+      ACCESS_SEND,
+      CLASS_CRITICAL,
+      ANY_MEDIA_TYPE },
     { { "GET", "/tocsin/match" }, api_get_match, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, ACCESS_READ, CLASS_READ, 0 },
     { { "GET", "/tocsin/noise" }, api_get_noise, ACCESS_READ, CLASS_READ, 0 },
@@ -373,6 +385,8 @@ void api_v2_handle(struct api_call *call, struct str requested)
                arena_printf(arena, "path /api/v2%.*s was not found", STR_ARG(requested)));
     else if (found != HTTP_ROUTE_FOUND)
         reject_method(call);
+    else if (api_call_route(call)->flags & ANY_MEDIA_TYPE)
+        api_call_dispatch(call);
     else if (!has_body && !accepts_json(call->req))
         reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));

@@ -42,7 +42,7 @@ enum {
     ROUTE(RULES, "GET", "/rules", v1_rules, ACCESS_READ, CLASS_READ, V1_NO_AGENT,                  \
           "Rules with their state",                                                                \
           "type rule_name[] rule_group[] file[] match[] exclude_alerts group_limit "               \
-          "group_next_token empty_selectors")                                                      \
+          "group_next_token empty_selectors definitions")                                          \
     ROUTE(RULER_CONFIG, "GET", "/rules/:namespace", v1_ruler, ACCESS_READ, CLASS_READ,             \
           V1_NO_AGENT, "Rule groups of a namespace", "")                                           \
     ROUTE(RULER_CONFIG, "POST,DELETE", "/rules/:namespace", v1_ruler, ACCESS_ADMIN, CLASS_WRITE,   \

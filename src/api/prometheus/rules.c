@@ -5,6 +5,7 @@
 #include "base/crypto/hash.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "rules/definition.h"
 
 #define CHUNK_BYTES 32768
 
@@ -33,8 +34,8 @@ struct rules_body {
     size_t next_group, groups_written;
     size_t limit; /* The groups on one page. 0 disables pagination. */
     bool begun, alerts_only;
-    bool with_empty_selectors; /* This is opt-in, so that the default response is upstream's. */
-    size_t rules_written;      /* In the current group. */
+    bool with_empty_selectors, with_definitions; /* Opt-in additions to upstream's response. */
+    size_t rules_written;                        /* In the current group. */
     struct json_writer w;
 
     /* The external labels of a Thanos ruler, or NULL in a server. If it is set, the response has
@@ -302,6 +303,12 @@ static bool write_group(struct rules_body *body, struct rule_group *group)
     }
 
     jw_array_end(&body->w);
+    if (body->with_definitions) {
+        struct buf definition = { 0 };
+        rule_definition_write(&definition, group);
+        jw_kv(&body->w, STR("definition"), buf_view(&definition));
+        buf_deinit(&definition);
+    }
     jw_object_end(&body->w);
     body->groups_written++;
     return true;
@@ -416,11 +423,11 @@ static bool exclude_alerts_param(struct api_call *call, bool *out)
                           STR_ARG(text));
 }
 
-static bool empty_selectors_param(struct api_call *call, bool *out)
+static bool boolean_param(struct api_call *call, const char *name, bool *out)
 {
-    const struct str text = v1_param(call, "empty_selectors");
+    const struct str text = v1_param(call, name);
     return text.n == 0 || num_parse_bool(text, out) ||
-           v1_bad_request(call, "invalid parameter \"empty_selectors\": expected true or false");
+           v1_bad_request(call, "invalid parameter \"%s\": expected true or false", name);
 }
 
 /* Reads the pagination parameters and finds the first group of the page. body holds a reference to
@@ -480,7 +487,9 @@ void v1_rules(struct api_call *call)
     body->filter.params = &call->params;
     if (!v1_form_valid(call) || !match_params(call) || !type_param(call, &body->filter.types) ||
         !exclude_alerts_param(call, &body->filter.no_alerts) ||
-        !empty_selectors_param(call, &body->with_empty_selectors) || !page_params(call, body))
+        !boolean_param(call, "definitions", &body->with_definitions) ||
+        !boolean_param(call, "empty_selectors", &body->with_empty_selectors) ||
+        !page_params(call, body))
         return;
 
     const struct matchers *sets = call->job->sets;

@@ -608,12 +608,27 @@ static bool acquire_get_slot(struct web_call *request)
     return true;
 }
 
+/* Returns true if a request for a path below /api/v2 counts toward --web.get-concurrency. Critical
+ * routes do not, so that readers cannot block a heartbeat. */
+static bool is_limited_get(const struct http_request *req, struct str path)
+{
+    if (!str_eq(req->method, STR("GET")))
+        return false;
+
+    struct http_route_match match = { 0 };
+    if (api_v2_find_route(req, path, &match) != HTTP_ROUTE_FOUND)
+        return true;
+    return ((const struct api_route *)(const void *)match.route)->class != CLASS_CRITICAL;
+}
+
 static void handle_v2(struct web_call *request, struct str path)
 {
     request->is_api = true;
     request->handler = v2_handler_label(path);
-    if (!str_eq(request->call.req->method, STR("GET")) || acquire_get_slot(request))
-        api_v2_handle(&request->call, str_from(path, strlen("/api/v2")));
+
+    const struct str rest = str_from(path, strlen("/api/v2"));
+    if (!is_limited_get(request->call.req, rest) || acquire_get_slot(request))
+        api_v2_handle(&request->call, rest);
 }
 
 static void handle_v1(struct web_call *request, struct str path)
