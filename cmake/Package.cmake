@@ -69,7 +69,9 @@ foreach(program tocsin tocsinctl)
 endforeach()
 install(CODE "${PAGES_SCRIPT}
   write_from($<TARGET_FILE:tocsinctl> --completion-script-bash ${PROJECT_BINARY_DIR}/tocsinctl.bash)
+  write_from($<TARGET_FILE:tocsinctl> --completion-script-fish ${PROJECT_BINARY_DIR}/tocsinctl.fish)
   write_from($<TARGET_FILE:tocsinctl> --completion-script-zsh ${PROJECT_BINARY_DIR}/_tocsinctl)")
+install(FILES ${PROJECT_BINARY_DIR}/tocsinctl.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d)
 install(FILES ${PROJECT_BINARY_DIR}/_tocsinctl DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/vendor-completions)
 install(FILES ${PROJECT_BINARY_DIR}/tocsinctl.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME tocsinctl)
 

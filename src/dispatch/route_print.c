@@ -13,7 +13,8 @@ struct printer {
     struct buf *out;
     const struct route_tree *tree;
     const struct labels
-        *labels; /* Show only the paths to routes that match these; NULL shows all. */
+        *labels;               /* Show only the paths to routes that match these; NULL shows all. */
+    const struct str *details; /* By route index, or NULL. */
     struct buf indent;
 };
 
@@ -64,6 +65,12 @@ static void print_branch(struct printer *printer, const struct route *route, boo
 
     size_t indent = printer->indent.n;
     buf_str(&printer->indent, last ? GAP : LINK);
+    struct str details = printer->details ? printer->details[route->index] : STR_EMPTY, line;
+    while (details.n && str_split(&details, '\n', &line)) {
+        buf_str(printer->out, buf_view(&printer->indent));
+        buf_str(printer->out, n > 0 ? LINK : GAP);
+        buf_printf(printer->out, "%.*s\n", STR_ARG(line));
+    }
     for (size_t i = 0; i < n; i++)
         print_branch(printer, route_tree_at(printer->tree, children[i]), i + 1 == n);
     buf_truncate(&printer->indent, indent);
@@ -71,9 +78,9 @@ static void print_branch(struct printer *printer, const struct route *route, boo
 }
 
 static void print(struct buf *out, const struct route_tree *tree, const char *title,
-                  const struct labels *labels)
+                  const struct labels *labels, const struct str *details)
 {
-    struct printer printer = { .out = out, .tree = tree, .labels = labels };
+    struct printer printer = { .out = out, .tree = tree, .labels = labels, .details = details };
     buf_c(out, title);
     buf_c(out, "\n.\n");
     print_branch(&printer, route_tree_at(tree, 0), /*last=*/true);
@@ -82,13 +89,19 @@ static void print(struct buf *out, const struct route_tree *tree, const char *ti
 
 void route_print_tree(struct buf *out, const struct route_tree *tree)
 {
-    print(out, tree, "Routing tree:", /*labels=*/NULL);
+    route_print_detailed_tree(out, tree, /*details=*/NULL);
+}
+
+void route_print_detailed_tree(struct buf *out, const struct route_tree *tree,
+                               const struct str *details)
+{
+    print(out, tree, "Routing tree:", /*labels=*/NULL, details);
     buf_byte(out, '\n');
 }
 
 void route_print_match(struct buf *out, const struct route_tree *tree, struct labels labels)
 {
-    print(out, tree, "Matching routes:", &labels);
+    print(out, tree, "Matching routes:", &labels, /*details=*/NULL);
     buf_c(out, "\n\n");
 }
 

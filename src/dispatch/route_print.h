@@ -9,6 +9,11 @@
 /* Writes the output of `config routes show`: a heading, the tree and an empty line. */
 void route_print_tree(struct buf *out, const struct route_tree *tree);
 
+/* Like route_print_tree(), but writes details[i] below the route with index i. Each text consists
+ * of lines that end with a newline, and may be empty. */
+void route_print_detailed_tree(struct buf *out, const struct route_tree *tree,
+                               const struct str *details);
+
 /* Writes the tree of `config routes test --tree`: a heading, the branches that lead to the routes
  * matching labels, and two empty lines. Only matching routes show their receiver. */
 void route_print_match(struct buf *out, const struct route_tree *tree, struct labels labels);

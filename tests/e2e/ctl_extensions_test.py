@@ -129,6 +129,79 @@ def test_tocsinctl_ack_by_fingerprint_covers_that_alert():
     assert made["annotations"]["ack_alerts"] == fingerprint and made["createdBy"] == "ann"
 
 
+ON_CALL = """
+route:
+  receiver: pager
+  group_by: [team]
+  group_wait: 1h
+  escalation: [{after: 90s, receiver: chat}]
+  routes:
+  - {matchers: [team=db], receiver: chat, repeat_interval: 1d, escalation: [], mute_time_intervals: [always]}
+  - {matchers: [team=web], receiver: chat}
+receivers:
+- {name: pager, webhook_configs: [{url: "http://127.0.0.1:1"}], fallback: {receiver: chat, after: 2m}}
+- name: chat
+- name: spare
+time_intervals: [{name: always, time_intervals: [{}]}]
+heartbeats: [{name: backup, timeout: 90m}, {name: export, timeout: 1d}]
+"""
+ON_CALL_TREE = """Routing tree:
+.
+└── default-route  receiver: pager
+    │   group_by: [team]
+    │   group_wait: 1h  group_interval: 5m  repeat_interval: 4h
+    │   fallback of pager: chat after 2m
+    │   escalation step 1: chat after 1m30s
+    ├── {team="db"}  receiver: chat
+    │       group_wait: 1h  group_interval: 5m  repeat_interval: 1d
+    │       mute_time_intervals: [always]
+    │       escalation: none
+    └── {team="web"}  receiver: chat
+            escalation step 1: chat after 1m30s
+
+"""
+
+
+def table_of(server, *argv):
+    code, out, err = ctl([server], *argv)
+    assert code == 0, err
+    return [re.split(r"  +", line.strip()) for line in out.splitlines()[1:]]
+
+
+def test_tocsinctl_shows_routes_and_receivers_in_detail():
+    s = Server(ON_CALL)
+    assert ctl([s], "config", "routes", "-o", "extended")[1] == ON_CALL_TREE
+    shown = on_a_terminal(100, f"--url=http://127.0.0.1:{s.port}", "config", "routes")
+    assert shown == ON_CALL_TREE.splitlines()
+    assert table_of(s, "receiver", "list") == [
+        ["pager", "webhook", "chat after 2m", "yes"],
+        ["chat", "none", "none", "yes"],
+        ["spare", "none", "none", "no"],
+    ]
+    pager = json.loads(ctl([s], "receiver", "list", "-o", "json")[1])[0]
+    assert pager["fallback"] == {"receiver": "chat", "afterSeconds": 120}
+
+
+def test_tocsinctl_lists_alert_as_acknowledged():
+    s = Server(ON_CALL)
+    post_alerts(s.port, alert("Seen"), alert("Unseen"))
+    assert ctl([s], "alert", "ack", "Seen", "-a", "ann")[0] == 0
+    states = {row[0]: row[-1] for row in table_of(s, "alert", "list", "-v")}
+    assert states == {"Seen": "acknowledged", "Unseen": "active"}
+
+
+def test_heartbeat_pinged_by_get_or_form_is_listed_as_ok():
+    s = Server(ON_CALL)
+    url = "/api/v2/tocsin/heartbeats/"
+    assert call(s.port, "GET", url + "backup", headers={"Sec-Fetch-Site": "cross-site"})[0] == 403
+    assert table_of(s, "heartbeat", "list")[0][:4] == ["backup", "waiting", "1h30m", "-"]
+
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    assert call(s.port, "GET", url + "backup", headers={"Accept": "text/plain"})[0] == 200
+    assert call(s.port, "POST", url + "export", b"ok", headers=form)[0] == 200
+    assert [row[1] for row in table_of(s, "heartbeat", "list")] == ["ok", "ok"]
+
+
 def test_tocsinctl_merges_replicas_and_reports_differences():
     a, b = Server(CONFIG), Server(CONFIG)
     three = pods()

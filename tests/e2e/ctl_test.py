@@ -762,7 +762,9 @@ def test_shells_complete_tocsinctl_commands_flags_and_choices():
         return run([TOCSINCTL, "--completion-bash", *argv])[1].split()
 
     assert {"help", "alert", "silence", "config"} <= set(offered(""))
-    assert offered("silence", "") == ["add", "expire", "import", "query", "sync", "update"]
+    names = "add create expire delete rm import query list ls sync update"
+    assert offered("silence", "") == names.split()
+    assert offered("receiver", "") == ["list", "ls", "test"]
     assert "--preview" in offered("silence", "add", "--") and "--alertmanager.url" in offered(
         "silence", "add", "--"
     )
@@ -778,6 +780,22 @@ def test_shells_complete_tocsinctl_commands_flags_and_choices():
     )
     code, out, err = run(["bash", "-c", send_request])
     assert code == 0 and out.strip() == "routes", out + err
+
+
+def test_fish_completes_commands_flags_and_files():
+    require_program("fish")
+    directory = scratch()
+    os.mkdir(f"{directory}/configs")
+    path = os.path.abspath(os.path.dirname(TOCSINCTL)) + ":" + os.environ["PATH"]
+    for typed, expected in {
+        "silence li": ["list"],
+        "receiver ": ["list", "ls", "test"],
+        "silence add --prev": ["--preview"],
+        f"check-config {directory}/conf": [f"{directory}/configs/"],
+    }.items():
+        script = f"tocsinctl --completion-script-fish | source; complete -C 'tocsinctl {typed}'"
+        _, out, err = run(["fish", "-N", "-c", script], env={"PATH": path, "HOME": scratch()})
+        assert out.split() == expected, err
 
 
 # Runs an interactive zsh on its own pseudo-terminal.

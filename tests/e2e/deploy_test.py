@@ -382,6 +382,7 @@ def test_debian_package_contains_the_expected_files():
         "etc/default/tocsin",
         "usr/sbin/tocsin-takeover",
         "usr/share/bash-completion/completions/tocsinctl",
+        "usr/share/fish/vendor_completions.d/tocsinctl.fish",
         "usr/share/zsh/vendor-completions/_tocsinctl",
         "usr/share/doc/tocsin/manual/guides/operate.md",
         "usr/share/doc/tocsin/copyright",

@@ -256,7 +256,7 @@ bool alerts_print(struct ctl *ctl, struct str body)
     }
 
     alerts_sort(alerts, n);
-    if (ctl_terminal_columns(ctl))
+    if (ctl_terminal_columns(ctl) || (ctl->persona == CTL_TOCSINCTL && ctl->flags.verbose))
         alerts_explain(ctl, alerts, n);
     alerts_print_table(ctl, alerts, n);
     return true;

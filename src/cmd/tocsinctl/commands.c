@@ -412,6 +412,8 @@ static const struct command shadow_commands[] = {
 static const struct flag routes_flags[] = {
     CTL_FLAG(EXISTING_FILE, config_file, "config.file", 0, NULL,
              "Read the routes from this file, not from the server."),
+    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
+             "Add this extensions file to --config.file."),
 };
 static const struct flag routes_test_flags[] = {
     CTL_FLAG(STR, routes.verify_receivers, "verify.receivers", 0, NULL,
@@ -422,8 +424,6 @@ static const struct flag routes_test_flags[] = {
     CTL_FLAG(STRS, test_files, "test-file", 0, NULL,
              "Run the routing tests in this file, and exit with 1 if any fails. Repeatable.",
              .placeholder = "FILE"),
-    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
-             "Add this extensions file to --config.file for the routing tests."),
 };
 static const struct command_arg routes_test_args[] = {
     ARG(matchers, "label", /*repeated=*/true, "Label of the imaginary alert, as name=value."),
@@ -434,7 +434,9 @@ static const struct command routes_commands[] = {
         .run = ctl_routes_show,
         .is_default = true,
         .help = "Draw the routing tree.\n\n"
-                "Each line shows the matchers and the receiver of one route.",
+                "Each branch shows the matchers and the receiver of one route. On a terminal or "
+                "with -o extended, tocsinctl adds its time intervals, escalation steps and "
+                "fallbacks, and its grouping and timers unless they are inherited.",
         .examples = "% config routes show --config.file=tocsin.yml",
     },
     {
@@ -555,6 +557,15 @@ static const struct command_arg receiver_test_args[] = {
 };
 static const struct command receiver_commands[] = {
     {
+        .name = "list",
+        .aliases = "ls",
+        .run = ctl_receiver_list,
+        .help = "List the receivers of the server.\n\n"
+                "Each line shows the integrations and the fallback of a receiver, and whether any "
+                "route uses it.",
+        .examples = "% receiver list",
+    },
+    {
         .name = "test",
         .run = ctl_receiver_test,
         FLAGS(receiver_test_flags),
@@ -566,6 +577,21 @@ static const struct command receiver_commands[] = {
                 "1 if an integration or a template fails.",
         .examples = "% receiver test on-call severity=critical\n"
                     "% receiver test on-call --send",
+    },
+};
+
+/* ---- heartbeat ---- */
+
+static const struct command heartbeat_commands[] = {
+    {
+        .name = "list",
+        .aliases = "ls",
+        .run = ctl_heartbeat_list,
+        .is_default = true,
+        .help =
+            "List the heartbeats and their states.\n\n"
+            "A heartbeat is waiting until it is first received, and missed while it is overdue.",
+        .examples = "% heartbeat list",
     },
 };
 
@@ -758,8 +784,15 @@ static const struct command commands[] = {
         .name = "receiver",
         COMMANDS(receiver_commands),
         .is_extension = true,
-        .help = "Test the receivers of the server.",
+        .help = "List and test the receivers of the server.",
         .examples = "% receiver test on-call",
+    },
+    {
+        .name = "heartbeat",
+        COMMANDS(heartbeat_commands),
+        .is_extension = true,
+        .help = "Inspect the heartbeats that the server expects.",
+        .examples = "% heartbeat list",
     },
     {
         .name = "backtest",

@@ -225,6 +225,10 @@ struct config *ctl_load_running_config(struct ctl *ctl)
 static struct config *load_file_or_running(struct ctl *ctl)
 {
     ctl->no_blank_line = true;
+    if (ctl->flags.extensions_file.n && ctl->flags.config_file.n == 0) {
+        err_set(&ctl->err, ERR_INVALID, "--config.extensions-file needs --config.file");
+        return NULL;
+    }
     if (ctl->flags.config_file.n == 0 && ctl->flags.urls.n == 0) {
         ctl_no_server(ctl, "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
@@ -236,9 +240,14 @@ static struct config *load_file_or_running(struct ctl *ctl)
         if (ctl->persona == CTL_AMTOOL ? ctl->flags.urls.n > 0
                                        : command_line_given(ctl->line, STR("url")))
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
-        return ctl_load_config_file(
+        struct config *config = ctl_load_config_file(
             ctl, (struct config_options){ .path = ctl->flags.config_file, .fs = fs_posix() },
             /*notices=*/NULL, &ctl->err);
+        if (config && ctl->flags.extensions_file.n && !ctl_extend_config(ctl, config, &ctl->err)) {
+            config_release(config);
+            return NULL;
+        }
+        return config;
     }
 
     ctl->no_blank_line = false;
@@ -256,13 +265,25 @@ struct route_tree *ctl_routes_of(struct ctl *ctl, const struct config *config)
     return route_tree_new(config->route, &(struct route_env){ 0 }, &ctl->err);
 }
 
+/* A script gets amtool's output unless it asks for more. */
+static bool shows_route_details(const struct ctl *ctl)
+{
+    return ctl->persona == CTL_TOCSINCTL && (isatty(STDOUT_FILENO) || ctl->flags.verbose ||
+                                             str_eq(ctl->flags.output, STR("extended")));
+}
+
 int ctl_routes_show(struct ctl *ctl)
 {
     struct config *config = load_file_or_running(ctl);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     int code = tree ? 0 : ctl_fail(ctl);
-    if (tree)
+    if (tree && !shows_route_details(ctl)) {
         route_print_tree(&ctl->out, tree);
+    } else if (tree) {
+        struct routing routing;
+        routing_init(&routing, ctl->arena, config, tree);
+        route_print_detailed_tree(&ctl->out, tree, routing_describe(&routing, ctl->arena));
+    }
     route_tree_release(tree);
     config_release(config);
     return code;
@@ -313,9 +334,7 @@ static int test_routes_from_files(struct ctl *ctl)
                          "--test-file cannot be used with labels, --verify.receivers or --tree");
 
     struct config *config = load_file_or_running(ctl);
-    struct route_tree *tree = NULL;
-    if (config && (ctl->flags.extensions_file.n == 0 || ctl_extend_config(ctl, config, &ctl->err)))
-        tree = ctl_routes_of(ctl, config);
+    struct route_tree *tree = ctl_routes_of(ctl, config);
     const bool ok = tree && run_test_files(ctl, config, tree);
     route_tree_release(tree);
     config_release(config);
@@ -324,8 +343,6 @@ static int test_routes_from_files(struct ctl *ctl)
 
 int ctl_routes_test(struct ctl *ctl)
 {
-    if (ctl->flags.extensions_file.n && !(ctl->flags.config_file.n && ctl->flags.test_files.n))
-        return ctl_failf(ctl, "--config.extensions-file needs --config.file and --test-file");
     if (ctl->flags.test_files.n)
         return test_routes_from_files(ctl);
 

@@ -424,14 +424,13 @@ static bool handle_completion(struct ctl *ctl, int argc, char **argv)
 {
     if (argc < 2)
         return false;
-    if (strcmp(argv[1], "--completion-bash") == 0)
-        command_line_complete(ctl->program, argc - 2, argv + 2, &ctl->out);
-    else if (strcmp(argv[1], "--completion-script-bash") == 0)
-        command_line_completion_script(ctl->name, /*zsh=*/false, &ctl->out);
-    else if (strcmp(argv[1], "--completion-script-zsh") == 0)
-        command_line_completion_script(ctl->name, /*zsh=*/true, &ctl->out);
-    else
+
+    const struct str flag = str_c(argv[1]), prefix = STR("--completion-script-");
+    if (str_starts(flag, prefix))
+        return command_line_completion_script(ctl->name, str_from(flag, prefix.n), &ctl->out);
+    if (!str_eq(flag, STR("--completion-bash")))
         return false;
+    command_line_complete(ctl->program, argc - 2, argv + 2, &ctl->out);
     return true;
 }
 

@@ -1,5 +1,83 @@
-/* The subcommand `receiver test`, which prints the server's report of a test notification. */
+/* The subcommands `receiver list`, which reads the server's configuration, and `receiver test`,
+ * which prints the server's report of a test notification. */
+#include "cmd/tocsinctl/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
+
+#include "model/duration.h"
+
+/* ---- receiver list ---- */
+
+static void write_receiver(struct json_writer *writer, const struct config_receiver *receiver)
+{
+    jw_object(writer);
+    jw_kv(writer, STR("name"), receiver->name);
+    jw_key_array(writer, STR("integrations"));
+    for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
+        for (size_t i = 0; i < receiver->kinds[kind].n; i++)
+            jw_str(writer, str_c(receiver_types[kind]->name));
+    jw_array_end(writer);
+    if (receiver->fallback) {
+        jw_key_object(writer, STR("fallback"));
+        jw_kv(writer, STR("receiver"), receiver->fallback->receiver);
+        jw_kv_f64(writer, STR("afterSeconds"), (double)receiver->fallback->after_ms / 1000);
+        jw_object_end(writer);
+    }
+    jw_kv_bool(writer, STR("used"), receiver->used);
+    jw_object_end(writer);
+}
+
+static void add_receiver_row(struct ctl_table *table, const struct config_receiver *receiver)
+{
+    struct buf integrations = { 0 }, fallback = { 0 };
+    for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
+        for (size_t i = 0; i < receiver->kinds[kind].n; i++)
+            buf_printf(&integrations, "%s%s", integrations.n ? "," : "",
+                       receiver_types[kind]->name);
+    if (integrations.n == 0)
+        buf_c(&integrations, "none");
+
+    if (receiver->fallback) {
+        buf_printf(&fallback, "%.*s after ", STR_ARG(receiver->fallback->receiver));
+        duration_write(&fallback, receiver->fallback->after_ms);
+    } else {
+        buf_c(&fallback, "none");
+    }
+
+    ctl_table_cell(table, receiver->name);
+    ctl_table_take(table, &integrations);
+    ctl_table_take(table, &fallback);
+    ctl_table_cell(table, receiver->used ? STR("yes") : STR("no"));
+}
+
+int ctl_receiver_list(struct ctl *ctl)
+{
+    static const char *const headings[] = { "Name", "Integrations", "Fallback", "Used" };
+    struct config *config = ctl_load_running_config(ctl);
+    if (!config)
+        return ctl_fail(ctl);
+
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        struct json_writer writer;
+        json_writer_init(&writer, &ctl->out);
+        jw_array(&writer);
+        for (size_t i = 0; i < config->receivers_count; i++)
+            write_receiver(&writer, &config->receivers[i]);
+        jw_array_end(&writer);
+        buf_byte(&ctl->out, '\n');
+    } else {
+        struct ctl_table table;
+        ctl_table_init(&table, ctl->arena, ARRAY_LEN(headings));
+        for (size_t i = 0; i < ARRAY_LEN(headings); i++)
+            ctl_table_cell(&table, str_c(headings[i]));
+        for (size_t i = 0; i < config->receivers_count; i++)
+            add_receiver_row(&table, &config->receivers[i]);
+        ctl_table_write(&table, &ctl->out);
+    }
+    config_release(config);
+    return 0;
+}
+
+/* ---- receiver test ---- */
 
 /* Appends a heading and its text. A text of several lines is indented below the heading. */
 static void print_text(struct buf *out, struct str heading, struct str text)

@@ -31,6 +31,10 @@ void routing_match(struct routing *routing, struct labels labels);
 /* Returns the receivers of the matched routes, in order. The array is allocated in the arena. */
 struct str_list routing_receivers(const struct routing *routing, struct arena *arena);
 
+/* Returns an array in the arena with the settings of each route, as lines for
+ * route_print_detailed_tree(). Grouping and timers appear only where they are not inherited. */
+const struct str *routing_describe(const struct routing *routing, struct arena *arena);
+
 /* Returns true if the time intervals of a route mute it at a Unix time in seconds. */
 bool routing_is_muted(const struct routing *routing, const struct routing_route *route,
                       int64_t unix_s);

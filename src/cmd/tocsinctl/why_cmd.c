@@ -124,7 +124,7 @@ static struct str summarize_state(const json_t *steps)
     }
 
     if (deliverable)
-        return STR("active");
+        return js_find(steps, "step", STR("ack")) ? STR("acknowledged") : STR("active");
     return has_integration ? STR("muted") : STR("no integration");
 }
 

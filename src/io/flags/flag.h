@@ -174,8 +174,9 @@ const char *flag_visible_choices(const struct flag *flag);
 struct str help_summary(const char *help);
 /* Appends the candidates for the last word of argv, one per line. argv excludes the program's name. */
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out);
-/* Appends the bash or zsh script that installs completion for the program with this name. */
-void command_line_completion_script(const char *name, bool zsh, struct buf *out);
+/* Appends the script that installs completion for the program with this name. Returns false and
+ * appends nothing unless the shell is "bash", "zsh" or "fish". */
+bool command_line_completion_script(const char *name, struct str shell, struct buf *out);
 extern const struct command command_line_help_command; /* `help`, for programs that have commands */
 
 #endif

@@ -437,16 +437,20 @@ void command_line_help(const struct command_line *line, const char *name, const 
 
 /* ---- completion ---- */
 
+static void offer_names(const char *prefix, const char *name, const char *aliases, struct buf *out)
+{
+    buf_printf(out, "%s%s\n", prefix, name);
+    for (struct str rest = str_c(aliases), alias; rest.n && str_split(&rest, ',', &alias);)
+        buf_printf(out, "%s%.*s\n", prefix, STR_ARG(alias));
+}
+
 static void offer_flags(const struct command *command, struct buf *out)
 {
     for (size_t i = 0; i < command->flags_count; i++) {
         const struct flag *flag = &command->flags[i];
         if (flag->hidden || flag->kind == FLAG_HEADING)
             continue;
-        buf_printf(out, "--%s\n", flag->name);
-        for (struct str rest = str_c(flag->aliases), alias;
-             rest.n && str_split(&rest, ',', &alias);)
-            buf_printf(out, "--%.*s\n", STR_ARG(alias));
+        offer_names("--", flag->name, flag->aliases, out);
     }
 }
 
@@ -491,10 +495,10 @@ void command_line_complete(const struct command *program, int argc, char **argv,
     if (depth == 1 && command->commands_count)
         buf_c(out, "help\n");
     for (size_t i = 0; i < command->commands_count; i++)
-        buf_printf(out, "%s\n", command->commands[i].name);
+        offer_names("", command->commands[i].name, command->commands[i].aliases, out);
 }
 
-/* In both scripts % stands for the program's name. The shell completes file names when the program
+/* In these scripts, % stands for the program's name. The shell completes file names when the program
  * offers no candidates. */
 static const char bash_script[] =
     "_%_complete() {\n"
@@ -523,7 +527,23 @@ static const char zsh_script[] =
     "    compdef _% %\n"
     "fi\n";
 
-void command_line_completion_script(const char *name, bool zsh, struct buf *out)
+static const char fish_script[] =
+    "function __%_candidates\n"
+    "    set -l words (commandline -opc)\n"
+    "    set -l current (commandline -ct)\n"
+    "    $words[1] --completion-bash $words[2..] \"$current\"\n"
+    "end\n"
+    "complete -c % -f -n 'count (__%_candidates) >/dev/null' -a '(__%_candidates)'\n";
+
+bool command_line_completion_script(const char *name, struct str shell, struct buf *out)
 {
-    write_with_name(out, zsh ? zsh_script : bash_script, name);
+    if (str_eq(shell, STR("bash")))
+        write_with_name(out, bash_script, name);
+    else if (str_eq(shell, STR("zsh")))
+        write_with_name(out, zsh_script, name);
+    else if (str_eq(shell, STR("fish")))
+        write_with_name(out, fish_script, name);
+    else
+        return false;
+    return true;
 }
