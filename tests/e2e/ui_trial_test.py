@@ -44,6 +44,7 @@ def test_receiver_is_previewed_and_then_notified(phone):
     browser.load(server.port, "#/routes")
     browser.press("a", "Test a receiver")
     fill(browser, "Receiver", "chat")
+    browser.see("of chat")
     fill(browser, "Labels", "no pair")
     browser.press("button", "Preview")
     browser.see("Labels, line 1")
@@ -67,6 +68,10 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.phone(phone)
     browser.load(server.port, "rules")
     browser.press("a", "Backtest a change")
+    assert "expr: up == 0" in browser.find("textarea").get_property("value")
+    browser.press("summary", "Routing")
+    browser.press("button", "Insert the loaded configuration")
+    browser.see("Routing: from the text below")
     fill(browser, "Rule file", rules % ("1s", "1 +"))
     browser.press("button", "Run backtest")
     browser.see("parse error")
@@ -91,3 +96,51 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.press("button", "Run backtest")
     browser.see("Always selects no series", "No series: misspelled_metric")
     check_page(browser, f"backtest without series {phone}")
+
+
+ON_CALL = """
+route:
+  receiver: chat
+  group_wait: 90s
+  escalation: [{after: 10m, receiver: mail}]
+  routes: [{matchers: [team=db], receiver: mail, escalation: [], mute_time_intervals: [always]}]
+receivers:
+- name: chat
+  slack_configs: [{api_url: "http://127.0.0.1:1", text: "*Disk* <https://example.com/a|Runbook>"}]
+  fallback: {receiver: mail, after: 2m}
+- name: mail
+  email_configs:
+  - to: a@example.com
+    from: b@example.com
+    smarthost: 127.0.0.1:1
+    html: <b onclick="x()">Disk</b><img src=x><a href="javascript:x()">full</a><script>x()</script>
+time_intervals: [{name: always, time_intervals: [{}]}]
+"""
+
+
+def test_route_shows_its_settings_and_links_to_a_preview():
+    browser = fixture()[2]
+    server = Server(ON_CALL)
+    browser.load(server.port, "#/routes")
+    browser.see("Default route")
+    root, child = browser.texts(".route")
+    for text in "Fallback after 2m: mail email", "Escalate after 10m to mail", "Notify chat slack":
+        assert text in root and text not in child
+    assert "Wait 1m30s" in child and "Muted during always" in child
+    assert "muted now" in child and "muted now" not in root
+    check_page(browser, "route settings")
+
+    browser.press(".route a", "chat")
+    assert browser.find(".message a", "Runbook").get_attribute("href") == "https://example.com/a"
+    fill(browser, "Receiver", "mail")
+    script = "return arguments[0].shadowRoot.innerHTML"
+    assert browser.driver.execute_script(script, browser.find(".email")) == "<b>Disk</b>full"
+
+
+def test_alert_graph_has_only_the_series_of_the_alert():
+    _, server, browser = fixture()
+    path = "/api/v2/alerts?filter=instance%3D%22127.0.0.2:1%22"
+    [down] = wait_for("the alert", lambda: get_json(server.port, path), 60)
+    browser.load(server.port, "#/alert/" + down["fingerprint"])
+    browser.find(".u-legend")
+    assert browser.texts(".u-series") == ['up{instance="127.0.0.2:1", job="gone"}']

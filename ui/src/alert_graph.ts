@@ -4,7 +4,7 @@
 import { postV1 } from "./api";
 import { draw } from "./chart";
 import { now } from "./time";
-import type { QueryResult, Series } from "./types";
+import type { Labels, QueryResult, Series } from "./types";
 
 const MINUTE = 60_000,
   POINTS = 250,
@@ -27,12 +27,28 @@ export function withoutThreshold(expr: string): { expr: string; limit: number | 
   return { expr: found[1], limit: Number(found[2]) };
 }
 
-/* Draws the graph into `host`. Returns undefined if the query fails or has no series. */
+/* Returns the series that the alerts came from. An alert has the labels of its series, unless its
+ * rule or relabeling has changed some, so each alert selects the series that agree with it most. */
+function seriesOfAlerts(all: Series[], alerts: Labels[]): Series[] {
+  const selected = new Set<Series>();
+  for (const labels of alerts.slice(0, SERIES_MAX)) {
+    const scores = all.map(
+      ({ metric }) => Object.keys(metric).filter((name) => metric[name] === labels[name]).length,
+    );
+    const best = scores.reduce((a, b) => Math.max(a, b), 0);
+    all.forEach((series, i) => scores[i] === best && selected.add(series));
+  }
+  return [...selected];
+}
+
+/* Draws the graph into `host`, with the series of `alerts` or else with all series.
+ * Returns undefined if the query fails or has no series. */
 export async function drawExpression(
   host: HTMLElement,
   expression: string,
   fired: number,
   signal: AbortSignal,
+  alerts?: Labels[],
 ): Promise<{ destroy: () => void } | undefined> {
   const { expr, limit } = withoutThreshold(expression);
   const to = now();
@@ -56,8 +72,14 @@ export async function drawExpression(
     // If there are too many series, keep those that crossed the threshold.
     const crossingKeys = new Set(crossing.map((series) => JSON.stringify(series.metric))),
       priority = (series: Series) => Number(crossingKeys.has(JSON.stringify(series.metric)));
-    const series = all.sort((a, b) => priority(b) - priority(a)).slice(0, SERIES_MAX);
-    const held = new Set(crossing.flatMap((series) => series.values?.map(([at]) => at) ?? []));
+    const relevant = alerts ? seriesOfAlerts(all, alerts) : all;
+    const series = relevant.sort((a, b) => priority(b) - priority(a)).slice(0, SERIES_MAX);
+    const drawnKeys = new Set(series.map(({ metric }) => JSON.stringify(metric)));
+    const held = new Set(
+      crossing
+        .filter(({ metric }) => drawnKeys.has(JSON.stringify(metric)))
+        .flatMap(({ values }) => values?.map(([at]) => at) ?? []),
+    );
     if (series.length)
       return draw(host, {
         series,

@@ -257,9 +257,9 @@ export function draw(host: HTMLElement, drawing: Drawing): { destroy: () => void
       ],
       bands: stacked ? rows.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
       legend: {
-        show: !drawing.marks && (!heat || lines.some((series) => series.values)),
+        show: !heat || lines.some((series) => series.values),
         isolate: !stacked,
-        live: drawing.series.length <= 50,
+        live: !drawing.marks && drawing.series.length <= 50,
       },
       hooks: {
         draw: [

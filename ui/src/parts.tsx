@@ -334,8 +334,17 @@ export function ActivityBars({ hours }: { hours: number[] | undefined }) {
   );
 }
 
-/* Graphs an expression. `fired` is the time to mark, in Unix milliseconds, or Infinity for none. */
-export function Graph({ expression, fired }: { expression: string; fired: number }) {
+/* Graphs an expression. `fired` is the time to mark, in Unix milliseconds, or Infinity for none.
+ * If `alerts` is given, only the series of the alerts with these labels are drawn. */
+export function Graph({
+  expression,
+  fired,
+  alerts,
+}: {
+  expression: string;
+  fired: number;
+  alerts?: Labels[];
+}) {
   const host = useRef<HTMLDivElement>(null);
   useEffect(() => {
     let chart: { destroy: () => void } | undefined,
@@ -345,7 +354,7 @@ export function Graph({ expression, fired }: { expression: string; fired: number
     const attempt = async (retryMs: number) => {
       const { drawExpression } = await import("./alert_graph");
       if (host.current && !abort.signal.aborted)
-        chart = await drawExpression(host.current, expression, fired, abort.signal);
+        chart = await drawExpression(host.current, expression, fired, abort.signal, alerts);
       if (!chart && !abort.signal.aborted)
         timer = window.setTimeout(() => void attempt(retryMs * 3), retryMs);
     };
@@ -355,6 +364,6 @@ export function Graph({ expression, fired }: { expression: string; fired: number
       abort.abort();
       chart?.destroy();
     };
-  }, [expression, fired]);
+  }, [expression, fired, JSON.stringify(alerts)]);
   return <div ref={host} class="chart small" />;
 }

@@ -118,28 +118,30 @@ export function FlagsPage({ place }: { place: Place }) {
                 {flags.filter(isChanged).length} of {flags.length} changed
               </span>
             </div>
-            <table class="pairs flags">
-              <tbody>
-                {flags
-                  .filter(matchesSearch)
-                  .sort((a, b) => Number(isChanged(b)) - Number(isChanged(a)))
-                  .map((flag) => (
-                    <tr>
-                      <th scope="row">--{flag.name}</th>
-                      <td>
-                        {isChanged(flag) ? (
-                          <>
-                            <b>{flag.value || "empty"}</b>{" "}
-                            <span class="dim">(default: {flag.default || "empty"})</span>
-                          </>
-                        ) : (
-                          flag.value
-                        )}
-                      </td>
-                    </tr>
-                  ))}
-              </tbody>
-            </table>
+            <div class="card">
+              <table class="pairs flags">
+                <tbody>
+                  {flags
+                    .filter(matchesSearch)
+                    .sort((a, b) => Number(isChanged(b)) - Number(isChanged(a)))
+                    .map((flag) => (
+                      <tr>
+                        <th scope="row">--{flag.name}</th>
+                        <td>
+                          {isChanged(flag) ? (
+                            <>
+                              <b>{flag.value || "empty"}</b>{" "}
+                              <span class="dim">(default: {flag.default || "empty"})</span>
+                            </>
+                          ) : (
+                            flag.value
+                          )}
+                        </td>
+                      </tr>
+                    ))}
+                </tbody>
+              </table>
+            </div>
           </>
         )
       }

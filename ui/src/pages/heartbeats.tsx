@@ -2,7 +2,7 @@
 import { useTocsinApi } from "../api";
 import { Time } from "../parts";
 import { ALL_STATES, labelsLink } from "../router";
-import { formatDuration } from "../time";
+import { formatExactDuration } from "../time";
 
 interface Heartbeat {
   name: string;
@@ -16,7 +16,7 @@ export function Heartbeats() {
   if (!data?.length) return null;
   return (
     <section class="card">
-      <h2>Heartbeats</h2>
+      <h1>Heartbeats</h1>
       <div class="scroll" tabIndex={0}>
         <table class="heartbeats">
           <thead>
@@ -45,13 +45,15 @@ export function Heartbeats() {
                       missed
                     </a>
                   ) : (
-                    heartbeat.state
+                    <span class={heartbeat.state === "ok" ? "health up" : "dim"}>
+                      {heartbeat.state}
+                    </span>
                   )}
                 </td>
                 <td>
                   {heartbeat.lastReceivedAt ? <Time at={heartbeat.lastReceivedAt} ago /> : "never"}
                 </td>
-                <td>{formatDuration(heartbeat.timeoutSeconds * 1000)}</td>
+                <td>{formatExactDuration(heartbeat.timeoutSeconds * 1000)}</td>
               </tr>
             ))}
           </tbody>

@@ -1,9 +1,14 @@
 /* The Test receiver page. It previews or sends a notification with one made-up alert. */
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { get, send, useLive } from "../api";
 import { Empty, ErrorMessage, Loaded } from "../parts";
 import type { Place } from "../router";
 import type { Labels, Session } from "../types";
+import { Message, hasMessage } from "./message";
+import { addStyles } from "../styles";
+import styles from "./trial.page.css";
+
+addStyles(styles);
 
 interface Integration {
   name: string;
@@ -35,13 +40,20 @@ function indented(body: string): string {
   }
 }
 
-export function ReceiversPage({ session }: { place: Place; session: Session }) {
+export function ReceiversPage({ place, session }: { place: Place; session: Session }) {
   const live = useLive((signal) => get<{ name: string }[]>("api/v2/receivers", signal), "names");
   return (
     <>
       <h1>Test a receiver</h1>
+      <p class="dim">
+        Preview the message for a made-up alert. The service may format it differently.
+      </p>
       {session.roles.includes("admin") ? (
-        <Loaded live={live}>{(list) => <TestForm names={list.map((r) => r.name)} />}</Loaded>
+        <Loaded live={live}>
+          {(list) => (
+            <TestForm names={list.map((r) => r.name)} initial={place.params.get("receiver")} />
+          )}
+        </Loaded>
       ) : (
         <Empty>Testing a receiver requires the admin role.</Empty>
       )}
@@ -49,18 +61,25 @@ export function ReceiversPage({ session }: { place: Place; session: Session }) {
   );
 }
 
-function TestForm({ names }: { names: string[] }) {
-  const [receiver, setReceiver] = useState(names[0]);
+function TestForm({ names, initial }: { names: string[]; initial: string | null }) {
+  const [receiver, setReceiver] = useState(names.find((name) => name === initial) ?? names[0]);
   const [labels, setLabels] = useState("alertname=TestNotification");
   const [annotations, setAnnotations] = useState("summary=This is a test. No action is needed.");
   const [resolved, setResolved] = useState(false);
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
-  const [report, setReport] = useState<{ receiver: string; integrations: Integration[] }>();
+  const [report, setReport] = useState<{
+    receiver: string;
+    resolved: boolean;
+    integrations: Integration[];
+  }>();
+  const latestRequest = useRef(0);
 
   async function run(shouldSend: boolean) {
     if (shouldSend && !confirm(`Send a real notification to ${receiver}? It may page someone.`))
       return;
+    latestRequest.current += 1;
+    const request = latestRequest.current;
     setBusy(true);
     setError("");
     setReport(undefined);
@@ -76,17 +95,21 @@ function TestForm({ names }: { names: string[] }) {
           send: shouldSend,
         },
       );
-      setReport({ receiver, integrations });
+      if (request !== latestRequest.current) return;
+      setReport({ receiver, resolved, integrations });
     } catch (e) {
+      if (request !== latestRequest.current) return;
       setError((e as Error).message);
     }
     setBusy(false);
   }
 
+  useEffect(() => void run(false), [receiver, resolved]);
+
   return (
-    <>
+    <div class="workbench">
       <form
-        class="trial"
+        class="card trial"
         onSubmit={(e) => {
           e.preventDefault();
           run(false);
@@ -102,12 +125,18 @@ function TestForm({ names }: { names: string[] }) {
         </label>
         <label>
           Labels, one name=value per line
-          <textarea rows={3} value={labels} onInput={(e) => setLabels(e.currentTarget.value)} />
+          <textarea
+            rows={4}
+            spellcheck={false}
+            value={labels}
+            onInput={(e) => setLabels(e.currentTarget.value)}
+          />
         </label>
         <label>
           Annotations, one name=value per line
           <textarea
-            rows={3}
+            rows={4}
+            spellcheck={false}
             value={annotations}
             onInput={(e) => setAnnotations(e.currentTarget.value)}
           />
@@ -132,44 +161,70 @@ function TestForm({ names }: { names: string[] }) {
           <Empty>{report.receiver} has no integrations, so it discards notifications.</Empty>
         )}
         {report?.integrations.map((integration) => (
-          <Report receiver={report.receiver} integration={integration} />
+          <Report receiver={report.receiver} resolved={report.resolved} integration={integration} />
         ))}
       </div>
-    </>
+    </div>
   );
 }
 
-const Block = ({ name, text }: { name: string; text?: string }) =>
-  text ? (
-    <>
-      <h3>{name}</h3>
-      <pre>{text}</pre>
-    </>
-  ) : null;
-
-function Report({ receiver, integration }: { receiver: string; integration: Integration }) {
-  const { name, result, error, templateError } = integration;
+function Report({
+  receiver,
+  resolved,
+  integration,
+}: {
+  receiver: string;
+  resolved: boolean;
+  integration: Integration;
+}) {
+  const { name, result, error, templateError, fields } = integration;
   return (
-    <section class="trial-report">
-      <h2>
-        {receiver} / {name}:{" "}
-        <span class={result === "failed" ? "trouble" : ""}>{RESULTS[result]}</span>
-      </h2>
+    <section class="card trial-report">
+      <div class="head">
+        <h2>{name}</h2>
+        <span class="dim">of {receiver}</span>
+        <span class={result === "failed" ? "severity as-of critical" : "severity as-of"}>
+          {RESULTS[result]}
+        </span>
+      </div>
       {error && <p class="trouble">{error}</p>}
       {templateError && <p class="trouble">Template error: {templateError}</p>}
-      {!integration.sendResolved && (
-        <p class="dim">send_resolved is false, so real resolutions are not sent.</p>
+      {resolved && !integration.sendResolved && (
+        <p class="warn">send_resolved is false, so real resolutions are not sent.</p>
       )}
-      {Object.entries(integration.fields).map(([field, text]) => (
-        <Block name={field} text={text.trim()} />
-      ))}
-      {integration.requests.map((r) => (
+      {hasMessage(fields) && <Message integration={name} fields={fields} resolved={resolved} />}
+      {Object.keys(fields).length > 0 && (
+        <details>
+          <summary>Template fields</summary>
+          <dl>
+            {Object.entries(fields).map(([field, text]) => (
+              <>
+                <dt>{field}</dt>
+                <dd class="description">{text.trim()}</dd>
+              </>
+            ))}
+          </dl>
+        </details>
+      )}
+      {integration.requests.map((request) => (
         <>
-          <Block name="Request" text={`${r.method} ${r.url}\n\n${indented(r.body)}`.trim()} />
-          <Block
-            name="Response"
-            text={r.status ? `HTTP ${r.status}\n\n${indented(r.response ?? "")}`.trim() : ""}
-          />
+          <details open={!hasMessage(fields)}>
+            <summary>
+              Request:{" "}
+              <code>
+                {request.method} {request.url}
+              </code>
+            </summary>
+            <pre>{indented(request.body) || "No body"}</pre>
+          </details>
+          {!!request.status && (
+            <details open>
+              <summary>
+                Response: <code>HTTP {request.status}</code>
+              </summary>
+              <pre>{indented(request.response ?? "") || "No body"}</pre>
+            </details>
+          )}
         </>
       ))}
     </section>

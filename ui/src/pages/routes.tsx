@@ -1,16 +1,46 @@
-/* The Routes page. It shows the routing tree with each route's current alert count, and
- * highlights the routes that match the entered labels. */
+/* The Routes page. It shows the routing tree with the receivers, timers, time intervals and alert
+ * count of each route, and highlights the routes that match the entered labels. */
 import { useState } from "preact/hooks";
 import { useTocsinApi } from "../api";
-import { filterOf, filterParams, quoteRegex, formatFilter } from "../matchers";
+import {
+  filterOf,
+  filterParams,
+  formatMatcher,
+  parseFilter,
+  quoteRegex,
+  formatFilter,
+} from "../matchers";
 import { Loaded, Paged, alertsCount } from "../parts";
 import { ALL_STATES, type Place, navigate, withParams } from "../router";
+import { formatExactDuration } from "../time";
 import { FilterBox } from "./alerts";
+import { addStyles } from "../styles";
+import styles from "./routes.page.css";
 
-interface Route {
+addStyles(styles);
+
+interface Destination {
+  receiver: string;
+  integrations: string[];
+  fallback?: DelayedDestination;
+}
+interface DelayedDestination extends Destination {
+  afterSeconds: number;
+}
+interface Interval {
+  name: string;
+  containsNow: boolean;
+}
+interface Route extends Destination {
   parent?: number;
   matchers: string;
-  receiver: string;
+  escalation?: DelayedDestination[];
+  groupBy: string[];
+  groupWaitSeconds: number;
+  groupIntervalSeconds: number;
+  repeatIntervalSeconds: number;
+  muteTimeIntervals?: Interval[];
+  activeTimeIntervals?: Interval[];
   continue: boolean;
   alerts: number;
   subtreeAlerts: number;
@@ -21,6 +51,9 @@ interface Branch extends Route {
   children: Branch[];
   leadsToMatch: boolean;
 }
+
+/* In a larger tree, a branch starts collapsed unless it has alerts or a match. */
+const EXPANDED_ROUTES_MAX = 30;
 
 /* Builds the tree from the API's list of routes, which is in preorder. */
 function treeOf(routes: Route[]): Branch {
@@ -43,10 +76,12 @@ export function RoutesPage({ place }: { place: Place }) {
     live.data?.routes.filter((route) => route.matched).map((route) => route.receiver) ?? [];
   return (
     <>
-      <h1>Routes</h1>
-      <p>
-        <a href="#/receivers">Test a receiver</a>
-      </p>
+      <div class="tools">
+        <h1>Routes</h1>
+        <a class="button as-of" href="#/receivers">
+          Test a receiver
+        </a>
+      </div>
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
@@ -59,13 +94,17 @@ export function RoutesPage({ place }: { place: Place }) {
             <a href={"#/why?" + place.query}>Would they be muted?</a>
           </>
         ) : (
-          "Enter labels to test routing."
+          <span class="dim">Enter the labels of an alert to see which routes it takes.</span>
         )}
       </p>
       <Loaded live={live}>
         {(data) => (
           <div class="routes">
-            <RouteRow branch={treeOf(data.routes)} parentFilters="" />
+            <RouteCard
+              branch={treeOf(data.routes)}
+              parentFilters=""
+              expandAll={data.routes.length <= EXPANDED_ROUTES_MAX}
+            />
           </div>
         )}
       </Loaded>
@@ -73,51 +112,143 @@ export function RoutesPage({ place }: { place: Place }) {
   );
 }
 
-function RouteRow({ branch, parentFilters }: { branch: Branch; parentFilters: string }) {
-  const [chosen, setChosen] = useState<boolean | null>(null);
-  const open =
-    chosen ??
-    (branch.parent === undefined || branch.leadsToMatch || branch.subtreeAlerts > branch.alerts);
-  const filters = `${parentFilters}&filter=${encodeURIComponent(branch.matchers)}`;
-  const name = <code>{branch.matchers.slice(1, -1) || "all alerts"}</code>;
+const formatSeconds = (seconds: number) => formatExactDuration(seconds * 1000) || "0s";
+
+const settingsOf = (route: Route): Record<string, string> => ({
+  "Group by": route.groupBy[0] === "..." ? "all labels" : route.groupBy.join(", ") || "no labels",
+  Wait: formatSeconds(route.groupWaitSeconds),
+  "Update every": formatSeconds(route.groupIntervalSeconds),
+  "Repeat every": formatSeconds(route.repeatIntervalSeconds),
+});
+
+const isMutedNow = (route: Route) =>
+  route.muteTimeIntervals?.some((interval) => interval.containsNow) ||
+  route.activeTimeIntervals?.every((interval) => !interval.containsNow);
+
+/* Lists the grouping, timers and time intervals. Values that differ from the parent's are bold. */
+function Settings({ route, parent }: { route: Route; parent?: Route }) {
+  const inherited = parent && settingsOf(parent);
+  const intervals = {
+    "Active during": route.activeTimeIntervals,
+    "Muted during": route.muteTimeIntervals,
+  };
   return (
-    <div>
-      <div class={branch.matched ? "head taken" : "head"}>
-        {branch.children.length ? (
+    <div class="route-settings">
+      {Object.entries(settingsOf(route)).map(([name, value]) => (
+        <span>
+          {name} {inherited?.[name] === value ? value : <b>{value}</b>}
+        </span>
+      ))}
+      {Object.entries(intervals).map(
+        ([name, list]) =>
+          list && (
+            <span>
+              {name} <b>{list.map((interval) => interval.name).join(", ")}</b>
+            </span>
+          ),
+      )}
+    </div>
+  );
+}
+
+/* Shows a receiver with its integrations, followed by its chain of fallbacks. */
+function Receiver({ destination }: { destination: Destination }) {
+  const { receiver, integrations, fallback } = destination;
+  return (
+    <>
+      <a href={"#/receivers?receiver=" + encodeURIComponent(receiver)} title="Preview a message">
+        {receiver}
+      </a>{" "}
+      <span class={integrations.length ? "dim" : "warn"}>
+        {integrations.join(", ") || "no integration"}
+      </span>
+      {fallback && (
+        <div>
+          <span class="dim">Fallback after {formatSeconds(fallback.afterSeconds)}:</span>{" "}
+          <Receiver destination={fallback} />
+        </div>
+      )}
+    </>
+  );
+}
+
+function RouteCard({
+  branch,
+  parent,
+  parentFilters,
+  expandAll,
+}: {
+  branch: Branch;
+  parent?: Route;
+  parentFilters: string;
+  expandAll: boolean;
+}) {
+  const [chosen, setChosen] = useState<boolean>();
+  const alertsBelow = branch.subtreeAlerts - branch.alerts;
+  const open = chosen ?? (expandAll || !parent || branch.leadsToMatch || alertsBelow > 0);
+  const filters = `${parentFilters}&filter=${encodeURIComponent(branch.matchers)}`;
+  const { matchers, rest } = parseFilter(branch.matchers);
+  const conditions = rest ? [branch.matchers] : matchers.map(formatMatcher);
+  const childCount = branch.children.length;
+  return (
+    <div class="branch">
+      <div class={branch.matched ? "card route taken" : "card route"}>
+        <div class="head">
+          {conditions.length === 0 && <b>{parent ? "All alerts" : "Default route"}</b>}
+          {conditions.map((condition) => (
+            <b class="label">{condition}</b>
+          ))}
+          {branch.continue && (
+            <span class="severity" title="The following routes are also tested">
+              continue
+            </span>
+          )}
+          {isMutedNow(branch) && <span class="severity warning">muted now</span>}
+          {branch.matched && <b class="health up">✓ matched</b>}
+          <span class="route-links">
+            {branch.alerts ? (
+              <a
+                href={`#/alerts?receiver=${encodeURIComponent(quoteRegex(branch.receiver))}${filters}${ALL_STATES}`}
+              >
+                {alertsCount(branch.alerts)}
+              </a>
+            ) : (
+              <span class="dim">no alerts</span>
+            )}
+            <a href={"config?route=" + branch.index}>Configuration</a>
+          </span>
+        </div>
+        <ol class="destinations">
+          <li>
+            <span class="dim">Notify</span> <Receiver destination={branch} />
+          </li>
+          {branch.escalation?.map((step) => (
+            <li>
+              <span class="dim">Escalate after {formatSeconds(step.afterSeconds)} to</span>{" "}
+              <Receiver destination={step} />
+            </li>
+          ))}
+        </ol>
+        <Settings route={branch} parent={parent} />
+        {childCount > 0 && (
           <button class="name" aria-expanded={open} onClick={() => setChosen(!open)}>
             <span aria-hidden="true">{open ? "▾" : "▸"}</span>
-            {name}
+            {childCount} child {childCount === 1 ? "route" : "routes"}
+            {alertsBelow > 0 && ` with ${alertsCount(alertsBelow)}`}
           </button>
-        ) : (
-          name
         )}
-        <span>
-          →{" "}
-          <a href={"config?route=" + branch.index} title="Show configuration">
-            <b>{branch.receiver}</b>
-          </a>
-        </span>
-        {branch.alerts ? (
-          <a
-            href={`#/alerts?receiver=${encodeURIComponent(quoteRegex(branch.receiver))}${filters}${ALL_STATES}`}
-          >
-            {alertsCount(branch.alerts)}
-          </a>
-        ) : (
-          <span class="dim">no alerts</span>
-        )}
-        {branch.subtreeAlerts > branch.alerts && (
-          <span class="dim">{branch.subtreeAlerts - branch.alerts} in child routes</span>
-        )}
-        {branch.continue && <span class="dim">continue</span>}
-        {branch.matched && <b class="held">✓ matched</b>}
       </div>
-      {open && branch.children.length > 0 && (
-        <div class="inside">
-          <Paged items={branch.children} as="div">
-            {(child) => <RouteRow branch={child} parentFilters={filters} />}
-          </Paged>
-        </div>
+      {open && (
+        <Paged items={branch.children} as="div">
+          {(child) => (
+            <RouteCard
+              branch={child}
+              parent={branch}
+              parentFilters={filters}
+              expandAll={expandAll}
+            />
+          )}
+        </Paged>
       )}
     </div>
   );

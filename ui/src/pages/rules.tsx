@@ -15,7 +15,7 @@ import {
   Time,
 } from "../parts";
 import { type Place, navigate, labelsLink, queryLink, withParams } from "../router";
-import { formatExactDuration, formatDuration } from "../time";
+import { formatExactDuration } from "../time";
 import type { Rule, RuleGroup, Series, Session } from "../types";
 
 const SHAPE: Record<string, string> = {
@@ -106,7 +106,9 @@ export default function RulesPage({ place, session }: { place: Place; session: S
           </button>
         ))}
         <Search place={place} hint="name, expression, group, file" />
-        <a href="#/backtest">Backtest a change</a>
+        <a class="button as-of" href="#/backtest">
+          Backtest a change
+        </a>
       </div>
       <Loaded live={live}>
         {({ data }) => {
@@ -249,7 +251,9 @@ function RuleRow({
         </span>
         <span class={rule.state === "firing" ? "settings" : "settings handled"}>
           {rule.labels?.severity && <Severity labels={rule.labels} />}
-          {!!rule.duration && <span class="dim">for {formatDuration(rule.duration * 1000)}</span>}
+          {!!rule.duration && (
+            <span class="dim">for {formatExactDuration(rule.duration * 1000)}</span>
+          )}
         </span>
         <code class="cut">{rule.query}</code>
         <span class="dim timing">
@@ -275,6 +279,12 @@ function RuleRow({
           <p>
             <a class="button" href={queryLink(rule.query)}>
               Query
+            </a>{" "}
+            <a
+              class="button"
+              href={"#/backtest?" + new URLSearchParams({ file: group.file, group: group.name })}
+            >
+              Backtest
             </a>
           </p>
           {rule.labels && <LabelList labels={rule.labels} />}

@@ -85,7 +85,7 @@ function Sections({ report }: { report: Report }) {
     Memory: `${mebibytes(memoryBytes)}, at most ${mebibytes(memoryPeakBytes)}`,
   };
   return (
-    <>
+    <div class="cards">
       <section class="card">
         <h2>{CONCLUSIONS[report.result]}</h2>
         <table class="pairs">
@@ -121,7 +121,7 @@ function Sections({ report }: { report: Report }) {
           </ul>
         </section>
       )}
-    </>
+    </div>
   );
 }
 
@@ -131,8 +131,9 @@ export default function ShadowPage({ place }: { place: Place }) {
   const live = useTocsinApi<Report>(`shadow?since=${since}`, 10_000);
   return (
     <>
-      <p>
-        <label>
+      <div class="tools">
+        <h1>Shadow report</h1>
+        <label class="as-of">
           Period{" "}
           <select
             value={period}
@@ -143,7 +144,7 @@ export default function ShadowPage({ place }: { place: Place }) {
             ))}
           </select>
         </label>
-      </p>
+      </div>
       <Loaded live={live}>{(report) => <Sections report={report} />}</Loaded>
     </>
   );

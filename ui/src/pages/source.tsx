@@ -56,6 +56,7 @@ export function AlertGraph({ alerts, isLocal }: { alerts: Alert[]; isLocal: IsLo
   return (
     <Graph
       expression={expression}
+      alerts={alerts.map((alert) => alert.labels)}
       fired={Math.min(...alerts.map((alert) => Date.parse(alert.startsAt)))}
     />
   );

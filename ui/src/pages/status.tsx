@@ -11,10 +11,12 @@ export function StatusPage({ session }: { session: Session }) {
   return (
     <>
       {session.alerts && <Replicas />}
-      {session.alerts && <Heartbeats />}
-      {session.alerts && <Receivers />}
-      {session.alerts && <Alerting />}
-      {session.metrics && <Server />}
+      <div class="cards">
+        {session.alerts && <Heartbeats />}
+        {session.alerts && <Receivers />}
+        {session.metrics && <Server />}
+        {session.alerts && <Alerting />}
+      </div>
     </>
   );
 }

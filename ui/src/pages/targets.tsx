@@ -87,7 +87,9 @@ export function TargetsPage({ place }: { place: Place }) {
           ))}
         </select>
         <Search place={place} hint="address, error, label" />
-        <a href="service-discovery">Discovery</a>
+        <a class="button as-of" href="service-discovery">
+          Discovery
+        </a>
       </div>
       <SharedErrors targets={live.data?.data.activeTargets ?? []} place={place} />
       <Loaded live={live}>
@@ -111,7 +113,7 @@ export function TargetsPage({ place }: { place: Place }) {
                       </span>
                       <b>{target.scrapePool}</b>
                       <ExternalLink href={target.scrapeUrl}>{target.scrapeUrl}</ExternalLink>
-                      <span class="dim">
+                      <span class="dim timing">
                         {target.health === "unknown" ? (
                           "not scraped yet"
                         ) : (

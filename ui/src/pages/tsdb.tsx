@@ -42,31 +42,33 @@ export function TsdbPage() {
               </>
             )}
           </p>
-          <Bars
-            title="Series by metric"
-            stats={tsdb.seriesCountByMetricName}
-            link={(name) => topSeriesLink("job, instance", equals("__name__", name))}
-          />
-          <Bars
-            title="Values by label"
-            stats={tsdb.labelValueCountByLabelName}
-            link={seriesWithLabel}
-          />
-          <Bars
-            title="Bytes by label"
-            stats={tsdb.memoryInBytesByLabelName}
-            link={seriesWithLabel}
-          />
-          <Bars
-            title="Series by label and value"
-            stats={tsdb.seriesCountByLabelValuePair}
-            link={(name) =>
-              topSeriesLink(
-                "__name__",
-                equals(name.split("=")[0], name.slice(name.indexOf("=") + 1)),
-              )
-            }
-          />
+          <div class="cards">
+            <Bars
+              title="Series by metric"
+              stats={tsdb.seriesCountByMetricName}
+              link={(name) => topSeriesLink("job, instance", equals("__name__", name))}
+            />
+            <Bars
+              title="Values by label"
+              stats={tsdb.labelValueCountByLabelName}
+              link={seriesWithLabel}
+            />
+            <Bars
+              title="Bytes by label"
+              stats={tsdb.memoryInBytesByLabelName}
+              link={seriesWithLabel}
+            />
+            <Bars
+              title="Series by label and value"
+              stats={tsdb.seriesCountByLabelValuePair}
+              link={(name) =>
+                topSeriesLink(
+                  "__name__",
+                  equals(name.split("=")[0], name.slice(name.indexOf("=") + 1)),
+                )
+              }
+            />
+          </div>
         </>
       )}
     </Loaded>
