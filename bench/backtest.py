@@ -10,9 +10,10 @@ import struct
 import time
 import urllib.parse
 
-from harness import scratch
-from long_range import HOUR, encode_series, field, start_server, varint
+from harness import Peer, scratch
+from production import field, varint
 
+HOUR = 3600
 SERIES = 1000
 RULES = {
     "1% of the series fire": "rate(work_total[5m]) > 5",
@@ -22,6 +23,22 @@ ROUTING = """
 route: {receiver: pager, group_by: [alertname, team]}
 receivers: [{name: pager, webhook_configs: [{url: "http://127.0.0.1:1"}]}]
 """
+
+
+def encode_series(labels, samples):
+    pairs = (
+        field(1, field(1, k.encode()) + field(2, v.encode())) for k, v in sorted(labels.items())
+    )
+    return field(1, b"".join(pairs) + samples)
+
+
+def start_server(binary, name, data, *flags):
+    config = os.path.join(os.path.dirname(data), "prometheus.yml")
+    with open(config, "w", encoding="utf-8") as f:
+        f.write("scrape_configs: []\n")
+    common = [f"--config.file={config}", f"--storage.tsdb.path={data}"]
+    common += ["--storage.tsdb.retention.time=400d", "--web.listen-address=127.0.0.1:{port}"]
+    return Peer(binary, name, [*common, *flags], wait=600)
 
 
 def post(server, path, body, headers):

@@ -14,7 +14,7 @@ KNOWN = sorted(
     f[:-3]
     for f in os.listdir(os.path.dirname(os.path.abspath(__file__)))
     if f.endswith(".py")
-    and f not in ("run.py", "harness.py", "production.py", "scale.py", "charts.py")
+    and f not in ("run.py", "harness.py", "production.py", "aged.py", "scale.py", "charts.py")
 )
 
 

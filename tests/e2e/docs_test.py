@@ -40,7 +40,7 @@ NOT_RUN = {
     "./dev test --all": "runs this test",
     "./dev bench production --prometheus=PATH --victoria-metrics=PATH --vmalert=PATH --combined": "takes ten minutes",
     "./dev bench alerting --alertmanager=PATH": "takes seven minutes",
-    "./dev bench long_range --prometheus=PATH": "takes five minutes",
+    "./dev bench production --aged --prometheus=PATH --combined": "takes about eight minutes",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
     "tar -xzf build/dist/tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
     "ln -s tocsin-0.1.0-linux-amd64/bin/tocsin alertmanager": "as above",
