@@ -138,6 +138,13 @@ extern const uint8_t varbit_widths[9];
 static inline unsigned bit_reader_varbit_width(struct bit_reader *r)
 {
     unsigned ones = 0;
+    if (LIKELY(!r->bad && bit_reader_left(r) >= 64)) {
+        const uint64_t word = get_be64(r->p + (r->pos >> 3)) << (r->pos & 7);
+        ones = (unsigned)__builtin_clzll(~word | UINT64_MAX >> 8);
+        r->pos += min_u32(ones + 1, 8);
+        return varbit_widths[ones];
+    }
+
     while (ones < 8 && bit_reader_take(r, 1))
         ones++;
     return varbit_widths[ones];

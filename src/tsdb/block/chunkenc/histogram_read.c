@@ -169,6 +169,54 @@ static int64_t add_wrap(int64_t a, int64_t b)
     return (int64_t)((uint64_t)a + (uint64_t)b);
 }
 
+/* Applies the deltas of deltas of the integer buckets from index i on, as far as one load from the
+ * chunk contains them. Returns the index of the next bucket.
+ *
+ * This is where a query of histograms spends its time. It handles the varbit integers with k = 0 to
+ * 4 leading ones, which have a zero bit and 3k further bits, and does not branch on k. */
+static size_t read_short_buckets(struct histogram_reader *reader, size_t i)
+{
+    enum { ONES_MAX = 4, FIELD_BITS_MAX = 4 * ONES_MAX + 1, LOADED_BITS = 57 };
+    static const uint16_t masks[ONES_MAX + 1] = { 0, 07, 077, 0777, 07777 };
+    struct bit_reader *bits = &reader->bits;
+    if (bit_reader_left(bits) < 64)
+        return i;
+
+    const size_t buckets = reader->buckets;
+    uint64_t word = get_be64(bits->p + (bits->pos >> 3)) << (bits->pos & 7);
+    unsigned used = 0;
+    for (; i < buckets && used + FIELD_BITS_MAX <= LOADED_BITS; i++) {
+        if (word >> (63 - ONES_MAX) == (2u << ONES_MAX) - 1)
+            break;
+        const unsigned ones = (unsigned)__builtin_clzll(~word);
+        const unsigned length = 4 * ones + 1;
+        word = word << length | word >> (64 - length); /* Rotates the field to the bottom. */
+        used += length;
+
+        /* This equals bits_signed(), whose range starts at -bias. */
+        const uint64_t bias = masks[ones] >> 1;
+        const int64_t change = (int64_t)(((word + bias) & masks[ones]) - bias);
+        reader->int_deltas[i] = add_wrap(reader->int_deltas[i], change);
+    }
+    bits->pos += used;
+    return i;
+}
+
+static void read_int_buckets(struct histogram_reader *reader)
+{
+    const size_t buckets = reader->buckets;
+    int64_t *deltas = reader->int_deltas;
+    for (size_t i = 0, next; i < buckets; i = next) {
+        next = read_short_buckets(reader, i);
+        if (next == i) {
+            deltas[i] = add_wrap(deltas[i], bit_reader_varbit_int(&reader->bits));
+            next++;
+        }
+    }
+    for (size_t i = 0; i < buckets; i++)
+        reader->ints[i] = add_wrap(reader->ints[i], deltas[i]);
+}
+
 /* Applies the deltas of a sample after the first (R1). */
 static void read_later_sample(struct histogram_reader *reader)
 {
@@ -189,13 +237,11 @@ static void read_later_sample(struct histogram_reader *reader)
 
     if (reader->sum.v == STALE_NAN_BITS)
         return;
-    for (size_t i = 0; i < reader->buckets; i++) {
-        if (reader->is_float) {
+    if (reader->is_float) {
+        for (size_t i = 0; i < reader->buckets; i++)
             xor_column_read(&reader->columns[i], bits);
-        } else {
-            reader->int_deltas[i] = add_wrap(reader->int_deltas[i], bit_reader_varbit_int(bits));
-            reader->ints[i] = add_wrap(reader->ints[i], reader->int_deltas[i]);
-        }
+    } else {
+        read_int_buckets(reader);
     }
 }
 
@@ -273,12 +319,13 @@ void histogram_reader_int(const struct histogram_reader *reader, struct int_hist
 /* Returns the absolute counts of n buckets, starting at index `from`. */
 static double *absolute_counts(const struct histogram_reader *reader, size_t from, size_t n)
 {
-    double *v = arena_alloc_array(reader->arena, n + 1, sizeof *v);
-    int64_t sum = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (reader->is_float) {
+    double *v = n ? arena_alloc_array(reader->arena, n, sizeof *v) : NULL;
+    if (reader->is_float) {
+        for (size_t i = 0; i < n; i++)
             v[i] = f64_from_bits(reader->columns[from + i].v);
-        } else {
+    } else {
+        int64_t sum = 0;
+        for (size_t i = 0; i < n; i++) {
             sum = add_wrap(sum, reader->ints[from + i]);
             v[i] = (double)sum;
         }
