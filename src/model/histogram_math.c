@@ -1,6 +1,6 @@
 /* Arithmetic on native histograms.
  *
- * Two histograms with the same layout are added in place. Otherwise each side is converted to a
+ * A histogram is added in place if the sum has all its buckets. Otherwise each side becomes a
  * sparse list of (index, count, compensation). On that form, raising the zero threshold, reducing
  * the resolution, mapping to other bounds and merging are short loops. The result is then converted
  * back to spans and buckets.
@@ -324,6 +324,61 @@ static void add_side(struct float_side *side, struct float_side *lost,
                sign * other->buckets[i]);
 }
 
+/* Finds the spans of another side, one after the other, among the buckets of `side`. */
+struct span_search {
+    const struct float_side *side;
+    size_t span, bucket; /* The current span of the side, and the position of its first bucket. */
+    int64_t passed_end;  /* The index after the spans that precede it. */
+    int64_t wanted_end;  /* The index after the span that was searched last. */
+};
+
+/* Returns the position of the first bucket of `wanted`, or SIZE_MAX if no span contains it all. */
+static size_t find_span(struct span_search *search, struct histogram_span wanted)
+{
+    const int64_t wanted_start = search->wanted_end + wanted.offset;
+    search->wanted_end = wanted_start + wanted.length;
+    for (; search->span < search->side->spans_count; search->span++) {
+        const struct histogram_span span = search->side->spans[search->span];
+        const int64_t start = search->passed_end + span.offset;
+        if (wanted_start < start || search->bucket + span.length > search->side->buckets_count)
+            break;
+        if (search->wanted_end <= start + span.length)
+            return search->bucket + (size_t)(wanted_start - start);
+        search->passed_end = start + span.length;
+        search->bucket += span.length;
+    }
+    return SIZE_MAX;
+}
+
+/* Returns whether a side of h has all buckets of `other`, and they are above the zero threshold.
+ * That soon holds for a sum over many series. */
+static bool side_covers(const struct float_histogram *h, const struct float_side *side,
+                        const struct float_side *other)
+{
+    struct span_search search = { .side = side };
+    size_t buckets = 0;
+    for (size_t i = 0; i < other->spans_count; i++) {
+        if (find_span(&search, other->spans[i]) == SIZE_MAX)
+            return false;
+        buckets += other->spans[i].length;
+    }
+    return buckets == other->buckets_count &&
+           (buckets == 0 || outer_bound(h->schema, other->spans[0].offset) > h->zero_threshold);
+}
+
+/* Like add_side(), for sides that satisfy side_covers(). */
+static void add_covered_side(struct float_side *side, struct float_side *lost,
+                             const struct float_side *other, double sign)
+{
+    struct span_search search = { .side = side };
+    const double *count = other->buckets;
+    for (size_t i = 0; i < other->spans_count; i++) {
+        const size_t start = find_span(&search, other->spans[i]);
+        for (size_t k = start; k < start + other->spans[i].length; k++, count++)
+            add_to(&side->buckets[k], lost != NULL ? &lost->buckets[k] : NULL, sign * *count);
+    }
+}
+
 static void add_totals(struct float_histogram *h, struct float_histogram *lost,
                        const struct float_histogram *other, double sign)
 {
@@ -415,8 +470,8 @@ static bool combine(struct arena *arena, struct float_histogram *h, struct float
     h->hint = join_hints(h->hint, other->hint, &notes->reset_collision);
     add_totals(h, lost, other, sign);
 
-    bool same_layout = h->schema == other->schema && h->zero_threshold == other->zero_threshold &&
-                       same_spans(&h->positive, &other->positive) &&
+    bool same_scale = h->schema == other->schema && h->zero_threshold == other->zero_threshold;
+    bool same_layout = same_scale && same_spans(&h->positive, &other->positive) &&
                        same_spans(&h->negative, &other->negative) &&
                        (!custom || histogram_same_bounds(h, other));
     if (same_layout) {
@@ -425,6 +480,13 @@ static bool combine(struct arena *arena, struct float_histogram *h, struct float
         add_side(&h->negative, lost != NULL ? &lost->negative : NULL, &other->negative, sign);
     } else if (custom) {
         add_custom(arena, h, lost, other, sign, notes);
+    } else if (same_scale && side_covers(h, &h->positive, &other->positive) &&
+               side_covers(h, &h->negative, &other->negative)) {
+        add_to(&h->zero_count, lost != NULL ? &lost->zero_count : NULL, sign * other->zero_count);
+        add_covered_side(&h->positive, lost != NULL ? &lost->positive : NULL, &other->positive,
+                         sign);
+        add_covered_side(&h->negative, lost != NULL ? &lost->negative : NULL, &other->negative,
+                         sign);
     } else {
         add_exponential(arena, h, lost, other, sign);
     }
