@@ -564,6 +564,7 @@ struct range_series {
     struct float_histogram *const *h;
     size_t hn;
     const int64_t *st, *hst; /* Start timestamps, or NULL if they are unknown. */
+    size_t omitted;          /* Further samples in the only window; see series_read_counter(). */
 };
 typedef bool range_visit(void *arg, const struct range_series *s);
 
@@ -653,6 +654,9 @@ struct range_function {
      * returns the number of results. If it returns SIZE_MAX, eval is called for each step
      * instead. */
     size_t (*column)(struct range_call *c);
+
+    /* `eval` needs only the samples of series_read_counter(), and the number of the others. */
+    bool reads_counter;
 };
 
 /* Evaluates a call of a function that has a range_function implementation. */

@@ -137,7 +137,7 @@ struct promql_run {
     bool lists_empty_selectors;
 
     /* These fields let tests compare the optimizations with plain evaluation. The first disables
-     * time slices, the narrowing of operands and the cache. The second, if it is not 0, replaces
+     * time slices, the narrowing of operands and the caches. The second, if it is not 0, replaces
      * the size at which a time slice is split, and permits slices of only two steps. */
     bool unoptimized;
     size_t slice_bytes;

@@ -161,9 +161,10 @@ static void warn_if_starts_overlap(struct range_call *call, const int64_t *t, co
 static bool float_rate(struct range_call *call, const struct window *w, bool is_counter,
                        bool is_rate, struct point *out)
 {
-    struct extent extent = {
-        .t_first = w->t[0], .t_last = w->t[w->n - 1], .n = w->n, .zero_ratio = -1
-    };
+    struct extent extent = { .t_first = w->t[0],
+                             .t_last = w->t[w->n - 1],
+                             .n = w->n + call->series->omitted,
+                             .zero_ratio = -1 };
     if (is_counter && uses_starts(call) && w->st) {
         extent.start_timestamp = w->st[0];
         extent.from_start = extent.start_timestamp != 0 && w->start < extent.start_timestamp &&
@@ -297,9 +298,10 @@ static struct signed_sum counter_increase(struct range_call *call, const struct 
 static bool histogram_rate(struct range_call *call, const struct window *w, bool is_counter,
                            bool is_rate, struct point *out)
 {
-    struct extent extent = {
-        .t_first = w->ht[0], .t_last = w->ht[w->hn - 1], .n = w->hn, .zero_ratio = -1
-    };
+    struct extent extent = { .t_first = w->ht[0],
+                             .t_last = w->ht[w->hn - 1],
+                             .n = w->hn + call->series->omitted,
+                             .zero_ratio = -1 };
     if (is_counter && uses_starts(call) && w->hst) {
         extent.start_timestamp = w->hst[0];
         extent.from_start = extent.start_timestamp != 0 && w->start < extent.start_timestamp &&
@@ -591,12 +593,12 @@ static bool idelta_eval(struct range_call *call, const struct window *w, struct 
     return eval_last_two(call, w, /*is_rate=*/false, out);
 }
 
-const struct range_function range_rate = { .eval = rate_eval,
-                                           .series = find_resets,
-                                           .column = rate_column };
-const struct range_function range_increase = { .eval = increase_eval,
-                                               .series = find_resets,
-                                               .column = increase_column };
+const struct range_function range_rate = {
+    .eval = rate_eval, .series = find_resets, .column = rate_column, .reads_counter = true
+};
+const struct range_function range_increase = {
+    .eval = increase_eval, .series = find_resets, .column = increase_column, .reads_counter = true
+};
 const struct range_function range_delta = { .eval = delta_eval, .column = delta_column };
 const struct range_function range_irate = { .eval = irate_eval, .column = irate_column };
 const struct range_function range_idelta = { .eval = idelta_eval, .column = idelta_column };

@@ -69,9 +69,12 @@ static void drop_stale(struct columns *c)
 
 #define POLL_SAMPLES 65536 /* Samples processed between checks for cancellation. */
 
+enum read_mode { READ_ALL, READ_COUNTER };
+
 /* Reads each series of a range selector once, for all steps, and passes it to visit. */
 static bool visit_selector_series(struct eval *ev, const struct frame *frame,
-                                  const struct promql_node *node, range_visit *visit, void *arg)
+                                  const struct promql_node *node, enum read_mode mode,
+                                  range_visit *visit, void *arg)
 {
     const struct promql_selector *selector = &node->u.matrix.selector->u.selector;
     int64_t first, last;
@@ -85,7 +88,9 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
 
     const struct select_hints hints =
         selector_hints(frame, selector, mint, maxt, node->u.matrix.range.ms);
-    struct columns samples = { 0 };
+    /* A week of one histogram takes megabytes, which should not be mapped again for each series. */
+    struct columns samples = { .memory_ready = true };
+    arena_init_recycled(&samples.memory, ARENA_NO_LIMIT);
     struct series_set *set;
     struct series *s;
     if (!querier_select(ev->querier, &selector->matchers, &hints, &set, ev->err))
@@ -99,7 +104,12 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
             break;
 
         columns_reset(&samples);
-        ok = eval_next_series(ev) && series_read(s, mint, maxt, &samples, ev->err);
+        size_t omitted = 0;
+        ok = eval_next_series(ev);
+        if (ok && mode == READ_COUNTER) /* The range must be the window, which excludes mint. */
+            ok = series_read_counter(s, mint + 1, maxt, &samples, &omitted, ev->err);
+        else if (ok)
+            ok = series_read(s, mint, maxt, &samples, ev->err);
         if (!ok || samples.n + samples.hn == 0)
             continue;
 
@@ -115,7 +125,8 @@ static bool visit_selector_series(struct eval *ev, const struct frame *frame,
                                             .h = samples.h,
                                             .hn = samples.hn,
                                             .st = samples.st,
-                                            .hst = samples.hst };
+                                            .hst = samples.hst,
+                                            .omitted = omitted };
         ok = visit(arg, &input);
     }
 
@@ -253,7 +264,7 @@ bool range_each(struct eval *ev, const struct frame *frame, const struct promql_
 {
     node = promql_unparen(node);
     if (node->kind == NODE_MATRIX)
-        return visit_selector_series(ev, frame, node, visit, arg);
+        return visit_selector_series(ev, frame, node, READ_ALL, visit, arg);
 
     ASSERT(node->kind == NODE_SUBQUERY);
     struct frame sub;
@@ -366,8 +377,8 @@ static bool eval_windows(struct range_call *call, const struct range_series *s, 
         size_t n = to - from, hn = h_to - h_from;
         if (n + hn == 0)
             continue;
-        *held = max_size(n + hn, *held);
-        eval_record_read(ev, frame, i, n + hn);
+        *held = max_size(n + hn + s->omitted, *held);
+        eval_record_read(ev, frame, i, n + hn + s->omitted);
         const struct window w = {
             .t = n ? s->t + from : NULL,
             .v = n ? s->v + from : NULL,
@@ -423,8 +434,8 @@ static bool eval_series(void *arg, const struct range_series *s)
     if (call->fn->range->series)
         call->fn->range->series(call);
 
-    if (call->fn->range->column && s->n && s->hn == 0 && !call->modifiers->anchored &&
-        !call->modifiers->smoothed) {
+    if (call->fn->range->column && s->n && s->hn == 0 && s->omitted == 0 &&
+        !call->modifiers->anchored && !call->modifiers->smoothed) {
         if (!find_spans(call, s))
             return false;
         held = call->spans.largest;
@@ -461,6 +472,15 @@ static bool eval_series(void *arg, const struct range_series *s)
            call->emit(call->emit_arg, call->out);
 }
 
+/* Returns whether the call needs only the increase of stored counters over one plain window. */
+static bool reads_counter(const struct range_call *call)
+{
+    return call->fn->range->reads_counter && call->frame->n == 1 &&
+           call->matrix->kind == NODE_MATRIX && !call->modifiers->anchored &&
+           !call->modifiers->smoothed && !(call->ev->features & PROMQL_START_TIMES) &&
+           !call->ev->run->unoptimized;
+}
+
 bool range_call_eval(struct eval *ev, const struct frame *frame, const struct promql_node *node,
                      column_emit *emit, void *arg)
 {
@@ -488,7 +508,11 @@ bool range_call_eval(struct eval *ev, const struct frame *frame, const struct pr
     call.unique.may_collide =
         !ev->delays_name_removal && !call.fn->keeps_name && eval_names_may_differ(call.matrix);
     call.out = column_new(ev, frame->n);
-    bool ok = call.out && range_each(ev, frame, call.matrix, eval_series, &call);
+    bool ok = call.out != NULL;
+    if (ok && reads_counter(&call))
+        ok = visit_selector_series(ev, frame, call.matrix, READ_COUNTER, eval_series, &call);
+    else if (ok)
+        ok = range_each(ev, frame, call.matrix, eval_series, &call);
 
     uniqueness_deinit(&call.unique);
     mem_free(call.resets.indexes);

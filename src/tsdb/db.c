@@ -815,8 +815,10 @@ static bool tsdb_querier(struct storage *storage, struct arena *arena, int64_t m
 
     struct merge_source *sources = arena_alloc_array(arena, blocks.n + 1, sizeof *sources);
     size_t n = 0;
-    for (; n < blocks.n; n++)
+    for (; n < blocks.n; n++) {
         sources[n].querier = block_querier(blocks.v[n], arena, mint, maxt);
+        block_querier_cache_counters(sources[n].querier, db->options.counters);
+    }
     if (q->head_is_merged)
         sources[n++].querier = q->head;
     q->merged = merge_querier(arena, sources, n, mint, maxt);

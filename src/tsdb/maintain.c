@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "tsdb/block/compact.h"
+#include "tsdb/block/counter_cache.h"
 #include "tsdb/wal_retention_int.h"
 
 static bool stopped(const _Atomic bool *stop)
@@ -393,6 +394,16 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 
 /* ---- the maintenance run ---- */
 
+/* Without this, every index page that any query has read would stay in the process for the life of
+ * its block. */
+static void evict_block_pages(struct tsdb *db)
+{
+    struct block_list blocks = tsdb_blocks(db, INT64_MIN, INT64_MAX);
+    for (size_t i = 0; i < blocks.n; i++)
+        block_evict_pages(blocks.v[i]);
+    tsdb_blocks_release(&blocks);
+}
+
 bool tsdb_wants_maintenance(struct tsdb *db)
 {
     return !db->options.read_only && head_is_compactable(&db->head);
@@ -440,5 +451,9 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     struct err reload_err = { 0 };
     if (!stopped(stop) && !tsdb_reload(db, &reload_err))
         log_error("Failed to reload the list of TSDB blocks", LOG_ERR(&reload_err));
+
+    evict_block_pages(db);
+    if (db->options.counters)
+        counter_cache_expire(db->options.counters, now);
     mutex_unlock(&db->work);
 }

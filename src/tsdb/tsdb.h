@@ -64,6 +64,9 @@ struct tsdb_options {
     /* Decides which new series the head accepts (head/series_budget_int.h). NULL accepts all. */
     struct memory_policy *memory;
 
+    /* Optional (block/counter_cache.h). It must outlive the TSDB, which expires its entries. */
+    struct counter_cache *counters;
+
     /* The most memory for the series that are loaded at startup; 0 means no limit. If the WAL holds
      * more, tsdb_open() writes them to blocks instead (head_load.c). */
     uint64_t series_max_bytes;

@@ -17,6 +17,7 @@
 #include "model/storage/merge.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* ---- columns ---- */
 
@@ -225,6 +226,38 @@ static bool merged_read(struct series *s, int64_t mint, int64_t maxt, struct col
     return ok;
 }
 
+/* Samples can be omitted only if the sources follow each other in time. Otherwise a sample of one
+ * source could be a reset between two omitted samples of another. */
+static bool merged_read_counter(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                                size_t *omitted, struct err *err)
+{
+    struct merged_series *merged = container_of(s, struct merged_series, base);
+    const size_t first_run = out->n, first_h_run = out->hn, omitted_before = *omitted;
+    int64_t newest = INT64_MIN;
+
+    for (size_t i = 0; i < merged->n; i++) {
+        const size_t second_run = out->n, second_h_run = out->hn;
+        if (!series_read_counter(merged->parts[i].series, mint, maxt, out, omitted, err))
+            return false;
+
+        const bool has_floats = out->n > second_run, has_histograms = out->hn > second_h_run;
+        if (merged->parts[i].apart_ms || (has_floats && out->t[second_run] <= newest) ||
+            (has_histograms && out->ht[second_h_run] <= newest)) {
+            out->n = first_run;
+            out->hn = first_h_run;
+            *omitted = omitted_before;
+            return merged_read(s, mint, maxt, out, err);
+        }
+
+        if (has_floats)
+            newest = out->t[out->n - 1];
+        if (has_histograms)
+            newest = max_i64(newest, out->ht[out->hn - 1]);
+        columns_join_runs(out, first_run, first_h_run, second_run, second_h_run);
+    }
+    return true;
+}
+
 /* The chunks of several sources, copied and sorted by mint. */
 struct chunk_list {
     struct encoded_chunk *v;
@@ -266,7 +299,9 @@ static bool merged_chunks(struct series *s, int64_t mint, int64_t maxt, chunk_vi
     return ok;
 }
 
-static const struct series_ops merged_series_ops = { .read = merged_read, .chunks = merged_chunks };
+static const struct series_ops merged_series_ops = { .read = merged_read,
+                                                     .chunks = merged_chunks,
+                                                     .read_counter = merged_read_counter };
 
 static struct series *merge_parts(struct arena *arena, const struct part *v, size_t n)
 {

@@ -104,6 +104,10 @@ struct series_ops {
                  struct err *err);
     bool (*chunks)(struct series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
                    struct err *err);
+
+    /* May be NULL. */
+    bool (*read_counter)(struct series *s, int64_t mint, int64_t maxt, struct columns *out,
+                         size_t *omitted, struct err *err);
 };
 
 /* Appends the samples with mint <= t <= maxt to `out`, including staleness markers. Fails with
@@ -112,6 +116,18 @@ static inline MUST_CHECK bool series_read(struct series *s, int64_t mint, int64_
                                           struct columns *out, struct err *err)
 {
     return s->ops->read(s, mint, maxt, out, err);
+}
+
+/* Like series_read(), for a caller that needs only the increase of a counter over the whole range.
+ * The source may omit samples, and adds their number to *omitted. It keeps the first and the last
+ * sample, and those on both sides of a reset, a staleness marker or a change of type or schema. */
+static inline MUST_CHECK bool series_read_counter(struct series *s, int64_t mint, int64_t maxt,
+                                                  struct columns *out, size_t *omitted,
+                                                  struct err *err)
+{
+    if (!s->ops->read_counter)
+        return series_read(s, mint, maxt, out, err);
+    return s->ops->read_counter(s, mint, maxt, out, omitted, err);
 }
 
 /* Visits the chunks that overlap the range, in order of mint. Chunks are passed as stored, so they

@@ -31,6 +31,7 @@
 #include "server/services/remote_write.h"
 #include "server/services/rules_thread.h"
 #include "server/services/store_server.h"
+#include "tsdb/block/counter_cache.h"
 #include "tsdb/tsdb.h"
 
 #include <malloc.h>
@@ -67,6 +68,7 @@ struct prometheus {
     struct arena arena;
     struct tsdb *db;
     mono_ms snapshot_deadline;
+    struct counter_cache *counters; /* NULL if the query caches are disabled. */
     struct prometheus_stats stats;
     struct api_v1 api;
     struct api_queries queries;
@@ -184,9 +186,11 @@ static const struct {
     { MEMORY_QUERIES, "queries" }, { MEMORY_WRITES, "writes" },
 };
 
-static void clear_cache(void *cache)
+static void clear_caches(void *arg)
 {
-    result_cache_clear(cache);
+    struct prometheus *prom = arg;
+    result_cache_clear(prom->api.query.cache);
+    counter_cache_clear(prom->counters);
 }
 
 static void init_query_memory(struct prometheus *prom)
@@ -201,7 +205,8 @@ static void init_query_memory(struct prometheus *prom)
     const size_t cache_bytes_max = memory_limit_bytes(prom->api.memory) / CACHE_MEMORY_DIVISOR;
     if (cache_bytes > 0) {
         prom->api.query.cache = result_cache_new(min_size(cache_bytes, cache_bytes_max));
-        memory_set_cache(prom->api.memory, clear_cache, prom->api.query.cache);
+        prom->counters = counter_cache_new(min_size(cache_bytes, cache_bytes_max));
+        memory_set_cache(prom->api.memory, clear_caches, prom);
     }
 }
 
@@ -342,6 +347,7 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
         .seed = prom->process->seed,
         .replay = prom->options.replay,
         .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
+        .counters = prom->counters,
         .is_held = shipper_service_holds_block,
         .held_arg = prom->shipper,
     };
@@ -856,6 +862,7 @@ void prometheus_stop(struct prometheus *prom)
     regex_release(prom->api.cors_origin);
     memory_set_cache(prom->process->memory, NULL, NULL);
     result_cache_free(prom->api.query.cache);
+    counter_cache_free(prom->counters);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &prom->stats);
     arena_deinit(&prom->arena);
     mem_free(prom);

@@ -275,8 +275,8 @@ static const struct flag flags[] = {
       "more fails. The default is 2GB.",
       .placeholder = "SIZE"),
     F(BYTES, query.cache_bytes, "query.cache-size", "64MiB",
-      "Memory for the results of range queries, so that a refresh evaluates only the new steps. At "
-      "most 1/32 of --memory.limit is used. 0 disables the cache.",
+      "Memory for each of two caches: the results of range queries, and summaries of counters in "
+      "blocks. Each uses at most 1/32 of --memory.limit. 0 disables both.",
       .placeholder = "SIZE"),
     F(PROM_DURATION, query.lookback_delta_ms, "query.lookback-delta", "5m",
       "How far back an instant selector or /federate searches for the latest sample of a series."),

@@ -100,6 +100,13 @@ void block_release(struct block *block)
         block_free(block);
 }
 
+void block_evict_pages(const struct block *block)
+{
+    file_map_evict(&block->index_file, 0, UINT64_MAX);
+    for (size_t i = 0; i < block->chunks.files_count; i++)
+        file_map_evict(&block->chunks.files[i], 0, UINT64_MAX);
+}
+
 /* ---- Deletion ---- */
 
 /* Narrows *range to the time between the first and the last sample of the series. Returns false if

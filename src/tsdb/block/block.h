@@ -54,6 +54,10 @@ int block_cmp(const void *a, const void *b);
 struct block *block_retain(struct block *block);
 void block_release(struct block *block);
 
+/* Removes the pages of the block's files from the process. They stay readable, and the kernel may
+ * keep them in its page cache. */
+void block_evict_pages(const struct block *block);
+
 /* Returns the current tombstones. The caller releases them with block_tombstones_release(). */
 struct shared_tombstones *block_tombstones(struct block *block);
 void block_tombstones_release(struct shared_tombstones *tombstones);
@@ -70,6 +74,10 @@ struct querier *block_querier(struct block *block, struct arena *arena, int64_t 
 /* Makes the querier reuse one label array for all series, so each new series overwrites it. The
  * strings stay valid. */
 void block_querier_reuse_labels(struct querier *q);
+
+/* Makes series_read_counter() use the cache, which may be NULL and must outlive the querier. */
+struct counter_cache;
+void block_querier_cache_counters(struct querier *q, struct counter_cache *cache);
 
 /* ---- Writing a block ---- */
 

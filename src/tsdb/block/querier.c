@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "model/storage/interrupt.h"
 #include "tsdb/block/chunkenc/chunk.h"
+#include "tsdb/block/counter_cache.h"
 #include "tsdb/block/rechunk.h"
 
 /* A query over a short range touches few blocks and is usually repeated soon. It keeps more pages
@@ -24,6 +25,7 @@ struct block_querier {
     struct shared_tombstones *tombstones;
     struct index_series scratch;
     struct segments_scan scan;
+    struct counter_cache *counters; /* May be NULL. */
     bool reuses_labels;
     struct label *label_buffer;
     size_t label_buffer_capacity;
@@ -33,6 +35,7 @@ struct block_series {
     struct block_querier *querier;
     const struct intervals *deleted;
     size_t chunks_count;
+    bool has_earlier_chunks; /* The block has chunks of this series before the querier's range. */
 
     /* The labels follow the chunks unless the querier reuses one array. */
     struct index_chunk chunks[];
@@ -89,6 +92,37 @@ static bool series_columns(struct series *base, int64_t mint, int64_t maxt, stru
     return true;
 }
 
+static bool series_counter(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
+                           size_t *omitted, struct err *err)
+{
+    struct block_series *series = container_of(base, struct block_series, base);
+    struct block_querier *querier = series->querier;
+    const struct index_chunk *first = series->chunks, *end = first + series->chunks_count;
+    mint = max_i64(mint, querier->base.mint);
+    maxt = min_i64(maxt, querier->base.maxt);
+    if (!querier->counters || (series->deleted && series->deleted->n > 0) || end[-1].maxt > maxt)
+        return series_columns(base, mint, maxt, out, err);
+
+    /* If the range starts within the series, a summary would lack the range's first sample. Decode
+     * chunks until that sample has been read. */
+    if (series->has_earlier_chunks || first->mint < mint) {
+        for (const size_t before = out->n + out->hn; first < end && out->n + out->hn == before;
+             first++)
+            if (first->maxt >= mint && !series_columns(base, mint, first->maxt, out, err))
+                return false;
+    }
+
+    const struct counter_chunks rest = { &querier->block->meta.ulid, first, (size_t)(end - first) };
+    if (rest.n == 0 || counter_cache_get(querier->counters, rest, out, omitted))
+        return true;
+
+    const size_t first_float = out->n, first_histogram = out->hn;
+    if (!series_columns(base, first->mint, maxt, out, err))
+        return false;
+    counter_cache_put(querier->counters, rest, out, first_float, first_histogram);
+    return true;
+}
+
 static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                            void *arg, struct err *err)
 {
@@ -115,7 +149,9 @@ static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chun
     return true;
 }
 
-static const struct series_ops series_ops = { .read = series_columns, .chunks = series_encoded };
+static const struct series_ops series_ops = { .read = series_columns,
+                                              .chunks = series_encoded,
+                                              .read_counter = series_counter };
 
 /* ---- Series sets ---- */
 
@@ -194,7 +230,8 @@ static bool find_series(struct block_set *set, struct series **out, struct err *
         (struct block_series){ .base = { .ops = &series_ops, .labels = { labels, labels_count } },
                                .querier = querier,
                                .deleted = deleted,
-                               .chunks_count = chunks_count };
+                               .chunks_count = chunks_count,
+                               .has_earlier_chunks = chunks != querier->scratch.chunks };
     memcpy(series->chunks, chunks, chunks_count * sizeof *chunks);
 
     set->left--;
@@ -436,4 +473,9 @@ struct querier *block_querier(struct block *block, struct arena *arena, int64_t 
 void block_querier_reuse_labels(struct querier *base)
 {
     querier_of(base)->reuses_labels = true;
+}
+
+void block_querier_cache_counters(struct querier *base, struct counter_cache *cache)
+{
+    querier_of(base)->counters = cache;
 }

@@ -472,7 +472,7 @@ struct model {
 
 static struct querier *model_init(struct model *m, struct rng *rng, struct arena *a)
 {
-    static const struct series_ops series_ops = { source_read, source_chunks };
+    static const struct series_ops series_ops = { .read = source_read, .chunks = source_chunks };
     static const struct series_set_ops set_ops = { source_next };
     static const struct querier_ops ops = { source_select,    source_values,   source_names,
                                             source_exemplars, source_metadata, source_warnings,
