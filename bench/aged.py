@@ -137,7 +137,10 @@ def dashboard_queries(ranges, now, steps_earlier):
         end = (now // step - steps_earlier) * step
         times = {"start": end - seconds, "end": end, "step": step}
         for title, expr in GRAPHS.items():
-            yield f"{name} {title}", {"query": expr.replace("$rate", f"{step + INTERVAL}s"), **times}
+            yield (
+                f"{name} {title}",
+                {"query": expr.replace("$rate", f"{step + INTERVAL}s"), **times},
+            )
         for title, expr in TABLES.items():
             yield f"{name} {title}", {"query": expr.replace("$range", name), "time": end}
 
@@ -237,7 +240,10 @@ class AgedCluster(production.TargetSet):
                     continue
                 yield Series(labels, self.values.number(value), first, end)
                 for record in records.get(name, ()):
-                    key = record.name, *((n, labels[n]) for n in record.by.split(", ") if n in labels)
+                    key = (
+                        record.name,
+                        *((n, labels[n]) for n in record.by.split(", ") if n in labels),
+                    )
                     recorded[key] = (first, end) if "pod" in record.by else (0, TICKS)
 
         for (name, *pairs), span in recorded.items():
