@@ -26,7 +26,7 @@ import {
   useHourlyActivity,
   useStableOrder,
 } from "../parts";
-import { type Place, navigate, labelsLink, withParams } from "../router";
+import { type Place, navigate, withParams } from "../router";
 import { DAY_MS, now } from "../time";
 import type {
   HistoryEvent,
@@ -474,9 +474,7 @@ const Notifications = ({ title, events }: { title: string; events: HistoryEvent[
             ✉ {event.receiver} <Time at={event.at} /> {event.ok ? "✓" : `✖ ${event.error}`}
           </span>{" "}
           <LabelList labels={event.labels} />{" "}
-          <a href={labelsLink(Object.keys(event.labels).length ? "why" : "history", event.labels)}>
-            Show what happened
-          </a>
+          <a href={"notification?group=" + event.groupId}>Show what happened</a>
         </p>
       ))}
     </section>

@@ -428,7 +428,7 @@ function ExpandedGroup(props: GroupProps) {
       )}
       {!query.has("by") && (
         <p class="notified">
-          <a href={`#/group/${group.id}`}>Link to this group</a>
+          <a href={"notification?group=" + group.id}>Link to this group</a>
         </p>
       )}
       <RelatedAlerts labels={{ ...group.common, ...group.labels }} count={group.count} />
