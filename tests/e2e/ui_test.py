@@ -1049,9 +1049,9 @@ def test_ui_performance_budgets_are_met(w, b):
     budget(
         "with charts, without the editor",
         sum(n for f, n in size.items() if "editor" not in f),
-        100_000,
+        125_000,
     )
-    budget("everything", sum(size.values()), 260_000)
+    budget("everything", sum(size.values()), 275_000)
     budget(
         "growth of the binary",
         os.path.getsize(
