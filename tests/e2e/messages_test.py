@@ -134,7 +134,11 @@ def test_every_service_gets_the_summary_and_the_links():
     assert server.stop() == 0
 
 
-@pytest.mark.parametrize("count, text", [(1, MARKUP), (1, "<"), (50, MARKUP), (5000, "🔥.")], ids=["markup", "entities", "longest_links", "storm"])
+@pytest.mark.parametrize(
+    "count, text",
+    [(1, MARKUP), (1, "<"), (50, MARKUP), (5000, "🔥.")],
+    ids=["markup", "entities", "longest_links", "storm"],
+)
 def test_hostile_alerts_give_acceptable_messages(count, text):
     services = Services()
     server = Server(STYLE + ROUTE + services.fill(RECEIVERS))  # It has no external URL.
@@ -229,14 +233,22 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
     assert "Acknowledge" in preview(server, "all")["slack[0]"]
     assert "message_style" not in get_json(server.port, "/api/v2/status")["config"]["original"]
 
-    diff = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "config", "diff", server.config_path]
+    diff = [
+        TOCSINCTL,
+        f"--url=http://127.0.0.1:{server.port}",
+        "config",
+        "diff",
+        server.config_path,
+    ]
     assert run(diff)[0] == 0
     proposed.write_text(STYLE + "receivers: [{name: all, message_style: alertmanager}]")
     code, out, _ = run([*diff, f"--config.extensions-file={proposed}"])
     assert code == 1 and "slack[0]: message_style removed (was actionable)" in out
 
     proposed.replace(extensions)
-    wait_for("the default style", lambda: "/notification?" not in str(preview(server, "all")), 30, 0.2)
+    wait_for(
+        "the default style", lambda: "/notification?" not in str(preview(server, "all")), 30, 0.2
+    )
 
     proposed.write_text(STYLE + config)
     code, out, err = run([TOCSINCTL, "check-config", "--rollback", proposed])

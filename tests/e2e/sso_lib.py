@@ -90,7 +90,9 @@ class Provider(HttpServer):
             "email_verified": True,
             "groups": GROUPS[user],
         }
-        signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "RS256"}, claims))
+        signed = ".".join(
+            base64url(json.dumps(part).encode()) for part in ({"alg": "RS256"}, claims)
+        )
         signature = openssl("dgst", "-sha256", "-sign", self.key, stdin=signed.encode())
         return f"{signed}.{base64url(signature)}"
 

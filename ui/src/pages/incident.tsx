@@ -210,7 +210,9 @@ export function IncidentCard({
         )}
       </dl>
       {incident.truncated && (
-        <p class="warn">There are too many alerts to check all, so these facts may be incomplete.</p>
+        <p class="warn">
+          There are too many alerts to check all, so these facts may be incomplete.
+        </p>
       )}
       <div class="actions">
         {isFiring && children}

@@ -75,12 +75,18 @@ export default function NotificationPage({ place, session }: { place: Place; ses
         <IncidentCard incident={incident} reload={live.reload}>
           <IfMaySilence common={incident.common}>
             {incident.unacknowledged.length > 0 && (
-              <AckForm fingerprints={incident.unacknowledged} session={session} done={live.reload} />
+              <AckForm
+                fingerprints={incident.unacknowledged}
+                session={session}
+                done={live.reload}
+              />
             )}
             <button onClick={() => setForm("silence")}>Silence</button>
           </IfMaySilence>
         </IncidentCard>
-        <h2>{selection.has("alerts") ? "Alerts of this notification" : "Current and past alerts"}</h2>
+        <h2>
+          {selection.has("alerts") ? "Alerts of this notification" : "Current and past alerts"}
+        </h2>
         {members.map((member) => (
           <MemberCard key={member.fingerprint} member={member} acks={incident.acks} />
         ))}

@@ -400,7 +400,9 @@ export function SilenceForm({
         <button class="primary" disabled={!used.length || !isPermitted}>
           {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
-        <Copy text={commandOf(withInterval(used, during), duration, comment, startTime)}>Copy as a command</Copy>
+        <Copy text={commandOf(withInterval(used, during), duration, comment, startTime)}>
+          Copy as a command
+        </Copy>
       </div>
     </form>
   );
