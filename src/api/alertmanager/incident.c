@@ -16,6 +16,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/regex/regex.h"
+#include "model/severity.h"
 #include "silence/ack.h"
 
 #include <stdlib.h>
@@ -45,6 +46,7 @@ struct member {
     struct labels past_labels;            /* Set if row is NULL. */
     const struct ack *ack;
     enum state state;
+    enum severity severity;
     wall_ms began_at; /* Earlier notifications concern another incident. 0 if not known yet. */
     wall_ms resolved_at;
 };
@@ -156,6 +158,10 @@ static void add_member(struct incident *incident, struct member value)
     struct arena *arena = incident->listing.arena;
     struct member *member = ARENA_NEW(arena, struct member);
     *member = value;
+    member->severity =
+        severity_rank(value.row ? alert_label_value(value.row->alert, STR("severity"))
+                                : labels_get(value.past_labels, STR("severity")));
+
     ARENA_RESERVE(arena, incident->members, incident->members_capacity,
                   incident->members_count + 1);
     incident->members[incident->members_count++] = member;
@@ -417,12 +423,17 @@ static void read_history(struct incident *incident, struct history_view *history
 
 /* ---- The response ---- */
 
-/* Orders members by state. The oldest firing alerts and the latest resolutions come first. */
+/* Orders members by state and severity, so that the limits of the response omit the least urgent
+ * ones. Ties are listed as in a message if they are firing, and otherwise latest first. */
 static int compare_members(const void *a, const void *b)
 {
     const struct member *x = *(struct member *const *)a, *y = *(struct member *const *)b;
     if (x->state != y->state)
         return x->state < y->state ? -1 : 1;
+    if (x->severity != y->severity)
+        return x->severity < y->severity ? -1 : 1;
+    if (x->state != RESOLVED)
+        return alert_compare(x->row->alert, y->row->alert);
     if (x->resolved_at != y->resolved_at)
         return x->resolved_at > y->resolved_at ? -1 : 1;
     if (x->began_at != y->began_at)

@@ -18,7 +18,7 @@ struct label_count {
 };
 
 static struct label_count *count_alert(struct map *counts, struct arena *arena, struct str text,
-                                       enum summary_severity severity)
+                                       enum severity severity)
 {
     struct label_count *count = map_get(counts, text);
     if (!count) {
@@ -27,9 +27,9 @@ static struct label_count *count_alert(struct map *counts, struct arena *arena, 
         map_put(counts, text, count);
     }
     count->alerts++;
-    if (severity <= SUMMARY_ERROR)
+    if (severity <= SEVERITY_ERROR)
         count->critical++;
-    else if (severity == SUMMARY_WARNING)
+    else if (severity == SEVERITY_WARNING)
         count->warning++;
     return count;
 }
@@ -86,7 +86,7 @@ void summary_write_labels(struct listing *listing, const struct summary_group *g
     struct map counts = { 0 };
     for (size_t i = 0; i < group->alerts_count && !api_cancelled(listing->call); i++) {
         const struct alert *alert = listing->view->alerts[group->alerts[i]].alert;
-        const enum summary_severity severity = summary_severity_of(alert);
+        const enum severity severity = summary_severity_of(alert);
         struct alert_walk walk = alert_walk_labels(alert);
         struct label label;
         while (alert_walk_next(&walk, &label)) {

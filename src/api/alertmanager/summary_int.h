@@ -4,18 +4,9 @@
 #define TOCSIN_API_ALERTMANAGER_SUMMARY_INT_H
 
 #include "api/alertmanager/deliveries_int.h"
+#include "model/severity.h"
 
 enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, STATES };
-
-/* The ranks of the values of the severity label, from the highest. */
-enum summary_severity {
-    SUMMARY_CRITICAL,
-    SUMMARY_ERROR,
-    SUMMARY_WARNING,
-    SUMMARY_UNKNOWN,
-    SUMMARY_INFO,
-    SUMMARY_NONE,
-};
 
 enum summary_order {
     SUMMARY_BY_SEVERITY,
@@ -47,7 +38,7 @@ struct summary_group {
 
 /* ---- summary_order.c ---- */
 
-enum summary_severity summary_severity_of(const struct alert *alert);
+enum severity summary_severity_of(const struct alert *alert);
 
 /* Parses the sort parameter. On failure, responds with 400 and returns false. */
 MUST_CHECK bool summary_param_order(struct api_call *call, enum summary_order *order);

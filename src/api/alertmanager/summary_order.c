@@ -7,23 +7,9 @@
 
 #include <string.h>
 
-enum summary_severity summary_severity_of(const struct alert *alert)
+enum severity summary_severity_of(const struct alert *alert)
 {
-    static const struct {
-        struct str value;
-        enum summary_severity rank;
-    } known[] = {
-        { STR_INIT("critical"), SUMMARY_CRITICAL }, { STR_INIT("emergency"), SUMMARY_CRITICAL },
-        { STR_INIT("page"), SUMMARY_CRITICAL },     { STR_INIT("error"), SUMMARY_ERROR },
-        { STR_INIT("high"), SUMMARY_ERROR },        { STR_INIT("warning"), SUMMARY_WARNING },
-        { STR_INIT("medium"), SUMMARY_WARNING },    { STR_INIT("info"), SUMMARY_INFO },
-        { STR_INIT("low"), SUMMARY_INFO },          { STR_INIT("none"), SUMMARY_NONE },
-    };
-    const struct str value = alert_label_value(alert, STR("severity"));
-    for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        if (str_eq_nocase(value, known[i].value))
-            return known[i].rank;
-    return SUMMARY_UNKNOWN;
+    return severity_rank(alert_label_value(alert, STR("severity")));
 }
 
 /* ---- Groups ---- */
@@ -67,7 +53,7 @@ static const char *sort_name_of(struct listing *listing, const struct summary_gr
 static void set_sort_keys(struct listing *listing, struct summary_group *group,
                           enum summary_order order)
 {
-    int64_t severity = SUMMARY_NONE;
+    int64_t severity = SEVERITY_NONE;
     for (size_t i = 0; i < group->alerts_count; i++) {
         const struct alert *alert = listing->view->alerts[group->alerts[i]].alert;
         if (i == 0 || wire_time_cmp(alert->starts_at, group->since) < 0)
@@ -79,7 +65,7 @@ static void set_sort_keys(struct listing *listing, struct summary_group *group,
     group->sort_rank = 0;
     switch (order) {
     case SUMMARY_BY_SEVERITY: /* Groups without an active alert come after all others. */
-        group->sort_rank = group->states[ACTIVE] ? severity : SUMMARY_NONE + 1 + severity;
+        group->sort_rank = group->states[ACTIVE] ? severity : SEVERITY_NONE + 1 + severity;
         break;
     case SUMMARY_BY_NEWEST: /* This is the order of groups with equal keys. */
         break;
@@ -124,7 +110,7 @@ void summary_sort_groups(struct listing *listing, struct summary_group *groups, 
 /* ---- Alerts ---- */
 
 struct alert_key {
-    enum summary_severity severity;
+    enum severity severity;
     uint32_t row;
     struct str name;
 };
