@@ -105,7 +105,12 @@ def check_acceptable(messages):
 
 
 def hostile_alerts(count, text):
-    annotations = {"summary": text, "description": text, "runbook_url": RUNBOOK + '/a (b)|"<c>'}
+    annotations = {
+        "summary": text,
+        "description": text,
+        "impact": "x" + text,
+        "runbook_url": RUNBOOK + '/a (b)|"<c>',
+    }
     first = alert("Disk", {"severity": "critical", "note": text}, annotations)
     return [first] + [alert("Disk", {"host": f"{i} {text[:30]}"}) for i in range(1, count)]
 
@@ -121,7 +126,7 @@ def test_every_service_gets_the_summary_and_the_links():
         offers = ("ackURL", "silenceURL") if name == "webhook" else ("Acknowledge", "Silence")
         for text in ("Nothing is free", "db1", RUNBOOK, EXTERNAL + "/notification?", *offers):
             assert text in str(message), (name, text)
-    assert messages["email"]["Subject"] == "[FIRING:1] Disk is full"
+    assert messages["email"]["Subject"] == "[FIRING:1] Disk is full (db1)"
     assert RUNBOOK in messages["email"]["plain"]
 
     resolved = preview(server, "all", resolved=True)
@@ -131,6 +136,31 @@ def test_every_service_gets_the_summary_and_the_links():
     for url in [*invalid, RUNBOOK + "a" * 3000]:
         bodies = str(preview(server, "all", annotations={"runbook_url": url}))
         assert "Acknowledge" in bodies and not re.search("Runbook|runbookURL", bodies), url
+    assert server.stop() == 0
+
+
+def test_message_leads_with_the_most_severe_alert_and_keeps_all_annotations():
+    services = Services()
+    server = start(STYLE + ROUTE + services.fill(RECEIVERS))
+    alerts = [
+        alert(
+            "Disk",
+            {"host": "db8", "n": f"{n:02}", "severity": severity},
+            {"summary": f"Level {severity}", "impact": "No checkout", "hint": f"Try {n}"},
+        )
+        for n, severity in enumerate(["info"] * 11 + ["other", "warn", "Error"])
+    ]
+    post_alerts(server.port, *alerts)
+    messages = services.wait("FIRING:14")
+    for name in ("slack", "discord", "pagerduty", "opsgenie", "email"):
+        assert "[FIRING:14] Level Error (+13 more) (db8)" in str(messages[name]), name
+    check_acceptable(messages)
+    for text in (messages["discord"]["embeds"][0]["description"], messages["email"]["html"]):
+        assert " ".join(re.findall(r"hint: Try (\d+)", text)) == "13 12 11 0 1 2 3 4 5 6"
+        assert text.count("impact: No checkout") == 1 and "summary:" not in text
+
+    members = get_json(server.port, "/api/v2/tocsin/incident?limit=5")["members"]
+    assert [member["labels"]["n"] for member in members] == ["13", "12", "11", "00", "01"]
     assert server.stop() == 0
 
 

@@ -39,8 +39,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     notification.origin.failed_receiver = next_field(&input);
     while (input.n > 0 && notification.alerts_count < ALERTS_MAX)
         alerts[notification.alerts_count++] = next_alert(&arena, &input);
+    if (notification.alerts_count == 1) {
+        notification.common_labels = alerts[0]->annotations; /* The title omits alertname. */
+        notification.common_annotations = alerts[0]->annotations;
+    }
 
     const struct message *message = message_build(&arena, &notification);
+    ASSERT(utf8_count(message->title) <= 250);
     for (enum message_markup markup = 0; markup <= MESSAGE_TELEGRAM_MARKDOWN_V2; markup++) {
         const struct str text =
             message_text(&arena, message, markup, MESSAGE_WITH_TITLE | MESSAGE_WITH_LINKS);

@@ -8,8 +8,11 @@
 #include "base/url/url.h"
 #include "base/utf8.h"
 #include "model/duration.h"
+#include "model/severity.h"
 
 #define LINE_RUNES_MAX        180
+#define TITLE_RUNES_MAX       250
+#define ANNOTATION_RUNES_MAX  500
 #define LABELS_RUNES_MAX      400
 #define DESCRIPTION_RUNES_MAX 1500
 #define URL_BYTES_MAX         2000
@@ -89,19 +92,17 @@ static struct str labels_text(struct arena *arena, struct labels labels, struct 
 
 /* ---- One alert ---- */
 
-enum urgency { URGENCY_CRITICAL, URGENCY_FIRING, URGENCY_RESOLVED };
-
 static bool is_firing(const struct render_alert *alert)
 {
     return str_eq(alert->status, STR("firing"));
 }
 
-static enum urgency urgency_of(const struct render_alert *alert)
+static bool is_more_urgent(const struct render_alert *alert, const struct render_alert *other)
 {
-    if (!is_firing(alert))
-        return URGENCY_RESOLVED;
-    const bool is_critical = str_eq(labels_get(alert->labels, STR("severity")), STR("critical"));
-    return is_critical ? URGENCY_CRITICAL : URGENCY_FIRING;
+    if (is_firing(alert) != is_firing(other))
+        return is_firing(alert);
+    return severity_rank(labels_get(alert->labels, STR("severity"))) <
+           severity_rank(labels_get(other->labels, STR("severity")));
 }
 
 static struct str annotation(const struct render_alert *alert, const char *name)
@@ -134,6 +135,32 @@ static struct str runbook_of(struct arena *arena, const struct render_alert *ale
     return url.n > 0 ? url : clean_url(arena, annotation(alert, "runbook"));
 }
 
+/* Returns "name: value" for each of `annotations` that is not in `excluded` and is not the alert's
+ * summary, description or runbook link. */
+static struct str annotations_text(struct arena *arena, const struct render_alert *alert,
+                                   struct labels annotations, struct labels excluded,
+                                   const char *separator)
+{
+    const struct str summary = summary_of(alert), description = description_of(alert);
+    const struct str runbook_url = runbook_of(arena, alert);
+    struct buf text = { 0 };
+    for (size_t i = 0; i < annotations.n && utf8_count(buf_view(&text)) <= DESCRIPTION_RUNES_MAX;
+         i++) {
+        const struct str name = annotations.v[i].name, value = utf8_trim(annotations.v[i].value);
+        if (value.n == 0 || labels_has(excluded, name) || str_eq(value, summary) ||
+            str_eq(value, description))
+            continue;
+        if (runbook_url.n > 0 && str_eq(clean_url(arena, value), runbook_url))
+            continue;
+
+        buf_c(&text, text.n > 0 ? separator : "");
+        buf_str(&text, clean_line(arena, name));
+        buf_c(&text, ": ");
+        buf_str(&text, clean_text(arena, value, ANNOTATION_RUNES_MAX, ' '));
+    }
+    return clean_text(arena, arena_str_take(arena, &text), DESCRIPTION_RUNES_MAX, '\n');
+}
+
 /* ---- The message ---- */
 
 /* The facts that need a pass over all alerts. */
@@ -145,15 +172,29 @@ struct survey {
     struct wire_time last_end;    /* Of the resolved alerts. */
 };
 
+/* Inserts the alert after those that are at least as urgent. A full list loses its last alert. */
+static void list_alert(struct survey *survey, const struct render_alert *alert)
+{
+    size_t position = survey->listed_count;
+    while (position > 0 && is_more_urgent(alert, survey->listed[position - 1]))
+        position--;
+    if (position == MESSAGE_ALERTS_MAX)
+        return;
+
+    if (survey->listed_count < MESSAGE_ALERTS_MAX)
+        survey->listed_count++;
+    for (size_t i = survey->listed_count - 1; i > position; i--)
+        survey->listed[i] = survey->listed[i - 1];
+    survey->listed[position] = alert;
+}
+
 static struct survey survey_alerts(const struct render_data *data)
 {
     /* The data of `tocsinctl template render` may have no alerts. */
     static const struct render_alert no_alert;
     struct survey survey = { .listed = { &no_alert } };
-    for (enum urgency urgency = URGENCY_CRITICAL; urgency <= URGENCY_RESOLVED; urgency++)
-        for (size_t i = 0; i < data->alerts_count && survey.listed_count < MESSAGE_ALERTS_MAX; i++)
-            if (urgency_of(data->alerts[i]) == urgency)
-                survey.listed[survey.listed_count++] = data->alerts[i];
+    for (size_t i = 0; i < data->alerts_count; i++)
+        list_alert(&survey, data->alerts[i]);
 
     const struct render_alert *first = survey.listed[0];
     const struct str summary = summary_of(first), description = description_of(first);
@@ -195,6 +236,26 @@ static struct str summary_text(struct arena *arena, const struct render_data *da
     if (!survey->summaries_differ || count == 1)
         return summary;
     return arena_printf(arena, "%.*s (+%zu more)", STR_ARG(summary), count - 1);
+}
+
+/* Appends the values of the common labels to the summary, as in "Disk is full (db1 prod)". A pager
+ * or a lock screen may show only the title, which must therefore say what is affected. */
+static struct str subject_text(struct arena *arena, const struct message *message,
+                               struct labels common)
+{
+    struct buf text = { 0 };
+    buf_str(&text, message->summary);
+    for (size_t i = 0; i < common.n && utf8_count(buf_view(&text)) <= TITLE_RUNES_MAX; i++) {
+        if (str_eq(common.v[i].name, STR("alertname")))
+            continue;
+        buf_c(&text, text.n == message->summary.n ? " (" : " ");
+        buf_str(&text, clean_line(arena, common.v[i].value));
+    }
+    if (text.n > message->summary.n)
+        buf_byte(&text, ')');
+
+    const size_t reserved = message->status.n + utf8_count(STR("[] …"));
+    return clean_text(arena, arena_str_take(arena, &text), TITLE_RUNES_MAX - reserved, ' ');
 }
 
 static struct str reason_text(struct arena *arena, const struct notification_origin *origin)
@@ -269,6 +330,8 @@ static void add_alerts(struct arena *arena, struct message *message, const struc
         struct message_alert *item = &message->alerts[i];
         item->is_resolved = !is_firing(alert);
         item->labels = labels_text(arena, alert->labels, data->common_labels);
+        item->annotations =
+            annotations_text(arena, alert, alert->annotations, data->common_annotations, " · ");
         if (survey->summaries_differ || item->labels.n == 0)
             item->summary = clean_line(arena, summary_of(alert));
         if (survey->descriptions_differ)
@@ -289,11 +352,14 @@ const struct message *message_build(struct arena *arena, const struct render_dat
         .status = status_text(arena, data, &survey),
         .summary = summary_text(arena, data, &survey),
         .labels = labels_text(arena, data->common_labels, /*excluded=*/(struct labels){ 0 }),
+        .annotations = annotations_text(arena, survey.listed[0], data->common_annotations,
+                                        /*excluded=*/(struct labels){ 0 }, "\n"),
         .period = period_text(arena, data, &survey),
         .origin = data->origin,
     };
+    message->subject = subject_text(arena, message, data->common_labels);
     message->title =
-        arena_printf(arena, "[%.*s] %.*s", STR_ARG(message->status), STR_ARG(message->summary));
+        arena_printf(arena, "[%.*s] %.*s", STR_ARG(message->status), STR_ARG(message->subject));
     if (message->is_firing)
         message->reason = reason_text(arena, &data->origin);
     if (!survey.descriptions_differ)
@@ -337,6 +403,7 @@ struct tval message_template_value(struct arena *arena, const struct message *me
     for (size_t i = 0; i < message->alerts_count; i++) {
         const struct message_alert *item = &message->alerts[i];
         const struct tval_entry alert[] = {
+            { STR("Annotations"), text_value(item->annotations) },
             { STR("Description"), text_value(item->description) },
             { STR("Labels"), text_value(item->labels) },
             { STR("Resolved"), tval_bool(item->is_resolved) },
@@ -348,6 +415,7 @@ struct tval message_template_value(struct arena *arena, const struct message *me
 
     const struct tval_entry entries[] = {
         { STR("Alerts"), tval_ref(&tval_list_class, alerts, message->alerts_count) },
+        { STR("Annotations"), text_value(message->annotations) },
         { STR("Description"), text_value(message->description) },
         { STR("GroupURL"), text_value(message->group_url) },
         { STR("Labels"), text_value(message->labels) },

@@ -23,7 +23,7 @@ struct message_link {
 /* What distinguishes an alert from the others of its message. Each string may be empty. */
 struct message_alert {
     bool is_resolved;
-    struct str summary, description, labels, runbook_url;
+    struct str summary, description, labels, annotations, runbook_url;
 };
 
 /* All texts are valid UTF-8 without markup. Each URL is empty, or is an absolute HTTP or HTTPS URL
@@ -32,16 +32,18 @@ struct message {
     bool is_firing;
     struct str status;  /* For example, "FIRING:3, ESCALATED". */
     struct str summary; /* One line; never empty. */
-    struct str title;   /* "[status] summary", at most 250 characters. */
+    struct str subject; /* The summary and the values of the common labels. */
+    struct str title;   /* "[status] subject", at most 250 characters. */
     struct str reason; /* Explains an escalation or a fallback while an alert fires, or is empty. */
     struct str description, labels; /* What all alerts have in common. */
+    struct str annotations;         /* The common ones that no other part shows, one per line. */
     struct str period;              /* When the alerts started or ended. */
 
     struct str group_url, ack_url, silence_url, runbook_url;
     struct message_link links[MESSAGE_LINKS_MAX]; /* The most important one is first. */
     size_t links_count;
 
-    /* Firing alerts come first. The only alert of a notification is not listed. */
+    /* Firing alerts come first, by severity. The only alert of a notification is not listed. */
     struct message_alert alerts[MESSAGE_ALERTS_MAX];
     size_t alerts_count, omitted_count;
 
@@ -75,7 +77,7 @@ enum { MESSAGE_WITH_TITLE = 1, MESSAGE_WITH_LINKS = 2 };
 struct str message_text(struct arena *arena, const struct message *message,
                         enum message_markup markup, unsigned parts);
 
-/* Returns the title with the summary escaped for the markup. It is shortened to bytes_max,
+/* Returns the title with the subject escaped for the markup. It is shortened to bytes_max,
  * which must be at least 64. */
 struct str message_title(struct arena *arena, const struct message *message,
                          enum message_markup markup, size_t bytes_max);

@@ -163,7 +163,8 @@ static bool write_alert(struct layout *layout, const struct message_alert *alert
     const size_t start = out->n;
     buf_c(out, alert->is_resolved ? "• Resolved:" : "•");
 
-    const struct str texts[] = { alert->summary, alert->description, alert->labels };
+    const struct str texts[] = { alert->summary, alert->description, alert->labels,
+                                 alert->annotations };
     const char *separator = " ";
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         if (texts[i].n == 0)
@@ -202,6 +203,7 @@ struct str message_text(struct arena *arena, const struct message *message,
     layout.bytes_max += links.n;
     write_line(&layout, message->labels, REGULAR, LINE_BYTES_MAX);
     write_line(&layout, message->period, REGULAR, LINE_BYTES_MAX);
+    write_line(&layout, message->annotations, REGULAR, DESCRIPTION_BYTES_MAX);
 
     size_t listed = 0;
     while (listed < message->alerts_count && write_alert(&layout, &message->alerts[listed], parts))
@@ -217,6 +219,6 @@ struct str message_title(struct arena *arena, const struct message *message,
 {
     struct buf out = { 0 };
     buf_printf(&out, "[%.*s] ", STR_ARG(message->status));
-    write_escaped(&out, &syntaxes[markup], message->summary, bytes_max - out.n);
+    write_escaped(&out, &syntaxes[markup], message->subject, bytes_max - out.n);
     return arena_str_take(arena, &out);
 }
