@@ -131,6 +131,47 @@ def test_scopes_of_several_groups_are_alternatives():
     assert "scopes" not in unlimited("GET", "/tocsin/session")
 
 
+def test_another_team_cannot_block_a_sync(tmp_path):
+    server = start()
+    client(server, bearer("admin"))("DELETE", f"/silence/{TWO_SETS}")
+    web = client(server, {"X-User": "eve", "X-Groups": "web-test"})
+    http_config = tmp_path / "http.yml"
+    credentials = bearer("db")["Authorization"].split()[1]
+    http_config.write_text(json.dumps({"authorization": {"credentials": credentials}}))
+
+    def sync(name, *flags):
+        entry = {
+            "name": name,
+            "matchers": ["team=db"],
+            "comment": name,
+            "ends_at": "2200-01-01T00:00:00Z",
+        }
+        path = tmp_path / "silences.yml"
+        path.write_text(json.dumps({"silences": [entry]}))
+        connection = [f"--url=http://127.0.0.1:{server.port}", f"--http.config.file={http_config}"]
+        code, out, err = run(
+            [TOCSINCTL, *connection, "silence", "sync", "--owner=db", *flags, path]
+        )
+        assert code == 0 and err.count("outside your scope") == 2, err
+        return out
+
+    for name in ("new", "undeclared"):
+        annotations = {"sync_owner": "db", "sync_name": name}
+        web(
+            "POST",
+            "/silences",
+            {**silence({"team": "web", "env": "test"}, "forged"), "annotations": annotations},
+        )
+    sync("old")
+    assert "1 created, 0 updated, 1 expired" in sync("new", "--dry-run")
+    assert "1 created, 0 updated, 1 expired" in sync("new")
+    assert sorted(s["comment"] for s in web("GET", "/silences?expired=false")) == [
+        "forged",
+        "forged",
+        "new",
+    ]
+
+
 def test_scope_that_would_not_restrict_is_rejected():
     path = pathlib.Path(scratch(), "access.yml")
     with_token = lambda **keys: {"tokens": [{**token("db"), **DB, **keys}]}

@@ -91,11 +91,71 @@ static struct str name_of(const struct shown_silence *silence)
     return labels_get(silence->annotations, STR(ANNOTATION_NAME));
 }
 
+static bool is_within_scope(const struct matchers *matchers, json_t *scope)
+{
+    const char *name;
+    json_t *value;
+    json_object_foreach (scope, name, value) {
+        const struct matcher required = { .op = MATCH_EQ,
+                                          .name = str_c(name),
+                                          .value = str_of(json_string_value(value),
+                                                          json_string_length(value)) };
+        bool found = false;
+        for (size_t i = 0; !found && i < matchers->n; i++)
+            found = matcher_eq(&matchers->v[i], &required);
+        if (!found)
+            return false;
+    }
+    return true;
+}
+
+/* `scopes` is the session's array of label sets, or NULL if the client has no scope. */
+static bool may_change(const struct shown_silence *silence, const json_t *scopes)
+{
+    for (size_t i = 0; i < json_array_size(scopes); i++)
+        if (is_within_scope(&silence->matchers, json_array_get(scopes, i)))
+            return true;
+    return json_array_size(scopes) == 0;
+}
+
+/* Fetches the silences of the owner. Any team can put the annotations on a silence of its own, so
+ * a silence outside the scope of this client does not count. */
+static bool get_owned_silences(struct ctl *ctl, struct shown_silence **owned, size_t *owned_count)
+{
+    struct shown_silence *silences;
+    size_t count;
+    struct str body;
+    if (!ctl_silences_get(ctl, &silences, &count) ||
+        !ctl_api_ok(ctl, "GET", STR("/tocsin/session"), /*body=*/STR_EMPTY, "/tocsin/session",
+                    "getSession", &body))
+        return false;
+    json_t *session = ctl_json_parse(body, &ctl->err);
+    if (!session)
+        return false;
+
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct shown_silence silence = silences[i];
+        if (!is_owned(ctl, &silence))
+            continue;
+        if (may_change(&silence, js_at(session, "scopes")))
+            silences[kept++] = silence;
+        else
+            ctl_warn(ctl, arena_printf(ctl->arena,
+                                       "ignoring silence %.*s by %s: it is outside your scope",
+                                       STR_ARG(silence.id), bind_quote(silence.created_by).text));
+    }
+    json_decref(session);
+    *owned = silences;
+    *owned_count = kept;
+    return true;
+}
+
 static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct plan *plan)
 {
     struct shown_silence *stored;
     size_t stored_count;
-    if (!ctl_silences_get(ctl, &stored, &stored_count))
+    if (!get_owned_silences(ctl, &stored, &stored_count))
         return false;
 
     /* Concurrent runs can create a silence twice. Every run keeps the copy with the lowest ID. */
@@ -103,7 +163,7 @@ static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct p
     const wall_ms now = wire_time_to_ms(clock_wall());
     for (size_t i = 0; i < stored_count; i++) {
         const struct declared_silence *declared = map_get(&file->by_name, name_of(&stored[i]));
-        if (!is_owned(ctl, &stored[i]) || !declared || declared->ends_at <= now)
+        if (!declared || declared->ends_at <= now)
             continue;
         const struct shown_silence *other = map_get(&kept, declared->name);
         if (!other || str_cmp(stored[i].id, other->id) < 0)
@@ -123,7 +183,7 @@ static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct p
                                        bind_quote(declared->name).text));
     }
     for (size_t i = 0; i < stored_count; i++)
-        if (is_owned(ctl, &stored[i]) && map_get(&kept, name_of(&stored[i])) != &stored[i])
+        if (map_get(&kept, name_of(&stored[i])) != &stored[i])
             plan->steps[plan->count++] = (struct step){ .action = ACTION_EXPIRE,
                                                         .name = name_of(&stored[i]),
                                                         .id = stored[i].id };
