@@ -32,7 +32,7 @@ paths:
                 properties:
                   members:
                     type: array
-                    description: The first members in the order of their states, 50 by default.
+                    description: The first members by state and then by severity, 50 by default.
                     items:
                       type: object
                       required: [fingerprint, state, labels]
@@ -44,7 +44,7 @@ paths:
                         ackId: {type: string}
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
                   counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
-                  unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks.}
+                  unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks. The order is that of members.}
                   common: {$ref: "#/components/schemas/Labels", description: The labels that all firing members share.}
                   acks:
                     type: object
@@ -160,7 +160,7 @@ paths:
                       maxBytes: {type: integer, description: Its effective size limit.}
                   seriesStart: {$ref: "#/components/schemas/Time"}
                   stepMs: {type: integer, description: The length of a bucket.}
-                  partlyAttributed: {type: integer, description: The number of notifications with alerts whose names are unknown.}
+                  partlyAttributed: {type: integer, description: The number of notifications that a row may lack because some of their alerts are unknown.}
                   total: {$ref: "#/components/schemas/NoiseRow"}
                   alerts: {$ref: "#/components/schemas/NoiseRanking"}
                   receivers: {$ref: "#/components/schemas/NoiseRanking"}

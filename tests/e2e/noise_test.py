@@ -109,6 +109,15 @@ def test_full_history_is_reported_and_events_are_paged():
     )
 
 
+def test_filtered_report_says_that_it_may_lack_a_large_notification():
+    server = Server(NOISE_CONFIG % Sink().url)
+    others = [alert("Down", {"n": str(n), "team": "web"}) for n in range(200)]
+    post_alerts(server.port, *others, alert("Down", {"n": "last", "team": "pay"}))
+    wait_for("the notification", lambda: report(server, "filter=team=pay")["partlyAttributed"], 60)
+    for flags in ([], ["--receiver=pager"]):
+        assert "may be too low" in ctl_alert(server, "top", "team=pay", *flags)[0]
+
+
 @pytest.mark.long
 def test_storm_keeps_earlier_events_with_default_flags():
     sink = Sink()

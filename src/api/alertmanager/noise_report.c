@@ -251,6 +251,15 @@ static void count_notification(const struct replay *replay, struct tally *tally,
     }
 }
 
+/* Returns true if the group has a label that one of the filters tests. */
+static bool filters_apply_to(const struct matchers *filters, struct labels group)
+{
+    for (size_t i = 0; i < filters->n; i++)
+        if (labels_has(group, filters->v[i].name))
+            return true;
+    return false;
+}
+
 static void replay_notification(struct replay *replay, const struct history_event *event)
 {
     const struct str receiver_name = api_event_receiver(event);
@@ -278,9 +287,10 @@ static void replay_notification(struct replay *replay, const struct history_even
         const struct labels group = listing_event_labels(&replay->scratch, event);
         const struct str name = labels_get(group, STR("alertname"));
         matches = matches || api_event_labels_match(&replay->query->filters, event, group);
+        const bool may_match = matches || !filters_apply_to(&replay->query->filters, group);
         if (matches && name.n)
             count_notification(replay, tally_get(replay, &replay->names, name), event);
-        else if (matches && event->kind == HISTORY_SENT)
+        else if (may_match && event->kind == HISTORY_SENT)
             replay->partly_attributed++;
     }
 

@@ -60,7 +60,7 @@ struct noise_report {
     struct noise_row total;
     struct noise_table alerts, receivers;
 
-    /* The number of notifications with alerts whose names are unknown. */
+    /* The number of notifications that a row may lack, because some of their alerts are unknown. */
     int64_t partly_attributed;
 };
 

@@ -114,7 +114,9 @@ static bool print_report(struct ctl *ctl, const json_t *report)
                   ctl->flags.receiver.n ? RECEIVER_COLUMNS : ARRAY_LEN(columns));
     const long long partly_attributed = js_i64(report, "partlyAttributed");
     if (partly_attributed)
-        buf_printf(&ctl->out, "The history lacks some alert names for %lld of the notifications.\n",
+        buf_printf(&ctl->out,
+                   "The counts may be too low: the history lacks some alerts for %lld of the "
+                   "notifications.\n",
                    partly_attributed);
     print_ranking(ctl, STR("Receiver"), js_at(report, "receivers"), /*total=*/NULL,
                   RECEIVER_COLUMNS);

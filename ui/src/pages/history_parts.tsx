@@ -130,7 +130,7 @@ export function Coverage({ report }: { report: Report }) {
           "Older events were dropped because the history is full (--history.max-size). "}
         {catchingUp && "This replica is still fetching missed events from its peers. "}
         {report.partlyAttributed > 0 &&
-          `The history lacks some alert names for ${formatCount(report.partlyAttributed)} of the notifications.`}
+          `The counts may be too low: the history lacks some alerts for ${formatCount(report.partlyAttributed)} of the notifications.`}
       </span>
     </p>
   );
