@@ -268,7 +268,7 @@ def test_rules_are_listed_by_group_with_problems_first(b, port):
     assert b.texts(".rule-group h2") == ["broken", "healthy"]
     assert b.texts(".row .name b") == ["first", "ambiguous"]
     assert_usable(b)
-    b.click("h2 button", "healthy")
+    b.press("h2 button", "healthy")
     b.see("Calm39")
     b.load(port, "rules?search=calm39")
     b.see("Calm39")
