@@ -40,6 +40,11 @@ def test_ui_keeps_a_recurring_silence_within_the_scope():
     Select(b.find("form.silence select:enabled")).select_by_value("closed")
     b.see("Your silences must include", "Matches now: 1 alert", "the next window begins")
     check_layout("form")
+    duration = b.find("input[aria-label=Duration]")
+    for text, state in (("1h", "expires before the next window"), ("4w", "the next window begins")):
+        duration.clear()
+        duration.send_keys(text)
+        b.see(state)
     b.press("form.silence button.primary", "Silence")
     b.press("a.button", "Edit")
     b.see("Edit silence", "the next window begins")
@@ -53,3 +58,23 @@ def test_ui_keeps_a_recurring_silence_within_the_scope():
     b.see("Switch replacement", "this window ends", "Select all 1")
     assert b.texts(".row button").count("Expire") == 1 and "tocsin_during" not in b.text()
     check_layout("list")
+
+    # The more severe alert belongs to another team, and stays unacknowledged.
+    runbook = {"runbook_url": "https://wiki.example/Site down"}
+    admin(
+        "POST",
+        "/alerts",
+        [
+            alert("Mixed", {"team": "db", "severity": "info"}),
+            alert("Mixed", {"team": "web", "severity": "error"}, runbook),
+        ],
+    )
+    b.load(port, "notification?receiver=r&filter=alertname%3DMixed")
+    assert b.find(".incident a", "Runbook").get_property("href").endswith("/Site%20down")
+    b.press("button", "Ack 1 of 2 alerts")
+    b.see("1 other alert: Acknowledged by dba", "1 alert outside your scope")
+    assert b.find(".taken-by").rect["y"] > b.find(".incident h1").rect["y"]
+    check_layout("partial acknowledgement")
+
+    b.load(port, "notification?receiver=r&filter=alertname%3DForeign&form=silence")
+    b.see("You cannot acknowledge or silence 1 alert outside your scope")

@@ -169,6 +169,16 @@ def test_huge_group_shows_its_most_severe_alert_and_its_size(browser):
     browser.see("more alert names")
     assert browser.texts(".about .cell")[0] == "Worst"
 
+    browser.phone(True)
+    open_page(browser, server, "notification?receiver=r")
+    browser.see("Worst on", "Ack 5000 of 20000 alerts", "Press it again", deadline=60)
+    browser.find("input[name=author]").send_keys("ann\n")
+    browser.see("Ack 5000 of 15000 alerts", "5000 other alerts: Acknowledged by ann", deadline=60)
+    assert (
+        get_json(server.port, API + "incident?filter=alertname=Worst")["counts"]["acknowledged"]
+        == 1
+    )
+
 
 def test_receiver_link_shows_escalations_and_fallbacks(browser):
     server, _ = start_replicas()

@@ -183,17 +183,24 @@ const LINKS: [RegExp, string][] = [
 ];
 /* Renders annotations whose values are URLs as links, labelled by their kind. */
 export function AnnotationLinks({ annotations }: { annotations: Labels }) {
-  const links = Object.entries(annotations).filter(([, value]) => /^https?:\/\/\S+$/i.test(value));
+  const links = Object.entries(annotations).filter(isLink);
   return (
     <>
       {links.map(([name, value]) => (
-        <ExternalLink href={value}>
+        <ExternalLink href={value.trim()}>
           {LINKS.find(([pattern]) => pattern.test(name))?.[1] ?? name}
         </ExternalLink>
       ))}
     </>
   );
 }
+
+/* Returns whether an annotation is a URL. One that is named as a link may have spaces in its path. */
+export const isLink = ([name, value]: [string, string]) =>
+  (/url$|book$/i.test(name) ? /^https?:\/\/[^\s/]+(\/.*)?$/i : /^https?:\/\/\S+$/i).test(
+    value.trim(),
+  );
+
 export const summaryOf = (annotations: Labels) =>
   annotations.summary ?? annotations.message ?? annotations.description ?? annotations.title ?? "";
 

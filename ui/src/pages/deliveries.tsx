@@ -4,6 +4,9 @@ import type { BriefGroup, Delivery } from "../types";
 
 const isDerived = (delivery: Delivery) => !!(delivery.step || delivery.fallbackFor);
 
+/* Shortens a delivery error, so that its status code fits on a narrow line. */
+export const briefError = (error = "") => error.replace("unexpected status code", "status");
+
 function Result({ delivery: { integration, result, at, error } }: { delivery: Delivery }) {
   if (!at) return <>{integration} not notified yet</>;
   if (result === "earlier")
@@ -14,7 +17,7 @@ function Result({ delivery: { integration, result, at, error } }: { delivery: De
     );
   return (
     <>
-      {integration} <Time at={at} /> {result === "sent" ? "✓" : `✖ ${error}`}
+      {integration} <Time at={at} /> {result === "sent" ? "✓" : `✖ ${briefError(error)}`}
     </>
   );
 }
@@ -31,7 +34,7 @@ export function Deliveries({ group }: { group: BriefGroup }) {
             ✉ <Result delivery={delivery} />
           </span>
         ))}
-      {omitted > 0 && <span>and {omitted} more integrations</span>}
+      {omitted > 0 && <span class="omitted">+{omitted} more</span>}
       {!group.deliveriesTotal && `${group.receiver} has no integrations`}
     </span>
   );
@@ -54,4 +57,21 @@ export function Escalations({ group }: { group: BriefGroup }) {
       ))}
     </div>
   ) : null;
+}
+
+/* Shows at most two results on a tile: one of the group's own receiver, and one of its
+ * escalation steps and fallbacks. Each is a failure if there is one. */
+export function BriefDeliveries({ group }: { group: BriefGroup }) {
+  const isFailure = (delivery: Delivery) => Number(delivery.result === "failed");
+  const ranked = [...group.deliveries].sort(
+    (a, b) => isFailure(b) - isFailure(a) || (b.step ?? 0) - (a.step ?? 0),
+  );
+  const shown = [ranked.find((delivery) => !isDerived(delivery)), ranked.find(isDerived)];
+  const brief = { ...group, deliveries: ranked.filter((delivery) => shown.includes(delivery)) };
+  return (
+    <>
+      <Deliveries group={brief} />
+      <Escalations group={brief} />
+    </>
+  );
 }

@@ -48,13 +48,6 @@ const ALERTS_FIRST = 50,
 const TEXT_MAX = 200; // The alert's own page has the full text.
 const shorten = (text: string) => (text.length > TEXT_MAX ? text.slice(0, TEXT_MAX) + "…" : text);
 
-/* Unknown severities rank between warning and info. */
-const SEVERITIES = ["critical", "page", "error", "warning", "info", "none"];
-export function severityRank(severity = ""): number {
-  const index = SEVERITIES.indexOf(severity.toLowerCase());
-  return index >= 0 ? index : SEVERITIES.indexOf("warning") + 0.5;
-}
-
 /* Labels that name the affected object, most specific first. Workloads precede `pod`, and `instance` is last,
  * because for a workload's metrics those two labels identify the exporter. */
 const OBJECT_LABELS = [
@@ -164,7 +157,7 @@ function FirstAlerts({
               {"\u2003"}
             </>
           ))}
-          {summary ? shorten(summary) : !names.length && "Details"}
+          {summary ? <span>{shorten(summary)}</span> : !names.length && "Details"}
         </a>
         {i === examples.length - 1 && count > examples.length && (
           <button class="cell" onClick={expand}>

@@ -2,10 +2,19 @@
  * on call needs on the first screen of a phone: the problem, the runbook, who was notified, the next
  * escalation step, and the actions. Long texts are cut here, and the pages repeat them in full. */
 import type { ComponentChildren } from "preact";
-import { ExternalLink, Severity, Time, alertsCount, severityStyle, summaryOf } from "../parts";
+import {
+  ExternalLink,
+  Severity,
+  Time,
+  alertsCount,
+  isLink,
+  severityStyle,
+  summaryOf,
+} from "../parts";
 import type { Acks, Alert, Labels, States } from "../types";
 import { UnackButton } from "./ack";
-import { AlertState, objectLabel, severityRank } from "./group";
+import { briefError } from "./deliveries";
+import { AlertState, objectLabel } from "./group";
 
 export interface Member {
   fingerprint: string;
@@ -23,7 +32,7 @@ interface Delivery {
   error?: string;
 }
 export interface Incident {
-  members: Member[]; // the first ones, ordered by state
+  members: Member[]; // the first ones, ordered by state and severity
   counts: Record<Member["state"] | "unknown", number>;
   unacknowledged: string[];
   common: Labels; // the labels that all firing members share
@@ -57,15 +66,9 @@ export const describeCounts = ({ counts }: Incident) =>
 export const headlineOf = ({ alert, labels }: Member) =>
   summaryOf(alert?.annotations ?? {}) || labels.alertname || "Alert";
 
-/* Returns the most severe of the members that most need attention. There must be a member. */
-export const leadOf = ({ members }: Incident) =>
-  members
-    .filter((member) => member.state === members[0].state)
-    .sort((a, b) => severityRank(a.labels.severity) - severityRank(b.labels.severity))[0];
-
 const runbookOf = (annotations: Labels) =>
   Object.entries(annotations).find(
-    ([name, value]) => /runbook|playbook/i.test(name) && /^https?:\/\/\S+$/i.test(value.trim()),
+    ([name, value]) => /runbook|playbook/i.test(name) && isLink([name, value]),
   )?.[1];
 
 export function MemberState({ member, acks }: { member: Member; acks: Acks }) {
@@ -95,7 +98,7 @@ function DeliveryLine({ integration, kind, sentAt, failedAt, error }: Delivery) 
           at <Time at={sentAt} />
         </>
       )}
-      {failedAt && `${sentAt ? ", then" : ""} failed: ${error}`}
+      {failedAt && `${sentAt ? ", then" : ""} failed: ${briefError(error)}`}
     </div>
   );
 }
@@ -133,7 +136,8 @@ function Escalation({ escalation }: Pick<Incident, "escalation">) {
 }
 
 /* Unacknowledge does not take the place of Ack, where a double tap would press it. */
-function Acknowledgements({ acks, reload }: Pick<Incident, "acks"> & { reload: () => void }) {
+function Acknowledgements({ incident, reload }: { incident: Incident; reload: () => void }) {
+  const { acks, members } = incident;
   const entries = Object.entries(acks);
   if (entries.length === 0) return null;
   return (
@@ -141,6 +145,7 @@ function Acknowledgements({ acks, reload }: Pick<Incident, "acks"> & { reload: (
       <div>
         {entries.map(([id, ack]) => (
           <div class="clamp">
+            {id !== members[0].ackId && `${alertsCount(ack.members).replace(" ", " other ")}: `}
             <a href={`#/silences/${id}`}>Acknowledged by {ack.createdBy}</a> at{" "}
             <Time at={ack.createdAt} />
             {ack.comment && `: ${ack.comment}`}
@@ -166,17 +171,20 @@ export function IncidentCard({
   reload: () => void;
   children: ComponentChildren;
 }) {
-  const lead = leadOf(incident);
+  const lead = incident.members[0];
   const annotations = lead.alert?.annotations ?? {};
   const runbook = runbookOf(annotations);
   const object = objectLabel(lead.labels);
   const others = knownCount(incident) - 1;
   const isFiring = firingCount(incident) > 0;
   const style = incident.counts.active ? severityStyle(lead.labels.severity ?? "") : "handled";
+
+  // Above the headline, they would appear to cover an alert that nobody has acknowledged.
+  const acknowledgements = <Acknowledgements incident={incident} reload={reload} />;
   return (
     <section class={`card incident ${style}`}>
       <div role="status">
-        <Acknowledgements acks={incident.acks} reload={reload} />
+        {lead.ackId && acknowledgements}
         <p>
           {lead.labels.severity && <Severity labels={lead.labels} />}{" "}
           <b>{describeCounts(incident)}</b>{" "}
@@ -218,6 +226,7 @@ export function IncidentCard({
         {isFiring && children}
         {runbook && <ExternalLink href={runbook.trim()}>Runbook</ExternalLink>}
       </div>
+      {!lead.ackId && acknowledgements}
     </section>
   );
 }

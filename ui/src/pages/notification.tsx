@@ -17,9 +17,10 @@ import {
   Severity,
   alertsCount,
 } from "../parts";
-import { IfMaySilence } from "../roles";
+import { IfMaySilence, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
 import type { Acks, Session } from "../types";
+import { ACK_ALERTS_MAX } from "./ack";
 import {
   type Incident,
   IncidentCard,
@@ -43,6 +44,29 @@ function selectionOf(place: Place): URLSearchParams {
     if (value) selection.set(name, value);
   }
   return selection;
+}
+
+const unacknowledgedCount = (incident: Incident) =>
+  Object.values(incident.acks).reduce((count, ack) => count - ack.members, firingCount(incident));
+
+/* Explains why the actions are missing, or why Ack does not cover all alerts. */
+function Limitation({ incident }: { incident: Incident }) {
+  const scopes = useScopes();
+  const offered = incident.unacknowledged.length;
+  const omitted = unacknowledgedCount(incident) - offered;
+  if (scopes.length === 0)
+    return <p>You need the silence role to acknowledge or silence alerts.</p>;
+  if (omitted > 0 && offered === ACK_ALERTS_MAX)
+    return <p>Ack covers the {offered} most severe alerts. Press it again for the others.</p>;
+
+  const outside = possibleScope(scopes, incident.common) ? omitted : firingCount(incident);
+  if (outside === 0) return null;
+  return (
+    <p>
+      You cannot acknowledge or silence {alertsCount(outside)} outside your scope,{" "}
+      {scopes.map((scope) => formatFilter(fromLabels(scope))).join(" or ")}.
+    </p>
+  );
 }
 
 export default function NotificationPage({ place, session }: { place: Place; session: Session }) {
@@ -77,12 +101,14 @@ export default function NotificationPage({ place, session }: { place: Place; ses
             {incident.unacknowledged.length > 0 && (
               <AckForm
                 fingerprints={incident.unacknowledged}
+                total={unacknowledgedCount(incident)}
                 session={session}
                 done={live.reload}
               />
             )}
             <button onClick={() => setForm("silence")}>Silence</button>
           </IfMaySilence>
+          <Limitation incident={incident} />
         </IncidentCard>
         <h2>
           {selection.has("alerts") ? "Alerts of this notification" : "Current and past alerts"}
@@ -115,10 +141,12 @@ export default function NotificationPage({ place, session }: { place: Place; ses
 /* Acknowledges with one tap. It asks for a name only if neither the login nor the browser has one. */
 function AckForm({
   fingerprints,
+  total,
   session,
   done,
 }: {
   fingerprints: string[];
+  total: number; // includes the alerts that this acknowledgement cannot cover
   session: Session;
   done: () => void;
 }) {
@@ -150,7 +178,8 @@ function AckForm({
         />
       )}
       <button class="primary" title="Stop the escalation and the repeats until the alerts resolve">
-        Ack{fingerprints.length > 1 && ` ${alertsCount(fingerprints.length)}`}
+        Ack{total > fingerprints.length && ` ${fingerprints.length} of`}
+        {total > 1 && ` ${alertsCount(total)}`}
       </button>
     </form>
   );

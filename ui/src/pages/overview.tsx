@@ -5,7 +5,7 @@ import { Severity, alertsCount, severityStyle } from "../parts";
 import { type Place, withParams } from "../router";
 import { formatDuration, now } from "../time";
 import type { BriefGroup, LabelCounts } from "../types";
-import { Deliveries, Escalations } from "./deliveries";
+import { BriefDeliveries } from "./deliveries";
 import { titleOf } from "./group";
 
 type Pick = (name: string, value: string, negated: boolean) => void;
@@ -42,8 +42,7 @@ export function Grid({ groups, place }: { groups: BriefGroup[]; place: Place }) 
           <Severity labels={{ severity }} />
         </div>
         {group.summary && <div class="cut">{group.summary}</div>}
-        <Deliveries group={group} />
-        <Escalations group={group} />
+        <BriefDeliveries group={group} />
         {handled.length > 0 && <div>{handled.join(", ")}</div>}
       </li>
     );

@@ -75,11 +75,18 @@ function narrowToScope(matchers: Matcher[], scopes: Labels[]): Matcher[] {
 const affectedAlertsLink = (silence: Silence) =>
   alertsLink(formatFilter(splitInterval(silence.matchers).matchers), ALL_STATES);
 
-/* Says when the current window of a time interval ends, or when the next one begins. */
-function IntervalState({ interval }: { interval: Interval | undefined }) {
+/* Says when the current window of a time interval ends, or when the next one begins. `end` is
+ * the end of the silence in Unix milliseconds. */
+function IntervalState({ interval, end }: { interval: Interval | undefined; end: number }) {
   if (!interval) return null;
   if (!interval.until)
     return <span class="dim">{interval.active ? "in effect now" : "not in effect now"}</span>;
+  if (Date.parse(interval.until) >= end)
+    return interval.active ? (
+      <span class="dim">in effect until the silence expires</span>
+    ) : (
+      <span class="warn">the silence expires before the next window</span>
+    );
   return (
     <span class="dim">
       {interval.active ? "this window ends" : "the next window begins"}{" "}
@@ -99,7 +106,7 @@ function Recurrence({ silence, intervals }: { silence: Silence; intervals?: Inte
       {interval && silence.status.state === "active" && (
         <>
           {" · "}
-          <IntervalState interval={interval} />
+          <IntervalState interval={interval} end={Date.parse(silence.endsAt)} />
         </>
       )}
     </div>
@@ -340,7 +347,7 @@ export function SilenceForm({
             <option value={name}>Only during {name}</option>
           ))}
         </select>
-        <IntervalState interval={intervals.find(({ name }) => name === during)} />
+        <IntervalState interval={intervals.find(({ name }) => name === during)} end={end()} />
       </fieldset>
       <fieldset>
         <legend>Duration</legend>

@@ -49,7 +49,7 @@ function Replicas() {
                 <thead>
                   <tr>
                     <th>replica</th>
-                    <th>name or address</th>
+                    <th>address</th>
                     <th>version</th>
                     <th>configuration</th>
                     <th>rules</th>
@@ -86,11 +86,11 @@ function ReplicaRow({ replica }: { replica: Replica }) {
         <span class={`health ${replica.problems.length ? "down" : "up"}`} aria-hidden="true">
           {replica.problems.length ? "✖" : "●"}
         </span>{" "}
-        <b>{replicaName(replica)}</b>
+        <b title={replica.name}>{replicaName(replica)}</b>
         {replica.self && replica.name && " (this replica)"}
         {replica.problems.length > 0 && <div class="trouble">{replica.problems.join(", ")}</div>}
       </td>
-      <td>{replicaName(replica) === replica.address ? replica.name : replica.address}</td>
+      <td>{replica.address}</td>
       {replica.version ? (
         <>
           <td>{replica.version}</td>
