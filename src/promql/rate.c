@@ -48,17 +48,17 @@ static void find_resets(struct range_call *call)
     }
 }
 
-/* Returns the sum of the values that the counter had just before each reset in w. */
-static double lost_by_resets(struct range_call *call, const struct window *w)
+/* Adds to `increase` the value that the counter had just before each reset in w. Summing those values
+ * first would lose the small ones after a very large one. */
+static double correct_for_resets(struct range_call *call, const struct window *w, double increase)
 {
-    double lost = 0;
     while (call->resets.next < call->resets.count &&
            call->resets.indexes[call->resets.next] <= w->first)
         call->resets.next++;
     for (size_t k = call->resets.next;
          k < call->resets.count && call->resets.indexes[k] < w->first + w->n; k++)
-        lost += call->series->v[call->resets.indexes[k] - 1];
-    return lost;
+        increase += call->series->v[call->resets.indexes[k] - 1];
+    return increase;
 }
 
 /* ---- Extrapolation ---- */
@@ -176,7 +176,7 @@ static bool float_rate(struct range_call *call, const struct window *w, bool is_
 
     double result = w->v[w->n - 1] - w->v[0];
     if (is_counter)
-        result += lost_by_resets(call, w);
+        result = correct_for_resets(call, w, result);
     /* A counter that started from zero within the range has also gained its first value. */
     if (extent.from_start)
         result += w->v[0];
@@ -420,7 +420,7 @@ static inline size_t extrapolated_column(struct range_call *call, bool is_counte
         if (is_counter) {
             if (call->resets.count) {
                 const struct window w = { .first = from, .n = to - from };
-                result += lost_by_resets(call, &w);
+                result = correct_for_resets(call, &w, result);
             }
             if (result > 0 && first >= 0 && !surely_far_from_zero(terms, first, result))
                 factor = limited_by_zero(call, terms, first, result, is_rate);

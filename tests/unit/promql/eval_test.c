@@ -45,6 +45,12 @@ static void rate_extrapolates_to_edge_within_threshold(void **state)
            "eval range from 63s to 63s500ms step 500ms increase(x_total[61s])\n  {} 61 61\n\n"
            "eval range from 63s to 63s500ms step 500ms increase(x_total[63s])\n  {} 50 50.5\n");
 }
+static void increase_keeps_small_resets_after_a_very_large_one(void **state)
+{
+    (void)state;
+    script("load 1m\n  x_total 1e17 1 5 2 3\n\n"
+           "eval instant at 4m increase(x_total[5m])\n  {} 6.25\n");
+}
 static void promql_start_timestamps_act_as_zero_samples(void **state)
 {
     (void)state;
@@ -508,6 +514,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rate_extrapolates_to_edge_within_threshold),
         cmocka_unit_test(range_selector_excludes_its_start),
+        cmocka_unit_test(increase_keeps_small_resets_after_a_very_large_one),
         cmocka_unit_test(promql_start_timestamps_act_as_zero_samples),
         cmocka_unit_test(promql_anchored_range_uses_samples_at_edges),
         cmocka_unit_test(promql_fill_modifier_replaces_missing_series),
