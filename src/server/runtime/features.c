@@ -33,7 +33,7 @@ static const struct {
     { "promql-per-step-stats", FEATURE_PROMQL_PER_STEP_STATS,
       "Query statistics can include each step (experimental)" },
     { "use-start-timestamps", FEATURE_USE_START_TIMESTAMPS,
-      "Counter functions take start timestamps into account (experimental)" },
+      "This feature does not change query results, because the TSDB provides no start timestamps" },
     { "type-and-unit-labels", FEATURE_TYPE_AND_UNIT_LABELS,
       "Series get __type__ and __unit__ labels (experimental)" },
     { "created-timestamp-zero-ingestion", FEATURE_START_ZEROS,
