@@ -16,12 +16,14 @@ from http_lib import HttpHandler, HttpServer
 webdriver = pytest.importorskip(
     "selenium.webdriver", reason="optional program is missing: selenium"
 )
+from selenium.common import exceptions  # noqa: E402
 from selenium.webdriver.common.by import By  # noqa: E402
 from selenium.webdriver.support.expected_conditions import alert_is_present  # noqa: E402
 
 SHOTS = os.path.join(ROOT, "build", "ui-shots")
 AXE = os.path.join(ROOT, "build", "ui", "node_modules", "axe-core", "axe.min.js")
 WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
+SCROLL_TO_CENTER = "arguments[0].scrollIntoView({block: 'center'})"
 HOSTILE = '<img src=x onerror=document.title="owned"> "quotes" \\ + ü'
 CONFIG = """
 global: {resolve_timeout: 1h, scrape_interval: 1s, evaluation_interval: 1s}
@@ -211,7 +213,20 @@ class Browser:
         return wait_for(f"{css} with {text!r} on {self.driver.current_url}", visible, 20, 0.05)[0]
 
     def click(self, css, text=""):
-        self.find(css, text).click()
+        """Clicks an element. If it is behind a fixed bar, the page is scrolled as a user would."""
+
+        def attempt():
+            element = self.find(css, text)
+            try:
+                element.click()
+                return True
+            except exceptions.ElementClickInterceptedException:
+                self.driver.execute_script(SCROLL_TO_CENTER, element)
+            except exceptions.StaleElementReferenceException:
+                pass  # A refresh has replaced the element.
+            return False
+
+        wait_for(f"a click on {css} with {text!r}", attempt, 20, 0.05)
 
     def shot(self, name):
         self.driver.save_screenshot(
