@@ -1,0 +1,60 @@
+# Builds the release files. For a version tag, it attaches them to a draft release, which a
+# maintainer reviews and publishes. It pushes nothing to a registry.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --init --privileged # The tests of the release create namespaces and mounts.
+    steps:
+    # The release takes its revision and timestamps from the repository.
+    - name: Install Git
+      run: |
+        apt-get update
+        apt-get install --yes --no-install-recommends ca-certificates git
+        git config --system --add safe.directory "$GITHUB_WORKSPACE"
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - name: Check that the tag matches the version in CMakeLists.txt
+      if: github.ref_type == 'tag'
+      run: grep -F "project(tocsin VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
+    - run: ./dev release
+    - uses: actions/upload-artifact@v6
+      with:
+        name: dist
+        path: build/dist
+        if-no-files-found: error
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+    - uses: actions/download-artifact@v7
+      with:
+        name: dist
+    - name: Create a draft release
+      env:
+        GH_TOKEN: ${{ github.token }}
+        GH_REPO: ${{ github.repository }}
+      run: |
+        sha256sum --check SHA256SUMS
+        gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*

@@ -1,0 +1,69 @@
+"""Tests how ./dev treats other systems, and lints the workflows that call it. A system is simulated by
+a PATH that has only stubs. The requirements come from CONTRIBUTING.md.
+"""
+
+import glob
+import os
+import shutil
+
+import pytest
+
+from harness import ROOT, run, skip_missing
+
+LINUX = {"uname": "Linux", "nproc": "2", "getconf": "glibc 2.39"}
+APT = {"apt-get": "", "dpkg-query": ""}
+TOOLS = {
+    "gcc": "gcc (GCC) 14.2.1 20240912",
+    "g++": "g++ (GCC) 14.2.1 20240912",
+    "cmake": "cmake version 4.0.1",
+    "python3": "Python 3.11.0",
+    "ninja": "1.12.1",
+    "pkg-config": "2.1.1",
+    "protoc": "libprotoc 3.19.6",
+}
+UBUNTU_22 = LINUX | APT | TOOLS | {"getconf": "glibc 2.35", "cmake": "cmake version 3.22.1"}
+
+
+def run_dev(directory, system, command):
+    """Runs a copy of ./dev. `system` has the output of each program that exists."""
+    for program, output in system.items():
+        (directory / program).write_text(f"#!/bin/sh\necho '{output}'\n")
+        (directory / program).chmod(0o755)
+    for program in ("dirname", "grep", "mkdir", "sort"):
+        (directory / program).symlink_to(shutil.which(program))
+    script = shutil.copy(os.path.join(ROOT, "dev"), directory)
+    env = {"PATH": str(directory), "CC": "", "CXX": ""}
+    return run([shutil.which("bash"), script, command], env=env)
+
+
+@pytest.mark.parametrize("command", ["run", "test"])
+@pytest.mark.parametrize(
+    "system, reason",
+    [
+        ({"uname": "Darwin"}, "Linux with glibc"),
+        (LINUX | TOOLS | {"getconf": ""}, "Linux with glibc"),
+        (UBUNTU_22, "cmake 3.25 or later (found 3.22.1)"),
+        (LINUX | TOOLS | {"python3": "Python 3.9.18"}, "python3 3.11 or later (found 3.9.18)"),
+        (LINUX, "gcc 12 or later (found none)"),
+    ],
+)
+def test_unsupported_system_gets_advice_before_any_work(tmp_path, system, reason, command):
+    code, out, err = run_dev(tmp_path, system, command)
+    assert (code, out) == (2, "")
+    assert reason in err and "debian:12" in err and f"/dev {command}'" in err
+    assert not (tmp_path / "build").exists()
+
+
+@pytest.mark.parametrize(
+    "system, first_step",
+    [(LINUX | TOOLS, "Building"), (LINUX | APT | {"getconf": "glibc 2.36"}, "Installing")],
+)
+def test_system_that_has_or_can_install_the_tools_continues(tmp_path, system, first_step):
+    assert run_dev(tmp_path, system, "run")[1].startswith(first_step)
+
+
+def test_workflows_pass_actionlint():
+    path = f"{os.environ['PATH']}:{ROOT}/build/actionlint/bin"
+    program = shutil.which("actionlint", path=path) or skip_missing("actionlint")
+    code, out, err = run([program, *glob.glob(ROOT + "/.github/workflows/*.yml")], cwd=ROOT)
+    assert code == 0, out + err
