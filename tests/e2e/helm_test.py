@@ -30,6 +30,7 @@ from harness import (
     skip_missing,
     wait_for,
 )
+from http_lib import HttpHandler, HttpServer
 
 CHART = os.path.join(ROOT, "deploy", "helm", "tocsin")
 MIXIN = os.path.join(ROOT, "deploy", "mixin")
@@ -180,6 +181,49 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
 def test_helm_rejects_invalid_values_by_name(values, named):
     code, _, err = run_helm("template", "t", CHART, "--set", values)
     assert code != 0 and named in err, err
+
+
+def dry_run_in_cluster(objects, *arguments):
+    """Runs helm install against a read-only API server that has `objects`, a dictionary by path."""
+    responses = {"/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"}, **objects}
+    groups = []
+    for version, kind in {(d["apiVersion"], d["kind"]) for d in rendered("default")}:
+        group = version.rpartition("/")[0]
+        path = f"/apis/{version}" if group else "/api/v1"
+        if group and path not in responses:
+            groups.append({"name": group, "versions": [{"groupVersion": version, "version": "v1"}]})
+        listing = responses.setdefault(path, {"groupVersion": version, "resources": []})
+        listing["resources"].append({"name": kind.lower() + "s", "kind": kind, "namespaced": True})
+    responses |= {"/api": {"versions": ["v1"]}, "/apis": {"groups": groups}}
+
+    class Handler(HttpHandler):
+        def do_GET(self):
+            body = responses.get(self.path.partition("?")[0])
+            if body:
+                self.respond(200, json.dumps(body).encode(), Content_Type="application/json")
+            else:
+                self.respond(404)
+
+    with HttpServer(Handler) as api:
+        cluster = [f"--kubeconfig={os.devnull}", f"--kube-apiserver={api.url}", "--namespace=ops"]
+        options = ["--dry-run=server", "--disable-openapi-validation"]
+        return run_helm("install", "tocsin", CHART, *cluster, *options, *arguments)
+
+
+def test_helm_warns_of_the_rollback_of_a_volume_size():
+    code, out, err = dry_run_in_cluster({})
+    assert code == 0 and "helm rollback" not in out, err
+
+    stateful_set = only(rendered("default"), "StatefulSet")
+    running = {"/apis/apps/v1/namespaces/ops/statefulsets/tocsin": stateful_set}
+    code, _, err = dry_run_in_cluster(running, "--set=storage.size=50Gi")
+    assert code != 0 and "helm rollback to an earlier revision will fail" in err, err
+
+    names = ["tocsin", "tocsin-shard-1", "tocsin-store"]
+    pod = {"apiVersion": "v1", "kind": "Pod"}
+    orphans = {f"/api/v1/namespaces/ops/pods/{name}-0": pod for name in names}
+    _, out, err = dry_run_in_cluster(orphans, *SHAPES["sharded-bucket"])
+    assert f"--namespace ops statefulset {' '.join(names)} --cascade=orphan" in out, err
 
 
 def test_combined_overlay_matches_the_chart():

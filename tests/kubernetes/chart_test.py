@@ -162,6 +162,40 @@ def test_enabling_scraping_works_or_changes_nothing(release):
     wait_for_silence(release, silence_id)
 
 
+def test_rollback_of_a_volume_size_works_as_announced(release):
+    """The claims are not expanded, because not every storage class allows it."""
+    small = {"replicas": 1, "storage": {"size": "1Gi"}}
+    large = {"replicas": 1, "storage": {"size": "2Gi"}}
+    release.deploy(small)
+    silence_id = create_silence(release, "tocsin:9093")
+
+    def notes():
+        return release.run("helm", "get", "notes", "tocsin")
+
+    def roll_back():
+        release.helm("rollback", "tocsin", "1")
+        release.wait_for_rollout()
+        arguments = release.servers()[0]["spec"]["containers"][0]["args"]
+        assert "--storage.tsdb.retention.size=819Mi" in arguments
+        wait_for_silence(release, silence_id)
+
+    release.deploy({**small, "server": {"retentionSize": "1600Mi"}})
+    assert "helm rollback" not in notes()
+    roll_back()
+
+    with pytest.raises(CommandError, match="helm rollback to an earlier revision will fail"):
+        release.deploy(large)
+    release.kubectl("delete", "statefulset", "tocsin", "--cascade=orphan")
+    release.deploy(large)
+    assert "statefulset tocsin --cascade=orphan" in notes()
+
+    # An operator who overlooked both warnings can still recover.
+    with pytest.raises(CommandError, match="StatefulSet"):
+        release.helm("rollback", "tocsin", "1")
+    release.kubectl("delete", "statefulset", "tocsin", "--cascade=orphan")
+    roll_back()
+
+
 def test_invalid_web_configuration_changes_nothing_and_roles_can_be_removed(release):
     def with_role(role):
         token = {"name": "grafana", "sha256": "0" * 64, "roles": [role]}

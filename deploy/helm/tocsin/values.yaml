@@ -45,6 +45,7 @@ resources:
   limits: { memory: 2Gi }
 # Kubernetes cannot change the volumes of an existing StatefulSet.
 storage:
+  # A later change needs manual steps, and so does a rollback of it. See "Change the volume size" in docs/install/helm.md.
   size: 20Gi
   className: ""
 service:

@@ -109,7 +109,7 @@ has replaced the configuration. The comparison with the running StatefulSet stop
 {{- $oldSize := $old.resources.requests.storage }}
 {{- $oldClass := $old.storageClassName | default "" }}
 {{- if or (ne (include "tocsin.bytes" $oldSize) (include "tocsin.bytes" $.size)) (ne $oldClass $class) }}
-{{- fail (printf "%s, storage.className: the StatefulSet %s has volumes of %s and class %q, which cannot change to %s and class %q. Nothing was changed. Keep the old values, or see \"Change the volume size\" in docs/install/helm.md." $.value $.name $oldSize $oldClass $.size $class) }}
+{{- fail (printf "%s, storage.className: the StatefulSet %s has volumes of %s and class %q, which cannot change to %s and class %q. Nothing was changed. Keep the old values, or see \"Change the volume size\" in docs/install/helm.md. If you replace the StatefulSet to apply the new values, helm rollback to an earlier revision will fail unless you replace it again." $.value $.name $oldSize $oldClass $.size $class) }}
 {{- end }}
 {{- end -}}
 accessModes: [ReadWriteOnce]
