@@ -1,12 +1,13 @@
 """Tests the image as a replacement for prom/alertmanager and prom/prometheus. It is started with
 the arguments that prometheus-operator 0.93 (and thus kube-prometheus-stack), the charts
-alertmanager 1.42 and prometheus 29.27, and Compose files use. Pods are simulated as in
+alertmanager 1.42 and prometheus 29.27, and deploy/compose use. Pods are simulated as in
 statefulset_test.
 """
 
 import contextlib
 
 import pytest
+import yaml
 
 from deploy_test import stage
 from harness import *
@@ -56,20 +57,6 @@ CHART = Workload(
         "--cluster.advertise-address=[$(POD_IP)]:9094",
         "--cluster.listen-address=0.0.0.0:9094",
         *(f"--cluster.peer=a-alertmanager-{i}.a-alertmanager-headless:9094" for i in range(3)),
-    ],
-)
-COMPOSE = Workload(  # No advertise address, in a network without a default route (internal: true).
-    name="am",
-    service="compose",
-    replicas=3,
-    volume="/alertmanager",
-    fs_group=False,
-    config="/etc/alertmanager/config.yml",
-    argv=[
-        "/bin/alertmanager",
-        "--config.file=/etc/alertmanager/config.yml",
-        "--storage.path=/alertmanager",
-        *(f"--cluster.peer=am-{i}.compose:9094" for i in range(3)),
     ],
 )
 PROMETHEUS_OF_OPERATOR = Workload(
@@ -146,7 +133,7 @@ def reload_all(kube, text, status):
         assert response[0] == status and (status == 200 or b"nobody" in response[2]), response
 
 
-def life_of_a_cluster(workload):
+def life_of_a_cluster(workload, health_check=("sh", "-c", EXEC_PROBE % 9093)):
     with running(workload) as kube:
         kube.whole()
         fire(kube, "first")
@@ -163,7 +150,7 @@ def life_of_a_cluster(workload):
             )
             .strip()
         )
-        kube.pods[0].execute("sh", "-c", EXEC_PROBE % workload.port)
+        kube.pods[0].execute(*health_check)
         reload_all(kube, "route: {receiver: nobody}\n", 500)
         reload_all(kube, kube.config + "- name: added\n", 200)
         assert all(len(pod.send_request("GET", "/api/v2/receivers")) == 2 for pod in kube.pods)
@@ -198,7 +185,27 @@ def test_helm_chart_alertmanager_pods_run_with_tocsin():
 
 
 def test_docker_compose_services_run_with_tocsin_images():
-    life_of_a_cluster(COMPOSE)
+    """The replicas have no advertise address, and their network has no default route."""
+    directory = os.path.join(ROOT, "deploy", "compose")
+    with open(directory + "/compose.yaml", encoding="utf-8") as file:
+        services = yaml.safe_load(file)["services"]
+    assert run([TOCSINCTL, "check-config", directory + "/config/tocsin.yml"])[0] == 0
+    assert list(services) == ["tocsin-0", "tocsin-1", "tocsin-2"]
+    assert len({service["volumes"][1] for service in services.values()}) == 3
+
+    first = services["tocsin-0"]
+    assert all(service["command"] == first["command"] for service in services.values())
+    config_mount, data_mount = (volume.split(":")[1] for volume in first["volumes"])
+    workload = Workload(
+        name="tocsin",
+        service=None,
+        replicas=3,
+        volume=data_mount,
+        fs_group=False,
+        config=config_mount + "/tocsin.yml",
+        argv=["/bin/alertmanager", *first["command"]],
+    )
+    life_of_a_cluster(workload, first["healthcheck"]["test"][1:])
 
 
 def test_operator_and_helm_prometheus_pods_run_with_tocsin():

@@ -36,7 +36,7 @@ class Workload:
     argv: list
     volume: str
     name: str = "pod"
-    service: str = "pods"
+    service: str = "pods"  # If None, the name of a pod resolves by itself, as in Compose.
     replicas: int = 1
     user: tuple = (NOBODY, NOBODY)
     fs_group: bool = True  # If false, the volume is like the image's directory, as in Docker.
@@ -87,7 +87,7 @@ class Pod:
             scratch(),
             scratch(),
         )
-        self.host = f"{self.name}.{self.workload.service}.{DOMAIN}"
+        self.host = ".".join(filter(None, [self.name, self.workload.service, DOMAIN]))
         directory = os.stat(kube.image + self.workload.volume)
         mode, *owner = (
             (0o770, 0, self.workload.user[1])
