@@ -57,6 +57,7 @@ nav:
   - guides/escalation.md
   - guides/resolve-muted-alerts.md
   - guides/check-config.md
+  - guides/editor.md
   - guides/extensions-file.md
 - Operation:
   - guides/operate.md

@@ -17,7 +17,7 @@ if(TOCSIN_STATIC_CXX)
 endif()
 
 # gen_docs generates docs/reference/configuration.md from the configuration schema tables.
-add_executable(gen_docs tools/gen_docs.c)
+add_executable(gen_docs tools/gen_docs.c tools/json_schema.c)
 target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 
 # A release (tools/release) bundles the libraries that differ between distributions and finds them
@@ -48,7 +48,7 @@ install(CODE "
 install(FILES README.md deploy/debian/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(CODE "execute_process(COMMAND gzip -9nc ${PROJECT_SOURCE_DIR}/CHANGELOG.md OUTPUT_FILE ${PROJECT_BINARY_DIR}/changelog.gz)")
 install(FILES ${PROJECT_BINARY_DIR}/changelog.gz DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/manual FILES_MATCHING PATTERN "*.md" PATTERN "*.png" PATTERN "*.yaml")
+install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/manual FILES_MATCHING PATTERN "*.md" PATTERN "*.png" PATTERN "*.yaml" PATTERN "*.json")
 install(DIRECTORY deploy/mixin DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml" PATTERN "*.json")
 
 # The man pages are generated from the programs' flag tables at install time, so they are always up

@@ -1,13 +1,17 @@
 /* Prints a reference page from the tables in the source. Without an argument it is the configuration,
  * with "web" the web configuration, and with "routes" the role of each HTTP route.
- * tools/gen_reference.py writes the output to docs/reference. */
+ * With "schemas", it prints a JSON object that has the schema of each kind of file.
+ * tools/gen_reference.py writes the output to docs/reference and docs/schemas. */
 #include "api/web/web.h"
 #include "base/buf.h"
 #include "base/compiler.h"
 #include "base/mem.h"
 #include "base/yaml/bind.h"
 #include "config/config.h"
+#include "config/extensions.h"
 #include "io/http/web_config.h"
+#include "json_schema.h"
+#include "rules/rule_file.h"
 
 #include <stdio.h>
 
@@ -212,6 +216,32 @@ static void write_route(void *out, struct str base, const struct api_route *rout
                request_class_name(route->class));
 }
 
+static int append_json(const char *text, size_t size, void *out)
+{
+    buf_str(out, str_of(text, size));
+    return 0;
+}
+
+static void write_schemas(struct buf *out)
+{
+    static const struct {
+        const char *name, *title;
+        const struct bind_type *type;
+    } files[] = {
+        { "config", "tocsin configuration", &config_bind },
+        { "rules", "tocsin rule file", &rule_file_bind },
+        { "extensions", "tocsin extensions file", &config_extensions_bind },
+        { "access", "tocsin access file", &web_access_file_bind },
+        { "web", "tocsin web configuration", &web_config_bind },
+    };
+
+    json_t *schemas = json_object();
+    for (size_t i = 0; i < ARRAY_LEN(files); i++)
+        json_object_set_new(schemas, files[i].name, json_schema_new(files[i].title, files[i].type));
+    json_dump_callback(schemas, append_json, out, JSON_COMPACT);
+    json_decref(schemas);
+}
+
 int main(int argc, char **argv)
 {
     struct buf out = { 0 };
@@ -222,8 +252,10 @@ int main(int argc, char **argv)
     } else if (strcmp(argv[1], "routes") == 0) {
         buf_c(&out, routes_head);
         web_visit_routes(write_route, &out);
+    } else if (strcmp(argv[1], "schemas") == 0) {
+        write_schemas(&out);
     } else {
-        fputs("usage: gen_docs [web | routes]\n", stderr);
+        fputs("usage: gen_docs [web | routes | schemas]\n", stderr);
         return 2;
     }
 

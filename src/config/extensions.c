@@ -92,7 +92,7 @@ static const struct bind file_fields[] = {
     { .kind = BIND_KIND_INLINE, .key = "", .doc = "", .type = &alerting_bind },
     { .kind = BIND_KIND_INLINE, .key = "", .doc = "", .type = &metrics_bind },
 };
-static const struct bind_type file_bind = BIND_TYPE(struct sections, file_fields);
+const struct bind_type config_extensions_bind = BIND_TYPE(struct sections, file_fields);
 
 /* Returns true if one of the entries has the key and the type of `wanted`. The key alone is not
  * enough: Slack's `fallback`, for example, is a text. */
@@ -199,7 +199,7 @@ static bool loader_read(struct loader *loader, const struct config *config,
     struct err syntax_error = { 0 };
     bind_cleanup_add(binding, release_document, &source->doc);
     if (yaml_parse(&source->doc, input->text, &syntax_error))
-        bind_read_document(binding, &file_bind, source->doc.root, &loader->sections);
+        bind_read_document(binding, &config_extensions_bind, source->doc.root, &loader->sections);
     else
         bind_error_add_syntax(binding, &syntax_error);
     if (binding->errors.total == 0)

@@ -7,6 +7,9 @@
 
 #include "config/config.h"
 
+/* The keys of the file. */
+extern const struct bind_type config_extensions_bind;
+
 /* Adds the settings of an extensions file to a configuration that was just loaded and is not in use
  * yet, and fills in config->extensions. Settings of config->excluded are only validated. The input
  * is copied. It must be called at most once for a configuration.

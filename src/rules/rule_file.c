@@ -88,17 +88,19 @@ static const struct bind_type group_bind = GROUP_TYPE(group_fields);
 static const struct bind ruler_group_fields[] = {
     GROUP_FIELDS,
     GROUP(BIND_STR, partial_response_strategy,
-          "How to handle a query in which some stores fail: warn or abort."),
+          "Only for `tocsin rule`: warn or abort if some stores fail during a query."),
 };
 static const struct bind_type ruler_group_bind = GROUP_TYPE(ruler_group_fields);
 
 #define GROUPS_FIELD(type)                                                                         \
     BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type, .always = true)
 static const struct bind file_fields[] = { GROUPS_FIELD(&group_bind) };
-const struct bind_type rule_file_bind =
+static const struct bind_type server_file_bind =
     BIND_TYPE(struct rule_file, file_fields, .title = "rule file");
+
+/* Has every key of a rule file, including the one that only the ruler accepts. */
 static const struct bind ruler_file_fields[] = { GROUPS_FIELD(&ruler_group_bind) };
-static const struct bind_type ruler_file_bind = BIND_TYPE(struct rule_file, ruler_file_fields);
+const struct bind_type rule_file_bind = BIND_TYPE(struct rule_file, ruler_file_fields);
 
 /* ---- Checks ---- */
 
@@ -314,7 +316,7 @@ static void read_groups(struct check *check, struct str text)
         /* The binder zeroes its target, so it cannot write to the struct that holds the arena. */
         struct rule_file decoded = { 0 };
         bind_read_document(&check->binding,
-                           check->options->of_ruler ? &ruler_file_bind : &rule_file_bind,
+                           check->options->of_ruler ? &rule_file_bind : &server_file_bind,
                            file->doc.root, &decoded);
         file->groups = decoded.groups;
         file->groups_count = decoded.groups_count;

@@ -385,6 +385,7 @@ def test_debian_package_contains_the_expected_files():
         "usr/share/fish/vendor_completions.d/tocsinctl.fish",
         "usr/share/zsh/vendor-completions/_tocsinctl",
         "usr/share/doc/tocsin/manual/guides/operate.md",
+        "usr/share/doc/tocsin/manual/schemas/config.json",
         "usr/share/doc/tocsin/copyright",
         "usr/share/doc/tocsin/changelog.gz",
     ):

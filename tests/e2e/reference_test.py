@@ -89,7 +89,7 @@ def test_generated_reference_pages_are_current():
         for path, text in gen_reference.pages(BIN).items()
         if path.read_text(encoding="utf-8") != text
     ]
-    assert not stale, f"{stale} in docs/reference are stale; run {gen_reference.COMMAND}"
+    assert not stale, f"{stale} in docs/ are stale; run {gen_reference.COMMAND}"
 
 
 def test_metrics_reference_has_every_metric_of_the_source():

@@ -416,7 +416,7 @@ static const struct bind access_file_fields[] = {
                  "Users and the bcrypt hashes of their passwords.", .secret = true),
     BIND_INLINE(struct web_access_file, policy, &access_policy_bind),
 };
-static const struct bind_type access_file_bind =
+const struct bind_type web_access_file_bind =
     BIND_TYPE(struct web_access_file, access_file_fields, .title = "access file");
 
 bool web_access_file_parse(struct arena *arena, struct str text, struct notices *notices,
@@ -427,7 +427,7 @@ bool web_access_file_parse(struct arena *arena, struct str text, struct notices 
     *out = (struct web_access_file){ 0 };
 
     struct binding binding = { .arena = arena, .notices = notices };
-    bool ok = parse_file(&binding, text, &access_file_bind, out, &root, &doc, err);
+    bool ok = parse_file(&binding, text, &web_access_file_bind, out, &root, &doc, err);
     if (root) {
         check_users(&binding, root, &out->users);
         ok = bind_errors_check(&binding.errors, err);

@@ -92,6 +92,7 @@ MUST_CHECK bool cluster_tls_config_parse(struct arena *arena, struct str text, s
                                          struct err *err);
 
 extern const struct bind_type web_config_bind;
+extern const struct bind_type web_access_file_bind;
 extern const struct bind_type cluster_tls_config_bind;
 
 #endif
