@@ -11,6 +11,7 @@
 #include "cmd/tocsin/roles.h"
 #include "cmd/tocsinctl/ctl.h"
 #include "io/flags/flag.h"
+#include "io/net/host_plugins.h"
 #include "io/os/crash.h"
 #include "io/os/signals.h"
 #include "io/os/systemd.h"
@@ -19,6 +20,8 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/auxv.h>
+#include <sys/prctl.h>
 
 #define EXIT_WRONG_MODE 3 /* As in Prometheus, for a flag of the other mode (agent or server). */
 
@@ -150,13 +153,19 @@ int main(int argc, char **argv)
     struct options options = { 0 };
     struct err err = { 0 };
 
-    /* The container image has only this executable, with a link for each client name. */
+    /* The release archive starts the program through ld.so, and ps would show that name. */
+    const bool started_by_loader = getauxval(AT_BASE) == 0;
+    if (argc > 0 && started_by_loader)
+        prctl(PR_SET_NAME, fs_name_of(str_c(argv[0])).p);
+
+    /* A release has only this executable, with a link for each client name. */
     if (argc > 0 && ctl_name(argv[0]))
         return ctl_main(argc, argv, TOCSIN_COMMIT);
 
     systemd_process_init();
     mem_return_large();
     signals_block();
+    host_plugins_disable();
     if (!str_eq(str_c(getenv("TOCSIN_CORE_DUMPS")), STR("true")))
         crash_forbid_dumps();
 

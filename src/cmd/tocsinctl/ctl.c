@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 #include "base/version.h"
 #include "base/yaml/doc.h"
+#include "io/net/host_plugins.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
@@ -562,6 +563,7 @@ int ctl_main(int argc, char **argv, const char *commit)
     struct defaults defaults = { .count = 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
     systemd_process_init();
+    host_plugins_disable();
 
     const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
     struct ctl ctl = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };

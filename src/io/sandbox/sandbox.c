@@ -1,6 +1,6 @@
 /* Builds the Landlock ruleset and, with libseccomp, the seccomp filters.
  *
- * The first filter is a denylist. The system calls used by the C library, NSS modules and the TLS
+ * The first filter is a denylist. The system calls used by the C library and the TLS
  * library vary between machines, so with an allowlist a library upgrade could stop notifications.
  * The second filter makes calls that are newer than the denylist fail with ENOSYS, as on an older
  * kernel, which libraries are prepared for. */
