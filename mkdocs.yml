@@ -34,6 +34,7 @@ nav:
 - Installation:
   - install/README.md
   - install/debian.md
+  - install/rpm.md
   - install/binary.md
   - install/compose.md
   - install/helm.md

@@ -11,6 +11,7 @@ set(ui_paths --source ${PROJECT_SOURCE_DIR}/ui --modules ${PROJECT_SOURCE_DIR}/b
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/ui/package-lock.json)
 
 set(ui_arguments --none)
+set(UI_INCLUDED no)
 if(NOT TOCSIN_UI STREQUAL "OFF")
   set(ui_problem "It needs npm and esbuild (in Debian: esbuild, nodejs and npm).")
   if(NPM AND ESBUILD)
@@ -21,6 +22,7 @@ if(NOT TOCSIN_UI STREQUAL "OFF")
 
   if(ui_status STREQUAL "0")
     set(ui_arguments --esbuild ${ESBUILD})
+    set(UI_INCLUDED yes)
   elseif(TOCSIN_UI STREQUAL "ON")
     message(FATAL_ERROR "The web UI cannot be built. ${ui_problem}")
   else()

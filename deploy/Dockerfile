@@ -1,24 +1,21 @@
 # Build: docker build -f deploy/Dockerfile -t tocsin .
+# On Debian 12, ./dev release creates the same images without a container engine.
 FROM debian:12-slim AS build
 WORKDIR /src
-RUN sed -i 's/^Types: deb$/Types: deb deb-src/' /etc/apt/sources.list.d/debian.sources
-COPY dev deploy/build-curl ./
-RUN apt-get update -qq && ./dev setup build && apt-get install -y -qq --no-install-recommends dpkg-dev busybox \
-    && ./build-curl /opt/curl
+COPY dev ./
+RUN apt-get update -qq && ./dev setup build && apt-get install -y -qq --no-install-recommends busybox
 COPY . .
 ARG REVISION=unknown
-RUN PKG_CONFIG_PATH=/opt/curl/lib/pkgconfig cmake -S . -B build/image -G Ninja -DCMAKE_BUILD_TYPE=Release \
-        -DBUILD_TESTING=OFF -DTOCSIN_STATIC_CXX=ON -DTOCSIN_COMMIT=$REVISION -DCMAKE_BUILD_RPATH=/opt/curl/lib \
+RUN cmake -S . -B build/image -G Ninja -DBUILD_TESTING=OFF -DTOCSIN_UI=ON -DTOCSIN_COMMIT=$REVISION \
     && ninja --quiet -C build/image tocsin
-RUN deploy/collect-libraries build/image /debug busybox && cp build/image/tocsin /debug/usr/bin/
+RUN tools/image-root build/image /debug busybox && cp build/image/tocsin /debug/usr/bin/
 # Use --build-arg TOOLS= to build an image without a shell.
 ARG TOOLS=busybox
-RUN deploy/collect-libraries build/image /out $TOOLS
+RUN tools/image-root build/image /out $TOOLS
 
 # The image contains only the programs, their libraries, CA certificates, time zones and a shell.
 FROM scratch AS tree
 COPY --from=build /out/ /
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="tocsin" \
       org.opencontainers.image.description="An Alertmanager and a Prometheus in one small program" \

@@ -1,12 +1,11 @@
 """Tests the files in deploy/. The manifests must render and be consistent, and their arguments must
-start tocsin. The systemd unit and the package must be valid, the image small and complete, and the
+start tocsin. The systemd unit must be valid, the image small and complete, and the
 mixin's alerts must use metrics that exist. A test that the machine cannot run is skipped with a
 reason.
 """
 
 import base64
 import functools
-import gzip
 import json
 import os
 import re
@@ -30,7 +29,6 @@ from harness import (
     require_program,
     run,
     scratch,
-    skip_missing,
     wait_for,
 )
 
@@ -48,7 +46,7 @@ KINDS = {
     "PodDisruptionBudget": "policy/v1",
     "NetworkPolicy": "networking.k8s.io/v1",
 }
-IMAGE_BYTES_MAX = 26_500_000  # OpenSSL accounts for 5.4 MB, and ISA-L for 0.4 MB.
+IMAGE_BYTES_MAX = 36_000_000  # Two thirds are shared libraries.
 
 
 @functools.cache
@@ -344,76 +342,6 @@ def test_systemd_unit_command_starts_and_reports_readiness():
     assert {"alerts", "old"} <= set(os.listdir(directory))
 
 
-def test_debian_package_contains_the_expected_files():
-    for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
-        require_program(tool)
-    directory = scratch()
-    code, out, err = run(
-        ["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", directory],
-        timeout=300,
-    )
-    assert code == 0, out[-2000:] + err[-2000:]
-    packages = [f for f in os.listdir(directory) if f.endswith(".deb")]
-    assert len(packages) == 1 and re.fullmatch(r"tocsin_[\d.]+_\w+\.deb", packages[0]), packages
-    package = os.path.join(directory, packages[0])
-    field = lambda name: run(["dpkg-deb", "--field", package, name])[1].strip()
-    assert field("Package") == "tocsin" and field("Maintainer") and field("Description")
-    for library in (
-        "libuv1",
-        "libidn2-0",
-        "libmicrohttpd12",
-        "libcurl4",
-        "libssl3",
-        "libgnutls30",
-        "tzdata",
-        "ca-certificates",
-    ):
-        assert library in field("Depends"), field("Depends")
-    root = os.path.join(directory, "root")
-    assert (
-        run(["dpkg-deb", "-x", package, root])[0] == 0
-        and run(["dpkg-deb", "-e", package, os.path.join(directory, "control")])[0] == 0
-    )
-    for name in (
-        "usr/bin/tocsin",
-        "usr/bin/tocsinctl",
-        "usr/lib/systemd/system/tocsin.service",
-        "etc/tocsin/tocsin.yml",
-        "etc/default/tocsin",
-        "usr/sbin/tocsin-takeover",
-        "usr/share/bash-completion/completions/tocsinctl",
-        "usr/share/fish/vendor_completions.d/tocsinctl.fish",
-        "usr/share/zsh/vendor-completions/_tocsinctl",
-        "usr/share/doc/tocsin/manual/guides/operate.md",
-        "usr/share/doc/tocsin/manual/schemas/config.json",
-        "usr/share/doc/tocsin/copyright",
-        "usr/share/doc/tocsin/changelog.gz",
-    ):
-        assert os.path.isfile(os.path.join(root, name)), name
-    for program in ("tocsin", "tocsinctl"):
-        with gzip.open(
-            os.path.join(root, f"usr/share/man/man1/{program}.1.gz"), "rt", encoding="utf-8"
-        ) as page:
-            assert page.readline().startswith(f".TH {program} 1")
-        code, out, err = run([os.path.join(root, "usr/bin", program), "--version"])
-        assert code == 0 and out.startswith(program), err
-    with open(os.path.join(directory, "control", "conffiles"), encoding="utf-8") as f:
-        assert f.read().split() == ["/etc/default/tocsin", "/etc/tocsin/tocsin.yml"]
-    for script in ("postinst", "prerm"):
-        assert run(["sh", "-n", os.path.join(directory, "control", script)])[0] == 0
-        assert os.access(os.path.join(directory, "control", script), os.X_OK)
-    assert (
-        run(
-            [
-                os.path.join(root, "usr/bin/tocsinctl"),
-                "check-config",
-                os.path.join(root, "etc/tocsin/tocsin.yml"),
-            ]
-        )[0]
-        == 0
-    )
-
-
 def sanitized():
     with open(TOCSIN, "rb") as f:
         return b"__asan_init" in f.read()
@@ -437,9 +365,9 @@ def image_tree():
     out = os.path.join(scratch(), "image")
     tools = ["busybox"] if shutil.which("busybox") else []
     code, output, err = run(
-        [os.path.join(DEPLOY, "collect-libraries"), BIN, out, *tools], timeout=120
+        [os.path.join(ROOT, "tools", "image-root"), BIN, out, *tools], timeout=120
     )
-    assert code == 0 and "image: " in output, output + err
+    assert code == 0, output + err
     return out
 
 
@@ -475,36 +403,13 @@ def test_container_image_runs_without_files_from_the_host():
 
 
 def test_container_image_stays_within_its_size_limit():
-    """The Dockerfile's build includes neither the C++ runtime nor the extra dependencies of
-    Debian's libcurl (LDAP, Kerberos and SSH), so they are not counted. The code that
-    it links statically is smaller than the other libraries that it omits.
-    """
     if sanitized():
         pytest.skip("a build with sanitizers")
-    foreign = (
-        "libssh2",
-        "libldap",
-        "liblber",
-        "libsasl2",
-        "libkrb5",
-        "libk5crypto",
-        "libgssapi",
-        "libcom_err",
-        "libkeyutils",
-        "librtmp",
-        "libbrotli",
-        "libpsl",
-        "libstdc++",
-        "libgcc_s",
-    )
     sizes = {}
     for directory, _, files in os.walk(image_tree()):
         for name in files:
             status = os.lstat(os.path.join(directory, name))
-            if not name.startswith(foreign):
-                sizes[status.st_ino] = status.st_size
-    if os.path.exists("/etc/ssl/certs/ca-certificates.crt"):
-        sizes["certificates"] = os.path.getsize("/etc/ssl/certs/ca-certificates.crt")
+            sizes[status.st_ino] = status.st_size
     assert sum(sizes.values()) < IMAGE_BYTES_MAX, f"{sum(sizes.values()) / 1e6:.1f} MB"
     print(f"     {sum(sizes.values()) / 1e6:.1f} MB")
 

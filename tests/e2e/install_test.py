@@ -114,7 +114,8 @@ def test_debian_package_installs_and_uninstalls(name):
         "tocsin", "--config.file=/etc/tocsin/tocsin.yml", "--config.check"
     )
     assert "SUCCESS" in system.must("tocsinctl", "check-config", "/etc/tocsin/tocsin.yml")
-    assert "not found" not in system.must("ldd", "/usr/bin/tocsin", "/usr/bin/tocsinctl")
+    loaded = system.must("env", "LD_TRACE_LOADED_OBJECTS=1", "tocsin").split()
+    assert {os.path.dirname(word) for word in loaded if "/" in word} == {"/usr/lib/tocsin"}, loaded
     assert system.must("dpkg", "--verify", "tocsin") == ""
     assert "tocsin.service" not in system.must(
         "systemd-analyze", "verify", "--man=no", "tocsin.service"

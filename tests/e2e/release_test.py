@@ -1,22 +1,36 @@
-"""Tests that a release is complete and that each archive works wherever it is unpacked. `./dev
-release` runs this file last, with TOCSIN_DIST set; an archive for another architecture then runs
-under qemu. Without TOCSIN_DIST, a release is made from the current build.
+"""Tests that a release is complete and works without the host's libraries.
+
+`./dev release` runs this file last, with TOCSIN_DIST set; an archive for another architecture then
+runs under qemu. Without TOCSIN_DIST, each format is packed from the current build when a test first
+needs it.
 """
 
 import functools
 import glob
+import gzip
 import platform
 import re
+import socket
+import ssl
+import tarfile
+from pathlib import Path
 
 import pytest
 
-from deploy_test import sanitized
+from deploy_test import sanitized, stage
+from events_test import Kafka
 from harness import *
+from helm_test import run_helm
+from http_lib import HttpHandler, HttpServer
+from local_servers import Authority
+from net_lib import Resolver, need_own_mounts
+from systems_lib import System
 
 pytestmark = pytest.mark.release
 
 DIST = os.environ.get("TOCSIN_DIST")
 PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}
+NATIVE = "arm64" if platform.machine() == "aarch64" else "amd64"
 CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s}}
 receivers: [{{name: hook, webhook_configs: [{{url: "{url}"}}]}}]
@@ -27,102 +41,160 @@ rule_files: [{rules}]
 RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"}', annotations: {a: "{{ $labels.job | toUpper }}"}}]}]"""
 
 
-def make():
+def make(formats):
     if sanitized():
         pytest.skip("a build with sanitizers")
-    if run(["git", "-C", ROOT, "rev-parse"])[0] != 0 or not shutil.which("cpack"):
-        pytest.skip("needs git and cpack")
+    if run(["git", "-C", ROOT, "rev-parse"])[0] != 0:
+        pytest.skip("needs git")
+    if "web_ui='no'" in Path(BIN, "release.env").read_text("utf-8"):
+        skip_missing("npm, for the web UI")
+    require_program("patchelf")
     directory = scratch()
-    code, out, err = run([os.path.join(ROOT, "tools", "release"), directory, BIN], timeout=400)
+    code, out, err = run(
+        [ROOT + "/tools/release", "--formats=" + formats, directory, BIN], timeout=900
+    )
     assert code == 0, out + err
     return directory
 
 
 @functools.cache
-def release():
-    return DIST or make()
-
-
-def package():
-    """Returns the package for this machine's architecture."""
-    return glob.glob(f"{release()}/*_{run(['dpkg', '--print-architecture'])[1].strip()}.deb")[0]
+def release(formats):
+    return DIST or make(formats)
 
 
 def sums(directory):
-    with open(os.path.join(directory, "SHA256SUMS"), encoding="ascii") as f:
-        return f.read()
+    return Path(directory, "SHA256SUMS").read_text("ascii")
+
+
+def artifacts(formats, suffix):
+    """Returns the paths of the release's files whose names end with the suffix."""
+    directory = release(formats)
+    paths = [f"{directory}/{name}" for name in sums(directory).split() if name.endswith(suffix)]
+    assert paths, sums(directory)
+    return paths
+
+
+def package():
+    """Returns the Debian package for this machine's architecture."""
+    return artifacts("deb", f"_{NATIVE}.deb")[0]
+
+
+def output_of(*argv, **options):
+    code, out, err = run(argv, timeout=300, **options)
+    assert code == 0, out + err
+    return out
 
 
 @functools.cache
 def unpacked():
     """Unpacks the archives and returns {architecture: directory}."""
     found = {}
-    for name, architecture in re.findall(r"(\S+-(\w+)\.tar\.gz)", sums(release())):
+    for path in artifacts("archive", ".tar.gz"):
+        architecture = path.removesuffix(".tar.gz").rpartition("-")[2]
         found[architecture] = scratch()
-        assert (
-            run(
-                [
-                    "tar",
-                    "-C",
-                    found[architecture],
-                    "--strip-components=1",
-                    "-xzf",
-                    os.path.join(release(), name),
-                ]
-            )[0]
-            == 0
-        )
-    assert found
+        output_of("tar", "-C", found[architecture], "--strip-components=1", "-xzf", path)
     return found
 
 
+@pytest.mark.long
 @pytest.mark.skipif(bool(DIST), reason="the archives were made outside this test")
 def test_packing_a_release_twice_gives_the_same_bytes():
-    assert sums(release()) == sums(make())
+    assert sums(make("archive,deb,rpm,image")) == sums(make("archive,deb,rpm,image"))
 
 
-def test_each_release_archive_has_a_package_and_checksums_match():
-    assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
-    for archive in re.findall(r"(\S+)\.tar\.gz", sums(release())):
-        assert archive + ".cdx.json" in sums(release())
+def test_release_without_the_web_ui_is_an_error():
+    build, out = scratch(), scratch()
+    Path(build, "release.env").write_text("web_ui='no'\n", "utf-8")
+    code, _, err = run([ROOT + "/tools/release", out, build], env={"SOURCE_DATE_EPOCH": "1"})
+    assert code == 1 and "no web UI" in err and not os.listdir(out), err
+
+
+def test_checksums_match_and_each_archive_has_a_package():
+    for formats in ("archive", "deb"):
+        output_of("sha256sum", "-c", "SHA256SUMS", cwd=release(formats))
     for architecture in unpacked():
-        fields = run(
-            ["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]],
-            cwd=release(),
-        )[1]
+        fields = output_of("dpkg-deb", "-f", *artifacts("deb", f"_{architecture}.deb"))
         assert f"Architecture: {architecture}\n" in fields, fields
-        assert "libre2" not in fields and "libunistring" not in fields, (
-            "it installs on one distribution only"
-        )
+        assert "\nDepends: tzdata, ca-certificates\n" in fields, fields
 
 
-def test_release_archive_needs_only_glibc_and_lists_its_contents():
+def test_debian_package_contains_the_expected_files():
+    root = scratch()
+    output_of("dpkg-deb", "--raw-extract", package(), root)
+    for name in (
+        "usr/bin/tocsin",
+        "usr/bin/tocsinctl",
+        "usr/lib/systemd/system/tocsin.service",
+        "etc/tocsin/tocsin.yml",
+        "etc/default/tocsin",
+        "usr/sbin/tocsin-takeover",
+        "usr/share/bash-completion/completions/tocsinctl",
+        "usr/share/fish/vendor_completions.d/tocsinctl.fish",
+        "usr/share/zsh/vendor-completions/_tocsinctl",
+        "usr/share/doc/tocsin/manual/guides/operate.md",
+        "usr/share/doc/tocsin/manual/schemas/config.json",
+        "usr/share/doc/tocsin/copyright",
+        "usr/share/doc/tocsin/changelog.gz",
+    ):
+        assert os.path.isfile(os.path.join(root, name)), name
+    for program in ("tocsin", "tocsinctl"):
+        with gzip.open(
+            os.path.join(root, f"usr/share/man/man1/{program}.1.gz"), "rt", encoding="utf-8"
+        ) as page:
+            assert page.readline().startswith(f".TH {program} 1")
+    conffiles = Path(root, "DEBIAN/conffiles").read_text("utf-8")
+    assert conffiles.split() == ["/etc/default/tocsin", "/etc/tocsin/tocsin.yml"]
+    for script in ("postinst", "prerm"):
+        output_of("sh", "-n", f"{root}/DEBIAN/{script}")
+
+
+@pytest.mark.long
+def test_packaged_chart_equals_its_source():
+    charts = (*artifacts("archive", ".tgz"), ROOT + "/deploy/helm/tocsin")
+    packaged, source = (run_helm("show", "all", chart) for chart in charts)
+    assert packaged[:2] == (0, source[1]), packaged[2]
+    code, out, err = run_helm("template", charts[0], "--set=image.repository=tocsin")
+    assert code == 0 and "kind: StatefulSet" in out, err
+
+
+def test_release_archive_contains_every_library():
     for architecture, root in unpacked().items():
-        headers = run(
-            ["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")]
-        )[1]
-        outside = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers)) - set(
-            os.listdir(root + "/lib/tocsin")
-        )
-        assert outside and all(
-            re.match(r"ld-linux|lib(c|m|dl|pthread|resolv)\.so", name) for name in outside
-        ), outside
-        assert len(re.findall(r"\(RPATH\).*\[\$ORIGIN/\.\./lib/tocsin\]", headers)) == 2
+        files = [root + "/libexec/tocsin", *glob.glob(root + "/lib/tocsin/*.so*")]
+        headers = output_of("readelf", "-dlW", *files)
+        needed = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers))
+        assert "libc.so.6" in needed and needed <= set(os.listdir(root + "/lib/tocsin"))
+        assert "INTERP" not in output_of("readelf", "-l", root + "/bin/tocsin")
         if architecture == "arm64":  # Some arm64 kernels use 64 KiB pages.
             assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
-        with open(root + "/lib/tocsin/sbom.cdx.json", encoding="utf-8") as f:
-            parts = {c["name"]: c["purl"] for c in json.load(f)["components"]}
-        assert "preact" in parts and f"arch={architecture}" in parts["librdkafka1"], parts
+
+
+def test_bill_of_materials_lists_libraries_and_licenses():
+    for architecture, root in unpacked().items():
+        document = Path(*artifacts("archive", f"{architecture}.cdx.json")).read_bytes()
+        parts = {part["name"]: part for part in json.loads(document)["components"]}
+        assert f"arch={architecture}" in parts["librdkafka1"]["purl"]
+        assert {"license": {"name": "LGPL-2.1"}} in parts["libc6"]["licenses"]
+        assert parts["preact"]["licenses"] == [{"license": {"name": "MIT"}}]
+        for text in ("libc6", "common-licenses/LGPL-2.1", "npm/preact/LICENSE"):
+            assert Path(root, "lib/tocsin/licenses", text).is_file()
+
+
+def archive_command(architecture, path):
+    """Returns the command that runs an archive's launcher, or a link to it.
+
+    qemu does not emulate the programs that its guest starts. For another architecture, the result is
+    therefore the command that the launcher tries to execute, according to qemu's trace.
+    """
+    if architecture == NATIVE:
+        return [path]
+    qemu = "qemu-" + PROCESSORS[architecture]
+    trace = run([qemu, "-strace", path, "--version"])[2]
+    arguments = re.findall(r'"(.*?)"', re.search(r"execve\(.*?\{(.*?)\}", trace)[1])
+    return [qemu, *arguments[:-1]]
 
 
 def test_release_binary_notifies_and_keeps_silence_after_kill():
     for architecture, root in unpacked().items():
-        processor = PROCESSORS[architecture]
-        through = (
-            []
-            if processor == platform.machine()
-            else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
-        )
         sink, port, directory = Sink(), free_port(), scratch()
         for name, text in (
             ("c.yml", CONFIG.format(url=sink.url, port=port, rules="r.yml")),
@@ -130,11 +202,13 @@ def test_release_binary_notifies_and_keeps_silence_after_kill():
         ):
             with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
                 f.write(text)
-        ctl = [*through, root + "/bin/tocsinctl", f"--alertmanager.url=http://127.0.0.1:{port}"]
+        ctl = [
+            *archive_command(architecture, root + "/bin/tocsinctl"),
+            f"--alertmanager.url=http://127.0.0.1:{port}",
+        ]
         os.symlink(root + "/bin/tocsin", directory + "/alertmanager")
         argv = [
-            *through,
-            "./alertmanager",
+            *archive_command(architecture, directory + "/alertmanager"),
             "--config.file=c.yml",
             f"--web.listen-address=127.0.0.1:{port}",
             "--cluster.listen-address=",
@@ -144,10 +218,186 @@ def test_release_binary_notifies_and_keeps_silence_after_kill():
         assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {
             "a": "GRÖßE"
         }
+        assert b"assets/main" in call(port, "GET", "/")[2]
+        assert Path(f"/proc/{server.pid}/comm").read_bytes() == b"alertmanager\n"
         code, made, err = run([*ctl, "silence", "add", "Seen", "-a", "ann", "-c", "x"])
         assert code == 0, err
         server.kill()
         server = Process(argv, cwd=directory)
         wait_for("the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), 120)
         assert server.stop(120) == 0
-        print(f"     {architecture}", *through[:1])
+
+
+# ---- Other systems ----
+
+PORTABILITY_CONFIG = """
+route: {{receiver: hook, group_wait: 0s}}
+receivers: [{{name: hook, webhook_configs: [{{url: "http://pager.example.test:{pager}/"}}]}}]
+event_recorder: {{kafka_outputs: [{{brokers: ["{kafka}"], topic: alerts}}]}}
+global: {{scrape_interval: 5s, evaluation_interval: 1s}}
+rule_files: [rules.yml]
+scrape_configs:
+  - {{job_name: tls, scheme: https, static_configs: [{{targets: ["node.example.test:{target}"]}}]}}
+  - {{job_name: zookeeper, nerve_sd_configs: [{{servers: ["127.0.0.1:{zookeeper}"], paths: [/a]}}]}}
+time_intervals: [{{name: office, time_intervals: [{{location: Asia/Tokyo}}]}}]
+"""
+# A plugin for glibc or OpenSSL that crashes the process that loads it.
+FATAL_PLUGIN = "__attribute__((constructor)) static void crash(void) { __builtin_trap(); }"
+OPENSSL_CONFIG = """
+openssl_conf = init
+[init]
+providers = providers
+[providers]
+fatal = fatal
+[fatal]
+module = /usr/lib/libnss_fatal.so.2
+activate = 1
+"""
+
+
+class Exporter(HttpHandler):
+    def do_GET(self):
+        self.respond(200, b"temperature 42\n", Content_Type="text/plain")
+
+
+@pytest.fixture
+def name_server():
+    """The loopback address of a DNS server that resolves every name to 127.0.0.1."""
+    need_own_mounts()
+    address = "127.53.%d.%d" % divmod(free_port(), 256)
+    resolver = Resolver(address, lambda name: ["127.0.0.1"])
+    yield address
+    resolver.close()
+
+
+def configure_host(system, name_server, authority):
+    """Adds a resolver, a CA store at RHEL's path, one time zone, and plugins that must not load."""
+    for directory in ("dev", "proc", "usr/lib", "usr/share/zoneinfo/Asia"):
+        os.makedirs(f"{system.root}/{directory}", exist_ok=True)
+    system.write("/etc/resolv.conf", f"nameserver {name_server}\n")
+    system.write("/etc/pki/tls/certs/ca-bundle.crt", Path(authority.crt).read_text("ascii"))
+    shutil.copy("/usr/share/zoneinfo/Asia/Tokyo", system.root + "/usr/share/zoneinfo/Asia")
+
+    system.write("/fatal.c", FATAL_PLUGIN)
+    output_of("cc", "-shared", "-o", "usr/lib/libnss_fatal.so.2", "fatal.c", cwd=system.root)
+    system.write("/etc/nsswitch.conf", "hosts: files fatal dns\npasswd: fatal files\n")
+    system.write("/usr/lib/ssl/openssl.cnf", OPENSSL_CONFIG)
+
+
+def check_alerting(system, program, name_server):
+    """Runs the sandboxed server in the system. It must scrape over TLS, evaluate a rule, notify a
+    host by name, and use both libraries that are loaded on demand.
+    """
+    authority, pager, kafka, port = Authority("host"), Sink(), Kafka("alerts"), free_port()
+    configure_host(system, name_server, authority)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*authority.issue("node", "DNS:node.example.test"))
+
+    with (
+        HttpServer(Exporter, tls=tls) as target,
+        socket.create_server(("127.0.0.1", 0)) as zookeeper,
+    ):
+        config = PORTABILITY_CONFIG.format(
+            pager=pager.port,
+            kafka=kafka.brokers,
+            target=target.port,
+            zookeeper=zookeeper.getsockname()[1],
+        )
+        system.write("/etc/test/tocsin.yml", config)
+        system.write(
+            "/etc/test/rules.yml",
+            "groups: [{name: g, rules: [{alert: Hot, expr: temperature == 42}]}]",
+        )
+        server = Process(
+            [
+                program,
+                "--sandbox",
+                "--config.file=/etc/test/tocsin.yml",
+                "--enable-feature=event-recorder",
+                f"--web.listen-address=127.0.0.1:{port}",
+                "--cluster.listen-address=",
+            ],
+            env={"SSL_CERT_FILE": "", "SSL_CERT_DIR": ""},
+            preexec=system.inside,
+        )
+        wait_for("a notification", lambda: "Hot" in str(pager.bodies()) or not server.alive(), 180)
+        assert server.alive() and "seccomp=true" in server.output()
+        wait_for("an event in Kafka", kafka.read, 120)
+        zookeeper.settimeout(120)
+        zookeeper.accept()[0].close()
+
+    # The client looks up the user's name for the author of the silence.
+    system.write("/etc/passwd", "root:x:0:0::/:\n")
+    url = f"--alertmanager.url=http://alerts.example.test:{port}"
+    system.must(program + "ctl", url, "silence", "add", "Hot", "--comment=x")
+    assert server.stop(120) == 0
+
+
+@pytest.mark.parametrize(
+    "glibc", [None, *(pytest.param(v, marks=pytest.mark.long) for v in ("2.28", "2.34"))]
+)
+def test_archive_works_with_any_c_library(glibc, name_server):
+    system = System(scratch())
+    if glibc:
+        sysroot = f"{ROOT}/build/glibc-{glibc}/{platform.machine()}-conda-linux-gnu/sysroot"
+        if not os.path.isdir(sysroot):
+            skip_missing(f"glibc {glibc} from conda-forge")
+        os.mkdir(system.root + "/lib64")
+        output_of("cp", "-a", *glob.glob(sysroot + "/lib64/*.so*"), system.root + "/lib64")
+        assert f"version {glibc}" in output_of("chroot", system.root, "/lib64/libc.so.6")
+    shutil.copytree(unpacked()[NATIVE], system.root + "/opt/any name", symlinks=True)
+    check_alerting(system, "/opt/any name/bin/tocsin", name_server)
+
+
+@pytest.mark.long
+def test_rpm_works_in_an_empty_root(name_server):
+    system = System(scratch())
+    rpm = [require_program("rpm"), "--root", system.root]
+    (path,) = artifacts("rpm", f".{platform.machine()}.rpm")
+    code, _, err = run([*rpm, "--install", path], timeout=300)
+    assert code == 0 and "script" not in err, err
+    assert output_of(*rpm, "--verify", "tocsin") == ""
+    check_alerting(system, "/usr/bin/tocsin", name_server)
+
+    system.write("/etc/tocsin/tocsin.yml", "# mine\n", "a")
+    output_of(*rpm, "--reinstall", path)
+    assert Path(system.root, "etc/tocsin/tocsin.yml").read_bytes().endswith(b"# mine\n")
+    output_of(*rpm, "--erase", "tocsin")
+    assert not list(Path(system.root, "usr").rglob("*tocsin*"))
+
+
+def read_image(path):
+    """Returns the configuration and the only layer of an OCI image archive."""
+    with tarfile.open(path) as archive:
+
+        def blob(descriptor):
+            return archive.extractfile("blobs/" + descriptor["digest"].replace(":", "/")).read()
+
+        (descriptor,) = json.load(archive.extractfile("index.json"))["manifests"]
+        manifest = json.loads(blob(descriptor))
+        return json.loads(blob(manifest["config"])), blob(*manifest["layers"])
+
+
+@pytest.mark.long
+def test_images_have_the_settings_of_the_dockerfile():
+    require_program("umoci")
+    for path in artifacts("image", ".oci.tar"):
+        image, _ = read_image(path)
+        config = image["config"]
+        expected = stage("prometheus" if path.endswith("-prometheus.oci.tar") else "alertmanager")
+        assert f"-linux-{image['architecture']}" in path
+        assert config["Entrypoint"] == json.loads(expected["ENTRYPOINT"])
+        assert config["Cmd"] == json.loads(expected["CMD"])
+        assert config["User"] == expected["USER"]
+        assert config["WorkingDir"] == expected["WORKDIR"]
+        assert list(config["Volumes"]) == [expected["VOLUME"]]
+        assert expected["ENV"] in config["Env"]
+
+
+@pytest.mark.long
+def test_image_layer_works_as_a_root(name_server):
+    require_program("umoci")
+    system = System(scratch())
+    _, layer = read_image(*artifacts("image", f"{NATIVE}.oci.tar"))
+    subprocess.run(["tar", "-xzC", system.root], input=layer, check=True)
+    check_alerting(system, "/usr/bin/tocsin", name_server)
