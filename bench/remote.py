@@ -12,7 +12,6 @@ import time
 import urllib.request
 
 from harness import Peer, free_port, scratch, show
-from tsdb import tool
 
 ARGV = [
     "--web.listen-address=127.0.0.1:{port}",
@@ -95,7 +94,7 @@ def server(binary, name):
 def receiving(binary, name, program, series, scrapes):
     """Returns the CPU seconds per million samples received."""
     peer = server(binary, name)
-    subprocess.run([program, "send", str(peer.port), str(series), str(scrapes)], check=True)
+    subprocess.run([program, str(peer.port), str(series), str(scrapes)], check=True)
     cpu = peer.cpu() / (series * scrapes) * 1e6
     peer.stop()
     return cpu
@@ -152,8 +151,10 @@ def resident(binary, name, opt, tocsin, series):
 
 
 def run(opt):
-    program, tocsin = tool(opt), os.path.join(opt.bin, "tocsin")
-    subprocess.run(["ninja", "--quiet", "-C", opt.bin, "bench_exporter"], check=True)
+    targets_to_build = ["bench_exporter", "bench_remote_sender"]
+    subprocess.run(["ninja", "--quiet", "-C", opt.bin, *targets_to_build], check=True)
+    program = os.path.join(opt.bin, "bench", "bench_remote_sender")
+    tocsin = os.path.join(opt.bin, "tocsin")
     peers = ((opt.prometheus, "prometheus"), (tocsin, "tocsin"))
     series, targets, held = (20_000, 20, 100_000) if opt.quick else (200_000, 50, 1_000_000)
     got = [receiving(binary, name, program, series, 30) for binary, name in peers]

@@ -26,7 +26,7 @@ def main():
     parser.add_argument(
         "--only",
         default="",
-        help="run only the parts whose title contains this text (backtest, fairness, tsdb)",
+        help="run only the parts whose title contains this text (backtest, fairness)",
     )
     parser.add_argument(
         "--alertmanager",

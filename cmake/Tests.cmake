@@ -248,7 +248,7 @@ foreach(source IN LISTS sources)
   endif()
 endforeach()
 
-# ---- Microbenchmarks: bench/<name>.c. They are built by name and are not tests. ----
+# ---- Load generators: bench/<name>.c. They are built by name and are not tests. ----
 file(GLOB sources CONFIGURE_DEPENDS bench/*.c)
 foreach(source IN LISTS sources)
   get_filename_component(name ${source} NAME_WE)

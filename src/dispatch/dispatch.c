@@ -29,8 +29,8 @@
 #include "silence/ack.h"
 
 /* Number of alerts per step and task. Loading uses a smaller slice because it creates groups, cache
- * entries and strings. A slice takes about 1 ms in a release build (bench/alert_core.c), well below
- * the 5 ms allowed per event. */
+ * entries and strings. A slice takes about 1 ms in a release build, well below the 5 ms allowed per
+ * event. */
 static const size_t SLICE = 1000, LOAD_SLICE = 200;
 static const size_t GROUP_COST = 4; /* Fixed cost of a group, measured in alerts. */
 static const uint64_t SLICE_STEPS = 1000 * MATCHER_STEPS_PER_ALERT; /* The matching of one slice. */
