@@ -271,7 +271,8 @@ def test_ignored_settings_warn_with_line_number():
 
 def root_pages():
     return [
-        os.path.join(ROOT, f"{name}.md") for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG")
+        os.path.join(ROOT, f"{name}.md")
+        for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG", "SECURITY")
     ]
 
 
