@@ -467,7 +467,8 @@ def test_programs_define_no_function_of_their_libraries():
     for program in (TOCSIN, TOCSINCTL):
         libraries = re.findall(r"=> (/\S+)", run(["ldd", program])[1])
         assert any("libcurl" in library for library in libraries)
-        own = functions(program) - {"_init", "_fini"}
+        # The compiler links these hidden functions statically, the last for __builtin_cpu_supports.
+        own = functions(program) - {"_init", "_fini", "__cpu_indicator_init"}
         assert "main" in own
         for library in libraries:
             if not re.search(r"lib[a-z]*san\.so", library):  # Sanitizers expect to be overridden.
