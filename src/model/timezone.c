@@ -18,6 +18,7 @@
 #define DAY_S            86400
 #define OFFSET_HOURS_MAX 168
 #define LOCAL_ZONE_PATH  "/etc/localtime"
+#define NIXOS_ZONE_DIR   "/etc/zoneinfo"
 
 /* Dates and weekdays of the Gregorian calendar repeat after 400 years. */
 #define CALENDAR_CYCLE_S (INT64_C(146097) * DAY_S)
@@ -378,7 +379,10 @@ struct zone *zone_load(struct fs *fs, struct str name, struct zone *local, struc
         err_set(err, ERR_INVALID, "time: invalid location name");
         return NULL;
     }
-    return load_file(fs, ZONE_DIR "/", name, name, err);
+
+    struct err ignored;
+    struct zone *zone = load_file(fs, ZONE_DIR "/", name, name, err);
+    return zone ? zone : load_file(fs, NIXOS_ZONE_DIR "/", name, name, &ignored);
 }
 
 struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env)

@@ -30,8 +30,8 @@ struct zone_offset {
 MUST_CHECK struct zone *zone_parse(struct str name, struct str tzif, struct err *err);
 
 /* Loads a zone by name. "" and "UTC" select UTC, "Local" selects `local`, and any other name is a
- * file below ZONE_DIR. Returns NULL with ERR_INVALID if the name is unknown or leaves the
- * directory, or with the error of zone_parse(). */
+ * file below ZONE_DIR or /etc/zoneinfo. Returns NULL with ERR_INVALID if the name is unknown or
+ * leaves the directory, or with the error of zone_parse(). */
 MUST_CHECK struct zone *zone_load(struct fs *fs, struct str name, struct zone *local,
                                   struct err *err);
 

@@ -322,6 +322,7 @@ static void local_time_zone_follows_tz_or_defaults_to_utc(void **state)
         { "/etc/localtime", "/etc/localtime", "Local" },
         { ":/z", "/z", "/z" },
         { "Z", ZONE_DIR "/Z", "Z" },
+        { "Z", "/etc/zoneinfo/Z", "Z" },
         { "", ZONE_DIR "/", NULL },
         { "UTC", ZONE_DIR "/UTC", NULL },
         { "../z", ZONE_DIR "/../z", NULL },
