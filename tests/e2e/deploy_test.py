@@ -298,6 +298,7 @@ def unit_text():
 
 def test_systemd_unit_is_valid():
     text = unit_text()
+    assert "\nSystemCallErrorNumber=ENOSYS\n" in text, "an older systemd would kill the server"
     require_program("systemd-analyze")
     path = os.path.join(scratch(), "tocsin.service")
     with open(path, "w", encoding="utf-8") as f:
