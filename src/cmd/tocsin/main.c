@@ -15,6 +15,7 @@
 #include "io/os/crash.h"
 #include "io/os/signals.h"
 #include "io/os/systemd.h"
+#include "io/sandbox/sandbox.h"
 #include "server/app.h"
 #include "server/runtime/options.h"
 
@@ -157,6 +158,8 @@ int main(int argc, char **argv)
     const bool started_by_loader = getauxval(AT_BASE) == 0;
     if (argc > 0 && started_by_loader)
         prctl(PR_SET_NAME, fs_name_of(str_c(argv[0])).p);
+
+    sandbox_enable_clone_fallback();
 
     /* A release has only this executable, with a link for each client name. */
     if (argc > 0 && ctl_name(argv[0]))

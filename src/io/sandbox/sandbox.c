@@ -207,3 +207,19 @@ bool sandbox_calls(struct err *err)
     return install_filter(SCMP_ACT_ALLOW, block_dangerous_calls, err) &&
            install_filter(SCMP_ACT_ERRNO(ENOSYS), allow_reviewed_calls, err);
 }
+
+static int hide_clone3(scmp_filter_ctx filter)
+{
+    return seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0);
+}
+
+void sandbox_enable_clone_fallback(void)
+{
+    /* The kernel itself rejects these arguments with EINVAL. */
+    const bool is_filtered = syscall(SYS_clone3, NULL, 0L) < 0 && errno == EPERM;
+
+    /* If several filters return an error, the newest one decides. */
+    struct err ignored = { 0 };
+    if (is_filtered)
+        (void)install_filter(SCMP_ACT_ALLOW, hide_clone3, &ignored);
+}

@@ -1,5 +1,5 @@
-/* Irreversibly restricts the process with Landlock and seccomp. Each function returns false and
- * sets err if the kernel lacks the feature.
+/* Irreversibly restricts the process with Landlock and seccomp. A function that takes err
+ * returns false if the kernel lacks the feature.
  *
  * Call these functions on the main thread before any other thread starts, because existing threads
  * are not restricted. */
@@ -18,5 +18,10 @@ MUST_CHECK bool sandbox_files(const struct str *dirs, size_t n, struct err *err)
  * tracing, mounts, namespaces, kernel modules, BPF, keyrings and changes of file owner or mode.
  * These system calls fail with EPERM. */
 MUST_CHECK bool sandbox_calls(struct err *err);
+
+/* Makes it possible to start threads if the container runtime rejects clone3 with EPERM, as Docker
+ * before 20.10.10 does. glibc falls back to clone only after ENOSYS, so this installs a filter that
+ * returns that error. Does nothing on other systems. */
+void sandbox_enable_clone_fallback(void);
 
 #endif
