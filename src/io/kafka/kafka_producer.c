@@ -47,6 +47,18 @@ static struct {
 } rd;
 static char load_error[256];
 
+/* librdkafka initializes Cyrus SASL if it was built with it, and that loads all of the host's SASL
+ * plugins. None is needed, and they may not match the libraries that a release bundles. */
+static void disable_sasl_plugins(void *lib)
+{
+    enum { SASL_PATH_TYPE_PLUGIN = 0 }; /* As Cyrus SASL defines it. */
+    char nowhere[] = "/dev/null";
+    int (*set_path)(int type, char *path);
+    *(void **)&set_path = dlsym(lib, "sasl_set_path");
+    if (set_path)
+        set_path(SASL_PATH_TYPE_PLUGIN, nowhere);
+}
+
 static void load_library(void)
 {
     void *lib = dlopen("librdkafka.so.1", RTLD_NOW | RTLD_LOCAL);
@@ -61,6 +73,8 @@ static void load_library(void)
 #undef X
     if (why)
         (void)snprintf(load_error, sizeof load_error, "%s", why);
+    else
+        disable_sasl_plugins(lib);
 }
 
 /* ---- options ---- */
