@@ -32,7 +32,9 @@ int main(int argc, char **argv)
     char *loader = join_path(root, "lib/tocsin/ld.so");
     char *libraries = join_path(root, "lib/tocsin");
     char *program = join_path(root, "libexec/tocsin");
-    char *prefix[] = { loader, "--library-path", libraries, "--argv0", argv[0], program };
+
+    /* pidof and init scripts identify a process by the first word of its command line. */
+    char *prefix[] = { argv[0], "--library-path", libraries, "--argv0", argv[0], program };
     const size_t prefix_count = sizeof prefix / sizeof *prefix;
 
     /* The caller's arguments follow, including the final NULL. */
@@ -42,6 +44,12 @@ int main(int argc, char **argv)
     memcpy(arguments, prefix, sizeof prefix);
     memcpy(arguments + prefix_count, argv + 1, (size_t)argc * sizeof *argv);
 
+    /* A preloaded library was built for the host's C library. Static programs ignore it too. */
+    unsetenv("LD_PRELOAD");
+
     execv(loader, arguments);
-    err(EXIT_CANNOT_RUN, "bin, lib and libexec must stay in one directory: cannot run %s", loader);
+    err(EXIT_CANNOT_RUN,
+        "this program needs the archive's lib and libexec directories, so link to it instead of "
+        "copying it: cannot run %s",
+        loader);
 }

@@ -5,6 +5,8 @@ runs under qemu. Without TOCSIN_DIST, each format is packed from the current bui
 needs it.
 """
 
+import ctypes
+import errno
 import functools
 import glob
 import gzip
@@ -220,6 +222,8 @@ def test_release_binary_notifies_and_keeps_silence_after_kill():
         }
         assert b"assets/main" in call(port, "GET", "/")[2]
         assert Path(f"/proc/{server.pid}/comm").read_bytes() == b"alertmanager\n"
+        if architecture == NATIVE:  # pidof compares the first word.
+            assert Path(f"/proc/{server.pid}/cmdline").read_text("utf-8").split("\0")[0] == argv[0]
         code, made, err = run([*ctl, "silence", "add", "Seen", "-a", "ann", "-c", "x"])
         assert code == 0, err
         server.kill()
@@ -241,7 +245,7 @@ scrape_configs:
   - {{job_name: zookeeper, nerve_sd_configs: [{{servers: ["127.0.0.1:{zookeeper}"], paths: [/a]}}]}}
 time_intervals: [{{name: office, time_intervals: [{{location: Asia/Tokyo}}]}}]
 """
-# A plugin for glibc or OpenSSL that crashes the process that loads it.
+# A plugin that crashes the process that loads it.
 FATAL_PLUGIN = "__attribute__((constructor)) static void crash(void) { __builtin_trap(); }"
 OPENSSL_CONFIG = """
 openssl_conf = init
@@ -272,7 +276,8 @@ def name_server():
 
 def configure_host(system, name_server, authority):
     """Adds a resolver, a CA store at RHEL's path, one time zone, and plugins that must not load."""
-    for directory in ("dev", "proc", "usr/lib", "usr/share/zoneinfo/Asia"):
+    sasl_plugins = f"usr/lib/{platform.machine()}-linux-gnu/sasl2"
+    for directory in ("dev", "proc", sasl_plugins, "usr/share/zoneinfo/Asia"):
         os.makedirs(f"{system.root}/{directory}", exist_ok=True)
     system.write("/etc/resolv.conf", f"nameserver {name_server}\n")
     system.write("/etc/pki/tls/certs/ca-bundle.crt", Path(authority.crt).read_text("ascii"))
@@ -282,9 +287,11 @@ def configure_host(system, name_server, authority):
     output_of("cc", "-shared", "-o", "usr/lib/libnss_fatal.so.2", "fatal.c", cwd=system.root)
     system.write("/etc/nsswitch.conf", "hosts: files fatal dns\npasswd: fatal files\n")
     system.write("/usr/lib/ssl/openssl.cnf", OPENSSL_CONFIG)
+    system.write("/etc/ld.so.preload", "/usr/lib/libnss_fatal.so.2\n")
+    os.symlink("/usr/lib/libnss_fatal.so.2", f"{system.root}/{sasl_plugins}/libfatal.so")
 
 
-def check_alerting(system, program, name_server):
+def check_alerting(system, program, name_server, **environment):
     """Runs the sandboxed server in the system. It must scrape over TLS, evaluate a rule, notify a
     host by name, and use both libraries that are loaded on demand.
     """
@@ -317,7 +324,7 @@ def check_alerting(system, program, name_server):
                 f"--web.listen-address=127.0.0.1:{port}",
                 "--cluster.listen-address=",
             ],
-            env={"SSL_CERT_FILE": "", "SSL_CERT_DIR": ""},
+            env={"SSL_CERT_FILE": "", "SSL_CERT_DIR": "", **environment},
             preexec=system.inside,
         )
         wait_for("a notification", lambda: "Hot" in str(pager.bodies()) or not server.alive(), 180)
@@ -346,7 +353,34 @@ def test_archive_works_with_any_c_library(glibc, name_server):
         output_of("cp", "-a", *glob.glob(sysroot + "/lib64/*.so*"), system.root + "/lib64")
         assert f"version {glibc}" in output_of("chroot", system.root, "/lib64/libc.so.6")
     shutil.copytree(unpacked()[NATIVE], system.root + "/opt/any name", symlinks=True)
-    check_alerting(system, "/opt/any name/bin/tocsin", name_server)
+    check_alerting(
+        system, "/opt/any name/bin/tocsin", name_server, LD_PRELOAD="/usr/lib/libnss_fatal.so.2"
+    )
+
+
+def test_archive_works_if_the_runtime_forbids_clone3():
+    """The seccomp profile of Docker before 20.10.10 rejects unknown system calls with EPERM."""
+    allow, fail_with, clone3 = 0x7FFF0000, 0x50000, 435
+    seccomp = ctypes.CDLL("libseccomp.so.2")
+    seccomp.seccomp_init.restype = ctypes.c_void_p
+    profile = ctypes.c_void_p(seccomp.seccomp_init(allow))
+    assert seccomp.seccomp_rule_add(profile, fail_with | errno.EPERM, clone3, 0) == 0
+
+    def restrict():
+        assert seccomp.seccomp_load(profile) == 0
+
+    program, port = unpacked()[NATIVE] + "/bin/tocsin", free_port()
+    argv = [
+        program,
+        f"--config.file={ROOT}/config/alertmanager.yml",
+        f"--web.listen-address=127.0.0.1:{port}",
+        "--cluster.listen-address=",
+    ]
+    server = Process(argv, cwd=scratch(), preexec=restrict)
+    wait_for("readiness", lambda: call(port, "GET", "/-/ready")[0] == 200, 120)
+    health_check = [program + "ctl", "check", "healthy", f"--url=localhost:{port}"]
+    subprocess.run(health_check, preexec_fn=restrict, check=True, timeout=120)
+    assert server.stop(120) == 0
 
 
 @pytest.mark.long
@@ -392,6 +426,19 @@ def test_images_have_the_settings_of_the_dockerfile():
         assert config["WorkingDir"] == expected["WORKDIR"]
         assert list(config["Volumes"]) == [expected["VOLUME"]]
         assert expected["ENV"] in config["Env"]
+
+
+@pytest.mark.long
+def test_images_have_a_manifest_for_docker_load():
+    """The fields are those of the Docker Image Specification 1.2."""
+    require_program("umoci")
+    for path in artifacts("image", ".oci.tar"):
+        with tarfile.open(path) as archive:
+            (manifest,) = json.load(archive.extractfile("manifest.json"))
+            config = json.load(archive.extractfile(manifest["Config"]))
+            layer = archive.extractfile(*manifest["Layers"]).read()
+        assert (config, layer) == read_image(path)
+        assert manifest["RepoTags"][0].startswith("docker.io/library/tocsin:")
 
 
 @pytest.mark.long
