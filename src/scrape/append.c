@@ -299,7 +299,7 @@ static void cache_as_dropped(struct scrape_appender *scrape, struct scrape_cache
 static void cache_series(struct scrape_appender *scrape, struct scrape_cache_entry *cached,
                          struct expfmt_mark mark, series_ref ref, bool accepted, bool tracked)
 {
-    uint32_t round = scrape->input.cache->round;
+    uint8_t round = scrape->input.cache->round;
     if (cached) {
         cached->seen_round = round;
         scrape_cache_advance(&scrape->walk, cached);
@@ -414,7 +414,7 @@ static size_t append_fast_path(struct scrape_appender *scrape, size_t limit)
 {
     struct expfmt_parser *parser = &scrape->parser;
     struct appender *appender = scrape->input.appender;
-    const uint32_t round = scrape->input.cache->round;
+    const uint8_t round = scrape->input.cache->round;
     size_t lines = 0, kept = 0;
     if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF || parser->nhcb || scrape->start_zeros ||
         scrape->appended >= scrape->appended_max)

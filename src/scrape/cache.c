@@ -16,6 +16,9 @@
 
 #define INDEX_SIZE_MIN 64
 
+#define ROUNDS_FORGOTTEN 200
+_Static_assert(UINT8_MAX - ROUNDS_FORGOTTEN > FAMILY_ROUNDS, "recent rounds must stay distinct");
+
 /* The memory of a family without its text: the struct, its map entry and allocator overhead. */
 #define FAMILY_BYTES 128
 
@@ -339,7 +342,7 @@ void scrape_cache_each_stale(struct cache_walk *walk, cache_stale_visit *visit, 
     /* Collect the series of the previous round, and remove those of this round. */
     map64_reset(&walk->stale_refs);
     for (size_t i = 0; i < cache->count; i++) {
-        if (is_tracked_in(&cache->entries[i], cache->round - 1))
+        if (is_tracked_in(&cache->entries[i], cache->round - 1u))
             map64_put(&walk->stale_refs, cache->entries[i].ref, walk);
     }
     for (size_t i = 0; i < cache->count && walk->stale_refs.count; i++) {
@@ -349,7 +352,7 @@ void scrape_cache_each_stale(struct cache_walk *walk, cache_stale_visit *visit, 
 
     /* Report each series once, in response order. */
     for (size_t i = 0; i < cache->count && walk->stale_refs.count; i++) {
-        if (is_tracked_in(&cache->entries[i], cache->round - 1) &&
+        if (is_tracked_in(&cache->entries[i], cache->round - 1u) &&
             map64_remove(&walk->stale_refs, cache->entries[i].ref))
             visit(arg, cache->entries[i].ref);
     }
@@ -421,6 +424,28 @@ static void prune_unseen(struct scrape_cache *cache)
     count_series(cache);
 }
 
+/* Lowers a round number by ROUNDS_FORGOTTEN. The rounds before that all become 0. */
+static uint8_t renumbered(uint8_t round)
+{
+    return round > ROUNDS_FORGOTTEN ? (uint8_t)(round - ROUNDS_FORGOTTEN) : 0;
+}
+
+/* Advances to the next round, and renumbers all rounds when the numbers run out (C2). */
+static void next_round(struct scrape_cache *cache)
+{
+    cache->round++;
+    if (cache->round < UINT8_MAX)
+        return;
+
+    cache->round = renumbered(cache->round);
+    for (size_t i = 0; i < cache->count; i++) {
+        cache->entries[i].seen_round = renumbered(cache->entries[i].seen_round);
+        cache->entries[i].tracked_round = renumbered(cache->entries[i].tracked_round);
+    }
+    for (size_t i = 0; i < cache->families_count; i++)
+        cache->families[i].seen_round = renumbered(cache->families[i].seen_round);
+}
+
 bool scrape_cache_round_end(struct cache_walk *walk, bool complete)
 {
     struct scrape_cache *cache = walk->cache;
@@ -459,6 +484,6 @@ bool scrape_cache_round_end(struct cache_walk *walk, bool complete)
         cache->order_count = cache->count;
     }
 
-    cache->round++;
+    next_round(cache);
     return pruned;
 }

@@ -2,14 +2,14 @@
  * next response nearly always has the same lines with different values, so each line is first
  * compared with the one that came next last time. An unexpected line is looked up by hash. Only an
  * unknown line is decoded, relabeled and looked up in storage. The cache stores the length and a
- * 64-bit hash of each line instead of its text, and needs 32 bytes per series.
+ * 64-bit hash of each line instead of its text, and needs 24 bytes per series.
  *
  * - C1: order lists the lines of the response as indexes into entries. NULL stands for 0, 1, 2,
  *   ..., which is the case unless lines are repeated.
  * - C2: A round is one scrape, successful or not. seen_round is the last round in which a line
  *   appeared. tracked_round is the last round in which its series had a sample that is subject to
  *   staleness tracking. A series that was tracked in the previous round but not in this one is
- *   stale.
+ *   stale. Rounds are renumbered before they outgrow one byte.
  * - C3: The lines of a failed response stay cached until a response is read completely or until
  *   there are too many of them.
  *
@@ -36,11 +36,11 @@ struct scrape_cache_entry {
     uint64_t hash;
     series_ref ref;  /* For a comment, 1 + the index of its metric family, or 0 if it has none. */
     uint32_t length; /* The length of the series text, or of the whole comment. */
-    uint32_t seen_round, tracked_round; /* C2 */
-    uint8_t kind;                       /* One of the CACHE_ENTRY_ values. */
-    uint8_t type;                       /* For a TYPE line, 1 + enum expfmt_type. Otherwise 0. */
+    uint8_t seen_round, tracked_round; /* C2 */
+    uint8_t kind;                      /* One of the CACHE_ENTRY_ values. */
+    uint8_t type;                      /* For a TYPE line, 1 + enum expfmt_type. Otherwise 0. */
 };
-_Static_assert(sizeof(struct scrape_cache_entry) == 32, "cache entries must stay small");
+_Static_assert(sizeof(struct scrape_cache_entry) == 24, "cache entries must stay small");
 
 /* A metric family's metadata is kept for this many rounds after its last line appeared. */
 #define FAMILY_ROUNDS 10
@@ -49,7 +49,7 @@ struct family {
     enum expfmt_type type;
 
     /* The last round with this family. It is updated lazily, after a response has changed. */
-    uint32_t seen_round;
+    uint8_t seen_round;
 };
 
 struct scrape_cache {
@@ -57,7 +57,7 @@ struct scrape_cache {
     size_t count, capacity;
     uint32_t *order; /* C1 */
     size_t order_count;
-    uint32_t round;      /* Starts at 2, so that 0 is never the previous round. */
+    uint8_t round;       /* Starts at 2, so that 0 is never the previous round. */
     size_t series_count; /* The number of entries that are series. */
     size_t good_count;   /* The number of lines and families after the last complete response. */
 

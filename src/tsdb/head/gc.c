@@ -302,11 +302,12 @@ static void free_series(struct head *head, uint32_t slot)
 
     const uint64_t index_bytes = head->index.bytes;
     memindex_release_symbols(&head->index, load_pairs(head, series), series->labels_count);
-    memindex_release_numbers(&head->index, series->labels, series->labels_count);
+    for (size_t i = 0; i < series->labels_count; i++)
+        memindex_release_number(&head->index, series_pair_number(series, i));
     atomic_fetch_sub(&head->series_bytes,
                      series_charged_bytes(series) + index_bytes - head->index.bytes);
 
-    head_pool_free(&head->pool, series->labels, series->labels_count * sizeof *series->labels);
+    head_pool_free(&head->pool, series->labels, series_labels_bytes(series));
     series_drop_chunks(head, series);
     recent_drop(head, slot);
     series_extra_free(series->extra);

@@ -116,9 +116,8 @@ void head_deinit(struct head *head)
         /* Large arrays come from the heap. The others are freed with the slabs of the pool. */
         if (series->full_capacity * sizeof *series->full > POOL_BLOCK_MAX)
             head_pool_free(&head->pool, series->full, series->full_capacity * sizeof *series->full);
-        if (series->labels_count * sizeof *series->labels > POOL_BLOCK_MAX)
-            head_pool_free(&head->pool, series->labels,
-                           series->labels_count * sizeof *series->labels);
+        if (series_labels_bytes(series) > POOL_BLOCK_MAX)
+            head_pool_free(&head->pool, series->labels, series_labels_bytes(series));
     }
 
     while (head->gc.garbage) {
@@ -151,6 +150,7 @@ void head_deinit(struct head *head)
     recents_deinit(&head->recents);
     memindex_deinit(&head->index);
     mem_free(head->pairs);
+    mem_free(head->pair_numbers);
     head_pool_deinit(&head->pool);
 
     isolation_deinit(&head->isolation);
@@ -298,19 +298,18 @@ static bool alloc_slot(struct head *head, uint32_t *slot)
     return true;
 }
 
-/* Allocates a series with room for its labels, or returns NULL if a limit is reached. The caller
- * adds it to the index and calls publish_series(). */
+/* Allocates a series, or returns NULL if a limit is reached. The caller adds it to the index, stores
+ * its labels in head->pair_numbers, which then has room for them, and calls publish_series(). */
 static struct head_series *alloc_series(struct head *head, size_t labels_count, uint32_t hash,
                                         uint32_t *slot)
 {
-    size_t got;
     if (labels_count > UINT16_MAX || head->index.next_id >= UINT32_MAX - 1 ||
         !alloc_slot(head, slot))
         return NULL;
 
     struct head_series *series = head_at(head, *slot);
     ASSERT(series->ref == 0 && !series->labels); /* The slot must be unused (H1). */
-    series->labels = head_pool_alloc(&head->pool, labels_count * sizeof *series->labels, &got);
+    MEM_RESERVE(head->pair_numbers, head->pair_numbers_capacity, labels_count);
     series->labels_count = (uint16_t)labels_count;
     series->hash = hash;
     series->unlogged_by = UNLOGGED_UNASSIGNED;
@@ -321,6 +320,12 @@ static struct head_series *alloc_series(struct head *head, size_t labels_count, 
 static void publish_series(struct head *head, struct head_series *series, uint64_t ref,
                            uint64_t index_growth_bytes)
 {
+    size_t got;
+    series->labels_width = packed_array_width(head->pair_numbers, series->labels_count);
+    series->labels = head_pool_alloc(&head->pool, series_labels_bytes(series), &got);
+    packed_array_fill(series->labels, series->labels_width, head->pair_numbers,
+                      series->labels_count);
+
     head->next_ref = max_u64(head->next_ref, ref + 1);
     __atomic_store_n(&series->ref, ref, __ATOMIC_RELEASE);
     atomic_store_explicit(&series->state, SERIES_LIVE, memory_order_release);
@@ -344,7 +349,7 @@ static struct head_series *create_series(struct head *head, struct labels ls, ui
     MEM_RESERVE(head->pairs, head->pairs_capacity, ls.n);
     memindex_intern(&head->index, ls, head->pairs);
     series->id = memindex_add(&head->index, *slot, hash, head->pairs, ls.n);
-    memindex_hold_numbers(&head->index, head->pairs, ls.n, series->labels);
+    memindex_hold_numbers(&head->index, head->pairs, ls.n, head->pair_numbers);
     publish_series(head, series, ref ? ref : head->next_ref, head->index.bytes - index_bytes);
     return series;
 }
@@ -362,7 +367,7 @@ static bool same_pairs(const struct head_series *series, struct index_entry *con
 {
     bool same = series->labels_count == n;
     for (size_t i = 0; same && i < n; i++)
-        same = series->labels[i] == pairs[i]->number;
+        same = series_pair_number(series, i) == pairs[i]->number;
     return same;
 }
 
@@ -374,7 +379,7 @@ struct head_series *head_series_restore(struct head *head, struct index_entry *c
     struct head_series *series = alloc_series(head, n, hash, slot);
     if (!series)
         return NULL;
-    series->id = memindex_add_entries(&head->index, *slot, hash, pairs, n, series->labels);
+    series->id = memindex_add_entries(&head->index, *slot, hash, pairs, n, head->pair_numbers);
     publish_series(head, series, ref, /*index_growth_bytes=*/0);
 
     /* Look for a duplicate last, when the bucket is in the cache of the CPU. */

@@ -35,6 +35,7 @@
 #include "tsdb/head/isolation_int.h"
 #include "tsdb/head/mapper_int.h"
 #include "tsdb/head/memindex_int.h"
+#include "tsdb/head/packed_array_int.h"
 #include "tsdb/head/recent_int.h"
 #include "tsdb/head/select_cache_int.h"
 #include "tsdb/head/series_budget_int.h"
@@ -69,8 +70,8 @@
 
 #define EXTRA_UNIT_BYTES 512
 
-/* A full chunk in chunks_head. */
-struct head_chunk {
+/* A full chunk in chunks_head. It has no padding, because every series has several. */
+struct __attribute__((packed, aligned(4))) head_chunk {
     uint64_t ref;
     int64_t mint;
     uint32_t span; /* maxt - mint */
@@ -120,12 +121,13 @@ struct head_series {
     int64_t chunk_mint;       /* The first timestamp of the open chunk. */
     struct head_chunk *full;  /* In time order; allocated from the pool. */
     struct series_extra *extra;
-    pair_id *labels; /* Allocated from the pool. See series_pair(). */
+    uint64_t *labels; /* A packed array of pair numbers, allocated from the pool. */
     uint32_t hash;
 
     /* The number of the appender that will write the series record; 0 if it is in the WAL. */
     uint16_t unlogged_by;
     _Atomic uint8_t state; /* enum series_state */
+    uint8_t labels_width;  /* The bits per element of `labels`. */
 };
 _Static_assert(sizeof(struct head_series) == 128, "a million of them");
 _Static_assert(offsetof(struct head_series, ref) == 64, "the second line");
@@ -218,7 +220,8 @@ struct head {
     struct rwlock index_lock;
     struct memindex index;
     struct sym_pair *pairs; /* Scratch space for the holder of the index write lock. */
-    size_t pairs_capacity;
+    pair_id *pair_numbers;  /* Likewise. */
+    size_t pairs_capacity, pair_numbers_capacity;
     struct select_cache select_cache;
     struct recents recents;
     struct head_series *segments[SERIES_SEGMENTS];
@@ -283,11 +286,23 @@ static inline struct head_series *head_at(const struct head *head, uint32_t slot
     return &head->segments[slot / SERIES_PER_SEGMENT][slot % SERIES_PER_SEGMENT];
 }
 
+/* Returns the size of series->labels. */
+static inline size_t series_labels_bytes(const struct head_series *series)
+{
+    return packed_array_bytes(series->labels_count, series->labels_width);
+}
+
+/* Returns the number of the pair that is label i of a series. */
+static inline pair_id series_pair_number(const struct head_series *series, size_t i)
+{
+    return packed_array_get(series->labels, series->labels_width, i);
+}
+
 /* Returns label i of a series as symbols. The caller holds the index lock. */
 static inline struct sym_pair series_pair(const struct head *head, const struct head_series *series,
                                           size_t i)
 {
-    return memindex_pair(&head->index, series->labels[i]);
+    return memindex_pair(&head->index, series_pair_number(series, i));
 }
 
 /* Returns the number of slots, for callers that iterate over all series without the index lock.

@@ -356,16 +356,14 @@ static pair_id assign_number(struct memindex *index, struct sym_pair pair)
     return number;
 }
 
-void memindex_release_numbers(struct memindex *index, const pair_id *numbers, size_t n)
+void memindex_release_number(struct memindex *index, pair_id number)
 {
-    for (size_t i = 0; i < n; i++) {
-        struct numbered_pair *p = &index->numbered[numbers[i]];
-        ASSERT(p->holders > 0);
-        p->holders--;
-        if (p->holders == 0) {
-            *p = (struct numbered_pair){ .next_free = index->first_free_number };
-            index->first_free_number = numbers[i];
-        }
+    struct numbered_pair *p = &index->numbered[number];
+    ASSERT(p->holders > 0);
+    p->holders--;
+    if (p->holders == 0) {
+        *p = (struct numbered_pair){ .next_free = index->first_free_number };
+        index->first_free_number = number;
     }
 }
 
@@ -507,7 +505,7 @@ static void sweep_name(struct memindex *index, struct name_entry *label)
             label->values[kept++] = entry;
         } else {
             map64_remove(&index->entries, pair_key(entry->name, entry->value));
-            memindex_release_numbers(index, &entry->number, 1);
+            memindex_release_number(index, entry->number);
             id_list_deinit(&entry->ids);
             mem_free(entry);
             index->bytes -= ENTRY_BYTES;

@@ -116,10 +116,10 @@ uint32_t memindex_add(struct memindex *index, uint32_t slot, uint32_t hash,
                       const struct sym_pair *pairs, size_t n);
 
 /* Stores in `numbers` the numbers of the n pairs of a series that has just been added. They stay
- * valid, even after the series is removed, until memindex_release_numbers(). */
+ * valid, even after the series is removed, until memindex_release_number(). */
 void memindex_hold_numbers(struct memindex *index, const struct sym_pair *pairs, size_t n,
                            pair_id *numbers);
-void memindex_release_numbers(struct memindex *index, const pair_id *numbers, size_t n);
+void memindex_release_number(struct memindex *index, pair_id number);
 
 /* Returns the entry of a label pair, and creates it if necessary. The caller adds a series with
  * that pair before the next sweep, and then calls memindex_release_entry(). */

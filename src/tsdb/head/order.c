@@ -34,7 +34,7 @@ int head_compare_series(const struct head *head, const struct head_series *a,
 {
     size_t n = min_size(a->labels_count, b->labels_count);
     for (size_t i = 0; i < n; i++) {
-        if (a->labels[i] == b->labels[i])
+        if (series_pair_number(a, i) == series_pair_number(b, i))
             continue;
         int order = pair_compare(head, series_pair(head, a, i), series_pair(head, b, i));
         if (order)

@@ -17,16 +17,16 @@ _Static_assert(SLAB_BYTES % POOL_LINE == 0, "blocks of a line do not cross one")
 _Static_assert(MEM_HUGE_BYTES % SLAB_BYTES == 0, "a huge page is cut into whole slabs");
 
 static const uint16_t class_bytes[POOL_CLASSES] = {
-    16,  32,  48,  64,  80,  96,  112, 128, 160,  192,  224,
-    256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, POOL_BLOCK_MAX
+    8,   16,  24,  32,  40,  48,  56,  64,  72,  80,  88,  96,  104,  112,  120,
+    128, 160, 192, 224, 256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, POOL_BLOCK_MAX
 };
 
 static size_t class_of(size_t size)
 {
-    /* The first eight classes are the multiples of 16. */
+    /* The first 16 classes are the multiples of 8. */
     if (size <= 128)
-        return size ? (size - 1) / 16 : 0;
-    size_t i = 8;
+        return size ? (size - 1) / 8 : 0;
+    size_t i = 16;
     while (class_bytes[i] < size)
         i++;
     return i;

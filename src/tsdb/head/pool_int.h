@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define POOL_CLASSES   22
+#define POOL_CLASSES   30
 #define POOL_LINE      64   /* The cache line size. Blocks of this size are aligned to it. */
 #define POOL_BLOCK_MAX 1536 /* Larger blocks come from the heap. */
 

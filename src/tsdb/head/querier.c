@@ -336,7 +336,7 @@ static inline __attribute__((always_inline)) void prefetch(const struct head_set
     for (size_t i = 0; i < n; i++) {
         const struct head_series *series = head_at(head, slots[i]);
         __builtin_prefetch(series->labels);
-        __builtin_prefetch(series->labels + series->labels_count);
+        __builtin_prefetch((const char *)series->labels + series_labels_bytes(series));
         __builtin_prefetch(head_stripe(head, series), 1);
         if (set->repeats)
             recent_prefetch(head, slots[i]);
@@ -353,7 +353,7 @@ static bool publish_views(struct head_set *set, const struct head_view *views, s
         const struct head_series *series = head_at(head, views[i].slot);
         bytes += series->labels_count * sizeof(struct label);
         for (size_t k = 0; k < series->labels_count; k++)
-            __builtin_prefetch(&head->index.numbered[series->labels[k]]);
+            __builtin_prefetch(&head->index.numbered[series_pair_number(series, k)]);
     }
 
     if (!set->base.may_reuse || !set->ready || bytes > set->ready_bytes) {

@@ -140,7 +140,7 @@ static void encode_labels(struct writer *writer, const struct head_series *serie
     const struct memindex *index = &writer->head->index;
     buf_uvarint(out, series->labels_count);
     for (size_t i = 0; i < series->labels_count; i++) {
-        uint32_t *number = &writer->pair_numbers[series->labels[i]];
+        uint32_t *number = &writer->pair_numbers[series_pair_number(series, i)];
         buf_uvarint(out, *number);
         if (*number != 0)
             continue;

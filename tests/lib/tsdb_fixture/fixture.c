@@ -659,8 +659,9 @@ static const struct scenario_command store_verbs[] = {
 
 static size_t in_pool(size_t bytes)
 {
-    static const size_t sizes[] = { 0,   16,  32,  48,  64,  80,  96,  112, 128,  160,  192, 224,
-                                    256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536 };
+    static const size_t sizes[] = { 0,   8,   16,  24,  32,  40,  48,   56,   64,  72,  80,
+                                    88,  96,  104, 112, 120, 128, 160,  192,  224, 256, 320,
+                                    384, 448, 512, 640, 768, 896, 1024, 1152, 1536 };
     for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
         if (sizes[i] >= bytes)
             return sizes[i];
@@ -690,8 +691,8 @@ static void check_memory(struct head *h)
         struct xor_state *const *recents = h->recents.segments[slot / SERIES_PER_SEGMENT];
         const struct xor_state *r = recents ? recents[slot % SERIES_PER_SEGMENT] : NULL;
         const size_t bytes = r ? sizeof *r : 0;
-        held += in_pool(s->labels_count * sizeof *s->labels) +
-                in_pool(s->full_capacity * sizeof *s->full) + in_pool(bytes);
+        held += in_pool(series_labels_bytes(s)) + in_pool(s->full_capacity * sizeof *s->full) +
+                in_pool(bytes);
         size_t capacity = 0;
         for (const struct piece *p = s->bytes; p; p = p->older) {
             held += sizeof *p + piece_capacity(capacity);

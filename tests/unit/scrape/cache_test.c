@@ -146,6 +146,17 @@ static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
     }
 }
 
+static void series_becomes_stale_exactly_once_in_any_round(void **state)
+{
+    (void)state;
+    run_round("abc");
+    assert_string_equal(run_round(".abc"), "===a");
+    for (int i = 0; i < 400; i++) {
+        assert_string_equal(run_round(".a.bc"), "===b");
+        assert_string_equal(run_round(".ab.c"), "===c");
+    }
+}
+
 static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind kind)
 {
     buf_reset(&w.trace);
@@ -269,6 +280,7 @@ int main(void)
         FIXTURE_TEST(scrape_cache_predicts_next_line_from_previous_scrape),
         FIXTURE_TEST(scrape_cache_resynchronizes_within_16_repeated_lines),
         FIXTURE_TEST(scrape_cache_predicts_every_line_of_repeated_response),
+        FIXTURE_TEST(series_becomes_stale_exactly_once_in_any_round),
         FIXTURE_TEST(scrape_cache_memory_shrinks_with_a_much_smaller_response),
         FIXTURE_TEST(scrape_cache_metadata_line_changes_only_its_own_field),
         FIXTURE_TEST(scrape_cache_keeps_metadata_while_seen_and_reuses_slot),

@@ -9,13 +9,15 @@
 
 #include "base/mem.h"
 #include "tsdb/head/chunk_buffer_int.h"
+#include "tsdb/head/packed_array_int.h"
 
 #define SLAB_BYTES (64u << 10)
 
 static void head_allocator_uses_smallest_fitting_size_class(void **state)
 {
-    static const size_t classes[] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224, 256,
-                                      320, 384, 448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
+    static const size_t classes[] = { 8,   16,  24,  32,  40,  48,   56,   64,   72,  80,  88,
+                                      96,  104, 112, 120, 128, 160,  192,  224,  256, 320, 384,
+                                      448, 512, 640, 768, 896, 1024, 1152, 1536, 1537 };
     struct pool p;
     size_t got;
     (void)state;
@@ -90,9 +92,28 @@ static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **stat
         assert_null(newest);
         chunk_buffer_free(&p, &newest);
     }
-    assert_int_equal(p.classes[3].slab_left, SLAB_BYTES - POOL_LINE);
-    assert_int_equal(p.classes[7].slab_left, SLAB_BYTES - 6 * 2 * POOL_LINE);
+    assert_int_equal(p.classes[7].slab_left, SLAB_BYTES - POOL_LINE);
+    assert_int_equal(p.classes[15].slab_left, SLAB_BYTES - 6 * 2 * POOL_LINE);
     head_pool_deinit(&p);
+}
+
+static void packed_array_keeps_integers_of_every_width(void **state)
+{
+    (void)state;
+    for (unsigned width = 1; width <= 32; width++) {
+        uint32_t values[70] = { UINT32_MAX >> (32 - width) };
+        for (uint32_t i = 1; i < ARRAY_LEN(values); i++)
+            values[i] = (i * 2654435761u) >> (32 - width);
+
+        for (size_t n = 1; n <= ARRAY_LEN(values); n++) {
+            assert_int_equal(packed_array_width(values, n), width);
+            uint64_t *words = test_malloc(packed_array_bytes(n, width));
+            packed_array_fill(words, width, values, n);
+            for (size_t i = 0; i < n; i++)
+                assert_int_equal(packed_array_get(words, width, i), values[i]);
+            test_free(words);
+        }
+    }
 }
 
 int main(void)
@@ -101,6 +122,7 @@ int main(void)
         cmocka_unit_test(head_allocator_uses_smallest_fitting_size_class),
         cmocka_unit_test(head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib),
         cmocka_unit_test(head_chunk_buffer_grows_by_any_step_and_frees_everything),
+        cmocka_unit_test(packed_array_keeps_integers_of_every_width),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
