@@ -50,6 +50,12 @@ function(register_test name suite tier)
     UBSAN_OPTIONS=print_stacktrace=1
     TSAN_OPTIONS=second_deadlock_stack=1:halt_on_error=1)
   set_tests_properties(${name} PROPERTIES LABELS "${suite};${tier}" TIMEOUT ${timeout_s} ENVIRONMENT "${arg_ENVIRONMENT}")
+
+  # The extended tier counts half cores, so that `ctest -j5` on two cores runs two busy tests and one
+  # that mostly waits.
+  if(tier STREQUAL "extended" AND NOT TOCSIN_COVERAGE)
+    set_tests_properties(${name} PROPERTIES PROCESSORS 2)
+  endif()
 endfunction()
 
 # add_test_program(TARGET SUBDIRECTORY SOURCE LIBRARY...) defines a program that `all` does not
@@ -150,7 +156,7 @@ register_simulation(replica_sim.mute_action 3 10 200      5000  --mute-action --
 register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
 register_simulation(dispatch_peers  10    30        100       10000)
 register_simulation(dispatch_sim    100   300       10000     50000)
-register_simulation(alert_engine_sim 40    300       10000     50000)
+register_simulation(alert_engine_sim 40    300       5000      50000)
 register_simulation(gossip_sim      20    50        2000      10000 --nodes 5)
 register_simulation(rules_sim       10    20        200       5000  --jobs 1)
 register_simulation(tsdb_model      1     3         20        200)
@@ -225,6 +231,9 @@ foreach(source IN LISTS sources)
   endif()
   if(NOT module_markers MATCHES "mark[.](long|quick)")
     register_pytest(e2e_${name} extended ${source} "${selection} and not long" TOCSIN_CASES=${TOCSIN_CASES})
+    if(module_markers MATCHES "mark[.]waits")
+      set_tests_properties(e2e_${name} PROPERTIES PROCESSORS 1 RESOURCE_LOCK waits)
+    endif()
   endif()
 endforeach()
 

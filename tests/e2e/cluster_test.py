@@ -6,7 +6,7 @@ import pytest
 
 from cluster_lib import *
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.waits]
 
 
 def test_five_hundred_groups_are_notified_once_each():
