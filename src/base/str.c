@@ -84,6 +84,10 @@ bool str_eq_nocase(struct str a, struct str b)
 int str_cmp(struct str a, struct str b)
 {
     size_t n = min_size(a.n, b.n);
+    /* Label names mostly differ in their first byte, which is cheaper to test than a call. */
+    if (n > 0 && a.p[0] != b.p[0])
+        return (uint8_t)a.p[0] < (uint8_t)b.p[0] ? -1 : 1;
+
     int order = n ? memcmp(a.p, b.p, n) : 0;
     if (order != 0)
         return order < 0 ? -1 : 1;

@@ -435,6 +435,8 @@ MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root,
 
 /* ---- Packed series, time slices and the cache (packer.c, slices.c, result_cache.c) ---- */
 
+#define PACKER_SHARED_LABELS 32
+
 /* Collects the series of a frame in the arena of `ev`. */
 struct packer {
     struct eval *ev;
@@ -445,6 +447,11 @@ struct packer {
     struct packed_piece *pieces;
     size_t n, capacity;
     struct label_index by_labels;
+
+    /* For each of the first positions in a label set, the last label and its copy. */
+    struct copied_label {
+        struct label source, copy;
+    } copied[PACKER_SHARED_LABELS];
 };
 
 /* Starts an empty collection. packer_deinit() must be called even after a failure. */

@@ -29,6 +29,37 @@ void packer_deinit(struct packer *packer)
     label_index_deinit(&packer->by_labels);
 }
 
+/* Makes *copy a copy of text, unless text is the same short string as *source, which was copied
+ * last. Long strings are never shared, so the memory limit still bounds the size of a response. */
+static inline void copy_if_changed(struct arena *arena, struct str text, struct str *source,
+                                   struct str *copy)
+{
+    enum { SHARED_BYTES_MAX = 64 };
+    if (text.p != source->p || text.n != source->n || text.n > SHARED_BYTES_MAX)
+        *copy = arena_str(arena, text);
+    *source = text;
+}
+
+/* Copies a label set into the packer's arena. Consecutive series have most strings in common, and
+ * share their copies if an address identifies a string. That is so in a query of one step, which
+ * has no time slices whose memory could be reused. */
+static struct labels copy_labels(struct packer *packer, struct labels labels)
+{
+    struct arena *arena = packer->ev->arena;
+    const bool has_slices = packer->frame->n > 1 || packer->frame != packer->ev->query_frame;
+    if (has_slices || labels.n > PACKER_SHARED_LABELS)
+        return labels_copy(arena, labels);
+
+    struct label *v = arena_alloc_array(arena, labels.n, sizeof *v);
+    for (size_t i = 0; i < labels.n; i++) {
+        struct copied_label *last = &packer->copied[i];
+        copy_if_changed(arena, labels.v[i].name, &last->source.name, &last->copy.name);
+        copy_if_changed(arena, labels.v[i].value, &last->source.value, &last->copy.value);
+        v[i] = last->copy;
+    }
+    return (struct labels){ v, labels.n };
+}
+
 /* Appends a piece without samples. is_only means that no other piece can have these labels, which
  * saves the lookup. */
 static struct promql_series *add_piece(struct packer *packer, struct labels labels, bool is_only)
@@ -44,7 +75,7 @@ static struct promql_series *add_piece(struct packer *packer, struct labels labe
     /* Copy each label set only once. Setting entry->value to the packer's address marks the entry
      * as having its copy. */
     if (!entry || !entry->value)
-        labels = labels_copy(ev->arena, labels);
+        labels = copy_labels(packer, labels);
     if (entry && !entry->value) {
         entry->labels = labels;
         entry->value = packer;

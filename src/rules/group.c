@@ -198,15 +198,41 @@ bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t 
 
 /* ---- Recording rules ---- */
 
+/* Sets a label among the n sorted ones, which have room for one more, or removes it if its value is
+ * empty. Returns their new number. */
+static size_t set_label(struct label *sorted, size_t n, struct label label)
+{
+    size_t at = 0;
+    for (size_t end = n; at < end;) {
+        const size_t middle = at + (end - at) / 2;
+        if (str_cmp(sorted[middle].name, label.name) < 0)
+            at = middle + 1;
+        else
+            end = middle;
+    }
+
+    const size_t rest_from = at < n && str_eq(sorted[at].name, label.name) ? at + 1 : at;
+    const size_t rest_to = label.value.n > 0 ? at + 1 : at;
+    memmove(sorted + rest_to, sorted + rest_from, (n - rest_from) * sizeof *sorted);
+    if (label.value.n > 0)
+        sorted[at] = label;
+    return rest_to + n - rest_from;
+}
+
 struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, size_t parts_count)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < parts_count; i++) {
-        ARENA_RESERVE(&eval->arena, eval->labels, eval->labels_capacity, n + parts[i].n);
+    size_t total = 0, n = 0;
+    for (size_t i = 0; i < parts_count; i++)
+        total += parts[i].n;
+    ARENA_RESERVE(&eval->arena, eval->labels, eval->labels_capacity, total);
+
+    for (size_t k = 0; k < parts[0].n; k++)
+        if (parts[0].v[k].value.n > 0)
+            eval->labels[n++] = parts[0].v[k];
+    for (size_t i = 1; i < parts_count; i++)
         for (size_t k = 0; k < parts[i].n; k++)
-            eval->labels[n++] = parts[i].v[k];
-    }
-    return labels_normalize(eval->labels, n);
+            n = set_label(eval->labels, n, parts[i].v[k]);
+    return (struct labels){ eval->labels, n };
 }
 
 /* Writes the result of a recording rule. Nothing is written if it exceeds the limit or has

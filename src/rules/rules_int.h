@@ -173,7 +173,7 @@ void rule_set_empty_selectors(struct rule_group *group, struct rule *rule,
                               struct str_list selectors, rule_time now);
 
 /* Merges label sets. The last label with a given name wins, and an empty value removes the label.
- * The result is valid until the next call. */
+ * The first set must be sorted by name. The result is valid until the next call. */
 struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, size_t parts_count);
 
 /* ---- Writing results (write.c) ---- */

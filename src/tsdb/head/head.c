@@ -473,13 +473,8 @@ struct head_series *head_series_admit(struct head *head, struct labels ls,
 struct labels series_labels_in(const struct head *head, const struct head_series *series,
                                struct label *v)
 {
-    const struct symtab_entry *texts = symtab_entries(head->index.symbols);
-    for (size_t i = 0; i < series->labels_count; i++) {
-        const struct sym_pair pair = series_pair(head, series, i);
-        const struct symtab_entry *name = &texts[pair.name];
-        const struct symtab_entry *value = &texts[pair.value];
-        v[i] = (struct label){ { name->p, name->n }, { value->p, value->n } };
-    }
+    for (size_t i = 0; i < series->labels_count; i++)
+        v[i] = head->index.numbered[series_pair_number(series, i)].texts;
     return (struct labels){ v, series->labels_count };
 }
 

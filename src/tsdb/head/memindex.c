@@ -21,7 +21,7 @@
 /* The memory of a symbol without its text, and of the entry of a label pair without its postings.
  * Both include the allocator's overhead and the unused capacity of tables. */
 #define SYMBOL_BYTES 64
-#define ENTRY_BYTES  96
+#define ENTRY_BYTES  128
 
 /* ---- lists ---- */
 
@@ -352,7 +352,11 @@ static pair_id assign_number(struct memindex *index, struct sym_pair pair)
         index->last_number = number;
         MEM_RESERVE(index->numbered, index->numbered_capacity, (size_t)number + 1);
     }
-    index->numbered[number] = (struct numbered_pair){ .pair = pair, .holders = 1 };
+    index->numbered[number] = (struct numbered_pair){
+        .texts = { memindex_text(index, pair.name), memindex_text(index, pair.value) },
+        .pair = pair,
+        .holders = 1,
+    };
     return number;
 }
 

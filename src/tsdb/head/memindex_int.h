@@ -19,10 +19,11 @@ struct sym_pair {
     sym name, value;
 };
 
-/* A series stores each label as the number of its pair, which is half as large as the pair. A
+/* A series stores each label as the number of its pair, which is much smaller than the pair. A
  * number is in use until its entry has been swept and all series have released it. */
 typedef uint32_t pair_id;
 struct numbered_pair {
+    struct label texts; /* Those of the symbols, which saves a query two cache misses. */
     struct sym_pair pair;
     uint32_t holders;  /* The number of series that use it, plus one while its entry exists. */
     pair_id next_free; /* Links the unused numbers; 0 ends the list. */
