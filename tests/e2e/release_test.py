@@ -287,8 +287,13 @@ def configure_host(system, name_server, authority):
     output_of("cc", "-shared", "-o", "usr/lib/libnss_fatal.so.2", "fatal.c", cwd=system.root)
     system.write("/etc/nsswitch.conf", "hosts: files fatal dns\npasswd: fatal files\n")
     system.write("/usr/lib/ssl/openssl.cnf", OPENSSL_CONFIG)
-    system.write("/etc/ld.so.preload", "/usr/lib/libnss_fatal.so.2\n")
     os.symlink("/usr/lib/libnss_fatal.so.2", f"{system.root}/{sasl_plugins}/libfatal.so")
+
+    # Monitoring agents preload a library that was built for a glibc with separate parts.
+    system.write("/agent.c", "int agent;\n")
+    parts = ["-Wl,--no-as-needed", "-l:libdl.so.2", "-l:libpthread.so.0", "-l:librt.so.1"]
+    output_of("cc", "-shared", "-o", "usr/lib/libagent.so", "agent.c", *parts, cwd=system.root)
+    system.write("/etc/ld.so.preload", "/usr/lib/libagent.so\n")
 
 
 def check_alerting(system, program, name_server, **environment):
