@@ -41,6 +41,9 @@ static const int64_t SENDER_CONTENT_MS = 30000;
 /* The longest that senders get to renew an alert that expired during downtime. */
 static const int64_t DOWNTIME_GRACE_MS_MAX = 300000;
 
+/* The requests that queued up during a suspension are read within this time after it. */
+static const int64_t BACKLOG_MS = 2000;
+
 /* Tombstones take at most an eighth of the budget, and at most this many bytes. */
 static const size_t TOMBSTONE_BYTES_MAX = 32 << 20;
 
@@ -788,9 +791,8 @@ static bool may_have_expired_unread(const struct alert_store *store, struct wire
                                     struct wire_time ends_at, const struct alert_report *previous)
 {
     const wall_ms end = wire_time_to_ms(ends_at);
-    return wire_time_to_ms(now) - store->resumed_at < alert_report_wait_ms(/*interval_ms=*/0) &&
-           end > store->suspended_at && end < store->resumed_at &&
-           (!previous || wire_time_cmp(ends_at, previous->ends_at) > 0);
+    return wire_time_to_ms(now) - store->resumed_at < BACKLOG_MS && end > store->suspended_at &&
+           end < store->resumed_at && (!previous || wire_time_cmp(ends_at, previous->ends_at) > 0);
 }
 
 /* Applies alert_spec_merge() to a stored time range and an update. */
@@ -832,16 +834,15 @@ static struct alert_spec merged_spec(const struct alert_slot *slot,
 
 /* Sets the time of a sender's report. Returns false if the report must stay on this replica.
  *
- * Just after a suspension, a request may have waited in a socket, and a rule may have read old
- * samples. Such a report gets the earliest time at which it can have been made, so that it loses to
+ * Just after a suspension, a request or the result of a rule evaluation may have waited in a
+ * socket. Such a report gets the earliest time at which it can have been made, so that it loses to
  * what the peers have received since. An anonymous client may never repeat a report that loses, so
  * one without a usable start time is applied as Alertmanager would, but is not shared. */
 static bool assign_report_time(const struct alert_store *store, struct wire_time now,
                                const struct alert_reports *set, struct alert_report *report)
 {
     const int64_t since_resumed_ms = wire_time_to_ms(now) - store->resumed_at;
-    const bool may_be_old =
-        since_resumed_ms >= 0 && since_resumed_ms < alert_report_wait_ms(report->interval_ms);
+    const bool may_be_old = since_resumed_ms >= 0 && since_resumed_ms < BACKLOG_MS;
     const struct alert_report *previous = alert_reports_find(set, report->source);
     const bool is_resolution =
         report->resolved &&

@@ -451,6 +451,22 @@ static void undated_request_after_suspension_is_not_shared(void **state)
     alert_store_free(st);
 }
 
+/* The alert resolved on a peer during the suspension, and the local rule still has the old start
+ * time. Alertmanager would notify what the rule finds in its next evaluation. */
+static void rule_evaluation_after_suspension_overrides_resolution_of_peer(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    (void)put(st, rule_spec(1, 240));
+    alert_store_resumed(st, at(10), at(100));
+    peer_rule(st, 100, 50, 50);
+
+    /* This result has waited in the socket since the suspension began. */
+    assert_int_equal(put(st, rule_spec(100, 250)), ALERT_RESOLVED);
+    assert_int_equal(put(st, rule_spec(103, 343)), ALERT_FIRING);
+    alert_store_free(st);
+}
+
 static void expired_rule_alert_is_uncertain_until_a_resolution(void **state)
 {
     (void)state;
@@ -722,6 +738,7 @@ int main(void)
         cmocka_unit_test(escalation_timer_is_the_earliest_since_the_last_reset),
         cmocka_unit_test(report_that_expired_only_by_the_local_clock_is_ignored),
         cmocka_unit_test(undated_request_after_suspension_is_not_shared),
+        cmocka_unit_test(rule_evaluation_after_suspension_overrides_resolution_of_peer),
         cmocka_unit_test(expired_rule_alert_is_uncertain_until_a_resolution),
         cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_rule_continues_an_incident_only_without_a_break),
