@@ -292,6 +292,7 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
 
     if (is_current && (!newest || updated_after(report, newest))) {
         local->withdrawn_at = local->grace_until = local->pending_until = 0;
+        local->pending_ended_at = 0;
         local->is_private = local->is_restored = local->is_reevaluated = false;
 
         /* A rule group reports its resolutions. If its report merely expires, the group is not
@@ -462,6 +463,10 @@ void alert_reports_note_pending(struct alert_reports *set, struct wire_time now,
         local->pending_throughout = state == ALERT_FIRING;
     else if (active_at > previous_at || now_ms >= local->pending_until)
         local->pending_throughout = false;
+
+    /* Restoring the `for` state can also advance active_at, but not beyond the next evaluation. */
+    if (local->pending_until != 0 && active_at > previous_at + interval_ms)
+        local->pending_ended_at = previous_at;
     local->pending_until = now_ms + alert_report_wait_ms(interval_ms);
     local->grace_until = wire_time_to_ms(alert_reports_newest(set)->ends_at) + ALERT_GRACE_MS_MAX;
 }

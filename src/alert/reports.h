@@ -80,6 +80,9 @@ struct alert_local {
     /* If not 0, the firing reports stopped counting at this time. A newer report clears it. */
     wall_ms withdrawn_at;
 
+    /* If not 0, the rule was pending at this time, and its next evaluation lacked the alert. */
+    wall_ms pending_ended_at;
+
     wall_ms pending_until;   /* A rule is pending or failing, and reports again by this time. */
     bool pending_throughout; /* The rule has been so without a break since the alert last fired. */
     bool withheld;           /* Alertmanager may have notified an end that this replica has not. */

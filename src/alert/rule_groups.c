@@ -23,6 +23,9 @@ struct rule_groups {
     uint64_t run; /* See struct alert_publication, also for `fresh`. */
     wall_ms run_started_at;
     bool fresh;
+
+    /* Since this time, the same rules have been evaluated on fresh samples. */
+    wall_ms steady_since;
 };
 
 uint64_t rule_groups_id(uint64_t hash, uint16_t shard)
@@ -75,6 +78,8 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
         groups->run_started_at = now_ms;
     groups->run = publication->run;
     groups->fresh = publication->fresh;
+    if (groups->run_started_at == now_ms || !groups->fresh || publication->group == 0)
+        groups->steady_since = now_ms;
 
     if (publication->group == 0) {
         configure(groups, publication->configured, publication->configured_count);
@@ -131,8 +136,12 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     if (local->is_restored && !report->is_copy && (is_removed || evaluated_at))
         local->is_reevaluated = true;
 
-    /* Wait while a rule still has the alert as pending, or the group has yet to run without it. */
-    if (is_removed ? now_ms < local->pending_until : evaluated_at <= present_until)
+    /* Wait while a rule still has the alert as pending, or the group has yet to run without it. A
+     * rule that is pending again has run without it, unless a restart or a reload explains that. */
+    const bool may_be_present =
+        is_removed ? now_ms < local->pending_until : evaluated_at <= present_until;
+    const bool was_absent = local->pending_ended_at > groups->steady_since;
+    if (may_be_present && !was_absent)
         return;
 
     /* A peer that still has the alert but no longer shares it will notify its end. */

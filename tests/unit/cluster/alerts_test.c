@@ -37,6 +37,17 @@ static void publish(struct fixture *w, uint64_t group, size_t n, bool complete)
                        n);
 }
 
+/* Publishes an evaluation of GROUP in which instance 0 has been pending since active_ms. */
+static void publish_pending(struct fixture *w, int64_t active_ms)
+{
+    struct alert_spec *spec = alert_of(w, "0", LIFETIME_MS);
+    spec->group = GROUP;
+    spec->interval_ms = INTERVAL_MS;
+    spec->starts_at = wall_at(active_ms);
+    spec->pending = spec->active = true;
+    submit_publication(w, (struct alert_publication){ .group = GROUP, .complete = true }, spec, 1);
+}
+
 static void configure_only(struct fixture *w, uint64_t group)
 {
     submit_publication(w, (struct alert_publication){ .configured = &group, .configured_count = 1 },
@@ -78,12 +89,7 @@ static void alert_of_pending_or_failing_rule_stays_uncertain(void **state)
     publish(&w, GROUP, 1, true);
     engine_run++;
     for (int i = 0; i < 20; i++) {
-        struct alert_spec *pending = alert_of(&w, "0", LIFETIME_MS);
-        pending->group = GROUP;
-        pending->interval_ms = INTERVAL_MS;
-        pending->pending = pending->active = true;
-        submit_publication(&w, (struct alert_publication){ .group = GROUP, .complete = true },
-                           pending, 1);
+        publish_pending(&w, /*active_ms=*/0);
         assert_int_equal(state_of(&w, "0"),
                          w.now_ms < INTERVAL_MS + LIFETIME_MS ? ALERT_FIRING : ALERT_UNCERTAIN);
     }
@@ -91,6 +97,34 @@ static void alert_of_pending_or_failing_rule_stays_uncertain(void **state)
         publish(&w, GROUP, 0, true);
     assert_int_equal(state_of(&w, "0"), ALERT_RESOLVED);
     end(&w);
+}
+
+/* In each case the rule reports a later start, but only an absence shows that the alert has ended. */
+static void one_evaluation_without_a_pending_alert_resolves_it(void **state)
+{
+    (void)state;
+    enum { ABSENCE, RESTART, RELOAD, RESTORED_FOR_STATE, CAUSES };
+    for (int cause = 0; cause < CAUSES; cause++) {
+        struct fixture w;
+        begin(&w);
+        configure_only(&w, GROUP);
+        publish(&w, GROUP, 1, true);
+        while (w.now_ms < 2 * LIFETIME_MS)
+            publish_pending(&w, /*active_ms=*/0);
+
+        if (cause == RESTART)
+            engine_run++;
+        if (cause == RELOAD)
+            configure_only(&w, GROUP);
+        if (cause != RESTORED_FOR_STATE)
+            publish(&w, GROUP, 0, true);
+
+        const int64_t active_ms = w.now_ms;
+        publish_pending(&w, active_ms);
+        publish_pending(&w, active_ms);
+        assert_int_equal(state_of(&w, "0"), cause == ABSENCE ? ALERT_RESOLVED : ALERT_UNCERTAIN);
+        end(&w);
+    }
 }
 
 static void alert_absent_after_restart_is_uncertain_for_a_lifetime(void **state)
@@ -236,6 +270,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(expiry_is_an_end_only_after_a_complete_fresh_evaluation),
         cmocka_unit_test(alert_of_pending_or_failing_rule_stays_uncertain),
+        cmocka_unit_test(one_evaluation_without_a_pending_alert_resolves_it),
         cmocka_unit_test(alert_absent_after_restart_is_uncertain_for_a_lifetime),
         cmocka_unit_test(record_of_another_replica_is_resolved_once_it_expires),
         cmocka_unit_test(alerts_of_removed_group_resolve_when_they_expire),
