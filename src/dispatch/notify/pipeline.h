@@ -334,8 +334,8 @@ void notifier_receive_status(struct notifier *notifier, struct wire_time wall, s
 /* Sets whether peers should wait for this replica to send. */
 void notifier_set_ready(struct notifier *notifier, bool ready);
 
-/* Returns how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if
- * none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
+/* Returns how far the slowest clock of a responsive peer is behind the local one, in milliseconds,
+ * or 0 if none is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
 int64_t notifier_clock_lag_ms(const struct notifier *notifier);
 
 /* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */

@@ -47,7 +47,10 @@ static void summarize_peers(struct notifier *notifier)
         const struct sender_peer *peer = &order->peers[i];
         if (peer->sends_status && !is_responsive(peer))
             unresponsive++;
-        if (peer->clock_lag_ms > ALERT_CLOCK_TOLERANCE_MS &&
+
+        /* A status that waited while this replica was stalled looks like one from a slow clock. Only
+         * the next status corrects that, so the last one of an unresponsive peer does not count. */
+        if (is_responsive(peer) && peer->clock_lag_ms > ALERT_CLOCK_TOLERANCE_MS &&
             peer->clock_lag_ms > order->clock_lag_ms)
             order->clock_lag_ms = peer->clock_lag_ms;
     }

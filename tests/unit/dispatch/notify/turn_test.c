@@ -184,6 +184,18 @@ static void clock_lag_is_that_of_the_slowest_peer_beyond_5s(void **state)
     assert_int_equal(notifier_clock_lag_ms(w->nt), 5001);
 }
 
+/* The last status of a peer has waited for 20 s, and no other follows. */
+static void delayed_status_of_unresponsive_peer_is_not_clock_lag(void **state)
+{
+    struct fixture *w = *state;
+    join(w, "*tt");
+    w->peers[B].clock = -20000;
+    advance(w, 200);
+    w->peers[B].name = STR_EMPTY;
+    advance(w, 1200);
+    assert_int_equal(notifier_clock_lag_ms(w->nt), 0);
+}
+
 /* ---- Rule 1: skip members that cannot send ---- */
 
 static void first_attempt_waits_for_the_last_member_that_may_send(void **state)
@@ -400,6 +412,7 @@ int main(void)
         TEST(replicas_use_a_rate_limited_receiver_at_different_times),
         TEST(queue_is_reported_and_does_not_stall_while_it_advances),
         TEST(clock_lag_is_that_of_the_slowest_peer_beyond_5s),
+        TEST(delayed_status_of_unresponsive_peer_is_not_clock_lag),
         TEST(first_attempt_waits_for_the_last_member_that_may_send),
         TEST(suspended_replica_does_not_skip_its_peers),
         TEST(attempt_of_an_unresponsive_peer_is_taken_over),
