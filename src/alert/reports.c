@@ -491,8 +491,9 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
         if (!alert_reports_accepts(*address, &copy))
             continue;
 
-        /* A renewal from before the resolution says nothing about the time after it. */
-        if (before == ALERT_UNCERTAIN && !copy.resolved &&
+        /* A renewal from before the resolution says nothing about the time after it, and neither
+         * does one that has expired. */
+        if (before == ALERT_UNCERTAIN && !copy.resolved && wire_time_cmp(copy.ends_at, now) > 0 &&
             wire_time_to_ms(copy.updated_at) >= next.after)
             continues |= has_fired_throughout(*address, now, &copy);
         copy.is_copy = true;

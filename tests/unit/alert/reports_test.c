@@ -467,6 +467,25 @@ static void rule_evaluation_after_suspension_overrides_resolution_of_peer(void *
     alert_store_free(st);
 }
 
+/* The peer's record of a new incident also has an old renewal that this replica has missed. */
+static void expired_renewal_from_peer_does_not_continue_an_incident(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(), *peer = new_store();
+    peer_rule(st, 1, 1, 40);
+    peer_rule(peer, 10, 10, 50);
+    assert_int_equal(state_at(st, 200), ALERT_UNCERTAIN);
+
+    struct alert_spec again = rule_spec(200, 240);
+    again.starts_at = at(200);
+    (void)put(peer, again);
+    const struct alert_update update = { .fp = slot(peer)->fp, .reports = slot(peer)->reports };
+    (void)alert_store_merge(st, at(200), &update, ALERT_FROM_PEER, &(struct alert_slot *){ NULL });
+    assert_int_equal(seen_at(st), 200);
+    alert_store_free(peer);
+    alert_store_free(st);
+}
+
 static void expired_rule_alert_is_uncertain_until_a_resolution(void **state)
 {
     (void)state;
@@ -739,6 +758,7 @@ int main(void)
         cmocka_unit_test(report_that_expired_only_by_the_local_clock_is_ignored),
         cmocka_unit_test(undated_request_after_suspension_is_not_shared),
         cmocka_unit_test(rule_evaluation_after_suspension_overrides_resolution_of_peer),
+        cmocka_unit_test(expired_renewal_from_peer_does_not_continue_an_incident),
         cmocka_unit_test(expired_rule_alert_is_uncertain_until_a_resolution),
         cmocka_unit_test(rule_resolution_stays_when_the_clock_is_set_back),
         cmocka_unit_test(pending_rule_continues_an_incident_only_without_a_break),
