@@ -191,8 +191,9 @@ def archive_command(architecture, path):
         return [path]
     qemu = "qemu-" + PROCESSORS[architecture]
     trace = run([qemu, "-strace", path, "--version"])[2]
-    arguments = re.findall(r'"(.*?)"', re.search(r"execve\(.*?\{(.*?)\}", trace)[1])
-    return [qemu, *arguments[:-1]]
+    execve = re.search(r"execve\((.*?)\}", trace)[1]
+    loader, argv0, *arguments = re.findall(r'"(.*?)"', execve)
+    return [qemu, "-0", argv0, loader, *arguments[:-1]]
 
 
 def test_release_binary_notifies_and_keeps_silence_after_kill():
