@@ -20,7 +20,7 @@
 
 /* A series needs its struct, a full open chunk, the list of its chunks, and entries in the lookup
  * tables and in the cache of its writer. A label needs a pair number and a posting. */
-#define SERIES_BYTES 512
+#define SERIES_BYTES 480
 #define LABEL_BYTES  14
 
 void head_init(struct head *head, const struct tsdb_options *options, struct str dir)
