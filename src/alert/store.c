@@ -1135,11 +1135,15 @@ bool alert_store_may_inhibit(const struct alert_store *store, const struct alert
         (source->listed && source->reports->local.is_reevaluated))
         return false;
 
+    /* A target that no sender has reported to this process is left to the replicas that received
+     * it. They notify it if they know that the source has ended. */
+    if (!predates_gap(store, source) || !alert_store_was_received(store, target))
+        return true;
+
     /* A source from before a gap may have resolved unnoticed, so it does not inhibit a later
-     * incident. The exception is a target that no sender has reported to this process: the replicas
-     * that received it notify it if they know that the source has ended. */
-    return !predates_gap(store, source) || target->incident.seen_at < last_gap(store, source) ||
-           !alert_store_was_received(store, target);
+     * incident. Nor does it inhibit a resolution, without which that incident looks notified. */
+    return target->incident.seen_at < last_gap(store, source) &&
+           alert_slot_state(target, now) != ALERT_RESOLVED;
 }
 
 /* ---- Garbage collection ---- */

@@ -216,8 +216,8 @@ bool alert_store_may_have_missed_end(const struct alert_store *store,
                                      const struct alert_slot *slot);
 
 /* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it
- * has not been reported since a gap, the target must have been known before that. A restored alert
- * stops inhibiting when its rule has not confirmed it. */
+ * has not been reported since a gap, the target must have been known before that and must not be
+ * resolved. A restored alert stops inhibiting when its rule has not confirmed it. */
 bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now);
 

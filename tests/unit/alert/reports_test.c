@@ -322,6 +322,29 @@ static void report_from_before_a_gap_inhibits_only_known_incidents(void **state)
     }
 }
 
+/* A restarted Alertmanager lacks the inhibiting alert. It sends the resolution, and therefore also
+ * notifies the next incident. */
+static void report_from_before_a_restart_does_not_inhibit_a_resolution(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    (void)report(st, A, 10, 250);
+    assert_true(inhibits(st, 11, "known"));
+    alert_store_restored(st, at(20), at(30));
+    assert_true(inhibits(st, 31, "known"));
+
+    const struct label label = { STR("alertname"), STR("known") };
+    struct alert_spec resolution = spec_of(A, 40, 39);
+    struct alert_slot *target;
+    resolution.labels.v = &label;
+    (void)alert_store_put(st, at(40), &resolution, &target);
+    assert_false(alert_store_may_inhibit(st, slot(st), target, at(41)));
+
+    (void)report(st, A, 42, 282);
+    assert_true(alert_store_may_inhibit(st, slot(st), target, at(43)));
+    alert_store_free(st);
+}
+
 static void end_of_sharing_affects_only_copies(void **state)
 {
     (void)state;
@@ -750,6 +773,7 @@ int main(void)
         cmocka_unit_test(correction_supersedes_resent_future_start),
         cmocka_unit_test(new_firing_supersedes_old_resolution_on_a_clock_that_is_behind),
         cmocka_unit_test(report_from_before_a_gap_inhibits_only_known_incidents),
+        cmocka_unit_test(report_from_before_a_restart_does_not_inhibit_a_resolution),
         cmocka_unit_test(end_of_sharing_affects_only_copies),
         cmocka_unit_test(rule_disputes_a_resolution_for_two_evaluations),
         cmocka_unit_test(incident_continues_only_if_a_source_fired_throughout),
