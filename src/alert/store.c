@@ -955,11 +955,14 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
                                    .group = spec->group,
                                    .starts_at = wire_time_to_ms(spec->starts_at),
                                    .updated_at = spec->updated_at,
-                                   .ends_at = content.ends_at,
+                                   .ends_at = spec->ends_at,
                                    .interval_ms = spec->interval_ms,
                                    .timeout = spec->timeout,
                                    .resolved = has_ended };
+
+    /* A resolution is dated by its own end. The merged end may be that of an expired renewal. */
     const bool is_shared = assign_report_time(store, now, set, &report);
+    report.ends_at = content.ends_at;
     if (!alert_reports_accepts(set, &report))
         return ALERT_IGNORED;
 

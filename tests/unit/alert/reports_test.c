@@ -461,6 +461,18 @@ static void report_that_expired_only_by_the_local_clock_is_ignored(void **state)
     alert_store_free(st);
 }
 
+/* A later date would end an incident that the peers have notified meanwhile. */
+static void resolution_after_suspension_is_dated_by_its_own_end(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    alert_store_resumed(st, at(10), at(300));
+    (void)report(st, A, 300, 250);
+    assert_int_equal(report(st, A, 300, 40), ALERT_RESOLVED);
+    assert_int_equal(wire_time_to_ms(slot(st)->updated_at), wire_time_to_ms(at(40)));
+    alert_store_free(st);
+}
+
 static void undated_request_after_suspension_is_not_shared(void **state)
 {
     (void)state;
@@ -780,6 +792,7 @@ int main(void)
         cmocka_unit_test(new_start_is_a_new_incident_only_after_an_end),
         cmocka_unit_test(escalation_timer_is_the_earliest_since_the_last_reset),
         cmocka_unit_test(report_that_expired_only_by_the_local_clock_is_ignored),
+        cmocka_unit_test(resolution_after_suspension_is_dated_by_its_own_end),
         cmocka_unit_test(undated_request_after_suspension_is_not_shared),
         cmocka_unit_test(rule_evaluation_after_suspension_overrides_resolution_of_peer),
         cmocka_unit_test(expired_renewal_from_peer_does_not_continue_an_incident),
