@@ -321,7 +321,7 @@ def steady(replicas, receiver, size):
 
     after, notified = usage(pids), receiver.count() - notified_before
     if time.monotonic() - start > seconds + 5:
-        raise SystemExit("the senders fell behind, so the run is invalid: use an idle machine")
+        raise SystemExit("the senders fell behind: use an idle machine, or lower --alerts")
     return {
         ("CPU", "s"): after.cpu_s - before.cpu_s,
         ("Memory", "MiB"): statistics.mean(memory),
@@ -359,7 +359,7 @@ def measure(binary, size):
 
 
 def run(opt):
-    size = QUICK if opt.quick else FULL
+    size = QUICK if opt.quick else FULL._replace(alerts=opt.alerts or FULL.alerts)
     print_table(measure(os.path.join(opt.bin, "tocsin"), size), measure(opt.alertmanager, size))
 
 

@@ -32,7 +32,7 @@ def main():
         "--alertmanager",
         default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"),
     )
-    parser.add_argument("--alerts", type=int, default=100000, help="the size of the storm")
+    parser.add_argument("--alerts", type=int, help="default: 5000 (alerting) or 100000 (storm)")
     parser.add_argument("--prometheus", default=shutil.which("prometheus"))
     parser.add_argument(
         "--thanos",

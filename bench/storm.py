@@ -131,7 +131,7 @@ class Storm:
 
 
 def run(opt):
-    storm = Storm(1000, phase_s=5) if opt.quick else Storm(opt.alerts, phase_s=60)
+    storm = Storm(1000, phase_s=5) if opt.quick else Storm(opt.alerts or 100000, phase_s=60)
     silences_count = (alerting.QUICK if opt.quick else alerting.FULL).silences
     own = storm.measure(os.path.join(opt.bin, "tocsin"), silences_count)
     alerting.print_table(own, storm.measure(opt.alertmanager, silences_count))
