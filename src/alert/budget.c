@@ -1,8 +1,8 @@
 /* Estimates the memory of alerts and admits new ones.
  *
  * A charge estimates the peak cost of an alert, not its cost at rest. The text of an alert exists
- * in the store, in a snapshot or journal batch that is being written, and in the body of a
- * notification, and all three can coincide.
+ * in the store, in a sender process and in the body of a notification at the same time. The
+ * headroom that the policy leaves for a large consumer covers brief copies, such as a snapshot.
  *
  * Invariant: charged_bytes is the sum of all charges, and also the sum of each array of
  * counters. */
@@ -14,8 +14,9 @@
 /* Names and origins are hashed to this many counters. A collision makes two of them look alike. */
 enum { COUNTERS = 512 };
 
-/* The slot, index entries, caches, group membership, view entry and template data of an alert. */
-static const size_t ALERT_FIXED_BYTES = 768;
+/* The slot, index entries, caches, group membership and view entry of an alert, and its copy and
+ * template data in a sender. */
+static const size_t ALERT_FIXED_BYTES = 1152;
 
 /* The index entry, schema entry, template data and JSON syntax of a label or an annotation. */
 static const size_t PAIR_FIXED_BYTES = 64;

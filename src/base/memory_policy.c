@@ -40,6 +40,7 @@ struct memory_policy {
 
     struct mutex lock; /* Protects the remaining fields. Only the lock of a cache ranks below it. */
     uint64_t measured_bytes, base_bytes, reserved_bytes, peak_bytes, other_process_bytes;
+    uint64_t senders_bytes; /* Part of measured_bytes. */
     mono_ms measure_at, reclaim_at;
     mono_ms queries_yield_until; /* More important work is waiting for memory. */
     void (*clear_cache)(void *arg);
@@ -118,7 +119,7 @@ static uint64_t lowest_base(const struct memory_policy *policy)
 static void measure(struct memory_policy *policy, mono_ms now)
 {
     policy->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
-    policy->measured_bytes = policy->probe.measure(policy->probe.arg);
+    policy->measured_bytes = policy->probe.measure(policy->probe.arg) + policy->senders_bytes;
 
     /* State with a peak size is taken to occupy at least a quarter of that. */
     const uint64_t highest_base = subtract_or_zero(policy->measured_bytes, policy->peak_bytes / 4);
@@ -347,6 +348,16 @@ void memory_set_other_process(struct memory_policy *policy, uint64_t bytes)
 {
     mutex_lock(&policy->lock);
     policy->other_process_bytes = bytes;
+    relieve_pressure(policy);
+    mutex_unlock(&policy->lock);
+}
+
+void memory_set_senders(struct memory_policy *policy, uint64_t bytes)
+{
+    mutex_lock(&policy->lock);
+    if (bytes != policy->senders_bytes)
+        policy->measure_at = (mono_ms){ 0 };
+    policy->senders_bytes = bytes;
     relieve_pressure(policy);
     mutex_unlock(&policy->lock);
 }

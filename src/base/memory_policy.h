@@ -91,6 +91,10 @@ void memory_set_cache(struct memory_policy *policy, void (*clear)(void *arg), vo
 /* Sets the use of the server's other process, and sheds clients if memory is then short. */
 void memory_set_other_process(struct memory_policy *policy, uint64_t bytes);
 
+/* Sets the use of the sender processes, and sheds clients if memory is then short. It counts as
+ * memory of this process, because the size in memory_set_peak() already includes their work. */
+void memory_set_senders(struct memory_policy *policy, uint64_t bytes);
+
 /* What one process must know so that its clients and those of the other process are shed alike. */
 struct memory_demand {
     uint64_t reclaimable_bytes; /* What shedding its clients would free. */

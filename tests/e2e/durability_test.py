@@ -3,8 +3,10 @@ restart, and the server survives a full disk. The random kills are seeded; --lon
 them.
 """
 
+import json
 import random
 import re
+import threading
 
 import pytest
 
@@ -438,6 +440,31 @@ def test_alert_flood_is_rejected_while_other_alerts_are_notified():
     assert active_names(server.port) == {"Flood", "Unrelated", "TocsinAlertsRejected"}
     post_alerts(server.port, alert("AfterRestart"))
     wait_for("an alert is notified after the restart", lambda: notified("AfterRestart"))
+    assert server.stop() == 0, server.output()[-1000:]
+
+
+@pytest.mark.parametrize("text_bytes", [20, 2000])
+def test_flood_in_one_group_is_notified_without_displacing_other_alerts(text_bytes):
+    """The receiver delays its response, so the sender holds the whole flood in the meantime."""
+    may_respond = threading.Event()
+    sink = Sink(lambda *_: 200 if may_respond.wait(60) else 500)
+    route = {"receiver": "hook", "group_by": ["alertname"], "group_wait": "5s"}
+    receiver = {"name": "hook", "webhook_configs": [{"url": sink.url}]}
+    config = json.dumps({"route": route, "receivers": [receiver]})
+    server = Server(config, extra=["--memory.limit=64MiB"])
+
+    def flood(batch):
+        text = {"text": "x" * text_bytes}
+        alerts = [alert("Flood", {"id": f"{batch}-{i}"}, text) for i in range(200)]
+        return call(server.port, "POST", "/api/v2/alerts", alerts)[0]
+
+    assert any(flood(batch) == 429 for batch in range(500))
+    wait_for("the flood is notified", lambda: sink.calls, 30)
+    post_alerts(server.port, alert("Unrelated"))
+    wait_for("the other alert is notified", lambda: b"Unrelated" in sink.calls[-1][-1], 30)
+    may_respond.set()
+
+    assert samples(server.port)['tocsin_sender_failures_total{reason="memory"}'] == 0
     assert server.stop() == 0, server.output()[-1000:]
 
 

@@ -32,7 +32,7 @@ struct child_process {
     pid_t pid;
     int fds[BROKER_CHILD_FDS], statm_fd;
     struct channel *channel;
-    uint64_t memory_bytes; /* This child's part of children_bytes. */
+    uint64_t memory_bytes; /* This child's part of metrics_bytes or senders_bytes. */
 
     bool is_exiting;
     int64_t exiting_ms;
@@ -41,7 +41,7 @@ struct child_process {
 };
 
 /* The owners of children run on different threads, and share one memory limit. */
-static _Atomic uint64_t children_bytes;
+static _Atomic uint64_t metrics_bytes, senders_bytes;
 
 struct channel *child_channel(const struct child_process *child)
 {
@@ -69,9 +69,14 @@ pid_t child_pid(struct child_process *child)
 
 static void record_memory(struct child_process *child, uint64_t bytes)
 {
-    atomic_fetch_add(&children_bytes, bytes - child->memory_bytes);
+    if (child->options.kind == CHILD_KIND_METRICS) {
+        atomic_fetch_add(&metrics_bytes, bytes - child->memory_bytes);
+        memory_set_other_process(child->options.memory, atomic_load(&metrics_bytes));
+    } else {
+        atomic_fetch_add(&senders_bytes, bytes - child->memory_bytes);
+        memory_set_senders(child->options.memory, atomic_load(&senders_bytes));
+    }
     child->memory_bytes = bytes;
-    memory_set_other_process(child->options.memory, children_memory_bytes());
 }
 
 uint64_t child_measure_memory(struct child_process *child)
@@ -83,7 +88,7 @@ uint64_t child_measure_memory(struct child_process *child)
 
 uint64_t children_memory_bytes(void)
 {
-    return atomic_load(&children_bytes);
+    return atomic_load(&metrics_bytes) + atomic_load(&senders_bytes);
 }
 
 /* ---- the end of a process ---- */

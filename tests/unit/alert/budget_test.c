@@ -190,7 +190,7 @@ static void charge_follows_size_and_ends_with_collection(void **state)
 }
 
 /* The overhead is the memory of groups and the notification log. However large it is, the alerts
- * are guaranteed 1/32 of the budget, and each costs about 1000 bytes. */
+ * are guaranteed 1/32 of the budget, and each costs over 1000 bytes. */
 static void overhead_displaces_alerts_but_not_all(void **state)
 {
     (void)state;
@@ -222,7 +222,7 @@ static void budget_is_tight_above_a_quarter_of_its_limit(void **state)
     alert_store_free(store);
 }
 
-/* An alert is charged for its text in the store, in the journal and in a notification. One further
+/* An alert is charged for its text in the store, in a sender and in a notification. One further
  * copy is therefore estimated as a third of the average charge. */
 static void charge_covers_three_copies_of_the_text(void **state)
 {

@@ -47,6 +47,26 @@ static void reservation_counts_once_whether_allocated_or_not(void **state)
     memory_policy_free(r.policy);
 }
 
+static void notification_counts_once_while_a_sender_holds_it(void **state)
+{
+    (void)state;
+    struct fake_memory f = { .live_bytes = 100 * MB };
+    struct memory_policy *policy = fake_memory_policy(&f, 1000 * MB);
+    memory_set_senders(policy, 10 * MB);
+    assert_int_equal(memory_get_usage(policy).used_bytes / MB, 110);
+
+    memory_set_peak(policy, 600 * MB);
+    f.live_bytes = 300 * MB;
+    assert_int_equal(memory_get_usage(policy).used_bytes / MB, 710);
+    memory_set_senders(policy, 410 * MB);
+    assert_int_equal(memory_get_usage(policy).used_bytes / MB, 710);
+
+    /* A sender that outgrows the estimate is still noticed. */
+    memory_set_senders(policy, 650 * MB);
+    assert_int_equal(memory_get_usage(policy).used_bytes / MB, 950);
+    memory_policy_free(policy);
+}
+
 static void clear_cache(void *arg)
 {
     struct fake_memory *f = arg;
@@ -195,6 +215,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(large_consumer_stops_before_a_small_one),
         cmocka_unit_test(reservation_counts_once_whether_allocated_or_not),
+        cmocka_unit_test(notification_counts_once_while_a_sender_holds_it),
         cmocka_unit_test(cache_and_freed_memory_go_before_any_work),
         cmocka_unit_test(waiting_rule_gets_memory_before_queries),
         cmocka_unit_test(alert_displaces_a_reader_without_waiting),
