@@ -3,6 +3,7 @@ standard output, and Kafka.
 """
 
 import ctypes
+import threading
 
 from google.protobuf import (
     descriptor_pb2,
@@ -196,3 +197,40 @@ def test_kafka_protobuf_events_equal_the_json_events():
         written["timestamp"] = written.pop("@timestamp")
         _, payload = wait_for("the next message", kafka.read, 60)
         assert event.FromString(payload) == json_format.ParseDict(written, event())
+
+
+def test_stalled_webhook_keeps_one_bounded_queue_across_reloads():
+    may_respond = threading.Event()
+    hook = Sink(lambda *_: 200 if may_respond.wait(120) else 500)
+    output = {"name": "audit", "url": hook.url, "batch": True, "workers": 1, "timeout": "5m"}
+    config = {
+        "route": {"receiver": "none", "group_wait": "1h"},
+        "receivers": [{"name": "none"}],
+        "event_recorder": {"webhook_outputs": [output]},
+    }
+    server = Server(json.dumps(config), extra=["--enable-feature=event-recorder"])
+    text = {"text": "x" * 8000}
+
+    def total(metric, label=""):
+        series = samples(server.port).items()
+        return sum(value for name, value in series if name.startswith(metric) and label in name)
+
+    def received():
+        return sum(len(batch) for batch in hook.bodies())
+
+    for generation in range(3):
+        for batch in range(15):
+            ids = [f"{generation}-{batch}-{i}" for i in range(100)]
+            post_alerts(server.port, *[alert("A", {"id": id}, text) for id in ids])
+        assert call(server.port, "POST", "/-/reload")[0] == 200
+    recorded, dropped = (
+        "alertmanager_events_recorded_total",
+        "alertmanager_event_output_drops_total",
+    )
+    wait_for("the events are recorded", lambda: total(recorded, "alert_created") == 4500, 60)
+    stalled_events = total(recorded) - total(dropped)
+
+    assert 1024 <= stalled_events < 4096, "Alertmanager queues 1,024 events"
+    may_respond.set()
+    wait_for("the queue is sent", lambda: received() == total(recorded) - total(dropped), 60)
+    assert server.stop() == 0, server.output()[-1000:]

@@ -19,10 +19,14 @@
 #include <stdio.h>
 
 #define INBOX_MAX      1024
-#define POSTS_MAX      1024 /* The most queued posts per webhook. */
 #define DRAIN_MS       5000
 #define BACKOFF_MAX_MS 30000
 #define POST_BYTES_MAX (1 << 20)
+
+/* The queue of a webhook is full when it has reached both sizes. It thus holds more events than
+ * that of Alertmanager, however large they are, and absorbs a burst of small ones. */
+#define QUEUE_EVENTS 2048
+#define QUEUE_BYTES  (8 << 20)
 
 /* The values of the webhook settings that are not configured. */
 #define DEFAULT_ATTEMPTS     3
@@ -61,7 +65,7 @@ struct output {
 
     /* The posts of a webhook, by state (R2). */
     struct post *filling, *waiting, **waiting_tail, *busy_posts;
-    size_t waiting_count;
+    size_t waiting_events, waiting_bytes;
     int64_t busy_count;
     struct loop_timer flush_timer;
     bool closed;
@@ -113,6 +117,28 @@ static void post_free(struct post *post)
 {
     buf_deinit(&post->body);
     mem_free(post);
+}
+
+static void enqueue_post(struct output *output, struct post *post)
+{
+    post->output = output;
+    post->next = NULL;
+    *output->waiting_tail = post;
+    output->waiting_tail = &post->next;
+    output->waiting_events += post->events;
+    output->waiting_bytes += sizeof *post + post->body.capacity;
+}
+
+/* Removes the oldest post from the queue, which must not be empty. */
+static struct post *dequeue_post(struct output *output)
+{
+    struct post *post = output->waiting;
+    output->waiting = post->next;
+    if (!output->waiting)
+        output->waiting_tail = &output->waiting;
+    output->waiting_events -= post->events;
+    output->waiting_bytes -= sizeof *post + post->body.capacity;
+    return post;
 }
 
 /* Frees the closed outputs that have drained (R1), and stops the loop after the last one during
@@ -203,11 +229,7 @@ static void send_waiting(struct output *output)
                                                     STR_INIT("application/json") } };
     const struct event_webhook_output *webhook = output->webhook;
     while (output->waiting && output->busy_count < or_default(webhook->workers, DEFAULT_WORKERS)) {
-        struct post *post = output->waiting;
-        output->waiting = post->next;
-        if (!output->waiting)
-            output->waiting_tail = &output->waiting;
-        output->waiting_count--;
+        struct post *post = dequeue_post(output);
         output->busy_count++;
         post->next = output->busy_posts;
         output->busy_posts = post;
@@ -240,16 +262,14 @@ static void flush_post(void *arg)
     if (output->webhook->batch)
         buf_byte(&post->body, ']');
 
-    if (output->waiting_count == POSTS_MAX) {
+    if (output->waiting_events >= QUEUE_EVENTS && output->waiting_bytes >= QUEUE_BYTES) {
         counter_add(metric_vec_counter(output->recorder->stats.output_drops, &output->name),
                     post->events);
         post_free(post);
         return;
     }
 
-    *output->waiting_tail = post;
-    output->waiting_tail = &post->next;
-    output->waiting_count++;
+    enqueue_post(output, post);
     send_waiting(output);
 }
 
@@ -267,7 +287,6 @@ static void post_event(struct output *output, struct str json)
 
     if (!output->filling) {
         output->filling = MEM_NEW(struct post);
-        output->filling->output = output;
         if (webhook->batch)
             loop_timer_in(output->recorder->loop, &output->flush_timer,
                           or_default(webhook->batch_flush_interval_ms, DEFAULT_FLUSH_MS));
@@ -399,6 +418,23 @@ static struct output *add_output(struct event_recorder *recorder, const struct c
     return output;
 }
 
+/* Adds a webhook. It takes over the queue of its predecessor, so that reloads during an outage do
+ * not accumulate queues. */
+static void add_webhook(struct event_recorder *recorder, const struct config *config,
+                        const struct event_webhook_output *webhook, size_t index)
+{
+    struct output *output = add_output(recorder, config, "webhook", webhook->id.name, index);
+    output->webhook = webhook;
+    for (struct output *old = output->next; old; old = old->next) {
+        const bool is_predecessor = old->closed && old->webhook &&
+                                    str_eq(old->name, output->name) &&
+                                    str_eq(old->webhook->url, webhook->url);
+        while (is_predecessor && old->waiting)
+            enqueue_post(output, dequeue_post(old));
+    }
+    send_waiting(output);
+}
+
 /* Adds a Kafka output. If its producer cannot be created, the output is logged and removed. */
 static void add_kafka(struct event_recorder *recorder, const struct config *config,
                       const struct event_kafka_output *kafka, size_t index)
@@ -449,10 +485,8 @@ static void configure(struct event_recorder *recorder, const struct config *conf
         const struct event_file_output *file = &section->file_outputs[i];
         add_output(recorder, config, "file", file->id.name, i)->file = file;
     }
-    for (size_t i = 0; i < section->webhook_outputs_count; i++) {
-        const struct event_webhook_output *webhook = &section->webhook_outputs[i];
-        add_output(recorder, config, "webhook", webhook->id.name, i)->webhook = webhook;
-    }
+    for (size_t i = 0; i < section->webhook_outputs_count; i++)
+        add_webhook(recorder, config, &section->webhook_outputs[i], i);
     for (size_t i = 0; i < section->kafka_outputs_count; i++)
         add_kafka(recorder, config, &section->kafka_outputs[i], i);
     for (size_t i = 0; i < section->stdout_outputs_count; i++)
@@ -527,12 +561,8 @@ static void begin_stop(void *arg)
  */
 static void drop_posts(struct event_recorder *recorder, struct output *output)
 {
-    while (output->waiting) {
-        struct post *post = output->waiting;
-        output->waiting = post->next;
-        post_free(post);
-    }
-    output->waiting_tail = &output->waiting;
+    while (output->waiting)
+        post_free(dequeue_post(output));
     for (struct post *post = output->busy_posts, *next; post; post = next) {
         next = post->next;
         if (!timer_is_armed(&post->timer.entry))

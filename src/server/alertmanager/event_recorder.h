@@ -4,7 +4,7 @@
  *
  * A file is opened for each batch, so it is recreated after log rotation. A webhook has a limited
  * number of concurrent requests, a bounded queue, and retries with exponential backoff. After a
- * reload, the old webhooks still send their queued events, and old Kafka producers get a few
+ * reload, the queued events of webhooks are still sent, and old Kafka producers get a few
  * seconds to deliver theirs.
  *
  * The functions may be called on any thread. */
