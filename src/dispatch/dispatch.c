@@ -110,7 +110,6 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
                                         &dispatcher->options.rng);
 
     dispatcher->start_at = mono_add(now, options->start_delay_ms);
-    dispatcher->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
     arena_init(&dispatcher->scratch, ARENA_NO_LIMIT);
 
     dispatcher->views.pool = dispatch_view_pool_new();
@@ -516,7 +515,6 @@ static void on_event(struct dispatch *dispatcher, const struct dispatch_event *e
     case DISPATCH_LOW_MEMORY:
         dispatch_view_release(dispatcher->views.latest);
         dispatcher->views.latest = NULL;
-        dispatcher->inhibit_gc_at = dispatcher->now;
         break;
     case DISPATCH_STOP:
         on_stop(dispatcher, out);
@@ -662,15 +660,6 @@ static void collect_finished_flushes(struct dispatch *dispatcher)
     }
 }
 
-static void collect_inhibitor_garbage(struct dispatch *dispatcher)
-{
-    if (mono_before(dispatcher->now, dispatcher->inhibit_gc_at))
-        return;
-    dispatcher->inhibit_gc_at = mono_add(dispatcher->now, INHIBIT_GC_INTERVAL_MS);
-    if (dispatcher->inhibitor)
-        inhibitor_gc(dispatcher->inhibitor, dispatcher->wall);
-}
-
 /* Returns true if peers should wait for this replica. That includes a reload and a hold, which are
  * short. Peers that did not wait would overlap with its first attempts. */
 static bool is_ready_to_send(const struct dispatch *dispatcher)
@@ -698,7 +687,6 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
         load_slice(dispatcher, out);
     else if (dispatcher->phase == PHASE_RUNNING && dispatcher->unrouted_count)
         unrouted_slice(dispatcher);
-    collect_inhibitor_garbage(dispatcher);
     if (dispatch_is_active(dispatcher))
         flush_slice(dispatcher, out);
 
@@ -725,7 +713,7 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
         (dispatcher->due.first && may_flush))
         return (mono_ms){ 0 };
 
-    mono_ms at = mono_min(notifier_deadline(dispatcher->notifier), dispatcher->inhibit_gc_at);
+    mono_ms at = notifier_deadline(dispatcher->notifier);
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
