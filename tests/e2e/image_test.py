@@ -1,11 +1,10 @@
 """Builds deploy/Dockerfile with podman and runs the images. No registry is contacted: a freshly
-bootstrapped Debian replaces debian:12-slim and uses this machine's CA certificates and compiler
-cache. The layers are cached in build/systems.
+bootstrapped Debian replaces debian:12-slim and uses this machine's CA certificates.
+The layers are cached in build/systems.
 """
 
 import contextlib
 import functools
-import shlex
 import ssl
 
 import pytest
@@ -36,7 +35,7 @@ def in_private_namespaces(test):
     def wrapper():
         if "TOCSIN_PRIVATE_NAMESPACES" in os.environ:
             return test()
-        for program in ("podman", "podman-compose", "crun", "ccache"):
+        for program in ("podman", "podman-compose", "crun"):
             require_program(program)
         if run([*APART, "true"])[0] != 0:
             pytest.skip("cgroup namespaces need root")
@@ -57,31 +56,6 @@ def must(*argv, **how):
 
 
 podman = functools.partial(must, "podman")
-
-
-def compiler_cache():
-    """Returns the arguments that share the host's compiler cache with a build. Objects compiled
-    under a base_dir are cache hits if the locale is the same.
-    """
-    directory, size = (
-        must("ccache", "--get-config", key).strip() for key in ("cache_dir", "max_size")
-    )
-    variables = [
-        "CCACHE_DIR=/ccache",
-        "CCACHE_BASEDIR=/src",
-        "CCACHE_NOHASHDIR=1",
-        "CCACHE_MAXSIZE=" + size,
-        *(
-            f"{name}={value}"
-            for name, value in os.environ.items()
-            if name.startswith(("LANG", "LC_"))
-        ),
-    ]
-    System("/run").write(
-        "/ccache", f'#!/bin/sh\n{shlex.join(["export", *variables])}\nexec /usr/bin/ccache "$@"\n'
-    )
-    os.chmod("/run/ccache", 0o755)
-    return [f"--volume={directory}:/ccache", "--volume=/run/ccache:/usr/local/bin/ccache:ro"]
 
 
 @functools.cache
@@ -111,7 +85,6 @@ def builder():
         "--isolation=chroot",
         "--build-arg=REVISION=0123abc",
         f"--volume={authorities}:/authorities.pem:ro",
-        *compiler_cache(),
     ]
 
 
