@@ -209,6 +209,5 @@ def test_shell_less_image_is_probed_and_debug_image_has_shell():
         "promtool",
     ]
     with container(image("tocsin:debug", "--build-arg=TOOLS=", "--target=debug"), 9093) as execute:
-        execute(
-            "sh", "-c", "grep -qF .debug_line /proc/1/exe"
-        )  # This works only for a process that can be inspected.
+        # This works only for a process that can be inspected.
+        execute("sh", "-c", "strings /proc/1/exe | grep -qF .debug_line")
