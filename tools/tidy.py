@@ -281,6 +281,20 @@ def check_role_flags():
                 yield f"{path}: --{name} is never read; implement it or set .inactive"
 
 
+def is_core_dump(path):
+    """Recognizes a dump by its name, even if it is empty, or by the type in its ELF header."""
+    if re.fullmatch(r"core(\.\d+)?|vgcore\..*|.*\.core(\.\d+)?", os.path.basename(path)):
+        return True
+    with open(os.path.join(ROOT, path), "rb") as file:
+        header = file.read(18)
+    return header.startswith(b"\x7fELF") and header[16:] in (b"\4\0", b"\0\4")  # ET_CORE
+
+
+def check_core_dumps():
+    for path in filter(is_core_dump, tracked()):
+        yield f"{path}: delete this core dump; it can contain the secrets of its process"
+
+
 def size_notes(path, code):
     if code.count("\n") > LONG_FILE_LINES:
         yield f"{path}: the file has {len(code.splitlines())} lines"
@@ -295,7 +309,7 @@ def main():
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
     errors = [*check_module_order(), *check_test_coverage(), *check_role_flags()]
-    errors += check_static_names()
+    errors += [*check_static_names(), *check_core_dumps()]
     for path in sources:
         if not module_of(path):
             errors.append(f"{path}: the directory is not in src/modules.txt")

@@ -5,6 +5,7 @@ a PATH that has only stubs. The requirements come from CONTRIBUTING.md.
 import glob
 import os
 import shutil
+import sys
 
 import pytest
 
@@ -71,6 +72,29 @@ def test_pending_update_stops_a_release_before_the_build(tmp_path):
     assert code == 1 and out.startswith("tools/check_updates.py --installed ")
     assert {"libssl-dev", "busybox"} <= set(out.split())
     assert not (tmp_path / "build").exists()
+
+
+ELF_IDENTIFICATION = b"\x7fELF\2\1\1".ljust(16, b"\0")
+
+
+@pytest.mark.parametrize(
+    "name, content, is_rejected",
+    [
+        ("core", b"", True),
+        ("vgcore.4711", b"", True),
+        ("crash.bin", ELF_IDENTIFICATION + b"\4\0", True),
+        ("library.so", ELF_IDENTIFICATION + b"\3\0", False),
+        ("core.c", b"int cores;", False),
+    ],
+)
+def test_tidy_rejects_core_dumps(tmp_path, name, content, is_rejected):
+    """The file types are those of elf(5)."""
+    run(["git", "init", tmp_path])
+    shutil.copy(os.path.join(ROOT, ".gitignore"), tmp_path)
+    (tmp_path / name).write_bytes(content)
+    script = "import sys, tidy; tidy.ROOT = sys.argv[1]; print(*tidy.check_core_dumps())"
+    code, out, err = run([sys.executable, "-c", script, tmp_path], cwd=ROOT + "/tools")
+    assert (code, name in out) == (0, is_rejected), err
 
 
 def test_workflows_pass_actionlint():
