@@ -3,7 +3,6 @@
 # tool is missing or the download fails, ON stops with an error. AUTO then builds without the web UI,
 # and the server shows a notice instead.
 set(TOCSIN_UI "AUTO" CACHE STRING "Build the web UI: AUTO, ON or OFF")
-find_program(NPM npm)
 find_program(ESBUILD esbuild)
 set(UI_EMBEDDED ${PROJECT_BINARY_DIR}/ui/embedded.S)
 set(ui_tool ${PROJECT_SOURCE_DIR}/tools/build_ui.py)
@@ -13,11 +12,11 @@ set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${PROJECT_SOURCE_
 set(ui_arguments --none)
 set(UI_INCLUDED no)
 if(NOT TOCSIN_UI STREQUAL "OFF")
-  set(ui_problem "It needs npm and esbuild (in Debian: esbuild, nodejs and npm).")
-  if(NPM AND ESBUILD)
-    execute_process(COMMAND python3 ${ui_tool} --download ${NPM} ${ui_paths}
+  set(ui_problem "It needs esbuild.")
+  if(ESBUILD)
+    execute_process(COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/fetch_ui_packages.py
       RESULT_VARIABLE ui_status ERROR_VARIABLE ui_errors)
-    set(ui_problem "npm could not download its packages:\n${ui_errors}")
+    set(ui_problem "Its npm packages could not be downloaded:\n${ui_errors}")
   endif()
 
   if(ui_status STREQUAL "0")

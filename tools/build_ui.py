@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Bundles ui/ into an assembler file with the compressed assets and a table of them.
 
-src/api/web/web_ui.h describes the table. With --none, the table is empty. With --download NPM,
-the script only installs the npm packages into --modules, which all build directories share.
+src/api/web/web_ui.h describes the table. With --none, the table is empty.
+--modules is the directory into which tools/fetch_ui_packages.py has unpacked the npm packages.
 """
 
 import argparse
@@ -21,27 +21,6 @@ TYPES = {
     ".html": "text/html; charset=utf-8",
     ".txt": "text/plain; charset=utf-8",
 }
-
-
-def download(args):
-    """Installs node_modules unless it matches the lock file. Returns the exit code of npm."""
-    lock = open(os.path.join(args.source, "package-lock.json"), "rb").read()
-    stamp = os.path.join(args.modules, ".lock")
-    want = hashlib.sha256(lock).hexdigest()
-    if os.path.exists(stamp) and open(stamp, encoding="ascii").read() == want:
-        return 0
-    os.makedirs(args.modules, exist_ok=True)
-    for name in ("package.json", "package-lock.json", ".npmrc"):
-        shutil.copy(os.path.join(args.source, name), args.modules)
-    status = subprocess.call(
-        [args.download, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"],
-        cwd=args.modules,
-        stdout=subprocess.DEVNULL,
-    )
-    if status == 0:
-        with open(stamp, "w", encoding="ascii") as f:
-            f.write(want)
-    return status
 
 
 def bundle(args):
@@ -146,12 +125,10 @@ def assemble(args, files):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("download", "esbuild", "modules", "source", "out"):
+    for name in ("esbuild", "modules", "source", "out"):
         parser.add_argument("--" + name)
     parser.add_argument("--none", action="store_true")
     args = parser.parse_args()
-    if args.download:
-        return download(args)
 
     os.makedirs(args.out, exist_ok=True)
     assemble(args, {} if args.none else bundle(args))

@@ -49,7 +49,7 @@ def make(formats):
     if run(["git", "-C", ROOT, "rev-parse"])[0] != 0:
         pytest.skip("needs git")
     if "web_ui='no'" in Path(BIN, "release.env").read_text("utf-8"):
-        skip_missing("npm, for the web UI")
+        skip_missing("esbuild, which builds the web UI")
     require_program("patchelf")
     directory = scratch()
     code, out, err = run(

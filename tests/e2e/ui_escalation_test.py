@@ -22,7 +22,7 @@ def test_ui_acknowledgement_link_and_heartbeats():
     sink = Sink()
     server = Server(ESCALATING % sink.url)
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     b = Browser()
     acknowledged = lambda: samples(server.port)["tocsin_alerts_acknowledged"]
 
@@ -68,7 +68,7 @@ def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves)
     sink = Sink()
     server = Server(ESCALATING.replace("[team]", "[alertname]").split("heartbeats")[0] % sink.url)
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     b = Browser()
     b.driver.execute_cdp_cmd(
         "Emulation.setDeviceMetricsOverride",

@@ -14,7 +14,7 @@ def test_ui_shadow_report_lists_errors_and_gaps():
     flags = [f"--shadow.peer=127.0.0.1:{free_port()}", "--shadow.poll-interval=500ms"]
     server = Server(BROKEN_TEMPLATE, extra=flags)
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     post_alerts(server.port, alert("DiskFull", {"team": HOSTILE}))
     report = lambda: call(server.port, "GET", "/api/v2/tocsin/shadow")[2]
     wait_for("the error and the gap", lambda: b"absent" in report() and b"refused" in report())

@@ -17,7 +17,7 @@ def test_ui_keeps_a_recurring_silence_within_the_scope():
     server = Server(BY_ALERTNAME + INTERVALS, extra=[f"--web.access-file={access}"])
     port = LoginProxy(server.port, "dba").port
     if b'id="app"' not in call(port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     admin = client(server, bearer("admin"))
     teams = (("Shared", "db"), ("Shared", "web"), ("Foreign", "web"))
     admin("POST", "/alerts", [alert(name, {"team": team}) for name, team in teams])

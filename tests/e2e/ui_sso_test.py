@@ -59,7 +59,7 @@ class Site:
             ],
         )
         if b'id="app"' not in self.request("GET", "/"):
-            skip_missing("npm or esbuild, which build the web UI")
+            skip_missing("esbuild, which builds the web UI")
         alerts = [alert(name, LABELS, ANNOTATIONS) for name in ("First", "Escalated", "Rejected")]
         self.request("POST", "/api/v2/alerts", alerts)
         start_oauth2_proxy(Provider(), self.port, self.server.port, *proxy_flags)

@@ -82,7 +82,7 @@ def replicas():
     for server in servers:
         server.wait_ready(60)
     if b'id="app"' not in call(servers[0].port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
 
     post_alerts(servers[0].port, *cluster_alerts())
     now = int(time.time() * 1000)

@@ -85,7 +85,7 @@ def browser():
 
 def open_page(browser, server, address):
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     browser.load(server.port, address)
 
 

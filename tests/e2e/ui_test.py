@@ -55,7 +55,7 @@ class Fixture:
             node.wait_ready(40)
         self.port = self.a.port
         if b'id="app"' not in call(self.port, "GET", "/")[2]:
-            skip_missing("npm or esbuild, which build the web UI")
+            skip_missing("esbuild, which builds the web UI")
         disks = [
             {
                 "alertname": "DiskFull",
@@ -1081,13 +1081,14 @@ def test_ui_performance_budgets_are_met(w, b):
 
 def test_ui_sources_pass_the_type_check():
     modules = os.path.join(ROOT, "build", "ui", "node_modules")
-    if not os.path.isdir(modules):
-        skip_missing("npm")
+    compiler = os.path.join(modules, "typescript", "bin", "tsc")
+    if not os.path.exists(compiler) or not shutil.which("node"):
+        skip_missing("node or TypeScript")
     directory = os.path.join(scratch(), "ui")
     shutil.copytree(os.path.join(ROOT, "ui"), directory)
     os.symlink(modules, os.path.join(directory, "node_modules"))
     done = subprocess.run(
-        [os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", directory],
+        ["node", compiler, "--noEmit", "-p", directory],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
     )

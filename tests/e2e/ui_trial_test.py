@@ -14,7 +14,7 @@ def fixture():
     browser = Browser()
     server.wait_ready(40)
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
-        skip_missing("npm or esbuild, which build the web UI")
+        skip_missing("esbuild, which builds the web UI")
     return sink, server, browser
 
 

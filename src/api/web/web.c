@@ -365,7 +365,7 @@ static void respond_fallback_page(struct api_call *call)
                      "<!doctype html>\n<html lang=\"en\"><head><meta "
                      "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
                      "<h1>tocsin %.*s</h1>\n<p>This program was built without its web UI (which "
-                     "needs npm and esbuild).</p>\n<ul>\n"
+                     "needs esbuild).</p>\n<ul>\n"
                      "%s%s<li><a href=\"metrics\">metrics</a></li>\n</ul>\n</body></html>\n",
                      STR_ARG(web->version),
                      web->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "

@@ -1,6 +1,6 @@
 /* Serves the files of the web UI. tools/build_ui.py embeds them in the program, compressed and with
  * a content hash as ETag. One HTML document serves every page, and the URL selects the page
- * (ui/src/router.ts). A build without npm and esbuild has no files.
+ * (ui/src/router.ts). A build without esbuild has no files.
  *
  * The functions may be called on any thread. */
 #ifndef TOCSIN_API_WEB_WEB_UI_H
