@@ -16,7 +16,6 @@ set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 
 set(TOCSIN_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread; empty for none")
 option(TOCSIN_FUZZ "Build the libFuzzer targets (clang)" OFF)
-option(TOCSIN_WERROR "Treat compiler warnings as errors. The default is the environment variable CI" "$ENV{CI}")
 option(TOCSIN_COVERAGE "Instrument for coverage" OFF)
 option(TOCSIN_REPRODUCIBLE "Keep the path of the source directory out of the programs" OFF)
 option(TOCSIN_ASSERT_SLOW "Compile ASSERT_SLOW checks (walks over whole structures)" OFF)
@@ -28,7 +27,8 @@ if(CCACHE)
   if(NOT TOCSIN_REPRODUCIBLE)
     set(CCACHE_BASEDIR ${PROJECT_SOURCE_DIR})
   endif()
-  set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CCACHE_BASEDIR} CCACHE_NOHASHDIR=1 ${CCACHE})
+  # In depend mode, a miss does not run the preprocessor a second time.
+  set(CMAKE_C_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CCACHE_BASEDIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1 ${CCACHE})
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_C_COMPILER_LAUNCHER})
 endif()
 

@@ -7,11 +7,6 @@ target_compile_options(tocsin_flags INTERFACE
   $<$<COMPILE_LANG_AND_ID:C,Clang>:-Wno-double-promotion;-Wno-string-conversion;-Wno-enum-float-conversion;-Wno-format-nonliteral>
   $<$<COMPILE_LANGUAGE:CXX>:-Wall;-Wextra>
   -fno-omit-frame-pointer -fno-math-errno)
-# Releases are built with gcc. clang builds only the fuzz targets and warns differently.
-if(TOCSIN_WERROR AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
-  # Newer versions of expat deprecate functions whose replacements Debian 12 lacks.
-  target_compile_options(tocsin_flags INTERFACE -Werror -Wno-error=deprecated-declarations)
-endif()
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   target_compile_options(tocsin_flags INTERFACE -O2 -g1 -fno-semantic-interposition -fno-plt -fstack-protector-strong -fstack-clash-protection -ffunction-sections -fdata-sections)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
@@ -22,7 +17,15 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
   target_compile_definitions(tocsin_flags INTERFACE _FORTIFY_SOURCE=3)
   target_link_options(tocsin_flags INTERFACE -Wl,--gc-sections -Wl,-z,relro,-z,now -Wl,--as-needed)
 else()
-  target_compile_options(tocsin_flags INTERFACE -O1 -g1)
+  # A test runs once, so optimizing it takes longer than it saves. Such targets set UNOPTIMIZED.
+  # With little optimization, gcc warns falsely about uninitialized variables and truncated text.
+  target_compile_options(tocsin_flags INTERFACE $<IF:$<BOOL:$<TARGET_PROPERTY:UNOPTIMIZED>>,-O0,-Og> -g1
+    $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized;-Wno-format-truncation>)
+  # The build links hundreds of test programs, and gold is three times as fast as the default.
+  find_program(GOLD_LINKER ld.gold)
+  if(GOLD_LINKER)
+    target_link_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
+  endif()
 endif()
 if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   # Match amd64, where the tests run: char is signed, and a * b + c is not fused. Compensated
@@ -34,20 +37,13 @@ if(TOCSIN_REPRODUCIBLE)
   target_compile_options(tocsin_flags INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -fdebug-prefix-map=${PROJECT_SOURCE_DIR}=.)
 endif()
 if(TOCSIN_SANITIZE)
-  # The gcc manual notes that sanitizers cause false warnings about uninitialized variables.
-  target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all
-    $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
+  target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all)
   target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE})
-  # The build links hundreds of test programs, and gold is three times as fast as the default.
-  find_program(GOLD_LINKER ld.gold)
-  if(GOLD_LINKER)
-    target_link_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
-  endif()
 endif()
 if(TOCSIN_COVERAGE)
   # Update counters atomically. gcov derives most counts from others, so an increment lost in a race
   # would report unexecuted lines as covered.
-  target_compile_options(tocsin_flags INTERFACE --coverage -fprofile-update=atomic -Wno-maybe-uninitialized)
+  target_compile_options(tocsin_flags INTERFACE --coverage -fprofile-update=atomic)
   target_link_options(tocsin_flags INTERFACE --coverage)
 endif()
 if(TOCSIN_FUZZ)

@@ -2,10 +2,10 @@
 #
 # The kind of build decides which tests it contains:
 #
-#   debug    unit tests, conformance runners, short simulations, lint, most end-to-end tests
+#   debug    unit tests, conformance runners, short simulations, fuzz inputs, lint, most end-to-end tests
 #   release  full simulations, and the end-to-end modules that are marked `release`
 #   tsan     the unit tests of threaded code, and the end-to-end modules that are marked `tsan`
-#   fuzz     the fuzz targets, which replay their stored inputs
+#   fuzz     the fuzz targets, which search for new inputs
 #
 # Programs of the other kinds can still be built by name. Each test has two labels: its suite (unit,
 # conformance, sim, model, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs
@@ -50,12 +50,6 @@ function(register_test name suite tier)
     UBSAN_OPTIONS=print_stacktrace=1
     TSAN_OPTIONS=second_deadlock_stack=1:halt_on_error=1)
   set_tests_properties(${name} PROPERTIES LABELS "${suite};${tier}" TIMEOUT ${timeout_s} ENVIRONMENT "${arg_ENVIRONMENT}")
-
-  # The extended tier counts half cores, so that `ctest -j5` on two cores runs two busy tests and one
-  # that mostly waits.
-  if(tier STREQUAL "extended" AND NOT TOCSIN_COVERAGE)
-    set_tests_properties(${name} PROPERTIES PROCESSORS 2)
-  endif()
 endfunction()
 
 # add_test_program(TARGET SUBDIRECTORY SOURCE LIBRARY...) defines a program that `all` does not
@@ -87,6 +81,7 @@ foreach(module IN LISTS MODULES)
     get_filename_component(name ${source} NAME_WE)
     set(target unit_${module_name}_${name})
     add_test_program(${target} unit ${source} ${TEST_MODULES_${module}} tocsin_${module_name})
+    set_target_properties(${target} PROPERTIES UNOPTIMIZED TRUE)
     if(BUILD_KIND STREQUAL "debug")
       set(tier quick)
     elseif(BUILD_KIND STREQUAL "tsan" AND module MATCHES "${THREADED_MODULES}")
@@ -108,6 +103,7 @@ foreach(source IN LISTS sources)
   get_filename_component(name ${source} NAME_WE)
   set(target conformance_${name})
   add_test_program(${target} conformance ${source} ${ALL_LIBRARIES})
+  set_target_properties(${target} PROPERTIES UNOPTIMIZED TRUE)
   if(BUILD_KIND STREQUAL "debug")
     use_test_program(${target})
     if(NOT name IN_LIST RUNNERS_WITHOUT_BUNDLED_CASES)
@@ -185,8 +181,17 @@ endif()
 # Each module runs in its own pytest process, because modules change resource limits and leave
 # servers running for their later tests. pytest.ini describes the markers.
 add_test_program(e2e_gossip_peer e2e tests/e2e/gossip_peer.c ${ALL_LIBRARIES})
+
+# The target e2e_programs builds what these tests run, so that they can start before the C tests
+# have been compiled.
+add_custom_target(e2e_programs)
+add_dependencies(e2e_programs tocsin)
+if(BUILD_KIND MATCHES "debug|release")
+  add_dependencies(e2e_programs tocsinctl gen_docs)
+endif()
 if(BUILD_KIND STREQUAL "debug")
   use_test_program(e2e_gossip_peer)
+  add_dependencies(e2e_programs e2e_gossip_peer)
 endif()
 
 function(register_pytest name tier source selection)
@@ -229,14 +234,19 @@ foreach(source IN LISTS sources)
   endif()
   if(NOT module_markers MATCHES "mark[.](long|quick)")
     register_pytest(e2e_${name} extended ${source} "${selection} and not long" TOCSIN_CASES=${TOCSIN_CASES})
-    if(module_markers MATCHES "mark[.]waits")
-      set_tests_properties(e2e_${name} PROPERTIES PROCESSORS 1 RESOURCE_LOCK waits)
+
+    # ./dev runs four modules for each core, because most of them wait for timers.
+    if(module_markers MATCHES "mark[.]busy")
+      set_tests_properties(e2e_${name} PROPERTIES PROCESSORS 3)
+    endif()
+    if(module_markers MATCHES "mark[.]slow")
+      set_tests_properties(e2e_${name} PROPERTIES COST 1000)
     endif()
   endif()
 endforeach()
 
 # ---- Fuzz targets: tests/fuzz/<name>_fuzz.c ----
-# Without libFuzzer a target is linked with a main() that replays files. Coverage runs use that.
+# Without libFuzzer a target is linked with a main() that replays files.
 file(GLOB sources CONFIGURE_DEPENDS tests/fuzz/*_fuzz.c)
 foreach(source IN LISTS sources)
   get_filename_component(target ${source} NAME_WE)
@@ -244,12 +254,14 @@ foreach(source IN LISTS sources)
   target_compile_options(${target} PRIVATE -Wno-missing-prototypes) # The entry point has no header.
   if(TOCSIN_FUZZ)
     target_link_options(${target} PRIVATE -fsanitize=fuzzer)
+    use_test_program(${target})
     register_test(${target}.search fuzz long COMMAND python3 tests/fuzz/corpus.py search $<TARGET_FILE:${target}>)
   else()
     target_sources(${target} PRIVATE tests/fuzz/replay.c)
     target_compile_options(${target} PRIVATE -w) # The clang build reports the warnings.
+    set_target_properties(${target} PROPERTIES UNOPTIMIZED TRUE)
   endif()
-  if(TOCSIN_FUZZ OR TOCSIN_COVERAGE)
+  if(BUILD_KIND STREQUAL "debug" AND (TOCSIN_SANITIZE OR TOCSIN_COVERAGE))
     use_test_program(${target})
     register_test(${target} fuzz extended COMMAND python3 tests/fuzz/corpus.py replay $<TARGET_FILE:${target}>)
   endif()

@@ -72,8 +72,23 @@ def program_results(directory, test):
     return results
 
 
+def reject_unexpected_skip(result):
+    if os.environ.get("CI") and result.status == "skipped" and EXPECTED_SKIP not in result.detail:
+        return Result(result.name, "failed", f"CI does not accept this skip: {result.detail}")
+    return result
+
+
+def advice_for_failure(report, program):
+    """Returns where the output of a failed program is, and the command that repeats it."""
+    build = os.path.dirname(os.path.dirname(report))
+    return (
+        f"The output of {program} is in {report.removesuffix('.xml')}.log. To repeat it:\n"
+        f"    ctest --test-dir {build} -C Long --output-on-failure -R '^{program}$'"
+    )
+
+
 def main(directories):
-    results, items = [], collections.Counter()
+    results, items, advice = [], collections.Counter(), []
     for directory in directories:
         for path in sorted(glob.glob(os.path.join(directory, "ctest-*.xml"))):
             for test in ElementTree.parse(path).iter("testcase"):
@@ -86,19 +101,17 @@ def main(directories):
                     if not counts or counts[-1] == "0":
                         found = [Result(test.get("name"), "failed", "The program checked nothing.")]
                     items[kind] += int(counts[-1]) if counts else 0
+                found = [reject_unexpected_skip(result) for result in found]
+                if any(result.status == "failed" for result in found):
+                    advice.append(advice_for_failure(path, test.get("name")))
                 results += found
 
-    if os.environ.get("CI"):
-        results = [
-            Result(r.name, "failed", f"CI does not accept this skip: {r.detail}")
-            if r.status == "skipped" and EXPECTED_SKIP not in r.detail
-            else r
-            for r in results
-        ]
     for status in ("skipped", "failed"):
         for result in results:
             if result.status == status:
                 print(f"{status.upper()} {result.name}: {result.detail.strip()[:2000]}")
+    for text in advice:
+        print(text)
 
     if items:
         print(

@@ -10,7 +10,7 @@ import pytest
 from cluster_lib import *
 from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 
-pytestmark = [pytest.mark.waits]
+pytestmark = [pytest.mark.slow]
 
 CONFIG = """
 global: {{scrape_interval: 1s, evaluation_interval: 1s}}

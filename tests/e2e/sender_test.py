@@ -25,7 +25,7 @@ from harness import (
 )
 from http_lib import HttpHandler, HttpServer
 
-pytestmark = [pytest.mark.release, pytest.mark.waits]
+pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

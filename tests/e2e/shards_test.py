@@ -7,7 +7,7 @@ import pytest
 from harness import TOCSIN, call, run, wait_for
 from shards_lib import EXAMPLES, Shards
 
-pytestmark = [pytest.mark.release, pytest.mark.waits]
+pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 RULES_OF_SHARD_1 = "groups: [{name: other, rules: [{alert: TargetDown, expr: up == 0}]}]"
 

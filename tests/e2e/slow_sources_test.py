@@ -12,7 +12,7 @@ from http_lib import HttpHandler, HttpServer
 from s3_server import S3
 from shipping_test import value_at
 
-pytestmark = pytest.mark.waits
+pytestmark = pytest.mark.slow
 
 LOCAL = {"alert": "Local", "expr": "vector(1)"}
 MIB = 1 << 20

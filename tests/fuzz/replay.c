@@ -12,11 +12,12 @@ static int replay(const char *path, const struct stat *st, int kind)
     if (kind != FTW_F)
         return 0;
     size_t size = (size_t)st->st_size;
-    uint8_t *data = malloc(size + 1);
+    uint8_t *data = malloc(size); /* The exact size lets ASan detect a read past the end. */
     FILE *file = fopen(path, "rb");
     if (!data || !file || fread(data, 1, size, file) != size)
         abort();
     fclose(file);
+    fprintf(stderr, "Running %s\n", path);
     LLVMFuzzerTestOneInput(data, size);
     free(data);
     return 0;
