@@ -6,7 +6,7 @@ import pytest
 
 from cluster_lib import *
 
-pytestmark = [pytest.mark.release, pytest.mark.waits]
+pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 
 def test_five_hundred_groups_are_notified_once_each():
@@ -41,11 +41,15 @@ def test_killed_node_loses_nothing_and_recovers_its_state():
     c.expect_once(names + later, quiet=0)
 
 
-def test_new_node_gets_a_state_that_exceeds_one_message():
-    c = Cluster("tocsin")
-    bodies = (silence({"tag": f"s{i}"}, comment="x" * 1_000_000) for i in range(45))
+@pytest.mark.parametrize("kind, megabytes", [("tocsin", 45), ("am", 24)])
+def test_new_node_gets_a_state_that_exceeds_one_message(kind, megabytes):
+    """Alertmanager accepts 20 MiB in one message. It responds with its whole state, which must stay
+    below the 40 MiB that tocsin accepts.
+    """
+    c = Cluster("tocsin", extra=["--cluster.pushpull-interval=2s"] if kind == "am" else [])
+    bodies = (silence({"tag": f"s{i}"}, comment="x" * 1_000_000) for i in range(megabytes))
     ids = [post_silence(c.nodes[0].port, body) for body in bodies]
-    c.nodes.append(Node(c, 1))
+    c.nodes.append(Node(c, 1, kind))
     new = c.nodes[1].begin()
     for id in ids:
         wait_for(id, lambda id=id: call(new.port, "GET", f"/api/v2/silence/{id}")[0] == 200, 60)
