@@ -1,6 +1,7 @@
 /* Counts allocations in a thread-local variable, through sanitizer hooks or by replacing malloc. */
 #include "lib/alloc_count.h"
 
+#include <malloc.h>
 #include <stddef.h>
 
 static _Thread_local uint64_t count;
@@ -16,7 +17,8 @@ static _Thread_local uint64_t count;
 
 #ifdef SANITIZED
 
-/* The gcc packages do not include the header that declares this function. */
+/* The gcc packages do not include the header that declares these functions. */
+size_t __sanitizer_get_current_allocated_bytes(void);
 int __sanitizer_install_malloc_and_free_hooks(void (*malloc_hook)(const volatile void *, size_t),
                                               void (*free_hook)(const volatile void *));
 
@@ -37,7 +39,18 @@ __attribute__((constructor)) static void install(void)
     __sanitizer_install_malloc_and_free_hooks(on_malloc, on_free);
 }
 
+uint64_t alloc_live_bytes(void)
+{
+    return __sanitizer_get_current_allocated_bytes();
+}
+
 #else
+
+uint64_t alloc_live_bytes(void)
+{
+    const struct mallinfo2 info = mallinfo2();
+    return info.uordblks + info.hblkhd;
+}
 
 /* These are glibc's internal names for the allocation functions. */
 void *__libc_malloc(size_t n);

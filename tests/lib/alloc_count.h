@@ -15,4 +15,7 @@
 /* Returns the number of malloc, calloc and realloc calls that this thread has made. */
 uint64_t alloc_count(void);
 
+/* Returns the bytes that all threads and libraries have allocated and not freed. */
+uint64_t alloc_live_bytes(void);
+
 #endif

@@ -423,13 +423,9 @@ static void exposition_parser_allocations_do_not_grow_with_body_size(void **stat
                          allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2000));
 }
 
-size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
-
 static void scraped_histogram_allocation_depends_on_field_counts(void **state)
 {
     (void)state;
-    if (!__sanitizer_get_current_allocated_bytes)
-        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     struct buf page = { 0 };
     struct err err;
     enum expfmt_entry e = EXPFMT_COMMENT;
@@ -444,10 +440,10 @@ static void scraped_histogram_allocation_depends_on_field_counts(void **state)
     pb_end(&page, metric);
     pb_end(&page, family);
     struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_PROTOBUF, buf_view(&page));
-    const size_t before = __sanitizer_get_current_allocated_bytes();
+    const size_t before = alloc_live_bytes();
     while (e != EXPFMT_SERIES)
         assert_true(expfmt_next(&p, &e, &err) && e != EXPFMT_END);
-    assert_true(__sanitizer_get_current_allocated_bytes() < before + page.n);
+    assert_true(alloc_live_bytes() < before + page.n);
     parser_end(&p);
     buf_deinit(&page);
 }

@@ -259,23 +259,18 @@ static void repeated_template_rendering_does_not_allocate(void **state)
     end(&f);
 }
 
-size_t __sanitizer_get_current_allocated_bytes(void)
-    __attribute__((weak)); /* It also counts RE2's allocations. */
-
 static void template_regexes_compiled_in_loop_do_not_accumulate(void **state)
 {
     struct fixture f;
     struct template_run run = { 0 };
     (void)state;
-    if (!__sanitizer_get_current_allocated_bytes)
-        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     begin(&f, "");
-    size_t before = __sanitizer_get_current_allocated_bytes();
+    size_t before = alloc_live_bytes();
     assert_true(render(&f, &run,
                        "{{ range 4000 }}{{ if match (printf \"^a.%d+$\" .) \"ab3999\" }}{{ . }}{{ "
                        "end }}{{ end }}"));
     assert_true(str_eq(buf_view(&f.out), STR("393993999")));
-    assert_true(__sanitizer_get_current_allocated_bytes() < before + (4 << 20));
+    assert_true(alloc_live_bytes() < before + (4 << 20));
     end(&f);
 }
 
@@ -743,15 +738,13 @@ static void large_template_result_buffer_is_not_retained(void **state)
     struct fixture f;
     struct arena a;
     (void)state;
-    if (!__sanitizer_get_current_allocated_bytes)
-        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     begin(&f, "");
-    size_t before = __sanitizer_get_current_allocated_bytes();
+    size_t before = alloc_live_bytes();
     arena_init(&a, ARENA_NO_LIMIT);
     message(&f, &(struct template_run){ .arena = &a }, false,
             "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
     arena_deinit(&a);
-    assert_true(__sanitizer_get_current_allocated_bytes() < before + 500000);
+    assert_true(alloc_live_bytes() < before + 500000);
     end(&f);
 }
 
