@@ -60,7 +60,7 @@ def test_unsupported_system_gets_advice_before_any_work(tmp_path, system, reason
 
 @pytest.mark.parametrize(
     "system, first_step",
-    [(LINUX | TOOLS, "Building"), (LINUX | APT | {"getconf": "glibc 2.36"}, "Installing")],
+    [(LINUX | TOOLS, "Configuring"), (LINUX | APT | {"getconf": "glibc 2.36"}, "Installing")],
 )
 def test_system_that_has_or_can_install_the_tools_continues(tmp_path, system, first_step):
     assert run_dev(tmp_path, system, "run")[1].startswith(first_step)
