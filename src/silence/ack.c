@@ -13,6 +13,7 @@
 #define ANNOTATION_ALERTS  "ack_alerts"
 #define ANNOTATION_CREATED "ack_created_at"
 #define ANNOTATION_EXPIRES "ack_expires_at"
+#define ANNOTATION_STARTS  "ack_starts"
 
 /* The length of a fingerprint and the comma that follows it. */
 #define ITEM_BYTES (FINGERPRINT_TEXT + 1)
@@ -24,12 +25,15 @@ static const struct matcher markers[2] = {
 };
 
 /* The approximate memory of a fingerprint in the index: its slot in the map and its list. */
-#define INDEXED_ALERT_BYTES 64
+#define INDEXED_ALERT_BYTES 72
 
 /* The acknowledgements of one alert, in the order of precedes(). It is never empty. */
 struct ack_list {
     size_t n;
-    const struct ack *v[];
+    struct ack_entry {
+        const struct ack *ack;
+        wall_ms starts_at; /* The start of the incident that it names. */
+    } v[];
 };
 
 struct ack_index {
@@ -54,18 +58,21 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
     struct matchers *set = ARENA_NEW(arena, struct matchers);
     *set = (struct matchers){ matchers, 2 };
 
-    struct buf alerts = { 0 };
+    /* A start is written like a fingerprint, as 16 hexadecimal digits. */
+    struct buf alerts = { 0 }, starts = { 0 };
     for (size_t i = 0; i < spec->alerts_count; i++) {
-        if (i > 0)
-            buf_byte(&alerts, ',');
+        buf_c(&alerts, i > 0 ? "," : "");
         fingerprint_write(&alerts, spec->alerts[i]);
+        buf_c(&starts, i > 0 ? "," : "");
+        fingerprint_write(&starts, (uint64_t)spec->starts[i]);
     }
 
     /* The annotations must be sorted by name. */
-    struct label *pairs = arena_alloc_array(arena, 3, sizeof *pairs);
+    struct label *pairs = arena_alloc_array(arena, 4, sizeof *pairs);
     pairs[0] = (struct label){ STR(ANNOTATION_ALERTS), arena_str_take(arena, &alerts) };
     pairs[1] = (struct label){ STR(ANNOTATION_CREATED), format_time(arena, spec->created_at) };
     pairs[2] = (struct label){ STR(ANNOTATION_EXPIRES), format_time(arena, spec->expires_at) };
+    pairs[3] = (struct label){ STR(ANNOTATION_STARTS), arena_str_take(arena, &starts) };
 
     return (struct silence_spec){
         .sets = set,
@@ -74,7 +81,7 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
         .ends_at = spec->expires_at,
         .created_by = spec->created_by,
         .comment = spec->comment,
-        .annotations = { pairs, 3 },
+        .annotations = { pairs, 4 },
         .uses_reserve = true,
     };
 }
@@ -85,11 +92,11 @@ bool ack_is_marker_set(const struct matchers *set)
            matcher_eq(&set->v[1], &markers[1]);
 }
 
-static bool parse_fingerprint(struct str alerts, size_t i, fingerprint *fp)
+static bool parse_item(struct str list, size_t i, uint64_t *value)
 {
     size_t end = i * ITEM_BYTES + FINGERPRINT_TEXT;
-    return (end == alerts.n || alerts.p[end] == ',') &&
-           num_parse_u64(str_sub(alerts, i * ITEM_BYTES, FINGERPRINT_TEXT), 16, fp);
+    return (end == list.n || list.p[end] == ',') &&
+           num_parse_u64(str_sub(list, i * ITEM_BYTES, FINGERPRINT_TEXT), 16, value);
 }
 
 struct str ack_submitted_alerts(const struct silence_spec *spec)
@@ -118,17 +125,21 @@ bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, 
 bool ack_decode(const struct silence *silence, struct ack *ack)
 {
     struct str alerts = labels_get(silence->annotations, STR(ANNOTATION_ALERTS));
+    struct str starts = labels_get(silence->annotations, STR(ANNOTATION_STARTS));
     size_t count = (alerts.n + 1) / ITEM_BYTES;
-    if ((alerts.n + 1) % ITEM_BYTES != 0 || count > ACK_ALERTS_MAX)
+    if ((alerts.n + 1) % ITEM_BYTES != 0 || count > ACK_ALERTS_MAX ||
+        (starts.n && starts.n != alerts.n))
         return false;
 
     for (size_t i = 0; i < count; i++) {
-        fingerprint fp;
-        if (!parse_fingerprint(alerts, i, &fp))
+        uint64_t value;
+        if (!parse_item(alerts, i, &value) || (starts.n && !parse_item(starts, i, &value)))
             return false;
     }
 
-    *ack = (struct ack){ .silence = silence, .alerts = alerts, .alerts_count = count };
+    *ack = (struct ack){
+        .silence = silence, .alerts = alerts, .starts = starts, .alerts_count = count
+    };
     struct str created = labels_get(silence->annotations, STR(ANNOTATION_CREATED));
     struct str expires = labels_get(silence->annotations, STR(ANNOTATION_EXPIRES));
     if (!rfc3339_parse(created, &ack->created_at, NULL) ||
@@ -144,9 +155,28 @@ fingerprint ack_fingerprint(const struct ack *ack, size_t i)
 {
     ASSERT(i < ack->alerts_count);
     fingerprint fp = 0;
-    bool valid = parse_fingerprint(ack->alerts, i, &fp);
+    bool valid = parse_item(ack->alerts, i, &fp);
     ASSERT(valid); /* ack_decode() has checked every item. */
     return fp;
+}
+
+/* Returns the start of the incident at position i. Without one, any start before the creation of
+ * the record applies. */
+static wall_ms incident_start(const struct ack *ack, size_t i)
+{
+    uint64_t start;
+    if (ack->starts.n && parse_item(ack->starts, i, &start))
+        return (wall_ms)start;
+    return wire_time_to_ms(ack->created_at);
+}
+
+/* Returns true if an entry names the incident that began at began_at. The start usually comes from
+ * the sender, and is then equal on all replicas, whatever their clocks. Otherwise a replica may
+ * know an earlier start, or may have received the alert a moment later. */
+static bool names_incident(struct ack_entry entry, wall_ms began_at)
+{
+    return began_at == entry.starts_at || (began_at - ALERT_CLOCK_TOLERANCE_MS <= entry.starts_at &&
+                                           began_at <= wire_time_to_ms(entry.ack->created_at));
 }
 
 /* Orders the acknowledgement that expires last first. */
@@ -156,16 +186,17 @@ static bool precedes(const struct ack *a, const struct ack *b)
     return order ? order > 0 : str_cmp(a->silence->id, b->silence->id) < 0;
 }
 
-static void list_insert(struct ack_index *index, fingerprint fp, const struct ack *ack)
+static void list_insert(struct ack_index *index, const struct ack *ack, size_t position)
 {
+    const fingerprint fp = ack_fingerprint(ack, position);
     struct ack_list *list = map64_get(&index->lists, fp);
     const size_t count = list ? list->n : 0;
     size_t at = 0;
-    while (at < count && precedes(list->v[at], ack))
+    while (at < count && precedes(list->v[at].ack, ack))
         at++;
 
     /* A record can list a fingerprint twice. */
-    if (at < count && list->v[at] == ack)
+    if (at < count && list->v[at].ack == ack)
         return;
     if (count == ACK_OVERLAP_MAX && index->counts_drops)
         dropped_count(DROPPED_ACKNOWLEDGEMENT);
@@ -178,7 +209,7 @@ static void list_insert(struct ack_index *index, fingerprint fp, const struct ac
         map64_put(&index->lists, fp, list);
     }
     memmove(list->v + at + 1, list->v + at, (list->n - at - 1) * sizeof *list->v);
-    list->v[at] = ack;
+    list->v[at] = (struct ack_entry){ ack, incident_start(ack, position) };
 }
 
 static void list_remove(struct ack_index *index, fingerprint fp, const struct ack *ack)
@@ -189,7 +220,7 @@ static void list_remove(struct ack_index *index, fingerprint fp, const struct ac
 
     size_t kept = 0;
     for (size_t i = 0; i < list->n; i++)
-        if (list->v[i] != ack)
+        if (list->v[i].ack != ack)
             list->v[kept++] = list->v[i];
     list->n = kept;
     if (kept == 0)
@@ -206,7 +237,7 @@ void ack_index_add(struct ack_index *index, const struct silence *silence)
     *ack = decoded;
     map64_put(&index->acks, (uintptr_t)silence_retain(silence), ack);
     for (size_t i = 0; i < ack->alerts_count; i++)
-        list_insert(index, ack_fingerprint(ack, i), ack);
+        list_insert(index, ack, i);
 }
 
 void ack_index_remove(struct ack_index *index, const struct silence *silence)
@@ -266,11 +297,11 @@ const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, 
 {
     const struct ack_list *list = map64_get(&index->lists, fp);
     for (size_t i = 0; list && i < list->n; i++) {
-        const struct ack *ack = list->v[i];
+        const struct ack *ack = list->v[i].ack;
         if (silence_state_at(ack->silence, now) != SILENCE_ACTIVE)
             continue;
 
-        if (began_at <= wire_time_to_ms(ack->created_at) && wire_time_cmp(now, ack->expires_at) < 0)
+        if (wire_time_cmp(now, ack->expires_at) < 0 && names_incident(list->v[i], began_at))
             return ack;
     }
     return NULL;

@@ -1,8 +1,7 @@
 /* Acknowledgements record that a person is handling a fixed set of firing alerts.
  *
- * An acknowledgement lists the fingerprints of its alerts, the time at which it was created and the
- * time at which it expires. It covers an alert if it lists the fingerprint, the alert's incident
- * began no later than the creation time, and it has neither expired nor been removed. Coverage is
+ * An acknowledgement names incidents, each by the fingerprint of its alert and by its start. It
+ * covers them until it expires or is removed. Coverage is
  * thus a pure function of the record, the alert and the time. No replica renews or ends a record
  * when alerts change. A flush that finds an alert resolved closes its incident (alert/incident.h),
  * so the record does not cover the next one.
@@ -22,7 +21,7 @@
 #include "base/arena.h"
 #include "silence/silence.h"
 
-/* The maximum number of alerts in one acknowledgement. Each takes 17 bytes of the record. */
+/* The maximum number of alerts in one acknowledgement. Each takes 34 bytes of the record. */
 #define ACK_ALERTS_MAX 5000
 
 /* A decoded acknowledgement. It borrows from the silence. */
@@ -31,12 +30,14 @@ struct ack {
     struct wire_time created_at;
     struct wire_time expires_at; /* editing the silence can only bring this forward */
     struct str alerts;           /* read with ack_fingerprint() */
+    struct str starts;           /* empty in the records of earlier versions */
     size_t alerts_count;
 };
 
 struct ack_spec {
     const fingerprint *alerts;
-    size_t alerts_count; /* 1 to ACK_ALERTS_MAX */
+    const wall_ms *starts; /* the start of each incident */
+    size_t alerts_count;   /* 1 to ACK_ALERTS_MAX */
     struct wire_time created_at, expires_at;
     struct str created_by, comment;
 };
