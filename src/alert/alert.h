@@ -63,7 +63,7 @@ struct alert_spec {
      * ignored. */
     bool active;
 
-    /* A rule has resolved the alert while the scrape of its target failed. The end is then doubtful
+    /* A rule has resolved the alert while the scrape of its target failed. The alert is then stale
      * for grace_ms, which may be 0 and is at most ALERT_GRACE_MS_MAX. */
     bool no_data;
     uint32_t grace_ms;

@@ -20,12 +20,6 @@ const struct alert_route *alert_incident_route(const struct alert_incident *inci
     return &no_route;
 }
 
-bool alert_route_has_resolution(const struct alert_route *route)
-{
-    return route->resolution.state == ALERT_RESOLUTION_WITHHELD ||
-           route->resolution.state == ALERT_RESOLUTION_OWED;
-}
-
 static bool same_period(struct alert_period a, struct alert_period b)
 {
     return a.began_at == b.began_at && a.closed_at == b.closed_at;
@@ -36,11 +30,7 @@ static bool supersedes(struct alert_resolution a, struct alert_resolution b)
 {
     if (a.ends_at != b.ends_at)
         return a.ends_at > b.ends_at;
-    if (a.state != b.state)
-        return a.state > b.state;
-    if (a.withheld_at != b.withheld_at)
-        return a.withheld_at < b.withheld_at;
-    return a.starts_at < b.starts_at;
+    return a.state > b.state;
 }
 
 static bool same_route(const struct alert_route *a, const struct alert_route *b)
@@ -72,6 +62,12 @@ bool alert_incident_set_route(struct alert_incident *incident, uint64_t id,
         mem_realloc_array(incident->routes, incident->routes_count + 1, sizeof route);
     incident->routes[incident->routes_count++] = route;
     return true;
+}
+
+void alert_incident_forget(struct alert_incident *incident)
+{
+    incident->period.began_at = min_i64(incident->period.began_at, incident->period.closed_at);
+    incident->routes_count = 0;
 }
 
 static struct alert_period merge_periods(struct alert_period a, struct alert_period b)
@@ -118,9 +114,8 @@ wall_ms alert_incident_latest_time(const struct alert_incident *incident)
     wall_ms latest = max_i64(incident->period.began_at, incident->period.closed_at);
     for (size_t i = 0; i < incident->routes_count; i++) {
         const struct alert_route *route = &incident->routes[i];
-        const wall_ms times[] = { route->resolution.ends_at, route->resolution.withheld_at,
-                                  route->reopened_at, route->steps.began_at,
-                                  route->steps.closed_at };
+        const wall_ms times[] = { route->resolution.ends_at, route->reopened_at,
+                                  route->steps.began_at, route->steps.closed_at };
         for (size_t k = 0; k < ARRAY_LEN(times); k++)
             latest = max_i64(latest, times[k]);
     }
@@ -145,7 +140,6 @@ void alert_incident_correct_clock(struct alert_incident *incident, wall_ms now)
 
         if (route->resolution.ends_at > now)
             route->resolution = (struct alert_resolution){ 0 };
-        route->resolution.withheld_at = min_i64(route->resolution.withheld_at, now);
         if (route->reopened_at > now)
             route->reopened_at = 0;
     }

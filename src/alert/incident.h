@@ -1,5 +1,5 @@
 /* What flushes have found out about one alert: where its incident ended, which routes still owe
- * its resolution, and how far it has escalated. See rules 5 to 13 of internals/alert-status.md.
+ * its resolution, and how far it has escalated. See rules 10 to 14 of internals/alert-status.md.
  *
  * The state is stored and replicated with the alert's reports. Only alert_reports_apply() calls the
  * functions that change it. They are pure, and a value must be used by one thread at a time. */
@@ -25,19 +25,18 @@ static inline bool alert_period_is_open(struct alert_period period)
     return period.began_at > period.closed_at;
 }
 
-/* The state of a resolution only advances, so a merge keeps the greater one. */
+/* The state of a resolution only advances, so a merge keeps the greater one. The numbers are part
+ * of the record format. */
 enum alert_resolution_state {
-    ALERT_RESOLUTION_NONE,
-    ALERT_RESOLUTION_WITHHELD, /* It can still be refuted. */
-    ALERT_RESOLUTION_OWED,     /* It must be sent. */
-    ALERT_RESOLUTION_SETTLED,  /* It was sent or refuted, or a new incident has followed. */
+    ALERT_RESOLUTION_NONE = 0,
+    ALERT_RESOLUTION_OWED = 2,
+    ALERT_RESOLUTION_SETTLED = 3, /* It was sent, or a new incident has followed. */
 };
 
 /* The last resolution that a flush did not deliver. */
 struct alert_resolution {
     enum alert_resolution_state state;
-    wall_ms starts_at, ends_at; /* The firing that it ends. */
-    wall_ms withheld_at;        /* The time of the flush, or 0 if only its delivery failed. */
+    wall_ms ends_at;
 };
 
 /* The state of an alert on one configured route. Most alerts never need one. */
@@ -56,7 +55,7 @@ struct alert_route {
 };
 
 struct alert_incident {
-    struct alert_period period; /* An acknowledgement applies if it was given within this period. */
+    struct alert_period period; /* An acknowledgement names the beginning of this period. */
     struct alert_route *routes;
     uint32_t routes_count;
 };
@@ -68,12 +67,13 @@ void alert_incident_deinit(struct alert_incident *incident);
  * incident changes. */
 const struct alert_route *alert_incident_route(const struct alert_incident *incident, uint64_t id);
 
-/* Returns true if the route has a resolution that is withheld or owed. */
-bool alert_route_has_resolution(const struct alert_route *route);
-
 /* Stores the state of a route. Returns true if it differs from the previous one. */
 bool alert_incident_set_route(struct alert_incident *incident, uint64_t id,
                               struct alert_route route);
+
+/* Discards the open incident and its steps without closing them, so that a merge restores them if a
+ * peer still has them. */
+void alert_incident_forget(struct alert_incident *incident);
 
 /* Merges the state of another replica. Returns true if anything changed. */
 bool alert_incident_merge(struct alert_incident *incident, const struct alert_incident *other);

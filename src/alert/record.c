@@ -136,11 +136,9 @@ static void write_varints(struct buf *out, enum alert_field field, const int64_t
 static void write_route(struct buf *out, const struct alert_route *route)
 {
     const struct alert_resolution *resolution = &route->resolution;
-    const int64_t values[] = {
-        (int64_t)route->id,    route->steps.began_at, route->steps.closed_at,
-        route->postponed_step, route->reopened_at,    resolution->state,
-        resolution->starts_at, resolution->ends_at,   resolution->withheld_at
-    };
+    const int64_t values[] = { (int64_t)route->id,    route->steps.began_at, route->steps.closed_at,
+                               route->postponed_step, route->reopened_at,    resolution->state,
+                               /*reserved=*/0,        resolution->ends_at };
     write_varints(out, FIELD_ROUTE, values, ARRAY_LEN(values));
 }
 
@@ -158,8 +156,9 @@ void alert_record_write(struct buf *out, fingerprint fp, const struct alert_repo
     const struct alert_incident *incident = &set->incident;
     const wall_ms shared[] = { incident->period.began_at, incident->period.closed_at,
                                set->keep_until, content ? set->content_at : 0,
-                               set->local.doubt_until };
-    const wall_ms local[] = { set->local.received_at, set->local.withdrawn_at };
+                               set->local.stale_until };
+    const wall_ms local[] = { set->local.received_at, set->local.withdrawn_at,
+                              set->local.is_orphan };
     write_varints(out, FIELD_SHARED_TIMES, shared, ARRAY_LEN(shared));
     if (to == ALERT_TO_DISK)
         write_varints(out, FIELD_LOCAL_TIMES, local, ARRAY_LEN(local));
@@ -306,15 +305,14 @@ static bool parse_content(struct arena *arena, struct str labels, struct str res
 static bool parse_route(struct str field, struct alert_route *route)
 {
     struct alert_resolution *resolution = &route->resolution;
-    int64_t id, step = 0, state = 0;
+    int64_t id, step = 0, state = 0, reserved;
     int64_t *const values[] = { &route->steps.began_at,
                                 &route->steps.closed_at,
                                 &step,
                                 &route->reopened_at,
                                 &state,
-                                &resolution->starts_at,
-                                &resolution->ends_at,
-                                &resolution->withheld_at };
+                                &reserved,
+                                &resolution->ends_at };
     if (!varint_take(&field, &id) || !parse_times(field, values, ARRAY_LEN(values)) || step < 0 ||
         step > UINT32_MAX || state < 0 || state > ALERT_RESOLUTION_SETTLED)
         return false;
@@ -322,7 +320,9 @@ static bool parse_route(struct str field, struct alert_route *route)
     route->id = (uint64_t)id;
     route->postponed_step = (uint32_t)step;
     resolution->state = (enum alert_resolution_state)state;
-    return resolution->starts_at >= 0 && resolution->starts_at <= resolution->ends_at;
+    if (state < ALERT_RESOLUTION_OWED) /* Earlier versions also wrote the state 1. */
+        *resolution = (struct alert_resolution){ 0 };
+    return resolution->ends_at >= 0;
 }
 
 static bool parse_routes(struct arena *arena, struct str message, struct alert_incident *incident)
@@ -370,11 +370,14 @@ static bool parse_update(struct arena *arena, struct str message, struct alert_u
         update->content ? wire_time_to_ms(update->content->starts_at) : set->v[0].starts_at;
 
     wall_ms *const shared[] = { &period->began_at, &period->closed_at, &set->keep_until,
-                                &set->content_at, &set->local.doubt_until };
-    wall_ms *const local[] = { &set->local.received_at, &set->local.withdrawn_at };
-    return parse_times(fields[FIELD_SHARED_TIMES].bytes, shared, ARRAY_LEN(shared)) &&
-           parse_times(fields[FIELD_LOCAL_TIMES].bytes, local, ARRAY_LEN(local)) &&
-           set->local.withdrawn_at >= 0 && parse_routes(arena, message, &set->incident);
+                                &set->content_at, &set->local.stale_until };
+    int64_t is_orphan = 0;
+    int64_t *const local[] = { &set->local.received_at, &set->local.withdrawn_at, &is_orphan };
+    if (!parse_times(fields[FIELD_SHARED_TIMES].bytes, shared, ARRAY_LEN(shared)) ||
+        !parse_times(fields[FIELD_LOCAL_TIMES].bytes, local, ARRAY_LEN(local)))
+        return false;
+    set->local.is_orphan = is_orphan != 0;
+    return set->local.withdrawn_at >= 0 && parse_routes(arena, message, &set->incident);
 }
 
 static bool parse_timer(struct str *rest, struct alert_timer *timer)

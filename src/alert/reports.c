@@ -70,11 +70,11 @@ static const struct alert_report *latest_resolution(const struct alert_reports *
 
 /* ---- Status ---- */
 
-int64_t alert_report_doubt_ms(const struct alert_report *report)
+int64_t alert_report_stale_ms(const struct alert_report *report)
 {
     const int64_t lifetime_ms =
         wire_time_to_ms(report->ends_at) - wire_time_to_ms(report->updated_at);
-    return min_i64(lifetime_ms, ALERT_DOUBT_MS_MAX);
+    return min_i64(lifetime_ms, ALERT_STALE_MS_MAX);
 }
 
 static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
@@ -82,8 +82,8 @@ static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
     return wire_time_cmp(a, b) < 0 ? a : b;
 }
 
-/* Returns the latest resolution that ends a firing report, or NULL (rule 1). That of a client takes
- * precedence, because it is final. */
+/* Returns the latest resolution that ends a firing report, or NULL (rule 2). That of a client takes
+ * precedence, because it is final. One for missing data is returned only if there is no other. */
 static const struct alert_report *resolution_of(const struct alert_reports *set,
                                                 const struct alert_report *firing)
 {
@@ -97,10 +97,18 @@ static const struct alert_report *resolution_of(const struct alert_reports *set,
         const wall_ms began_at = min_i64(firing->starts_at, wire_time_to_ms(firing->updated_at));
         const bool is_of_earlier_firing =
             wire_time_to_ms(report->ends_at) + ALERT_CLOCK_TOLERANCE_MS < began_at;
-        if (!is_of_earlier_firing && (!latest || updated_after(report, latest)))
+        if (is_of_earlier_firing || (latest && report->no_data && !latest->no_data))
+            continue;
+        if (!latest || latest->no_data != report->no_data || updated_after(report, latest))
             latest = report;
     }
     return latest;
+}
+
+/* Returns true if a firing report counts in spite of its resolution, which may be NULL (rule 3). */
+static bool counts(const struct alert_report *firing, const struct alert_report *resolution)
+{
+    return !resolution || resolution->no_data || firing->stands;
 }
 
 /* Returns when a firing report expires, given its resolution or NULL (rule 3). */
@@ -120,7 +128,7 @@ static bool is_unexpired(const struct alert_report *report, struct wire_time now
     return !report->resolved && wire_time_cmp(report->ends_at, now) > 0;
 }
 
-/* Returns the time until which a resolution for missing data may be doubtful, or 0. */
+/* Returns the time until which a resolution for missing data holds the alert, or 0. */
 static wall_ms grace_end_of(const struct alert_report *report)
 {
     if (report->grace_ms == 0)
@@ -131,8 +139,8 @@ static wall_ms grace_end_of(const struct alert_report *report)
 }
 
 /* Returns true for a resolution for missing data that no client, and no rule with data, has
- * confirmed (rule 4). Prometheus resolves an alert with or without data, so it confirms nothing. */
-static bool is_unconfirmed_end(const struct alert_reports *set, const struct alert_report *report)
+ * confirmed. Prometheus resolves an alert with or without data, so it confirms nothing. */
+static bool is_end_without_data(const struct alert_reports *set, const struct alert_report *report)
 {
     if (!report->no_data)
         return false;
@@ -150,7 +158,7 @@ wall_ms alert_reports_no_data_since(const struct alert_reports *set)
     wall_ms since = 0, last_start = INT64_MIN;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++) {
         last_start = max_i64(last_start, report->starts_at);
-        if (is_unconfirmed_end(set, report))
+        if (is_end_without_data(set, report))
             since = max_i64(since, wire_time_to_ms(report->ends_at));
     }
 
@@ -168,26 +176,19 @@ struct alert_status alert_reports_status(const struct alert_reports *set, struct
 
     wall_ms held_until = 0;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++) {
-        if (is_unconfirmed_end(set, report))
+        if (is_end_without_data(set, report))
             held_until = max_i64(held_until, grace_end_of(report));
         if (report->resolved)
             continue;
         const struct alert_report *resolution = resolution_of(set, report);
         const struct wire_time expiry = expiry_of(report, resolution);
-        if (!resolution || report->stands) {
-            if (wire_time_cmp(expiry, status.ends_at) > 0)
-                status.ends_at = expiry;
-        } else if (resolution->source != ALERT_SOURCE_CLIENTS) {
-            status.disputed_until = max_i64(status.disputed_until, wire_time_to_ms(expiry));
-        }
+        if (counts(report, resolution) && wire_time_cmp(expiry, status.ends_at) > 0)
+            status.ends_at = expiry;
     }
 
-    if (set->local.withdrawn_at) {
+    if (set->local.withdrawn_at)
         status.ends_at = earlier_time(status.ends_at, wire_time_from_ms(set->local.withdrawn_at));
-        status.disputed_until = 0;
-    }
-    status.uncertain_until =
-        max_i64(status.disputed_until, max_i64(set->local.doubt_until, held_until));
+    status.stale_until = max_i64(set->local.stale_until, held_until);
     return status;
 }
 
@@ -196,7 +197,7 @@ enum alert_state alert_reports_state(const struct alert_reports *set, struct wir
     const struct alert_status status = alert_reports_status(set, now);
     if (wire_time_cmp(now, status.ends_at) < 0)
         return ALERT_FIRING;
-    return wire_time_to_ms(now) < status.uncertain_until ? ALERT_UNCERTAIN : ALERT_RESOLVED;
+    return wire_time_to_ms(now) < status.stale_until ? ALERT_STALE : ALERT_RESOLVED;
 }
 
 /* Returns the earliest start from `from` on among the firings that count, or INT64_MAX. */
@@ -205,7 +206,7 @@ static wall_ms first_start_from(const struct alert_reports *set, struct wire_tim
     wall_ms first = INT64_MAX;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
         if (is_unexpired(report, now) && report->starts_at >= from &&
-            (report->stands || !resolution_of(set, report)))
+            counts(report, resolution_of(set, report)))
             first = min_i64(first, report->starts_at);
     return first;
 }
@@ -215,26 +216,22 @@ wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_
     return min_i64(first_start_from(set, now, INT64_MIN), wire_time_to_ms(now));
 }
 
-/* Implements rule 6. */
-static bool is_refuted(const struct alert_reports *set, struct wire_time now,
-                       const struct alert_resolution *resolution)
+bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now)
 {
-    if (resolution->state != ALERT_RESOLUTION_WITHHELD)
-        return false;
+    wall_ms last_end = 0;
     for (const struct alert_report *report = set->v; report < set->v + set->n; report++)
-        if (is_unexpired(report, now) && report->starts_at < resolution->ends_at &&
-            wire_time_to_ms(report->updated_at) >= resolution->withheld_at)
-            return true;
-    return false;
-}
+        if (report->resolved)
+            last_end = max_i64(last_end, wire_time_to_ms(report->ends_at));
 
-wall_ms alert_reports_withheld_at(const struct alert_reports *set, struct wire_time now,
-                                  uint64_t route)
-{
-    const struct alert_route *state = alert_incident_route(&set->incident, route);
-    if (!alert_route_has_resolution(state) || is_refuted(set, now, &state->resolution))
-        return 0;
-    return state->resolution.withheld_at;
+    for (const struct alert_report *report = set->v; report < set->v + set->n; report++) {
+        if (report->resolved || wire_time_to_ms(report->updated_at) <= last_end)
+            continue;
+        const struct alert_report *resolution = resolution_of(set, report);
+        if (resolution && resolution->source != ALERT_SOURCE_CLIENTS &&
+            wire_time_cmp(expiry_of(report, resolution), now) > 0)
+            return true;
+    }
+    return false;
 }
 
 uint64_t alert_hash_mix(uint64_t hash, uint64_t value)
@@ -369,7 +366,8 @@ static bool is_obsolete(const struct alert_reports *set, struct wire_time now,
         if (is_unexpired(other, now) && resolution_of(set, other) == report)
             return false;
 
-        /* During a grace, a resolution may be the one that is doubtful or one that confirms it. */
+        /* During a grace, a resolution may be the one that holds the alert or one that ends
+         * that. */
         if (report->resolved && grace_end_of(other) > wire_time_to_ms(now))
             return false;
     }
@@ -378,7 +376,7 @@ static bool is_obsolete(const struct alert_reports *set, struct wire_time now,
 
 /* Stores a report from a sender or a peer, if the set accepts it. The newest report also replaces
  * what this replica has observed about the older ones. */
-static bool add_report(struct alert_reports **address, struct wire_time now,
+static bool add_report(struct alert_reports **address, struct wire_time now, wall_ms started_at,
                        struct alert_report report)
 {
     struct alert_reports *set = *address;
@@ -391,10 +389,10 @@ static bool add_report(struct alert_reports **address, struct wire_time now,
         set->local = (struct alert_local){ .received_at = set->local.received_at,
                                            .fired_at = set->local.fired_at };
 
-        /* A rule reports its resolutions. If its report expires, tocsin could not renew it. */
-        if (!report.resolved && report.group && report.group != ALERT_GROUP_BUILTIN)
-            set->local.doubt_until =
-                wire_time_to_ms(report.ends_at) + alert_report_doubt_ms(&report);
+        /* A rule's report from before the start is like one from this replica's disk (rule 5). */
+        if (!report.resolved && report.group && wire_time_to_ms(report.updated_at) < started_at)
+            set->local.stale_until =
+                wire_time_to_ms(report.ends_at) + alert_report_stale_ms(&report);
     }
 
     /* Keep a resolution until the reports that it supersedes have expired, or a peer could make the
@@ -426,7 +424,7 @@ static void remove_obsolete_reports(struct alert_reports *set, struct wire_time 
             remove_report(set, i);
 }
 
-/* Implements rule 13 for an empty set. The end of an incident is remembered for KEEP_MARGIN_MS, so
+/* Implements rule 14 for an empty set. The end of an incident is remembered for KEEP_MARGIN_MS, so
  * any previous one was over by then. */
 static void close_forgotten_incident(struct alert_reports *set, struct wire_time now,
                                      wall_ms started_at, wall_ms starts_at)
@@ -442,17 +440,18 @@ static bool on_posted(struct alert_reports **address, struct wire_time now, wall
     struct alert_reports *set = *address;
     if (set->n == 0)
         close_forgotten_incident(set, now, started_at, report->starts_at);
-    for (size_t i = 0; report->resolved && i < set->n; i++)
+    for (size_t i = 0; report->resolved && !report->no_data && i < set->n; i++)
         set->v[i].stands = false;
     set->local.received_at = wire_time_to_ms(now);
-    return add_report(address, now, *report);
+    set->local.is_orphan = false;
+    return add_report(address, now, started_at, *report);
 }
 
 static bool on_shared(struct alert_reports **address, struct wire_time now, wall_ms started_at,
                       const struct alert_reports *peer)
 {
     const bool is_new = (*address)->n == 0;
-    const bool was_uncertain = alert_reports_state(*address, now) == ALERT_UNCERTAIN;
+    const bool was_stale = alert_reports_state(*address, now) == ALERT_STALE;
     const bool peer_fires = alert_reports_state(peer, now) == ALERT_FIRING;
     if (is_new && !peer_fires)
         close_forgotten_incident(*address, now, started_at, /*starts_at=*/INT64_MAX);
@@ -461,26 +460,25 @@ static bool on_shared(struct alert_reports **address, struct wire_time now, wall
     for (size_t i = 0; i < peer->n; i++) {
         struct alert_report copy = peer->v[i];
         copy.is_copy = true;
-        changed |= add_report(address, now, copy);
+        changed |= add_report(address, now, started_at, copy);
     }
 
     /* A replica that did not know the alert has no observations of its own to go by. */
     struct alert_reports *set = *address;
     if (is_new && !peer_fires)
-        set->local.doubt_until =
-            min_i64(peer->local.doubt_until, wire_time_to_ms(now) + ALERT_DOUBT_MS_MAX);
+        set->local.stale_until =
+            min_i64(peer->local.stale_until, wire_time_to_ms(now) + ALERT_STALE_MS_MAX);
 
-    /* Rule 16: a client may never repeat a report that was withdrawn. */
-    if (peer_fires && was_uncertain && set->local.withdrawn_at &&
-        !alert_reports_newest(set)->group) {
-        set->local.withdrawn_at = set->local.doubt_until = 0;
+    /* Rule 6: a client may never repeat a report that was withdrawn. */
+    if (peer_fires && was_stale && set->local.withdrawn_at && !alert_reports_newest(set)->group) {
+        set->local.withdrawn_at = set->local.stale_until = 0;
         changed = true;
     }
     set->keep_until = max_i64(set->keep_until, peer->keep_until);
     return alert_incident_merge(&set->incident, &peer->incident) || changed;
 }
 
-/* Implements rule 17 for times that this replica recorded while its clock was ahead. */
+/* Implements rule 15 for times that this replica recorded while its clock was ahead. */
 static void correct_clock(struct alert_reports *set, struct wire_time now)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
@@ -523,22 +521,20 @@ static void on_restored(struct alert_reports **address, struct wire_time now,
 
 /* ---- Findings of flushes ---- */
 
-/* Describes the end that a flush has read at read_at. It is dated after everything that it ends,
- * because a sender can repeat the resolution of an earlier firing. */
-static struct alert_resolution describe_end(const struct alert_reports *set, wall_ms read_at,
-                                            const struct alert_route *route)
+/* Returns the time of the end that a flush has read at read_at. It is dated after everything that
+ * it ends, because a sender can repeat the resolution of an earlier firing. */
+static wall_ms date_end(const struct alert_reports *set, wall_ms read_at,
+                        const struct alert_route *route)
 {
     const struct alert_status status = alert_reports_status(set, wire_time_from_ms(read_at));
     wall_ms ends_at = max_i64(wire_time_to_ms(status.ends_at), route->resolution.ends_at + 1);
     for (size_t i = 0; i < set->n; i++)
         ends_at = max_i64(ends_at, set->v[i].starts_at + 1);
     ends_at = max_i64(ends_at, max_i64(set->incident.period.began_at, route->steps.began_at));
-    ends_at = min_i64(max_i64(ends_at, route->steps.closed_at), read_at);
-    return (struct alert_resolution){ .starts_at = min_i64(set->incident.period.began_at, ends_at),
-                                      .ends_at = ends_at };
+    return min_i64(max_i64(ends_at, route->steps.closed_at), read_at);
 }
 
-/* Ends the acknowledgements and the steps of the route (rule 11). */
+/* Ends the acknowledgements and the steps of the route (rule 12). */
 static void close_incident(struct alert_reports *set, struct alert_route *route, wall_ms ends_at)
 {
     struct alert_period *period = &set->incident.period;
@@ -553,90 +549,53 @@ static void close_incident(struct alert_reports *set, struct alert_route *route,
     }
 }
 
-/* Returns true if an alert that does not fire continues when it is reported again (rule 5). It has
- * been withdrawn, or has expired because of a restart, which would make Alertmanager forget it. */
-static bool is_interrupted(const struct alert_reports *set, struct wire_time now,
-                           wall_ms started_at)
+/* Begins a new incident for an alert that fires after an undelivered resolution (rule 10). */
+static void reopen(struct alert_reports *set, struct wire_time now, struct alert_route *route)
 {
-    const struct alert_report *newest = alert_reports_newest(set);
-    const bool is_pending = wire_time_to_ms(now) < set->local.pending_until;
-    const wall_ms reported_at =
-        is_pending ? set->local.received_at : wire_time_to_ms(newest->updated_at);
-    return !newest->resolved && (is_unexpired(newest, now) || reported_at < started_at);
-}
-
-static void withhold(const struct alert_reports *set, wall_ms now, struct alert_route *route)
-{
-    if (alert_route_has_resolution(route))
-        return;
-    route->resolution = describe_end(set, now, route);
-    route->resolution.state = ALERT_RESOLUTION_WITHHELD;
-    route->resolution.withheld_at = now;
-}
-
-/* Decides whether an alert that fires after an undelivered resolution has a new incident. */
-static void settle_by_firing(struct alert_reports *set, struct wire_time now,
-                             struct alert_route *route)
-{
-    struct alert_resolution *resolution = &route->resolution;
-    if (is_refuted(set, now, resolution)) {
-        resolution->state = ALERT_RESOLUTION_SETTLED;
-        return;
-    }
-
-    /* If only older reports fire, it was a peer that withheld the resolution. */
-    wall_ms starts_at = first_start_from(set, now, resolution->ends_at);
-    if (starts_at == INT64_MAX && resolution->state == ALERT_RESOLUTION_WITHHELD)
-        return;
+    const wall_ms ends_at = route->resolution.ends_at;
+    wall_ms starts_at = first_start_from(set, now, ends_at);
     if (starts_at == INT64_MAX)
-        starts_at = resolution->ends_at;
+        starts_at = ends_at;
 
     /* A client can report a start in the future. */
-    if (set->local.fired_at > max_i64(resolution->ends_at, resolution->withheld_at))
+    if (set->local.fired_at > ends_at)
         starts_at = min_i64(starts_at, set->local.fired_at);
 
-    close_incident(set, route, resolution->ends_at);
+    close_incident(set, route, ends_at);
     route->reopened_at = max_i64(route->reopened_at, min_i64(starts_at, wire_time_to_ms(now)));
-    resolution->state = ALERT_RESOLUTION_SETTLED;
+    route->resolution.state = ALERT_RESOLUTION_SETTLED;
 }
 
-static void on_flushed(struct alert_reports *set, struct wire_time now, wall_ms started_at,
-                       struct alert_route *route)
+/* Returns true if the end of an alert also ends its incident (rules 6 and 12). */
+static bool ends_incident(const struct alert_reports *set, struct wire_time now)
 {
-    const wall_ms now_ms = wire_time_to_ms(now);
-    switch (alert_reports_state(set, now)) {
-    case ALERT_FIRING:
-        if (alert_route_has_resolution(route))
-            settle_by_firing(set, now, route);
-        break;
-    case ALERT_UNCERTAIN:
-        if (!is_interrupted(set, now, started_at))
-            withhold(set, now_ms, route);
-        break;
-    case ALERT_RESOLVED:
-        close_incident(set, route, describe_end(set, now_ms, route).ends_at);
-        if (alert_route_has_resolution(route))
-            route->resolution.state = ALERT_RESOLUTION_OWED;
-        break;
-    }
+    return !set->local.is_orphan && !alert_reports_end_is_repeated(set, now);
 }
 
-static bool on_finding(struct alert_reports *set, struct wire_time now, wall_ms started_at,
+static void on_flushed(struct alert_reports *set, struct wire_time now, struct alert_route *route)
+{
+    const enum alert_state state = alert_reports_state(set, now);
+    if (state == ALERT_FIRING && route->resolution.state == ALERT_RESOLUTION_OWED)
+        reopen(set, now, route);
+    else if (state == ALERT_RESOLVED && ends_incident(set, now))
+        close_incident(set, route, date_end(set, wire_time_to_ms(now), route));
+}
+
+static bool on_finding(struct alert_reports *set, struct wire_time now,
                        const struct alert_event *event)
 {
     const wall_ms now_ms = wire_time_to_ms(now), closed_before = set->incident.period.closed_at;
     struct alert_route route = *alert_incident_route(&set->incident, event->route);
+    const bool is_owed = route.resolution.state == ALERT_RESOLUTION_OWED;
 
     if (event->kind == ALERT_FLUSHED) {
-        on_flushed(set, now, started_at, &route);
-    } else if (event->kind == ALERT_END_WITHHELD) {
-        withhold(set, now_ms, &route);
+        on_flushed(set, now, &route);
     } else if (event->kind == ALERT_END_OWED) {
-        if (!alert_route_has_resolution(&route))
-            route.resolution = describe_end(set, event->time, &route);
+        if (!is_owed)
+            route.resolution.ends_at = date_end(set, event->time, &route);
         route.resolution.state = ALERT_RESOLUTION_OWED;
         close_incident(set, &route, route.resolution.ends_at);
-    } else if (event->kind == ALERT_END_DELIVERED && alert_route_has_resolution(&route)) {
+    } else if (event->kind == ALERT_END_DELIVERED && is_owed) {
         route.resolution.state = ALERT_RESOLUTION_SETTLED;
     } else if (event->kind == ALERT_STEPS_STARTED && !alert_period_is_open(route.steps)) {
         route.steps.began_at = max_i64(now_ms, max_i64(route.steps.closed_at, closed_before) + 1);
@@ -669,29 +628,28 @@ static bool apply_event(struct alert_reports **address, struct wire_time now, wa
     case ALERT_WITHDRAWN:
         if (!local->withdrawn_at)
             local->withdrawn_at = wire_time_to_ms(now);
-        local->doubt_until = event->time;
+        local->stale_until = event->time;
         return true;
-    case ALERT_DOUBTED:
-        local->doubt_until = event->time;
+    case ALERT_UNRENEWED:
+        local->stale_until = event->time;
         return true;
     case ALERT_PENDING:
         local->pending_until = event->time;
         return false;
-    case ALERT_UNCONFIRMED:
-        local->is_unconfirmed = true;
-        return false;
+    case ALERT_ORPHANED:
+        local->is_orphan = true;
+        return true;
     case ALERT_CLOCK_SET_BACK:
         correct_clock(*address, now);
         return true;
     case ALERT_FLUSHED:
-    case ALERT_END_WITHHELD:
     case ALERT_END_OWED:
     case ALERT_END_DELIVERED:
     case ALERT_STEPS_STARTED:
     case ALERT_STEP_POSTPONED:
         break;
     }
-    return on_finding(*address, now, started_at, event);
+    return on_finding(*address, now, event);
 }
 
 static void check_invariants(const struct alert_reports *set, bool fires)
@@ -708,6 +666,10 @@ bool alert_reports_apply(struct alert_reports **address, struct wire_time now, w
                          const struct alert_event *event)
 {
     const bool was_resolved = alert_reports_state(*address, now) == ALERT_RESOLVED;
+    const bool is_report = event->kind == ALERT_POSTED || event->kind == ALERT_SHARED;
+    if (is_report && was_resolved && (*address)->local.is_orphan)
+        alert_incident_forget(&(*address)->incident);
+
     const bool changed = apply_event(address, now, started_at, event);
     struct alert_reports *set = *address;
     remove_obsolete_reports(set, now);

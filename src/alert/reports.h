@@ -19,8 +19,8 @@
 
 #define ALERT_SOURCES_MAX 64
 
-/* The longest time for which an expiry is doubtful (rule 4). */
-#define ALERT_DOUBT_MS_MAX 300000
+/* The longest time for which a copy is stale (rule 5). */
+#define ALERT_STALE_MS_MAX 300000
 
 /* Replicas compare an alert for at least this long after it has ended. */
 #define ALERT_RECENT_MS 60000
@@ -32,7 +32,7 @@
  * anti-entropy. */
 #define ALERT_RENEWAL_LEAD_MS 45000
 
-enum alert_state { ALERT_FIRING, ALERT_UNCERTAIN, ALERT_RESOLVED };
+enum alert_state { ALERT_FIRING, ALERT_STALE, ALERT_RESOLVED };
 
 /* The last report of one source. */
 struct alert_report {
@@ -56,17 +56,17 @@ struct alert_report {
     bool stands : 1;  /* Its source has posted it here, and no sender a resolution since. */
 };
 
-/* This replica's own observations. The first three fields are stored. */
+/* This replica's own observations. The first four fields are stored. */
 struct alert_local {
-    wall_ms doubt_until; /* An alert that is not firing is uncertain until this time. */
+    wall_ms stale_until; /* An alert that is not firing is stale until this time. */
     wall_ms received_at; /* When a sender last reported this firing to this replica, or 0. */
 
     /* If not 0, the firing reports stopped counting at this time. A newer report clears it. */
     wall_ms withdrawn_at;
+    bool is_orphan; /* The peer that received the alert may no longer share it (rule 6). */
 
     wall_ms fired_at;      /* The time of the report that made a resolved alert fire, or 0. */
     wall_ms pending_until; /* A rule is pending or failing, and reports again by this time. */
-    bool is_unconfirmed;   /* Its rule has run on fresh samples since it was restored. */
 };
 
 /* What has originated on this replica since its last broadcast of an alert, in ascending order. */
@@ -122,16 +122,15 @@ const struct alert_report *alert_reports_newest(const struct alert_reports *set)
 /* The status that a set implies. It stays valid as time passes, until the set changes. */
 struct alert_status {
     struct wire_time ends_at; /* The alert fires until this time. */
-    wall_ms disputed_until;   /* Until then, a source may still object to another's resolution. */
-    wall_ms uncertain_until;  /* Not before disputed_until. */
+    wall_ms stale_until;      /* After that, it is stale until this time, which may be earlier. */
 };
 
 /* Derives the status. An empty set is resolved. */
 struct alert_status alert_reports_status(const struct alert_reports *set, struct wire_time now);
 enum alert_state alert_reports_state(const struct alert_reports *set, struct wire_time now);
 
-/* Returns for how many milliseconds the expiry of a firing report can be doubtful (rule 4). */
-int64_t alert_report_doubt_ms(const struct alert_report *report);
+/* Returns for how many milliseconds the copy of a firing report can be stale (rule 5). */
+int64_t alert_report_stale_ms(const struct alert_report *report);
 
 /* Returns since when the rules have had no data for an alert that does not fire, or 0 if it ended
  * for another reason. */
@@ -140,10 +139,9 @@ wall_ms alert_reports_no_data_since(const struct alert_reports *set);
 /* Returns the start of the earliest firing that counts at `now`, but no time after `now`. */
 wall_ms alert_reports_firing_since(const struct alert_reports *set, struct wire_time now);
 
-/* Returns when a flush of the route withheld a resolution that has been neither sent nor refuted,
- * or 0 if there is none. */
-wall_ms alert_reports_withheld_at(const struct alert_reports *set, struct wire_time now,
-                                  uint64_t route);
+/* Returns true if an alert that does not fire has a repeated end, which leaves its incident open
+ * (rule 12). */
+bool alert_reports_end_is_repeated(const struct alert_reports *set, struct wire_time now);
 
 /* Returns a hash of what affects the status at `now`, except for the times that every re-send
  * changes. It is 0 if the alert was resolved more than ALERT_RECENT_MS ago. The hash is part of the
@@ -173,16 +171,15 @@ enum alert_event_kind {
     ALERT_RESTORED, /* `other` was read from the disk. */
 
     /* Observations of this replica. */
-    ALERT_DOUBTED,     /* An end is doubtful until `time`, and no longer. */
-    ALERT_WITHDRAWN,   /* The same, and the firing reports stop counting. */
-    ALERT_PENDING,     /* Its rule is pending or has failed, and reports again by `time`. */
-    ALERT_UNCONFIRMED, /* See alert_local.is_unconfirmed. */
+    ALERT_UNRENEWED, /* Once it has expired, it is stale until `time`. */
+    ALERT_WITHDRAWN, /* The same, and the firing reports stop counting. */
+    ALERT_PENDING,   /* Its rule is pending or has failed, and reports again by `time`. */
+    ALERT_ORPHANED,  /* See alert_local.is_orphan. */
     ALERT_CLOCK_SET_BACK,
 
     /* Findings of a flush of `route`, which are shared with the peers. */
     ALERT_FLUSHED,        /* The flush has read the state of the alert. */
-    ALERT_END_WITHHELD,   /* It would resolve the group but for this uncertain alert. */
-    ALERT_END_OWED,       /* It releases, or has failed to send, an end that it read at `time`. */
+    ALERT_END_OWED,       /* It has yet to deliver an end that it read at `time`. */
     ALERT_END_DELIVERED,  /* It has sent the resolution. */
     ALERT_STEPS_STARTED,  /* It has to notify the firing alert. */
     ALERT_STEP_POSTPONED, /* `step` fell due at `time` while the alert was muted or acknowledged. */

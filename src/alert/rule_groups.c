@@ -108,55 +108,36 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
                         struct alert_slot *slot)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
-    if (slot->uncertain_until <= now_ms)
+    if (slot->reports->local.stale_until <= now_ms || slot->reports->local.withdrawn_at)
         return;
 
-    /* Only an alert that a rule group of this shard last reported as firing is reviewed. */
+    /* Only a copy that a rule group of this shard last reported as firing is reviewed. */
     const struct alert_local *local = &slot->reports->local;
     const struct alert_report *report = alert_reports_newest(slot->reports);
     if (report->resolved || !report->group || report->group == ALERT_GROUP_BUILTIN ||
         shard_of_group(report->group) != groups->shard)
         return;
 
-    /* Only an evaluation that ends after present_until shows that the group no longer has the
-     * alert. The margin is needed because the alerts of a slow evaluation arrive before its end. */
-    const wall_ms reported_at = wire_time_to_ms(report->updated_at);
-    wall_ms present_until = max_i64(groups->run_started_at, local->pending_until);
-    if (reported_at >= groups->run_started_at)
-        present_until =
-            max_i64(present_until, reported_at + alert_report_wait_ms(report->interval_ms));
-
+    /* A peer may have a rule that this replica lacks. */
     const uint64_t group = find_local_group(groups, slot->reports);
-    const bool is_removed = group == 0;
-
-    /* A scan can skip an alert for as long as its group keeps reporting it. */
-    const bool is_reported = !is_removed && reported_at >= groups->run_started_at;
-    alert_store_set_due(groups->alerts, slot, is_reported ? present_until : now_ms);
-    if (!groups->fresh)
+    if (group == 0 && report->is_copy)
         return;
-
-    const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, group);
-
-    if (!report->is_copy && !report->stands && (is_removed || evaluated_at))
-        alert_store_apply(groups->alerts, now, slot,
-                          &(struct alert_event){ .kind = ALERT_UNCONFIRMED });
 
     /* Wait while a rule still has the alert as pending, or the group has yet to run without it. */
-    const bool may_be_present =
-        is_removed ? now_ms < local->pending_until : evaluated_at <= present_until;
-    if (may_be_present || local->withdrawn_at)
+    const wall_ms checked_at = group ? (intptr_t)map64_get(&groups->evaluated_at, group) : now_ms;
+    if (!groups->fresh || checked_at <= max_i64(groups->run_started_at, local->pending_until)) {
+        alert_store_set_due(groups->alerts, slot, now_ms);
         return;
+    }
 
     /* After a restart, a rule may have too few samples, so it gets one alert lifetime to find the
      * alert again. If it has had the alert as pending in this run, it had enough. */
     const wall_ms pending_at = local->pending_until - alert_report_wait_ms(report->interval_ms);
-    const int64_t doubt_ms =
-        pending_at >= groups->run_started_at ? 0 : alert_report_doubt_ms(report);
-    const bool is_withdrawn = !is_removed && reported_at < groups->run_started_at;
+    const int64_t stale_ms =
+        pending_at >= groups->run_started_at ? 0 : alert_report_stale_ms(report);
     const struct alert_event event = {
-        .kind = is_withdrawn ? ALERT_WITHDRAWN : ALERT_DOUBTED,
-        .time = min_i64(local->doubt_until, groups->run_started_at + doubt_ms),
+        .kind = ALERT_WITHDRAWN,
+        .time = min_i64(local->stale_until, groups->run_started_at + stale_ms),
     };
-    if (is_withdrawn || event.time < local->doubt_until)
-        alert_store_apply(groups->alerts, now, slot, &event);
+    alert_store_apply(groups->alerts, now, slot, &event);
 }

@@ -1,18 +1,13 @@
-/* Ends the uncertainty of alerts that a local rule group no longer reports.
+/* Ends the copies of alerts that a local rule group no longer has (rule 5 of
+ * internals/alert-status.md).
  *
- * A running rule reports its resolutions, so a rule's alert that merely expires is uncertain
- * (reports.h). But a rule forgets its alerts when it is removed or when the rule engine restarts.
- * This module remembers when each group was last evaluated on fresh samples, and draws these
- * conclusions about an alert that its group has not reported since:
+ * A rule forgets its alerts in a restart, so it never resolves those that ended meanwhile. This
+ * module remembers when each group was last evaluated on fresh samples. A copy from before the
+ * restart stops firing if its group then has it neither as firing nor as pending, or is no longer
+ * configured.
  *
- * - Its expiry is a real end, once the rule engine has run for one alert lifetime. The same applies
- *   if the group is no longer configured. Until then it keeps firing, as it does with Prometheus,
- *   because its rule may only have been edited or moved.
- * - If the last report is from before the rule engine started, the alert is uncertain at once.
- *   While its rule has it as pending, it only stops inhibiting.
- *
- * Both apply only within one shard, because a replica of another shard has other targets. The ID of
- * a group therefore includes its shard. The module must be used on the alert thread. */
+ * That applies only within one shard, because a replica of another shard has other targets. The ID
+ * of a group therefore includes its shard. The module must be used on the alert thread. */
 #ifndef TOCSIN_ALERT_RULE_GROUPS_H
 #define TOCSIN_ALERT_RULE_GROUPS_H
 
@@ -48,7 +43,7 @@ void rule_groups_free(struct rule_groups *groups);
 bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
                         const struct alert_publication *publication);
 
-/* Applies the conclusions to a stored alert, and sets when it is due for the next review. Call it
+/* Ends a stored alert if necessary, and sets when it is due for the next review. Call it
  * after each update, and for the alerts that alert_store_next_due() returns. */
 void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
                         struct alert_slot *slot);

@@ -260,8 +260,8 @@ enum alert_state alert_slot_state(const struct alert_slot *slot, struct wire_tim
 {
     if (wire_time_cmp(now, slot->ends_at) < 0)
         return ALERT_FIRING;
-    const bool is_uncertain = slot->uncertain_until && wire_time_to_ms(now) < slot->uncertain_until;
-    return is_uncertain ? ALERT_UNCERTAIN : ALERT_RESOLVED;
+    const bool is_stale = slot->stale_until && wire_time_to_ms(now) < slot->stale_until;
+    return is_stale ? ALERT_STALE : ALERT_RESOLVED;
 }
 
 /* Derives the status of a stored slot from its reports. */
@@ -270,16 +270,10 @@ static void slot_derive(struct alert_store *store, struct wire_time now, struct 
     const struct alert_status status = alert_reports_status(slot->reports, now);
     const struct alert_report *newest = alert_reports_newest(slot->reports);
     slot->ends_at = status.ends_at;
-    slot->disputed_until = status.disputed_until;
-    slot->uncertain_until = status.uncertain_until;
+    slot->stale_until = status.stale_until;
     slot->updated_at = newest->updated_at;
     slot->timeout = newest->timeout;
-
-    /* An alert can still be uncertain after its resolution has been released. */
-    const struct alert_period period = slot->reports->incident.period;
-    slot->began_at = alert_slot_state(slot, now) == ALERT_UNCERTAIN
-                         ? max_i64(period.began_at, period.closed_at + 1)
-                         : period.began_at;
+    slot->began_at = slot->reports->incident.period.began_at;
 
     /* The end and its UTC offset can come from different reports. The year must have four
      * digits. */
@@ -490,6 +484,54 @@ bool alert_store_apply(struct alert_store *store, struct wire_time now, struct a
     return true;
 }
 
+/* ---- Copies ---- */
+
+bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot)
+{
+    return slot->reports->local.received_at != 0 &&
+           slot->reports->local.received_at >= store->started_at;
+}
+
+/* Returns the end of the last gap that can have hidden a report of the alert. */
+static wall_ms last_gap(const struct alert_store *store, const struct alert_slot *slot)
+{
+    const bool is_copy = slot->reports->local.received_at == 0;
+    return is_copy ? max_i64(store->started_at, store->sharing_ended_at) : store->started_at;
+}
+
+/* Returns true if the alert has not been reported since a restart or, if only peers have received
+ * it, since sharing with a peer ended. */
+static bool predates_gap(const struct alert_store *store, const struct alert_slot *slot)
+{
+    return wire_time_to_ms(slot->updated_at) < last_gap(store, slot) &&
+           !alert_store_was_received(store, slot);
+}
+
+/* Makes an alert an orphan if only the API of a peer has received it, and its last report is a
+ * firing one from before a gap (rule 6). */
+static void detect_orphan(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
+{
+    const struct alert_local *local = &slot->reports->local;
+    const struct alert_report *newest = alert_reports_newest(slot->reports);
+    if (!local->is_orphan && !local->received_at && !newest->resolved && !newest->group &&
+        wire_time_to_ms(newest->updated_at) <= max_i64(last_gap(store, slot), store->resumed_at))
+        alert_store_apply(store, now, slot, &(struct alert_event){ .kind = ALERT_ORPHANED });
+}
+
+enum alert_end alert_store_classify_end(const struct alert_store *store,
+                                        const struct alert_slot *slot)
+{
+    const struct alert_local *local = &slot->reports->local;
+    if (local->is_orphan)
+        return ALERT_END_FORGOTTEN;
+
+    const struct alert_report *newest = alert_reports_newest(slot->reports);
+    const bool only_peer_got_it = newest->resolved && newest->is_copy &&
+                                  local->received_at < wire_time_to_ms(newest->ends_at);
+    return only_peer_got_it || !alert_store_was_received(store, slot) ? ALERT_END_COPY
+                                                                      : ALERT_END_ORIGINAL;
+}
+
 /* ---- Updates ---- */
 
 /* Returns true if the limits allow a new alert, and otherwise counts the rejection. */
@@ -696,8 +738,10 @@ static enum alert_change merge_from_peer(struct alert_store *store, struct wire_
 {
     const struct alert_reports *peer = update->reports;
     const uint64_t hash_before = alert_reports_hash(slot->reports, now);
+    const bool was_orphan = slot->reports->local.is_orphan;
     const bool merged =
         slot_apply(store, now, slot, &(struct alert_event){ .kind = ALERT_SHARED, .other = peer });
+    detect_orphan(store, now, slot);
 
     const struct alert_reports *set = slot->reports;
     const enum alert_state state = alert_reports_state(set, now);
@@ -729,9 +773,9 @@ static enum alert_change merge_from_peer(struct alert_store *store, struct wire_
         return ALERT_IGNORED;
 
     /* An alert that was resolved and stays so is reported as ignored. Its groups may have notified
-     * the resolution already, and must not get the alert again. */
+     * the resolution already, and must not get the alert again. An orphan has had no resolution. */
     const enum alert_change change = finish_update(store, now, slot, outcome);
-    return state == ALERT_RESOLVED && !new_state ? ALERT_IGNORED : change;
+    return state == ALERT_RESOLVED && !new_state && !was_orphan ? ALERT_IGNORED : change;
 }
 
 enum alert_change alert_store_merge(struct alert_store *store, struct wire_time now,
@@ -820,9 +864,7 @@ static struct alert_spec merged_spec(const struct alert_slot *slot,
     /* The sender posts to every replica, so a peer may have shared this same report already. */
     const bool peer_was_faster =
         previous && previous->is_copy && wire_time_cmp(previous->ends_at, spec->ends_at) == 0;
-    const bool ends_doubt =
-        alert_slot_state(slot, now) == ALERT_UNCERTAIN && wire_time_cmp(spec->ends_at, now) <= 0;
-    if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster || ends_doubt)
+    if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster)
         keep_earlier_start(&merged, slot->value);
     return merged;
 }
@@ -831,7 +873,7 @@ static struct alert_spec merged_spec(const struct alert_slot *slot,
  *
  * Just after a suspension, a request or the result of a rule evaluation may have waited in a
  * socket. Such a report gets the earliest time at which it can have been made, so that it loses to
- * what the peers have received since (rule 18). A client's report without a start time may also be
+ * what the peers have received since (rule 16). A client's report without a start time may also be
  * new, and may never be repeated. It gets a source of its own, so that it stands on this
  * replica. */
 static void date_report(const struct alert_store *store, struct wire_time now,
@@ -873,7 +915,9 @@ static bool is_urgent(const struct alert_reports *set, const struct alert_report
     /* While the sources disagree, the order of their reports decides the state. */
     for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
         if (!report->resolved && other->resolved &&
-            wire_time_to_ms(report->updated_at) - wire_time_to_ms(other->updated_at) < DEFER_MS_MAX)
+            (other->no_data ||
+             wire_time_to_ms(report->updated_at) - wire_time_to_ms(other->updated_at) <
+                 DEFER_MS_MAX))
             return true;
     return false;
 }
@@ -899,16 +943,8 @@ static bool readmit(struct alert_store *store, struct wire_time now, const struc
     return admit(store, now, spec, slot->fp);
 }
 
-static void extend_doubt(struct alert_store *store, struct wire_time now, struct alert_slot *slot,
-                         wall_ms until)
-{
-    if (until > slot->reports->local.doubt_until)
-        alert_store_apply(store, now, slot,
-                          &(struct alert_event){ .kind = ALERT_DOUBTED, .time = until });
-}
-
 /* Handles an update that shows neither a firing nor an end, and returns false for any other. That
- * is one from a rule that is pending or has failed, or a renewal that has expired (rule 18).
+ * is one from a rule that is pending or has failed, or a renewal that has expired (rule 16).
  * `previous` is the stored report of its source. It and the slot may be NULL. */
 static bool handle_inconclusive(struct alert_store *store, struct wire_time now,
                                 const struct alert_spec *spec, struct alert_slot *slot,
@@ -927,12 +963,9 @@ static bool handle_inconclusive(struct alert_store *store, struct wire_time now,
     if (!has_ended || spec->group || state == ALERT_FIRING)
         return false;
 
-    const bool is_awaited = state == ALERT_UNCERTAIN && previous && !previous->resolved;
-    if (!has_ended_only_here(store, now, spec, previous))
-        return is_awaited && may_have_expired_unread(store, now, spec->ends_at, previous);
-    if (is_awaited)
-        extend_doubt(store, now, slot, wire_time_to_ms(spec->ends_at) + store->clock_lag_ms);
-    return true;
+    const bool is_awaited = previous && !previous->resolved;
+    return has_ended_only_here(store, now, spec, previous) ||
+           (is_awaited && may_have_expired_unread(store, now, spec->ends_at, previous));
 }
 
 /* Returns true if a firing report is more than a renewal of `previous`, which may be NULL. A
@@ -1028,52 +1061,56 @@ enum alert_change alert_store_put(struct alert_store *store, struct wire_time no
 
 /* ---- Gaps ---- */
 
-/* Gives the senders one lifetime to renew the alerts that expired while the process was not
- * running, or that have less time left than the gap lasted. */
-static void extend_doubt_after_downtime(struct alert_store *store, struct wire_time since,
-                                        struct wire_time now)
-{
-    const wall_ms now_ms = wire_time_to_ms(now);
-    struct alert_slot *slot;
-    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
-        const struct alert_report *newest = alert_reports_newest(slot->reports);
-        const wall_ms gap_start =
-            max_i64(wire_time_to_ms(since), wire_time_to_ms(slot->updated_at));
-        const bool expires_soon = wire_time_to_ms(slot->ends_at) - now_ms <= now_ms - gap_start;
-        if (!newest->resolved && expires_soon && alert_slot_state(slot, since) != ALERT_RESOLVED)
-            extend_doubt(store, now, slot, now_ms + alert_report_doubt_ms(newest));
-    }
-}
-
 void alert_store_restored(struct alert_store *store, struct wire_time alive, struct wire_time now)
 {
     store->started_at = wire_time_to_ms(now);
     alert_store_set_all_due(store);
-    extend_doubt_after_downtime(store, alive, now);
+
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
+        const struct alert_report *newest = alert_reports_newest(slot->reports);
+        if (newest->resolved || alert_slot_state(slot, alive) == ALERT_RESOLVED)
+            continue;
+        detect_orphan(store, now, slot);
+        if (slot->reports->local.is_orphan)
+            continue;
+
+        /* Rule 5. Most alerts are renewed in time, so the stale period is saved when it begins. */
+        const wall_ms stale_from = max_i64(wire_time_to_ms(slot->ends_at), store->started_at);
+        const struct alert_event event = { .kind = ALERT_UNRENEWED,
+                                           .time = stale_from + alert_report_stale_ms(newest) };
+        (void)slot_apply(store, now, slot, &event);
+        slot_derive(store, now, slot);
+        save_by(store, slot, stale_from);
+    }
 }
 
 void alert_store_resumed(struct alert_store *store, struct wire_time since, struct wire_time now)
 {
     store->suspended_at = wire_time_to_ms(since);
     store->resumed_at = wire_time_to_ms(now);
-    extend_doubt_after_downtime(store, since, now);
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;)
+        if (alert_slot_state(slot, since) == ALERT_FIRING)
+            detect_orphan(store, now, slot);
 }
 
 void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
                                enum alert_sharing_end why)
 {
-    const struct alert_event withdrawn = { .kind = ALERT_WITHDRAWN,
-                                           .time = wire_time_to_ms(now) + ALERT_DOUBT_MS_MAX };
     store->sharing_ended_at = wire_time_to_ms(now);
     struct alert_slot *slot;
     for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
         if (alert_slot_state(slot, now) != ALERT_FIRING || slot->reports->local.received_at)
             continue;
-        const int64_t doubt_ms = alert_report_doubt_ms(alert_reports_newest(slot->reports));
-        if (why == ALERT_PEER_DIFFERS)
-            alert_store_apply(store, now, slot, &withdrawn);
-        else
-            extend_doubt(store, now, slot, wire_time_to_ms(slot->ends_at) + doubt_ms);
+        if (why == ALERT_PEER_LOST) {
+            detect_orphan(store, now, slot);
+            continue;
+        }
+        const struct alert_event withdrawn = { .kind = ALERT_WITHDRAWN,
+                                               .time = wire_time_to_ms(slot->ends_at) };
+        alert_store_apply(store, now, slot, &withdrawn);
+        alert_store_apply(store, now, slot, &(struct alert_event){ .kind = ALERT_ORPHANED });
     }
 }
 
@@ -1099,27 +1136,6 @@ void alert_store_clock_set_back(struct alert_store *store, struct wire_time now)
 void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms)
 {
     store->clock_lag_ms = lag_ms;
-}
-
-bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot)
-{
-    return slot->reports->local.received_at != 0 &&
-           slot->reports->local.received_at >= store->started_at;
-}
-
-/* Returns the end of the last gap that can have hidden a report of the alert. */
-static wall_ms last_gap(const struct alert_store *store, const struct alert_slot *slot)
-{
-    const bool is_copy = slot->reports->local.received_at == 0;
-    return is_copy ? max_i64(store->started_at, store->sharing_ended_at) : store->started_at;
-}
-
-/* Returns true if the alert has not been reported since a restart or, if only peers have received
- * it, since sharing with a peer ended. */
-static bool predates_gap(const struct alert_store *store, const struct alert_slot *slot)
-{
-    return wire_time_to_ms(slot->updated_at) < last_gap(store, slot) &&
-           !alert_store_was_received(store, slot);
 }
 
 bool alert_store_resolution_logged(struct alert_store *store, struct wire_time now,
@@ -1149,8 +1165,10 @@ bool alert_store_resolution_logged(struct alert_store *store, struct wire_time n
 bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now)
 {
-    if (alert_slot_state(source, now) != ALERT_FIRING || source->reports->local.is_unconfirmed)
-        return false;
+    const enum alert_state state = alert_slot_state(source, now);
+    if (state != ALERT_FIRING)
+        return state == ALERT_STALE && !alert_store_was_received(store, target) &&
+               alert_slot_state(target, now) != ALERT_RESOLVED;
 
     /* A target that no sender has reported to this process is left to the replicas that received
      * it. They notify it if they know that the source has ended. */

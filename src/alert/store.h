@@ -53,7 +53,7 @@ struct alert_slot {
 
     /* These fields are derived from the reports. See struct alert_status. */
     struct wire_time ends_at, updated_at;
-    wall_ms disputed_until, uncertain_until;
+    wall_ms stale_until;
     wall_ms began_at; /* The start of the incident. Earlier acknowledgements do not apply. */
 
     wall_ms save_at; /* When the reports must be saved, or 0 if they have no unsaved change. */
@@ -198,8 +198,9 @@ void alert_store_restored(struct alert_store *store, struct wire_time alive, str
 void alert_store_resumed(struct alert_store *store, struct wire_time since, struct wire_time now);
 
 /* Reports that a peer's alerts no longer arrive, which affects the alerts that only peers have
- * received. If the peer is lost, they fire until they expire. If it delivers differently, they
- * stop firing here, because they were not sent to this configuration. */
+ * received. If the peer is lost, they fire until they expire, and are then forgotten. If it
+ * delivers differently, they are stale at once, because they were not sent to this
+ * configuration. */
 enum alert_sharing_end { ALERT_PEER_LOST, ALERT_PEER_DIFFERS };
 void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
                                enum alert_sharing_end why);
@@ -215,15 +216,22 @@ void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms);
  * have the alert only in that case. */
 bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot);
 
+/* What a flush may do with a resolved alert. The rules are those of internals/alert-status.md. */
+enum alert_end {
+    ALERT_END_ORIGINAL, /* Alertmanager would have this end too. */
+    ALERT_END_COPY, /* It is sent only to integrations that have the alert as firing (rule 8). */
+    ALERT_END_FORGOTTEN, /* It is not sent (rule 6). */
+};
+enum alert_end alert_store_classify_end(const struct alert_store *store,
+                                        const struct alert_slot *slot);
+
 /* Reports that a delivery of at most timeout_ms, which ended at logged_at, has resolved the alert.
  * That ends the alert if a gap since its last report can have hidden the resolution. Returns true
  * in that case. */
 bool alert_store_resolution_logged(struct alert_store *store, struct wire_time now,
                                    struct alert_slot *slot, wall_ms logged_at, int64_t timeout_ms);
 
-/* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it
- * has not been reported since a gap, the target must have been known before that and must not be
- * resolved. A restored alert stops inhibiting when its rule has not confirmed it. */
+/* Returns true if the alert `source` may inhibit `target` at `now`. See rules 4 and 7. */
 bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now);
 

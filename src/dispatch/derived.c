@@ -11,7 +11,7 @@
  *   because it is deduplicated.
  *
  * The escalation timer is stored and replicated with its alert (struct alert_route). It follows
- * rules 11 and 12 of docs/developers/internals/alert-status.md.
+ * rules 12 and 13 of docs/developers/internals/alert-status.md.
  *
  * A fallback group has failing_since, which is local to the replica and is persisted with the
  * group's timer. */
@@ -48,16 +48,6 @@ static wall_ms step_due_at(const struct route *route, const struct alert_route *
     return state->steps.began_at + route->step_after_ms - reached_ms;
 }
 
-/* Returns true if the alert has a new firing, and the next flush of its route is going to decide
- * whether that is a new incident. The steps of the previous one must not run meanwhile. */
-static bool may_be_new_incident(const struct dispatch *dispatcher, const struct alert_slot *slot,
-                                const struct alert_route *state)
-{
-    return alert_route_has_resolution(state) &&
-           alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING &&
-           alert_reports_firing_since(slot->reports, dispatcher->wall) >= state->resolution.ends_at;
-}
-
 /* Returns from when the group notifies an alert, disregarding acknowledgements, or 0 if it is not
  * going to. */
 static wall_ms due_at(const struct dispatch *dispatcher, const struct group *group,
@@ -69,7 +59,7 @@ static wall_ms due_at(const struct dispatch *dispatcher, const struct group *gro
         return 0;
 
     const wall_ms step = route->step ? step_due_at(route, state_of(group, slot)) : 0;
-    if (route->step && (step == 0 || may_be_new_incident(dispatcher, slot, state_of(group, slot))))
+    if (route->step && step == 0)
         return 0;
     return route->kind == ROUTE_FALLBACK
                ? max_i64(step, group->failing_since + route->fallback_after_ms)
@@ -183,8 +173,7 @@ void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *g
     const wall_ms due = due_at(dispatcher, group, slot);
 
     /* The last flush has covered the due times up to checked_at, but not an alert that has joined
-     * an escalation step since then, or whose end has been refuted. */
-    is_new |= alert_route_has_resolution(state_of(group, slot));
+     * an escalation step since then. */
     if (due != 0 && (due > group->checked_at || (is_new && group->route->kind == ROUTE_ESCALATION)))
         flush_at(dispatcher, group, due);
 }

@@ -80,9 +80,9 @@ static const size_t LARGE_BLOCK_BYTES = 8192;
         METRIC(COUNTER, struct dispatch_stats, fallbacks_sent,                                     \
                "tocsin_fallback_notifications_total",                                              \
                "Notifications that this replica delivered to a fallback receiver."),               \
-        METRIC(GAUGE, struct dispatch_stats, uncertain, "tocsin_alerts_uncertain",                 \
-               "Alerts that are not firing, but whose resolution is withheld because it may be "   \
-               "false.")
+        METRIC(GAUGE, struct dispatch_stats, stale, "tocsin_alerts_stale",                         \
+               "Alerts that notifications leave out, because they could not be renewed or their "  \
+               "data is missing.")
 
 const struct metric_desc dispatch_metrics[] = { DISPATCH_METRICS("state") };
 const size_t dispatch_metrics_count = ARRAY_LEN(dispatch_metrics);
@@ -873,15 +873,15 @@ static void collect_extension_gauges(struct dispatch *dispatcher, struct wire_ti
 {
     const struct ack_index *acks = silencer_acks(dispatcher->silencer);
     const struct alert_slot *slot;
-    size_t acknowledged = 0, uncertain = 0;
+    size_t acknowledged = 0, stale = 0;
     for (uint32_t i = 0; (slot = alert_store_next(dispatcher->alerts, &i)) != NULL;) {
         const enum alert_state state = alert_slot_state(slot, now);
-        if (state == ALERT_UNCERTAIN)
-            uncertain++;
+        if (state == ALERT_STALE)
+            stale++;
         if (state != ALERT_RESOLVED && ack_index_find(acks, slot->fp, slot->began_at, now))
             acknowledged++;
     }
-    gauge_set(&dispatcher->stats.uncertain, (double)uncertain);
+    gauge_set(&dispatcher->stats.stale, (double)stale);
     gauge_set(&dispatcher->stats.acknowledged, (double)acknowledged);
 }
 

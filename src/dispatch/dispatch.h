@@ -48,6 +48,7 @@
 struct dispatch_options {
     int64_t start_delay_ms; /* Counted from dispatch_new(). */
     int64_t peer_timeout_ms, failover_timeout_ms;
+    int64_t alerts_gc_ms; /* The value of --alerts.gc-interval. */
     bool receiver_names_in_metrics;
     bool group_keys_in_metrics;
     struct rng rng;             /* Source of retry jitter. */
@@ -82,7 +83,7 @@ struct dispatch_stats {
     struct histogram processing; /* Seconds per alert, exported as a summary. */
     struct counter group_limit_reached, group_creation_retries, group_creation_given_up;
     struct counter writes_dispatcher, writes_inhibitor;
-    struct gauge uncertain;    /* Uncertain alerts. */
+    struct gauge stale;        /* Stale alerts. */
     struct gauge acknowledged; /* Firing alerts that an acknowledgement covers. */
     struct counter escalations_sent, fallbacks_sent;
 };
@@ -246,13 +247,13 @@ bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, st
 struct dispatch_alert_row {
     const struct alert *alert; /* Retained. Its times may be stale; use the two below. */
     struct wire_time ends_at, updated_at;
-    wall_ms began_at, uncertain_until; /* See struct alert_slot. */
-    wall_ms no_data_since; /* Set only if it is uncertain. See alert_reports_no_data_since(). */
+    wall_ms began_at, stale_until; /* See struct alert_slot. */
+    wall_ms no_data_since;         /* Set only if it is stale. See alert_reports_no_data_since(). */
     fingerprint inhibited_by;
     const struct str *silenced_by;  /* Silence IDs, in order. */
     const struct route_set *routes; /* NULL if the alert is not routed yet. */
     uint32_t silenced_by_count;
-    bool uncertain; /* If so, ends_at is in the future only while its sources disagree. */
+    bool stale;
     bool inhibited;
     bool was_postponed; /* An escalation step has been postponed in this incident. */
 };

@@ -53,8 +53,8 @@ struct group {
     enum group_presence presence;
     bool fired_since_flush; /* An alert has started firing since the last flush began. */
 
-    /* If set, the next flush is out of turn, and the timer then returns to the schedule of
-     * regular_tick (G5 in group.c). */
+    /* If set, the next flush is the first after a restart, and the timer then returns to the
+     * schedule of regular_tick (G5 in group.c). */
     bool is_out_of_turn;
     mono_ms regular_tick;
     wall_ms checked_at, checked_before; /* The starts of the last two flushes, or 0. */

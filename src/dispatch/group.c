@@ -18,15 +18,15 @@
  * - G5: Replicas flush a group at the same times, from which their peer waits are counted. A
  *   replica that catches up on a flush after a restart returns to that schedule. Otherwise it could
  *   notify a resolution while an Alertmanager peer still waits with older state, and that peer
- *   would then notify "firing". A flush that sends a withheld resolution also keeps the schedule.
+ *   would then notify "firing".
  * - G6: A group of the current configuration is always either due or has its timer armed. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
 #include "base/minmax.h"
 
-/* Requests of one sender, and flushes of different replicas, belong together within this time. */
-static const int64_t BATCH_MS = 1000;
+/* The time that an exchange of alerts with a peer gets to complete. */
+static const int64_t EXCHANGE_MS = 3000;
 
 /* ---- States ---- */
 
@@ -315,13 +315,19 @@ void dispatch_group_free_retired(struct dispatch *dispatcher, struct group *grou
 
 /* ---- Membership ---- */
 
-/* Returns true if the alert is resolved and left this group before the restart or reload. */
-static bool resolution_was_notified(const struct dispatch *dispatcher,
-                                    const struct alert_slot *slot, const struct route *route,
-                                    fingerprint labels)
+/* Returns true if a resolved alert has left this group before, or is too old to join it (rule 11 of
+ * internals/alert-status.md). */
+static bool is_old_resolution(const struct dispatch *dispatcher, const struct alert_slot *slot,
+                              uint64_t group_id)
 {
-    return alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED &&
-           alert_store_was_notified(dispatcher->alerts, slot, dispatch_group_id(route->id, labels));
+    if (alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED)
+        return false;
+    const struct wire_time long_ago =
+        wire_time_add_ms(dispatcher->wall, -dispatcher->options.alerts_gc_ms);
+    if (wire_time_cmp(slot->updated_at, long_ago) < 0 &&
+        alert_slot_state(slot, long_ago) == ALERT_RESOLVED)
+        return true;
+    return alert_store_was_notified(dispatcher->alerts, slot, group_id);
 }
 
 static struct event_group event_group_of(const struct group *group)
@@ -329,6 +335,19 @@ static struct event_group event_group_of(const struct group *group)
     return (struct event_group){ .key = group->identity->key,
                                  .receiver = group->route->receiver,
                                  .labels = group->identity->labels };
+}
+
+/* Postpones the flush of a group that a copy has created or rejoined. If this replica has missed
+ * the start of that alert, it may also have missed its inhibitor (rule 8 of
+ * internals/alert-status.md). */
+static void wait_for_exchange(struct dispatch *dispatcher, struct group *group,
+                              const struct alert_slot *copy)
+{
+    const int64_t age_ms =
+        wire_time_to_ms(dispatcher->wall) - wire_time_to_ms(copy->value->starts_at);
+    if (age_ms > EXCHANGE_MS && !dispatch_group_is_due(group))
+        timer_arm(&dispatcher->timers, &group->timer,
+                  mono_max(group->timer.deadline, mono_add(dispatcher->now, EXCHANGE_MS)));
 }
 
 /* Flushes the group no later than Alertmanager would flush a group that it creates for this
@@ -349,7 +368,7 @@ static void flush_like_new_group(struct dispatch *dispatcher, struct group *grou
 
     enum group_presence presence = starts_firing ? GROUP_ON_PEER : GROUP_NOWHERE;
     if (origin == ALERT_FROM_SENDER ||
-        (origin == ALERT_FROM_DISK && alert_slot_state(slot, dispatcher->wall) != ALERT_UNCERTAIN &&
+        (origin == ALERT_FROM_DISK && alert_slot_state(slot, dispatcher->wall) != ALERT_STALE &&
          alert_store_was_received(dispatcher->alerts, slot)))
         presence = GROUP_HERE;
     if (presence <= group->presence)
@@ -357,30 +376,8 @@ static void flush_like_new_group(struct dispatch *dispatcher, struct group *grou
     group->presence = presence;
     if (origin != ALERT_FROM_DISK)
         dispatch_group_flush_by(dispatcher, group, first_tick(dispatcher, group->route, slot));
-}
-
-/* Adds a flush at the end of the doubt about a resolution that has been withheld. */
-static void flush_when_doubt_ends(struct dispatch *dispatcher, struct group *group,
-                                  const struct alert_slot *slot)
-{
-    if (dispatch_group_is_due(group) || alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING)
-        return;
-    const struct alert_route *state =
-        alert_incident_route(&slot->reports->incident, group->route->state_id);
-    if (state->resolution.state != ALERT_RESOLUTION_WITHHELD)
-        return;
-
-    /* Doubts that end one after the other share a flush. */
-    const wall_ms now_ms = wire_time_to_ms(dispatcher->wall);
-    const wall_ms due =
-        max_i64(slot->uncertain_until, group->checked_at + group->route->group_wait_ms);
-    const mono_ms at = mono_add(dispatcher->now, max_i64(due - now_ms, 0) + BATCH_MS);
-    if (!mono_before(at, group->timer.deadline))
-        return;
-    if (!group->is_out_of_turn)
-        group->regular_tick = group->timer.deadline;
-    group->is_out_of_turn = true;
-    timer_arm(&dispatcher->timers, &group->timer, at);
+    if (origin == ALERT_FROM_PEER)
+        wait_for_exchange(dispatcher, group, slot);
 }
 
 void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
@@ -415,10 +412,15 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
                                                   alert_labels(slot->value, &dispatcher->scratch));
         fingerprint fp = labels_fingerprint(labels);
 
-        /* As in Alertmanager, a resolution that a sender repeats enters the group again. One from a
-         * peer or the disk does not if the group has already notified it. */
-        if (origin != ALERT_FROM_SENDER && resolution_was_notified(dispatcher, slot, route, fp))
+        /* As in Alertmanager, a resolution that a sender repeats enters the group again. An old one
+         * from a peer or the disk does not, but it still ends the incident. */
+        if (origin != ALERT_FROM_SENDER &&
+            is_old_resolution(dispatcher, slot, dispatch_group_id(route->id, fp))) {
+            const struct alert_event flushed = { .kind = ALERT_FLUSHED, .route = route->state_id };
+            if (route->kind == ROUTE_CONFIGURED)
+                alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &flushed);
             continue;
+        }
 
         struct group *group = map64_get(&dispatcher->by_route[route->index], fp);
         if (!group)
@@ -444,12 +446,9 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         dispatcher->version++;
     }
 
-    for (size_t i = 0; i < cached->set->n_all; i++) {
-        if (!groups[i])
-            continue;
-        flush_like_new_group(dispatcher, groups[i], slot, origin, change);
-        flush_when_doubt_ends(dispatcher, groups[i], slot);
-    }
+    for (size_t i = 0; i < cached->set->n_all; i++)
+        if (groups[i])
+            flush_like_new_group(dispatcher, groups[i], slot, origin, change);
 }
 
 bool dispatch_has_member(const struct dispatch *dispatcher, const struct alert_slot *slot)
@@ -591,60 +590,32 @@ static struct notify_alert read_member(struct dispatch *dispatcher, struct group
     if (alert.state == ALERT_FIRING && slot->reports->incident.routes_count == 0)
         return alert;
 
-    const uint64_t id = group->route->state_id;
-    const wall_ms withheld_at = alert_reports_withheld_at(slot->reports, dispatcher->wall, id);
-    const wall_ms earlier = max_i64(group->checked_before, group->checked_at - BATCH_MS);
-    alert.was_withheld = withheld_at != 0 && withheld_at <= earlier;
-
     if (group->route->kind == ROUTE_CONFIGURED &&
         dispatch_group_report(dispatcher, group, slot,
-                              (struct alert_event){ .kind = ALERT_FLUSHED }) &&
-        alert.state != ALERT_UNCERTAIN)
+                              (struct alert_event){ .kind = ALERT_FLUSHED }))
         dispatch_derived_flush_now(dispatcher, group);
 
-    /* A flush that failed after the new incident began has made the one attempt to release. */
-    const struct alert_route *state = alert_incident_route(&slot->reports->incident, id);
-    alert.reopened_at = state->reopened_at;
-    if (alert.state == ALERT_FIRING)
-        alert.was_withheld = state->resolution.withheld_at != 0 &&
-                             state->reopened_at >= state->resolution.ends_at &&
-                             !(group->failed && state->reopened_at <= group->checked_before);
-    if (alert.state == ALERT_UNCERTAIN)
-        flush_when_doubt_ends(dispatcher, group, slot);
+    alert.reopened_at =
+        alert_incident_route(&slot->reports->incident, group->route->state_id)->reopened_at;
     return alert;
 }
 
-/* Returns which Alertmanager would have the group during the flush that is starting. It would have
- * sent the resolutions that are withheld, and lacks the alerts that were not posted to it. */
+/* Returns which Alertmanager would have the group during the flush that is starting. It lacks the
+ * alerts that are stale or were not posted to it. */
 static enum group_presence presence_of(const struct dispatch *dispatcher, const struct group *group,
                                        const struct notify_alert *alerts, size_t n)
 {
-    bool any_firing = false, any_withheld = false;
+    bool any_firing = false, any_resolved = false;
     for (size_t i = 0; i < n; i++) {
         const bool fires = alerts[i].state == ALERT_FIRING;
         if (fires && alert_store_was_received(dispatcher->alerts, alerts[i].slot))
             return GROUP_HERE;
         any_firing |= fires;
-        any_withheld |= alerts[i].state == ALERT_UNCERTAIN || alerts[i].was_withheld;
+        any_resolved |= alerts[i].state == ALERT_RESOLVED;
     }
     if (any_firing)
         return GROUP_ON_PEER;
-    return any_withheld ? GROUP_NOWHERE : group->presence;
-}
-
-/* If no alert fires, Alertmanager resolves the whole group for any alert that it has. That includes
- * the restored alerts, whose resolutions would otherwise not count as withheld. */
-static void withhold_group(struct dispatch *dispatcher, const struct group *group,
-                           const struct notify_alert *alerts, size_t n)
-{
-    bool any_received = false;
-    for (size_t i = 0; i < n; i++)
-        any_received |= alert_store_was_received(dispatcher->alerts, alerts[i].slot) &&
-                        !alerts[i].slot->reports->local.withdrawn_at;
-    for (size_t i = 0; any_received && i < n; i++)
-        if (alerts[i].state == ALERT_UNCERTAIN)
-            dispatch_group_report(dispatcher, group, alerts[i].slot,
-                                  (struct alert_event){ .kind = ALERT_END_WITHHELD });
+    return any_resolved ? group->presence : GROUP_NOWHERE;
 }
 
 /* Reports the ends that the flush sends although it did not read the alerts as resolved, or all of
@@ -655,6 +626,8 @@ static void report_owed_ends(struct dispatch *dispatcher, const struct group *gr
     size_t n;
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
     for (size_t i = 0; group->route->kind == ROUTE_CONFIGURED && i < n; i++) {
+        if (alerts[i].end.is_repeated || alerts[i].end.kind == ALERT_END_FORGOTTEN)
+            continue;
         const bool was_resolved = alerts[i].state == ALERT_RESOLVED;
         const bool has_ended = alert_slot_state(alerts[i].slot, dispatcher->wall) != ALERT_FIRING;
         const struct alert_event event = { .kind = ALERT_END_OWED,
@@ -689,7 +662,7 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
 
     /* Return to the schedule (G5). late_ms is negative if this flush is early. */
     int64_t late_ms = 0;
-    if (group->is_out_of_turn && (dispatcher->has_peers || group->checked_before))
+    if (group->is_out_of_turn && dispatcher->has_peers)
         late_ms = (dispatcher->now.ms - group->regular_tick.ms) % route->group_interval_ms;
     group->is_out_of_turn = false;
     timer_arm(
@@ -704,8 +677,6 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
         alerts[n++] = read_member(dispatcher, group, slot);
     ASSERT(n == group->members.count);
     group->presence = presence_of(dispatcher, group, alerts, n);
-    if (group->presence == GROUP_NOWHERE && route->kind == ROUTE_CONFIGURED)
-        withhold_group(dispatcher, group, alerts, n);
 
     const bool is_derived = route->kind != ROUTE_CONFIGURED;
     if (is_derived)
@@ -776,6 +747,43 @@ static bool was_updated(const struct notify_alert *alert)
            slot->reports->local.fired_at > wire_time_to_ms(alert->updated_at);
 }
 
+/* Removes the resolved alerts of a finished flush that were not updated during it. One with a
+ * repeated end stays until a flush ends its incident. */
+static void remove_resolved_members(struct dispatch *dispatcher, struct group *group,
+                                    const struct notify_flush *flush)
+{
+    const bool is_configured = group->route->kind == ROUTE_CONFIGURED;
+    size_t n, kept_only_by_tocsin = 0;
+    const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
+    for (const struct notify_alert *alert = alerts; alert < alerts + n; alert++) {
+        struct alert_slot *slot = alert->slot;
+        if (alert->state == ALERT_FIRING ||
+            alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING ||
+            !is_member(dispatcher, group, slot))
+            continue;
+        if (alert->state == ALERT_STALE || (is_configured && alert->end.is_repeated)) {
+            kept_only_by_tocsin++;
+            continue;
+        }
+        if (alert->resolution_held || was_updated(alert) ||
+            alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED)
+            continue;
+        remove_member(dispatcher, group, slot);
+
+        /* A muted resolution was not sent, except with mute_action. As in Alertmanager, a reload
+         * gives it another chance. */
+        if (alert->muted || group->muted_by_count || alert->end.kind == ALERT_END_FORGOTTEN)
+            continue;
+        alert_store_mark_notified(dispatcher->alerts, slot, group->id);
+        if (is_configured)
+            dispatch_group_report(dispatcher, group, slot,
+                                  (struct alert_event){ .kind = ALERT_END_DELIVERED });
+    }
+
+    if (kept_only_by_tocsin == group->members.count)
+        group->presence = GROUP_NOWHERE;
+}
+
 void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
                                struct notify_flush *flush)
 {
@@ -794,25 +802,8 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     dispatch_derived_flush_done(dispatcher, group, flush);
     dispatch_outcomes_flush_done(dispatcher, group, flush);
 
-    /* After a success, remove the resolved alerts that were not updated during the flush. */
-    for (size_t i = 0; notify_flush_ok(flush) && i < n; i++) {
-        struct alert_slot *slot = alerts[i].slot;
-        if (alerts[i].state != ALERT_RESOLVED || alerts[i].resolution_held ||
-            alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED || was_updated(&alerts[i]))
-            continue;
-        if (!is_member(dispatcher, group, slot))
-            continue;
-        remove_member(dispatcher, group, slot);
-
-        /* A muted resolution was not sent, except with mute_action. As in Alertmanager, a reload
-         * gives it another chance. */
-        if (alerts[i].muted || group->muted_by_count)
-            continue;
-        alert_store_mark_notified(dispatcher->alerts, slot, group->id);
-        if (group->route->kind == ROUTE_CONFIGURED)
-            dispatch_group_report(dispatcher, group, slot,
-                                  (struct alert_event){ .kind = ALERT_END_DELIVERED });
-    }
+    if (notify_flush_ok(flush) || notify_flush_page_was_rejected(flush))
+        remove_resolved_members(dispatcher, group, flush);
 
     if (group->members.count == 0) {
         group_end(dispatcher, group);

@@ -311,7 +311,7 @@ static void apply_resolution(struct dispatch *dispatcher, const struct target *t
     if (next->reported_at > previous.reported_at)
         return;
 
-    /* Either the end was in doubt, or the resolution was false and the outcome stands. */
+    /* Either a new incident has begun, or the resolution was false and the outcome stands. */
     if (slot->began_at > previous.began_at) {
         next->reported_at = slot->began_at;
     } else {

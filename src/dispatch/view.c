@@ -133,16 +133,12 @@ static void set_row(struct view_builder *builder, size_t i, struct alert_slot *s
     row->ends_at = slot->ends_at;
     row->updated_at = slot->updated_at;
     row->began_at = slot->began_at;
-    row->uncertain = alert_slot_state(slot, builder->now) == ALERT_UNCERTAIN;
-    row->uncertain_until = slot->uncertain_until;
-    row->no_data_since = row->uncertain ? alert_reports_no_data_since(slot->reports) : 0;
+    row->stale = alert_slot_state(slot, builder->now) == ALERT_STALE;
+    row->stale_until = slot->stale_until;
+    row->no_data_since = row->stale ? alert_reports_no_data_since(slot->reports) : 0;
     row->was_postponed = false;
     for (size_t k = 0; k < slot->reports->incident.routes_count; k++)
         row->was_postponed |= slot->reports->incident.routes[k].postponed_step != 0;
-
-    /* An alert whose sources disagree stays listed, so that it does not come and go. */
-    if (row->uncertain && slot->disputed_until > wire_time_to_ms(builder->now))
-        row->ends_at = wire_time_from_ms(slot->disputed_until);
 
     row->inhibited_by = 0;
     row->inhibited =
@@ -150,7 +146,7 @@ static void set_row(struct view_builder *builder, size_t i, struct alert_slot *s
     set_silences(builder, row, slot);
 
     const struct wire_time changes_at =
-        row->uncertain ? wire_time_from_ms(slot->uncertain_until) : slot->ends_at;
+        row->stale ? wire_time_from_ms(slot->stale_until) : slot->ends_at;
     if (wire_time_cmp(changes_at, builder->valid_until) < 0 &&
         wire_time_cmp(changes_at, builder->now) > 0)
         builder->valid_until = changes_at;

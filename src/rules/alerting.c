@@ -22,9 +22,9 @@
  * - A3: The series of an alert are not written until its state is restored, because the restore
  *   reads them.
  * - A4: A sink that supports it also gets all pending and firing alerts at every evaluation. An
- *   alert that was firing before a restart is pending again, often for longer than the copy sent
- *   earlier is valid. Prometheus lets that copy expire, but the sink can withhold its
- *   resolution. For the same purpose, a rule that fails publishes its firing alerts as pending.
+ *   alert that was firing before a restart is pending again, and the sink must not take its
+ *   stored copy for one that the rule no longer has.
+ *   For the same purpose, a rule that fails publishes its firing alerts as pending.
  * - A5: A pending alert that is held has no series and does not count toward the group's limit, so
  *   that holding it cannot make the rule fail.
  */

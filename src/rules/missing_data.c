@@ -98,7 +98,7 @@ static void mark_recovered(struct rule_alert *alert)
 {
     alert->no_data_since = alert->held_until = RULE_NEVER;
 
-    /* The resolution is sent again at once, which ends the doubt about it. */
+    /* The resolution is sent again at once, which ends the stale period. */
     if (alert->state == RULE_INACTIVE)
         alert->last_sent_at = RULE_NEVER;
 }

@@ -70,7 +70,7 @@ void shadow_compare_add_entry(struct shadow_compare *compare, wall_ms now, enum 
 /* The bits of an alert's state in the shadow. */
 enum shadow_alert_state {
     SHADOW_FIRING = 1,
-    SHADOW_UNCERTAIN = 2,
+    SHADOW_STALE = 2,
     SHADOW_INHIBITED = 4,
     SHADOW_SILENCED = 8,
     SHADOW_NEWLY_SILENCED = 16, /* Only by silences that may not have reached every member yet. */

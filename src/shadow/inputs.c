@@ -107,8 +107,8 @@ static unsigned state_of(const struct dispatch_alert_row *row, wall_ms now,
                          const struct map *old_silences)
 {
     unsigned state = row->inhibited ? SHADOW_INHIBITED : 0;
-    if (row->uncertain)
-        state |= SHADOW_UNCERTAIN;
+    if (row->stale)
+        state |= SHADOW_STALE;
     else if (wire_time_to_ms(row->ends_at) > now)
         state |= SHADOW_FIRING;
 

@@ -239,9 +239,6 @@ static struct judgement judge_resolved(const struct subject *subject, uint64_t h
                        other_side(subject, "notified of the resolution in another flush."));
 
     const struct summary states = summarize(alert, subject->window);
-    if (subject->from_shadow && (states.ever & SHADOW_UNCERTAIN))
-        return verdict(SHADOW_IMPROVEMENT, "The shadow released a resolution that it had withheld "
-                                           "while the state of the alert was uncertain.");
 
     /* A poll can miss production's resolution, but then its later entry lacks the alert. */
     const wall_ms checked_at = subject->from_shadow ? subject->window.to : subject->entry->at;
@@ -250,10 +247,9 @@ static struct judgement judge_resolved(const struct subject *subject, uint64_t h
             SHADOW_TIMING,
             other_side(subject, "did not list the alert as firing, so it had nothing to resolve."));
 
-    if (states.ever & SHADOW_UNCERTAIN)
-        return verdict(
-            SHADOW_IMPROVEMENT,
-            "The shadow delayed the resolution while the state of the alert was uncertain.");
+    if (states.ever & SHADOW_STALE)
+        return verdict(SHADOW_TIMING,
+                       "The alert was stale on the shadow, which could not renew its copy.");
     if (states.ever & (SHADOW_INHIBITED | SHADOW_SILENCED | SHADOW_NEWLY_SILENCED))
         return verdict(SHADOW_TIMING, "The alert was muted around the time of its resolution.");
     if (summarize(alert, (struct period){ subject->flush.from, subject->window.to }).starts > 0)

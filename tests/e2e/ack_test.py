@@ -106,7 +106,7 @@ def test_pair_with_one_url_keeps_its_acknowledgement():
     # One server misses its scrapes. The doubt lasts until the other's report expires.
     post_from("127.0.0.2", started, -1)
     [member] = get_json(server.port, "/api/v2/tocsin/incident?filter=alertname=A")["members"]
-    assert member.get("uncertainUntil", "")[:19] == expiry[:19]
+    assert member.get("staleUntil", "")[:19] == expiry[:19]
     why = get_json(server.port, "/api/v2/tocsin/why?filter=alertname=A")
     assert "counts as resolved at " + expiry[:19] in str(why)
 

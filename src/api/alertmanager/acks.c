@@ -9,6 +9,7 @@
 #include "api/api.h"
 #include "base/json/reader.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "silence/ack.h"
 
@@ -97,11 +98,10 @@ static void on_stored(struct api_op *op)
     api_body_end(call);
 }
 
-/* An uncertain alert counts as firing: it may have ended only because its source could not
- * report. */
+/* A stale alert counts as firing: its incident has not ended. */
 static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now)
 {
-    return row->uncertain || wire_time_cmp(row->ends_at, now) > 0;
+    return row->stale || wire_time_cmp(row->ends_at, now) > 0;
 }
 
 /* Stores an acknowledgement for those of the requested alerts that are firing. */
@@ -115,6 +115,7 @@ static void on_alerts(struct api_op *op)
 
     fingerprint *firing =
         arena_alloc_array(call->req->arena, request->alerts_count, sizeof *firing);
+    wall_ms *starts = arena_alloc_array(call->req->arena, request->alerts_count, sizeof *starts);
     size_t count = 0;
     const struct access_scopes scopes = access_scopes_of(&call->access, call->req->arena);
     bool is_permitted = true;
@@ -123,6 +124,8 @@ static void on_alerts(struct api_op *op)
         if (is_firing(row, op->now) &&
             bsearch(&row->alert->fp, request->alerts, request->alerts_count, sizeof(fingerprint),
                     mem_compare_u64)) {
+            /* On a replica whose clock is behind, an incident begins before its reported start. */
+            starts[count] = max_i64(row->began_at, wire_time_to_ms(row->alert->starts_at));
             firing[count++] = row->alert->fp;
             is_permitted = is_permitted && silence_scope_permits_alert(&scopes, row->alert);
         }
@@ -141,6 +144,7 @@ static void on_alerts(struct api_op *op)
 
     state->spec = (struct ack_spec){
         .alerts = firing,
+        .starts = starts,
         .alerts_count = count,
         .created_at = op->now,
         .expires_at = wire_time_add_ms(op->now, call->api->ack_max_age_ms),

@@ -43,10 +43,9 @@ static bool is_suppressed(const struct dispatch_alert_row *row)
 
 bool listing_matches(struct listing *listing, const struct dispatch_alert_row *row)
 {
-    /* An alert that has ended is left out, unless its end is uncertain and the listing shows
+    /* An alert that has ended is left out, unless it is stale and the listing shows
      * those. */
-    if (!(row->uncertain && listing->shows.uncertain) &&
-        wire_time_cmp(row->ends_at, listing->now) < 0)
+    if (!(row->stale && listing->shows.stale) && wire_time_cmp(row->ends_at, listing->now) < 0)
         return false;
     if (listing->filters.n == 0)
         return true;

@@ -167,12 +167,12 @@ static void add_member(struct incident *incident, struct member value)
         incident->firing_count++;
 }
 
-/* An uncertain alert counts as firing, as it does for an acknowledgement. */
+/* A stale alert counts as firing, as it does for an acknowledgement. */
 static struct member member_of_row(const struct incident *incident,
                                    const struct dispatch_alert_row *row)
 {
     struct member member = { .fp = row->alert->fp, .row = row, .began_at = row->began_at };
-    if (!row->uncertain && wire_time_cmp(row->ends_at, incident->listing.now) <= 0) {
+    if (!row->stale && wire_time_cmp(row->ends_at, incident->listing.now) <= 0) {
         member.state = RESOLVED;
         member.resolved_at = wire_time_to_ms(row->ends_at);
         return member;
@@ -424,8 +424,8 @@ static void write_member(struct listing *listing, const struct member *member)
                                  : member->past_labels);
     if (member->state == RESOLVED)
         api_write_time(w, STR("resolvedAt"), wire_time_from_ms(member->resolved_at));
-    else if (member->row->uncertain)
-        api_write_time(w, STR("uncertainUntil"), wire_time_from_ms(member->row->uncertain_until));
+    else if (member->row->stale)
+        api_write_time(w, STR("staleUntil"), wire_time_from_ms(member->row->stale_until));
     if (member->ack)
         jw_kv(w, STR("ackId"), member->ack->silence->id);
     if (member->row) {

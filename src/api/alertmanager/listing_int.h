@@ -25,7 +25,7 @@ struct written_time {
 /* The states of the alerts that a listing includes. */
 struct listing_states {
     bool active, silenced, inhibited, muted;
-    bool uncertain; /* Expired alerts are included while they are uncertain. */
+    bool stale; /* Expired alerts are included while they are stale. */
 };
 
 /* The parts of the view that pass the filters, in output order. */

@@ -80,7 +80,7 @@ struct summary {
 
 static const struct ack *ack_of(const struct summary *summary, const struct dispatch_alert_row *row)
 {
-    bool firing = row->uncertain || wire_time_cmp(row->ends_at, summary->listing.now) >= 0;
+    bool firing = row->stale || wire_time_cmp(row->ends_at, summary->listing.now) >= 0;
     return firing
                ? ack_index_find(summary->acks, row->alert->fp, row->began_at, summary->listing.now)
                : NULL;

@@ -1072,7 +1072,7 @@ static void write_derived_route(struct why *why, const struct subject *subject,
         write_integration(subject, &path->integrations[i], out, text);
 }
 
-/* Writes the step for a firing alert, and another one if its state is uncertain. */
+/* Writes the step for a firing alert, and another one if it is stale. */
 static void write_firing(struct why *why, const struct subject *subject, struct json_writer *out,
                          struct buf *text)
 {
@@ -1081,18 +1081,16 @@ static void write_firing(struct why *why, const struct subject *subject, struct 
                 wire_time_to_ms(subject->firing->alert->starts_at));
     append_time(text, ", last received at ", wire_time_to_ms(subject->firing->updated_at));
     write_step(out, "firing", PASSES, text);
-    if (subject->firing->uncertain) {
+    if (subject->firing->stale) {
         if (subject->firing->no_data_since) {
             alert_describe_no_data(text, subject->labels, subject->firing->no_data_since);
-        } else if (wire_time_cmp(subject->firing->ends_at, why->listing.now) > 0) {
-            buf_c(text, "one source has resolved it, and another has not reported since");
         } else {
             append_time(text, "it stopped firing at ", wire_time_to_ms(subject->firing->ends_at));
-            buf_c(text, ", but its source may have been unable to report");
+            buf_c(text, ", but this replica may have missed its renewals");
         }
-        append_time(text, "; it does not page, and without a new report it counts as resolved at ",
-                    subject->firing->uncertain_until);
-        write_step(out, "uncertain", INFORMATIONAL, text);
+        append_time(text, "; notifications leave it out, and without a new report it ends at ",
+                    subject->firing->stale_until);
+        write_step(out, "stale", INFORMATIONAL, text);
     }
 }
 
@@ -1237,7 +1235,7 @@ static void on_groups(struct api_op *op)
 {
     struct api_call *call = op->user;
     struct why *why = op->state;
-    why->listing.shows.uncertain = true;
+    why->listing.shows.stale = true;
     if (!listing_take_groups(&why->listing, op, why_end))
         return;
     find_subjects(call, why);

@@ -181,8 +181,9 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     metric_stats_init(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
     engine->silences = silence_store_new(&options->silences);
     engine->nflog = nflog_new(options->retention_ms);
-    engine->dispatch =
-        dispatch_new(&options->dispatch, now, engine->alerts, engine->silences, engine->nflog);
+    engine->options.dispatch.alerts_gc_ms = options->alerts_gc_ms;
+    engine->dispatch = dispatch_new(&engine->options.dispatch, now, engine->alerts,
+                                    engine->silences, engine->nflog);
     engine->digest = alert_digest_new(engine->alerts, engine->dispatch);
     engine->replicated[REPLICATED_SILENCES] = silence_store_replica(engine->silences);
     engine->replicated[REPLICATED_NFLOG] = nflog_replica(engine->nflog);

@@ -171,7 +171,7 @@ struct engine_effect {
      * resolution. */
     wall_ms ended;
 
-    /* See alert_reports_no_data_since(). It is 0 unless the alert is uncertain or resolved. */
+    /* See alert_reports_no_data_since(). It is 0 unless the alert is stale or resolved. */
     wall_ms no_data_since;
     enum log_level level;
     const char *text;

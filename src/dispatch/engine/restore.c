@@ -497,7 +497,7 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     alert_store_restored(engine->alerts, restore.alive, now.wall);
     log_restored(engine, &stats);
 
-    /* Journal the alerts that the downtime has made uncertain before begin_journal() records the
+    /* Journal the alerts that the downtime has made stale before begin_journal() records the
      * current time. After another crash, the downtime could no longer be derived from that time. */
     do
         engine_scan_alerts(engine, now);

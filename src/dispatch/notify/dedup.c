@@ -1,9 +1,5 @@
 /* Decides whether a group needs a notification, by comparing sorted sets of alert hashes with its
- * log entry.
- *
- * An uncertain alert was part of the last notification and may still be firing.
- * It counts as firing when deciding whether the group has resolved, but is ignored
- * when deciding whether anything is new. */
+ * log entry. */
 #include "dispatch/notify/pipeline.h"
 
 /* Returns true if every element of a is in b. Both must be sorted in ascending order. */
@@ -22,7 +18,6 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
 
 enum notify_reason notify_decide(const struct notify_dedup_input *input)
 {
-    bool any_firing = input->firing_count || input->uncertain_count;
     if (!input->has_entry)
         return input->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
 
@@ -36,7 +31,7 @@ enum notify_reason notify_decide(const struct notify_dedup_input *input)
     /* The group has resolved, which matters only if the receiver knows of firing alerts. If an
      * entry from after the flush has these resolutions, its firing alerts are newer than the
      * flush. */
-    if (!any_firing)
+    if (input->firing_count == 0)
         return input->entry_firing_count && !(input->entry_is_later && resolved_logged)
                    ? NOTIFY_REASON_ALL_RESOLVED
                    : NOTIFY_REASON_NONE;
@@ -44,8 +39,7 @@ enum notify_reason notify_decide(const struct notify_dedup_input *input)
     if (input->send_resolved && !resolved_logged)
         return NOTIFY_REASON_SOME_RESOLVED;
 
-    if (input->firing_count &&
-        wire_time_cmp(input->entry_timestamp,
+    if (wire_time_cmp(input->entry_timestamp,
                       wire_time_add_ms(input->now, -input->repeat_interval_ms)) < 0)
         return NOTIFY_REASON_REPEAT;
     return NOTIFY_REASON_NONE;

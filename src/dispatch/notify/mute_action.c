@@ -14,7 +14,7 @@
 /* How the alerts of a delivery relate to the open alerts of its log entry. */
 struct open_alerts {
     size_t count;  /* The open alerts that are in the flush. */
-    bool any_fire; /* One of them is firing or uncertain. */
+    bool any_fire; /* One of them is firing. */
 
     /* Those that are muted and have resolved, sorted and in the scratch arena. */
     uint64_t *muted_resolved;
@@ -60,16 +60,14 @@ static struct open_alerts find_open_alerts(struct stage_call *call, const struct
     for (size_t i = 0; i < flush->alerts_count; i++) {
         const struct notify_alert *alert = &flush->alerts[i];
         const uint64_t hash = alert->slot->value->nflog_hash;
-        if (!notify_is_open(entry, hash))
+        if (!notify_is_open(entry, hash) || notify_is_absent(delivery, i))
             continue;
         open.count++;
 
         /* No notification would correct the resolution of a muted alert that fires again, so its
-         * current state counts too. A release, however, ends the incident before that firing. */
-        const bool is_released = delivery->release == RELEASE_DUE && alert->was_withheld;
+         * current state counts too. */
         const bool fires_again = alert_slot_state(alert->slot, call->wall) == ALERT_FIRING;
-        if (notify_state_seen(delivery, i) != ALERT_RESOLVED ||
-            (alert->muted && fires_again && !is_released)) {
+        if (notify_state_seen(delivery, i) != ALERT_RESOLVED || (alert->muted && fires_again)) {
             open.any_fire = true;
         } else if (alert->muted) {
             ARENA_RESERVE(scratch, open.muted_resolved, capacity, open.muted_resolved_count + 1);
@@ -78,16 +76,6 @@ static struct open_alerts find_open_alerts(struct stage_call *call, const struct
     }
     notify_sort_hashes(scratch, open.muted_resolved, open.muted_resolved_count);
     return open;
-}
-
-/* Keeps the open alerts in their group until a later flush resolves them. */
-static void hold_resolutions(struct notify_flush *flush, const struct nflog_entry *entry)
-{
-    for (size_t i = 0; i < flush->alerts_count; i++) {
-        struct notify_alert *alert = &flush->alerts[i];
-        if (notify_is_open(entry, alert->slot->value->nflog_hash))
-            alert->resolution_held = true;
-    }
 }
 
 struct mute_decision notify_mute_action_decide(struct stage_call *call,
@@ -104,7 +92,7 @@ struct mute_decision notify_mute_action_decide(struct stage_call *call,
         return decision;
 
     /* A notification with firing alerts keeps the group open, so it can carry any resolution. */
-    if (delivery->hashes->log_firing_count > 0) {
+    if (delivery->hashes->firing_count > 0) {
         if (decision.resolved_count > 0 &&
             (ordinary == NOTIFY_REASON_NONE || ordinary == NOTIFY_REASON_REPEAT))
             *reason = NOTIFY_REASON_SOME_RESOLVED;
@@ -112,7 +100,7 @@ struct mute_decision notify_mute_action_decide(struct stage_call *call,
     }
 
     /* Without the setting, the flush could end here and delete the group. */
-    if (!open.any_fire && ordinary == NOTIFY_REASON_NONE && delivery->release != RELEASE_DUE) {
+    if (!open.any_fire && ordinary == NOTIFY_REASON_NONE) {
         flush->is_additional = true;
         notify_report_progress(flush, NOTIFY_PROGRESS_ADDITIONAL);
     }
@@ -129,7 +117,7 @@ struct mute_decision notify_mute_action_decide(struct stage_call *call,
 
     /* A remaining reason updates the log entry without a notification, unless the entry is newer
      * than what this flush knows. */
-    hold_resolutions(flush, entry);
+    notify_hold_open_alerts(call, delivery);
     if (is_overtaken)
         *reason = NOTIFY_REASON_NONE;
 
@@ -175,8 +163,7 @@ void notify_mute_action_record(struct stage_call *call, const struct delivery *d
 
     for (size_t i = 0; i < flush->alerts_count; i++) {
         const uint64_t hash = flush->alerts[i].slot->value->nflog_hash;
-        const bool is_firing = notify_has_hash(sent->firing, sent->firing_count, hash) ||
-                               notify_has_hash(sent->uncertain, sent->uncertain_count, hash);
+        const bool is_firing = notify_has_hash(sent->firing, sent->firing_count, hash);
         const bool is_resolved =
             notify_has_hash(sent->resolved, sent->resolved_count, hash) ||
             notify_has_hash(decision->resolved, decision->resolved_count, hash);

@@ -124,7 +124,7 @@ void notify_delivery_set_state(struct delivery *delivery, enum delivery_state st
         [DELIVERY_DEDUPLICATING] = 1 << DELIVERY_READY | 1 << DELIVERY_WAITING | FINISHED,
         [DELIVERY_READY] = 1 << DELIVERY_SENDING | 1 << DELIVERY_RECORDING | 1 << DELIVERY_WAITING,
         [DELIVERY_SENDING] = 1 << DELIVERY_RECORDING | 1 << DELIVERY_WAITING,
-        [DELIVERY_RECORDING] = 1 << DELIVERY_SUCCEEDED | 1 << DELIVERY_WAITING,
+        [DELIVERY_RECORDING] = 1 << DELIVERY_SUCCEEDED,
     };
     ASSERT(successors[delivery->state] & (1u << state));
     delivery->state = state;
@@ -291,8 +291,10 @@ void notify_flush_free(struct notifier *notifier, struct notify_flush *flush)
     timer_disarm(&notifier->flush_timers, &flush->timer);
     LIST_REMOVE(flush, link);
 
-    for (size_t i = 0; i < flush->alerts_count; i++)
+    for (size_t i = 0; i < flush->alerts_count; i++) {
         alert_slot_release(flush->alerts[i].slot);
+        alert_release(flush->alerts[i].end.value);
+    }
     mem_free(flush->alerts);
     buf_deinit(&flush->errors);
     notify_receivers_release(flush->receivers);
@@ -377,6 +379,9 @@ static void delivery_closed(struct stage_call *call, struct notify_flush *flush)
     flush->deliveries_open--;
     if (flush->deliveries_open > 0)
         return;
+
+    for (size_t i = 0; flush->page_was_rejected && i < flush->deliveries_count; i++)
+        notify_hold_open_alerts(call, &flush->deliveries[i]);
 
     bool all_ok = true;
     for (size_t i = 0; i < flush->deliveries_count; i++)
@@ -631,6 +636,9 @@ struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
     flush->inhibitor = spec->inhibitor;
     flush->alerts = alerts;
     flush->alerts_count = flush->unmuted_count = alerts_count;
+    for (size_t i = 0; i < alerts_count; i++)
+        if (alerts[i].state == ALERT_RESOLVED)
+            notify_read_end(notifier, spec->taken, &alerts[i]);
 
     LIST_INSERT_HEAD(&notifier->all_flushes, flush, link);
 
@@ -726,6 +734,11 @@ bool notify_flush_ok(const struct notify_flush *flush)
 {
     ASSERT(flush_is_finished(flush));
     return flush->state == FLUSH_SUCCEEDED;
+}
+
+bool notify_flush_page_was_rejected(const struct notify_flush *flush)
+{
+    return flush->page_was_rejected;
 }
 
 bool notify_flush_is_additional(const struct notify_flush *flush)
@@ -880,6 +893,9 @@ static void fail_permanently(struct stage_call *call, struct delivery *delivery,
     notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
                   result->error);
     notify_count_failed(call->notifier, delivery, result->reason);
+    if (delivery->notify_reason == NOTIFY_REASON_FIRST ||
+        delivery->notify_reason == NOTIFY_REASON_NEW_ALERTS)
+        delivery->flush->page_was_rejected = true;
     delivery_finish(call, delivery, DELIVERY_FAILED);
 }
 
@@ -943,20 +959,6 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     notify_work_push(&call->notifier->deliveries, &delivery->work);
 }
 
-/* Goes on to the page after the only attempt of a release has failed. */
-static void skip_release(struct stage_call *call, struct delivery *delivery,
-                         const struct notify_result *result)
-{
-    const bool has_response = result->outcome == SEND_FAIL ||
-                              result->reason == SEND_REASON_SERVER ||
-                              result->reason == SEND_REASON_RATE_LIMITED;
-    delivery->release = has_response ? RELEASE_OVER : RELEASE_UNKNOWN;
-    notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
-                  result->error);
-    delivery->attempt.number = 0;
-    notify_work_push(&call->notifier->deliveries, &delivery->work);
-}
-
 /* Writes the event for a successful notification. */
 static void record_notification_event(struct notifier *notifier, struct wire_time wall,
                                       const struct delivery *delivery)
@@ -1012,8 +1014,6 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
 
         notify_report_progress(delivery->flush, NOTIFY_PROGRESS_SENT);
         delivery_step(&call, delivery);
-    } else if (delivery->release == RELEASE_DUE && delivery->flush->state != FLUSH_ABANDONED) {
-        skip_release(&call, delivery, result);
     } else if (delivery->attempt.superseded) {
         delivery_finish(&call, delivery, DELIVERY_SUCCEEDED);
     } else {

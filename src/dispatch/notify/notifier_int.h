@@ -27,11 +27,11 @@ struct work_queue {
     size_t count;
 };
 
-/* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry, and
- * log_firing includes uncertain alerts. The other lists are sorted, for deduplication. */
+/* Hashes of the alerts to notify. The log_ lists are in flush order, for the log entry. The
+ * other lists are sorted, for deduplication. */
 struct hash_lists {
-    uint64_t *log_firing, *log_resolved, *firing, *resolved, *uncertain;
-    size_t log_firing_count, resolved_count, firing_count, uncertain_count;
+    uint64_t *log_firing, *log_resolved, *firing, *resolved;
+    size_t firing_count, resolved_count;
 };
 
 /* The peer wait counts at most this many positions. An untrusted peer could otherwise announce
@@ -126,17 +126,9 @@ struct mute_decision {
     size_t resolved_count;
 };
 
-/* The progress of the notification that releases withheld resolutions before a page. */
-enum release_state {
-    RELEASE_NONE,
-    RELEASE_DUE,     /* The current notification is the release. */
-    RELEASE_OVER,    /* It has had its attempt. */
-    RELEASE_UNKNOWN, /* The attempt got no response, so the release may arrive after the page. */
-};
-
 /*    WAITING --> DEDUPLICATING --> READY --> SENDING --> RECORDING --> SUCCEEDED
- *       ^                                       |            |
- *       '--------- the attempt has failed ------+------------' a page follows a release
+ *       ^                                       |
+ *       '--------- the attempt has failed ------'
  *
  * notify_delivery_set_state() lists all transitions. */
 enum delivery_state {
@@ -182,13 +174,12 @@ struct delivery {
     enum notify_reason notify_reason;
     const struct hash_lists *hashes;
     struct mute_decision mute;
-    enum release_state release;
 
     /* Timestamp of the log entry that last caused the alert states to be read again. */
     struct wire_time refreshed_for;
 
-    /* The enum alert_state of each alert of the flush as it was last read, and as it is sent. The
-     * second may also be STATE_OMITTED of stages.c. They are NULL if the flush's states apply. */
+    /* The enum alert_state of each alert of the flush as it was last read, and as it is sent. See
+     * notify_state_seen(). They are NULL if the flush's states apply. */
     uint8_t *read_states;
     const uint8_t *states;
     struct wire_time read_at;
@@ -252,6 +243,7 @@ struct notify_flush {
     size_t cursor; /* The next alert that the stage processes. */
     struct str_list muted_by;
     bool time_stage_ran;
+    bool page_was_rejected;   /* See notify_flush_page_was_rejected(). */
     bool is_additional;       /* See notify_flush_is_additional(). */
     struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
     struct wire_time taken;   /* When the alert states were read. */
@@ -331,9 +323,19 @@ extern const struct delivery_stage notify_delivery_stages[DELIVERY_STATES];
 const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
                                            size_t n);
 
-/* Returns the state in which the delivery sends alert i of its flush, or ALERT_UNCERTAIN if it
+/* Returns the state in which the delivery sends alert i of its flush, or ALERT_STALE if it
  * leaves the alert out. */
 enum alert_state notify_state_seen(const struct delivery *delivery, size_t i);
+
+/* Returns true if alert i was stale or forgotten when the delivery last read it. */
+bool notify_is_absent(const struct delivery *delivery, size_t i);
+
+/* Sets alert->end from the slot of an alert that is resolved at `now`. */
+void notify_read_end(const struct notifier *notifier, struct wire_time now,
+                     struct notify_alert *alert);
+
+/* Sets resolution_held for the alerts that the integration of the delivery has as firing. */
+void notify_hold_open_alerts(struct stage_call *call, const struct delivery *delivery);
 
 /* Returns true if the log entry already covers everything that the attempt in flight sends. */
 bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);

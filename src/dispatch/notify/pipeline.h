@@ -191,10 +191,10 @@ struct notify_result {
 /* ---- Deduplication ---- */
 
 /* The current alerts of a group and its log entry. Hash lists are sorted in ascending order and may
- * contain duplicates. Uncertain alerts keep a group firing but never trigger a notification. */
+ * contain duplicates. */
 struct notify_dedup_input {
-    const uint64_t *firing, *resolved; /* firing excludes uncertain alerts. */
-    size_t firing_count, resolved_count, uncertain_count;
+    const uint64_t *firing, *resolved;
+    size_t firing_count, resolved_count;
     bool has_entry;
     const uint64_t *entry_firing, *entry_resolved;
     size_t entry_firing_count, entry_resolved_count;
@@ -270,14 +270,22 @@ struct notify_alert {
     struct alert_slot *slot; /* The flush holds a reference. */
     struct wire_time updated_at;
     enum alert_state state;
-    bool muted;        /* A stage has inhibited or silenced the alert, or has not selected it. */
-    bool ended_later;  /* A delivery sends it as resolved, whatever `state` is. */
-    bool was_withheld; /* An earlier flush has withheld its resolution. */
+    bool muted;       /* A stage has inhibited or silenced the alert, or has not selected it. */
+    bool ended_later; /* A delivery sends it as resolved, whatever `state` is. */
 
     /* An integration gets the resolution from a later flush, so the group must keep the alert. */
     bool resolution_held;
 
     wall_ms reopened_at; /* A notification from before this time was about an earlier incident. */
+
+    /* The pipeline sets this when it reads the alert as resolved. The slot may have another firing
+     * by the time that the resolution is sent. */
+    struct notify_end {
+        const struct alert *value; /* The flush holds a reference. NULL if no end was read. */
+        struct wire_time at;
+        enum alert_end kind;
+        bool is_repeated; /* See alert_reports_end_is_repeated(). */
+    } end;
 };
 struct notify_flush;
 
@@ -395,13 +403,17 @@ struct notify_flush *notifier_done(struct notifier *notifier);
 void *notify_flush_owner(const struct notify_flush *flush);
 bool notify_flush_ok(const struct notify_flush *flush);
 
+/* Returns true if a notification of new alerts has failed permanently. resolution_held is then set
+ * for the alerts that an integration has as firing. */
+bool notify_flush_page_was_rejected(const struct notify_flush *flush);
+
 /* Describes the latest attempt of the flush that has failed. The result is zeroed if none has. */
 struct notification_failure notify_flush_failure(const struct notify_flush *flush);
 
 /* Returns true if the receiver of a flush with `select` last got the alert as firing. */
 bool notify_flush_was_notified(const struct notify_flush *flush, const struct alert_slot *slot);
 
-/* Returns true if the flush sends only resolutions that were withheld or muted. Alertmanager may
+/* Returns true if the flush sends only resolutions of copies or of muted alerts. Alertmanager may
  * have deleted the group already. */
 bool notify_flush_is_additional(const struct notify_flush *flush);
 

@@ -24,14 +24,8 @@ static const size_t BUILD_SLICE = 8192;
 /* Maximum number of silences per alert for which an event is recorded. */
 enum { SILENCE_EVENTS_MAX = 16 };
 
-/* The state, for one delivery, of an alert that it leaves out although it is not muted. */
-enum { STATE_OMITTED = ALERT_RESOLVED + 1 };
-
 /* A delivery that has waited this long checks the silences again. */
 enum { SILENCES_AGE_MS = 1000 };
-
-/* A release may take this long even if taking turns has used up TURN_DELAY_MS_MAX. */
-enum { RELEASE_MS_MIN = 800 };
 
 /* Copying or comparing this many items costs as much of the budget as matching one alert. */
 enum { CHEAP_ITEMS_PER_ALERT = 4 };
@@ -289,35 +283,26 @@ static enum stage_result stage_time(struct stage_call *call, struct notify_flush
 
 static void lists_init(struct hash_lists *hashes, struct arena *arena, size_t n)
 {
-    uint64_t **lists[] = { &hashes->firing, &hashes->resolved, &hashes->uncertain,
-                           &hashes->log_firing, &hashes->log_resolved };
+    uint64_t **lists[] = { &hashes->firing, &hashes->resolved, &hashes->log_firing,
+                           &hashes->log_resolved };
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         *lists[i] = arena_alloc_array(arena, n, sizeof(uint64_t));
 }
 
 static void lists_add(struct hash_lists *hashes, enum alert_state state, uint64_t hash)
 {
-    switch (state) {
-    case ALERT_FIRING:
+    if (state == ALERT_FIRING) {
+        hashes->log_firing[hashes->firing_count] = hash;
         hashes->firing[hashes->firing_count++] = hash;
-        hashes->log_firing[hashes->log_firing_count++] = hash;
-        break;
-    case ALERT_UNCERTAIN:
-        hashes->uncertain[hashes->uncertain_count++] = hash;
-        hashes->log_firing[hashes->log_firing_count++] = hash;
-        break;
-    case ALERT_RESOLVED:
+    } else if (state == ALERT_RESOLVED) {
         hashes->log_resolved[hashes->resolved_count] = hash;
         hashes->resolved[hashes->resolved_count++] = hash;
-        break;
     }
 }
 
 static void lists_sort(struct hash_lists *hashes, struct arena *scratch)
 {
-    ASSERT(hashes->firing_count + hashes->uncertain_count == hashes->log_firing_count);
     notify_sort_hashes(scratch, hashes->firing, hashes->firing_count);
-    notify_sort_hashes(scratch, hashes->uncertain, hashes->uncertain_count);
     notify_sort_hashes(scratch, hashes->resolved, hashes->resolved_count);
 }
 
@@ -336,7 +321,7 @@ static enum stage_result stage_hash(struct stage_call *call, struct notify_flush
             lists_add(&flush->hashes, alert->state, alert->slot->value->nflog_hash);
     }
 
-    ASSERT(flush->hashes.log_firing_count + flush->hashes.resolved_count ==
+    ASSERT(flush->hashes.firing_count + flush->hashes.resolved_count <=
            flush->unmuted_count); /* T1 */
     lists_sort(&flush->hashes, &call->notifier->scratch);
     return STAGE_PASS;
@@ -371,17 +356,15 @@ static bool read_entry(struct stage_call *call, const struct delivery *delivery,
     return has_entry;
 }
 
-static bool is_omitted(const struct delivery *delivery, size_t i)
-{
-    return delivery->states && delivery->states[i] == STATE_OMITTED;
-}
-
 enum alert_state notify_state_seen(const struct delivery *delivery, size_t i)
 {
-    if (is_omitted(delivery, i))
-        return ALERT_UNCERTAIN;
     return delivery->states ? (enum alert_state)delivery->states[i]
                             : delivery->flush->alerts[i].state;
+}
+
+static bool is_omitted(const struct delivery *delivery, size_t i)
+{
+    return notify_state_seen(delivery, i) == ALERT_STALE;
 }
 
 /* Returns true if alert i is muted, and mute_action does not add its resolution to the delivery. */
@@ -467,18 +450,33 @@ static enum alert_state read_state(const struct delivery *delivery, size_t i)
                                  : delivery->flush->alerts[i].state;
 }
 
+void notify_read_end(const struct notifier *notifier, struct wire_time now,
+                     struct notify_alert *alert)
+{
+    const struct alert_slot *slot = alert->slot;
+    alert_release(alert->end.value);
+    alert->end = (struct notify_end){
+        .value = alert_retain(slot->value),
+        .at = slot->ends_at,
+        .kind = alert_store_classify_end(notifier->alerts, slot),
+        .is_repeated = alert_reports_end_is_repeated(slot->reports, now),
+    };
+}
+
 static void read_alerts_again(struct stage_call *call, struct delivery *delivery)
 {
     struct notify_flush *flush = delivery->flush;
     if (!delivery->read_states)
         delivery->read_states = arena_alloc(&flush->arena, flush->alerts_count);
-    for (size_t i = 0; i < flush->alerts_count; i++)
+    for (size_t i = 0; i < flush->alerts_count; i++) {
         delivery->read_states[i] = (uint8_t)alert_slot_state(flush->alerts[i].slot, call->wall);
+        if (delivery->read_states[i] == ALERT_RESOLVED)
+            notify_read_end(call->notifier, call->wall, &flush->alerts[i]);
+    }
     delivery->read_at = call->wall;
 }
 
-/* Passes the resolutions of the log entry to the store, which may have missed them. That of an
- * alert with a new incident can be a release. */
+/* Passes the resolutions of the log entry to the store, which may have missed them. */
 static void apply_logged_resolutions(struct stage_call *call, struct delivery *delivery,
                                      const struct nflog_entry *entry)
 {
@@ -487,8 +485,7 @@ static void apply_logged_resolutions(struct stage_call *call, struct delivery *d
         notify_peer_wait_ms(call->notifier, call->notifier->order.peers_count);
     for (size_t i = 0; entry->resolved_count && i < delivery->flush->alerts_count; i++) {
         struct alert_slot *slot = delivery->flush->alerts[i].slot;
-        if (!delivery->flush->alerts[i].reopened_at &&
-            notify_has_hash(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
+        if (notify_has_hash(entry->resolved, entry->resolved_count, slot->value->nflog_hash))
             delivery->needs_refresh |= alert_store_resolution_logged(
                 call->notifier->alerts, call->wall, slot, logged_at(call, entry), timeout_ms);
     }
@@ -502,59 +499,59 @@ static bool may_page(const struct delivery *delivery, size_t i)
            is_selected(delivery->flush, alert->slot);
 }
 
-/* Returns true if the receiver has alert i as firing, and must get its resolution before a page. */
-static bool is_released(const struct stage_call *call, const struct delivery *delivery, size_t i,
-                        const struct nflog_entry *entry)
+bool notify_is_absent(const struct delivery *delivery, size_t i)
 {
-    const struct notify_alert *alert = &delivery->flush->alerts[i];
-    const bool has_fired = alert->state == ALERT_FIRING || read_state(delivery, i) == ALERT_FIRING;
-    return alert->was_withheld && (!alert->muted || delivery->integration->resolves_muted) &&
-           notify_is_open(entry, alert->slot->value->nflog_hash) &&
-           (!has_fired || alert->reopened_at > logged_at(call, entry));
+    const enum alert_state state = read_state(delivery, i);
+    return state == ALERT_STALE ||
+           (state == ALERT_RESOLVED && delivery->flush->alerts[i].end.kind == ALERT_END_FORGOTTEN);
 }
 
-/* Implements rule 8 of docs/developers/internals/alert-status.md. */
-static bool needs_release(const struct stage_call *call, const struct delivery *delivery,
-                          const struct nflog_entry *entry)
+/* Returns true if the integration has the alert as firing, or if it is unknown what it got last. */
+static bool may_be_open(const struct nflog_entry *entry, const struct notify_alert *alert)
 {
-    const struct notify_flush *flush = delivery->flush;
-    bool any_released = false;
-    for (size_t i = 0; !any_released && i < flush->alerts_count; i++)
-        any_released = is_released(call, delivery, i, entry);
-    if (!any_released || !delivery->integration->send_resolved)
-        return false;
+    return notify_is_open(entry, alert->slot->value->nflog_hash) ||
+           notify_is_open(entry, nflog_no_alert);
+}
 
-    for (size_t i = 0; i < flush->alerts_count; i++)
-        if (may_page(delivery, i) &&
-            (!is_listed(entry, &flush->alerts[i]) || is_released(call, delivery, i, entry)))
+void notify_hold_open_alerts(struct stage_call *call, const struct delivery *delivery)
+{
+    struct nflog_entry entry;
+    read_entry(call, delivery, &entry);
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (may_be_open(&entry, &delivery->flush->alerts[i]))
+            delivery->flush->alerts[i].resolution_held = true;
+}
+
+/* Returns the state in which the delivery would now send alert i, or ALERT_STALE to leave it out.
+ * An alert that does not page, and the copy of a resolution, go only to an integration that has the
+ * alert as firing. */
+static enum alert_state state_to_send(const struct delivery *delivery, size_t i,
+                                      const struct nflog_entry *entry)
+{
+    const struct notify_alert *alert = &delivery->flush->alerts[i];
+    const enum alert_state state = read_state(delivery, i);
+    if (notify_is_absent(delivery, i))
+        return ALERT_STALE;
+    if (state == ALERT_RESOLVED)
+        return alert->end.kind == ALERT_END_ORIGINAL || may_be_open(entry, alert) ? state
+                                                                                  : ALERT_STALE;
+    return alert->muted || may_page(delivery, i) || is_listed(entry, alert) ? state : ALERT_STALE;
+}
+
+static bool any_state_changed(const struct delivery *delivery, const struct nflog_entry *entry)
+{
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (state_to_send(delivery, i, entry) != notify_state_seen(delivery, i))
             return true;
     return false;
 }
 
-/* Returns the state in which the delivery would now send alert i. An alert that does not page stays
- * in the notifications only for a receiver that has it as firing. */
-static uint8_t state_to_send(const struct stage_call *call, const struct delivery *delivery,
-                             size_t i, const struct nflog_entry *entry)
+static bool lists_stale_alert(const struct delivery *delivery, const struct nflog_entry *entry)
 {
-    const struct notify_alert *alert = &delivery->flush->alerts[i];
-    const enum alert_state state = read_state(delivery, i);
-    const bool is_release = delivery->release == RELEASE_DUE;
-    if (state == ALERT_RESOLVED || (is_release && is_released(call, delivery, i, entry)))
-        return ALERT_RESOLVED;
-    if (alert->muted || (!is_release && may_page(delivery, i)) || is_listed(entry, alert))
-        return (uint8_t)state;
-    return STATE_OMITTED;
-}
-
-static bool any_state_changed(const struct stage_call *call, const struct delivery *delivery,
-                              const struct nflog_entry *entry)
-{
-    for (size_t i = 0; i < delivery->flush->alerts_count; i++) {
-        const uint8_t sent =
-            delivery->states ? delivery->states[i] : (uint8_t)delivery->flush->alerts[i].state;
-        if (state_to_send(call, delivery, i, entry) != sent)
+    for (size_t i = 0; i < delivery->flush->alerts_count; i++)
+        if (read_state(delivery, i) == ALERT_STALE &&
+            may_be_open(entry, &delivery->flush->alerts[i]))
             return true;
-    }
     return false;
 }
 
@@ -571,11 +568,11 @@ static void rebuild_lists(struct stage_call *call, struct delivery *delivery,
 
     for (size_t i = 0; i < flush->alerts_count; i++) {
         struct notify_alert *alert = &flush->alerts[i];
-        states[i] = state_to_send(call, delivery, i, entry);
-        if (alert->muted || states[i] == STATE_OMITTED)
+        states[i] = (uint8_t)state_to_send(delivery, i, entry);
+        if (alert->muted)
             continue;
         lists_add(hashes, (enum alert_state)states[i], alert->slot->value->nflog_hash);
-        alert->ended_later = states[i] == ALERT_RESOLVED && read_state(delivery, i) != ALERT_FIRING;
+        alert->ended_later = states[i] == ALERT_RESOLVED;
     }
 
     lists_sort(hashes, &call->notifier->scratch);
@@ -639,7 +636,7 @@ static enum notify_reason compare_with_entry(struct stage_call *call,
 {
     const struct notify_flush *flush = delivery->flush;
     const struct hash_lists *hashes = delivery->hashes;
-    if (hashes->log_firing_count == 0 && hashes->resolved_count == 0)
+    if (hashes->firing_count == 0 && hashes->resolved_count == 0)
         return NOTIFY_REASON_NONE;
 
     struct notify_dedup_input input = {
@@ -647,7 +644,6 @@ static enum notify_reason compare_with_entry(struct stage_call *call,
         .firing_count = hashes->firing_count,
         .resolved = hashes->resolved,
         .resolved_count = hashes->resolved_count,
-        .uncertain_count = hashes->uncertain_count,
         .has_entry = has_entry,
         .entry_resolved = entry->resolved,
         .entry_resolved_count = entry->resolved_count,
@@ -684,9 +680,6 @@ bool notify_is_superseded(struct stage_call *call, struct delivery *delivery)
     delivery->needs_dedup = false;
     if (!read_entry(call, delivery, &entry))
         return false;
-
-    if (delivery->release == RELEASE_DUE)
-        return !needs_release(call, delivery, &entry);
 
     enum notify_reason reason = compare_with_entry(call, delivery, /*has_entry=*/true, &entry);
     apply_mute_action(call, delivery, &entry, &reason);
@@ -790,31 +783,22 @@ static enum notify_reason decide(struct stage_call *call, struct delivery *deliv
     apply_new_silences(call, delivery);
     apply_new_selection(call, delivery->flush);
     apply_logged_resolutions(call, delivery, entry);
-    const bool is_stale = overtaken || delivery->needs_refresh;
+    const bool is_outdated = overtaken || delivery->needs_refresh;
     delivery->needs_refresh = false;
-    if (is_stale)
+    if (is_outdated)
         read_alerts_again(call, delivery);
-    if (delivery->release <= RELEASE_DUE)
-        delivery->release = needs_release(call, delivery, entry) ? RELEASE_DUE : RELEASE_NONE;
-    if (is_stale || flush->unmuted_count < delivery->unmuted_count ||
-        any_state_changed(call, delivery, entry))
+    if (is_outdated || flush->unmuted_count < delivery->unmuted_count ||
+        any_state_changed(delivery, entry))
         rebuild_lists(call, delivery, entry);
 
     enum notify_reason reason = compare_with_entry(call, delivery, has_entry, entry);
     notify_mute_action_adopt(delivery, apply_mute_action(call, delivery, entry, &reason));
 
-    /* A release that has nothing to send must not take the place of the page. */
-    if (delivery->release == RELEASE_DUE &&
-        (reason == NOTIFY_REASON_NONE || reason == NOTIFY_REASON_REPEAT ||
-         delivery->mute.is_held)) {
-        delivery->release = RELEASE_OVER;
-        return decide(call, delivery, entry);
-    }
-
     /* Keep the entry from expiring if no repeat will replace it in time. Either the retention is
-     * too short, or all alerts are uncertain or muted. Those are not repeated, but their resolution
+     * too short, or all alerts are stale or muted. Those are not repeated, but their resolution
      * needs the entry. */
-    const bool is_open = delivery->hashes->log_firing_count > 0 || delivery->mute.is_held;
+    const bool is_open = delivery->hashes->firing_count > 0 || delivery->mute.is_held ||
+                         lists_stale_alert(delivery, entry);
     if (reason == NOTIFY_REASON_NONE && is_open &&
         (delivery->hashes->firing_count == 0 || expires_before_repeat(flush, entry)))
         extend_entry(call, delivery, entry);
@@ -885,7 +869,7 @@ static void begin_build(struct delivery *delivery, const struct nflog_entry *ent
     struct notify_flush *flush = delivery->flush;
     struct notification *notification = notification_new();
     size_t count = delivery->integration->send_resolved ? flush->unmuted_count
-                                                        : delivery->hashes->log_firing_count;
+                                                        : delivery->hashes->firing_count;
     if (delivery->mute.resolved_count > 0)
         count = flush->alerts_count;
     ASSERT(count > 0);
@@ -907,25 +891,6 @@ static void begin_build(struct delivery *delivery, const struct nflog_entry *ent
     }
     delivery->notification = notification;
     delivery->build_cursor = 0;
-}
-
-/* Returns the resolution of the previous incident of an alert that fires again. */
-static struct notification_alert previous_incident(struct stage_call *call,
-                                                   const struct notify_flush *flush,
-                                                   const struct notify_alert *alert)
-{
-    const struct alert *value = alert->slot->value;
-    const struct alert_resolution ended =
-        alert_incident_route(&alert->slot->reports->incident, flush->state_id)->resolution;
-
-    const struct alert_spec spec = { .labels = alert_labels(value, &call->notifier->scratch),
-                                     .annotations =
-                                         alert_annotations(value, &call->notifier->scratch),
-                                     .generator_url = value->schema->generator_url,
-                                     .starts_at = wire_time_from_ms(ended.starts_at) };
-    return (struct notification_alert){ .alert = alert_new_version(/*schemas=*/NULL, value, &spec),
-                                        .ends_at = wire_time_from_ms(ended.ends_at),
-                                        .resolved = true };
 }
 
 /* Returns true if the alert is among the reasons for a notification about a group that the receiver
@@ -966,12 +931,11 @@ static bool build_notification(struct stage_call *call, struct delivery *deliver
             continue;
 
         struct notification_alert *item = &alerts[notification->alerts_count++];
-        if (resolved && read_state(delivery, delivery->build_cursor) == ALERT_FIRING)
-            *item = previous_incident(call, flush, alert);
-        else
-            *item = (struct notification_alert){ .alert = alert_retain(alert->slot->value),
-                                                 .ends_at = alert->slot->ends_at,
-                                                 .resolved = resolved };
+        *item = (struct notification_alert){
+            .alert = alert_retain(resolved ? alert->end.value : alert->slot->value),
+            .ends_at = resolved ? alert->end.at : alert->slot->ends_at,
+            .resolved = resolved,
+        };
         item->is_change = is_change(delivery, entry, item);
     }
     return end == flush->alerts_count;
@@ -997,7 +961,7 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
     }
 
     bool nothing_to_send =
-        !delivery->integration->send_resolved && delivery->hashes->log_firing_count == 0;
+        !delivery->integration->send_resolved && delivery->hashes->firing_count == 0;
     if (nothing_to_send || delivery->mute.is_held)
         return STAGE_PASS;
 
@@ -1007,16 +971,6 @@ static enum stage_result stage_dedup(struct stage_call *call, struct delivery *d
 
     /* After STAGE_MORE, the decision is repeated before building continues. */
     return build_notification(call, delivery, &entry) ? STAGE_PASS : STAGE_MORE;
-}
-
-/* Returns the deadline of the next attempt. That of a release leaves the page on time. */
-static mono_ms attempt_deadline(const struct stage_call *call, const struct delivery *delivery)
-{
-    if (delivery->release != RELEASE_DUE)
-        return delivery->flush->deadline;
-    const mono_ms due = mono_min(call->now, notify_scheduled_time(delivery));
-    return mono_min(delivery->flush->deadline, mono_max(mono_add(due, TURN_DELAY_MS_MAX),
-                                                        mono_add(call->now, RELEASE_MS_MIN)));
 }
 
 /* Emits an attempt, provided that this replica may still send. */
@@ -1046,7 +1000,7 @@ static enum stage_result stage_send(struct stage_call *call, struct delivery *de
         .receivers = notify_receivers_retain(flush->receivers),
         .receiver = flush->receiver,
         .integration = delivery->integration,
-        .deadline = attempt_deadline(call, delivery),
+        .deadline = flush->deadline,
         .number = delivery->attempt.number,
     };
     return STAGE_WAIT; /* notifier_result() resumes the delivery. */
@@ -1065,26 +1019,11 @@ static bool crossed_with_peer(struct stage_call *call, const struct delivery *de
                       wire_time_cmp(logged, wire_time_add_ms(delivery->entry_timestamp, 1)) < 0;
     if (same || !read_entry(call, delivery, &entry))
         return false;
-    return entry.firing_count != hashes->log_firing_count ||
-           (entry.firing_count && memcmp(entry.firing,
-                                         sorted_copy(&call->notifier->scratch, hashes->log_firing,
-                                                     hashes->log_firing_count),
-                                         entry.firing_count * sizeof *entry.firing) != 0);
-}
-
-/* Returns true if an alert that was sent as uncertain has begun a new firing by now. The entry must
- * not make that look notified. */
-static bool was_reopened_in_flight(const struct stage_call *call, const struct delivery *delivery)
-{
-    const struct notify_flush *flush = delivery->flush;
-    for (size_t i = 0; delivery->hashes->uncertain_count && i < flush->alerts_count; i++)
-        if (!flush->alerts[i].muted && !is_omitted(delivery, i) &&
-            notify_state_seen(delivery, i) == ALERT_UNCERTAIN &&
-            alert_slot_state(flush->alerts[i].slot, call->wall) == ALERT_FIRING &&
-            alert_reports_firing_since(flush->alerts[i].slot->reports, call->wall) >=
-                wire_time_to_ms(delivery->attempt.started_wall))
-            return true;
-    return false;
+    return entry.firing_count != hashes->firing_count ||
+           (entry.firing_count &&
+            memcmp(entry.firing,
+                   sorted_copy(&call->notifier->scratch, hashes->log_firing, hashes->firing_count),
+                   entry.firing_count * sizeof *entry.firing) != 0);
 }
 
 /* Returns how many of the delivery's firing alerts max_alerts has left in its notification. */
@@ -1093,7 +1032,7 @@ static size_t count_sent_firing(const struct delivery *delivery)
     const struct notification *notification = delivery->notification;
     const uint64_t alerts_max = delivery->integration->alerts_max;
     if (!notification || alerts_max == 0 || notification->alerts_count <= alerts_max)
-        return delivery->hashes->log_firing_count;
+        return delivery->hashes->firing_count;
 
     size_t count = 0;
     for (size_t i = 0; i < alerts_max; i++)
@@ -1119,7 +1058,7 @@ static enum stage_result stage_record(struct stage_call *call, struct delivery *
                       delivery->integration->idx },
         .timestamp = sent_at,
         .firing = delivery->hashes->log_firing,
-        .firing_count = delivery->hashes->log_firing_count,
+        .firing_count = delivery->hashes->firing_count,
         .resolved = delivery->hashes->log_resolved,
         .resolved_count = delivery->hashes->resolved_count,
         .data = delivery->data,
@@ -1135,9 +1074,7 @@ static enum stage_result stage_record(struct stage_call *call, struct delivery *
         wire_time_cmp(logged, sent_at) > 0)
         return STAGE_END;
 
-    const bool is_unordered = crossed_with_peer(call, delivery) ||
-                              was_reopened_in_flight(call, delivery) ||
-                              delivery->release == RELEASE_UNKNOWN;
+    const bool is_unordered = crossed_with_peer(call, delivery);
     if (is_unordered)
         nflog_entry_set_unordered(&entry);
     if (delivery->integration->resolves_muted) {
@@ -1153,16 +1090,7 @@ static enum stage_result stage_record(struct stage_call *call, struct delivery *
     nflog_log(call->notifier->log, sent_at, &entry, flush->repeat_interval_ms,
               &call->notifier->text);
     publish_record(call);
-    if (delivery->release != RELEASE_DUE || flush->state == FLUSH_ABANDONED)
-        return STAGE_END;
-
-    /* The page follows as a notification of its own, with the states that were read for it. */
-    delivery->release = RELEASE_OVER;
-    delivery->refreshed_for = notify_entry_time(call->notifier, delivery->key);
-    delivery->counted = false;
-    delivery->attempt.number = 0;
-    notify_delivery_set_state(delivery, DELIVERY_WAITING);
-    return STAGE_MORE;
+    return STAGE_END;
 }
 
 /* ---- Stage table ---- */

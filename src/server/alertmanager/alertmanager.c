@@ -333,7 +333,7 @@ struct labels alertmanager_route_labels(struct arena *arena, const struct dispat
         alerts[i] =
             (struct notification_alert){ .alert = alert_retain(row->alert),
                                          .ends_at = row->ends_at,
-                                         .resolved = !row->uncertain &&
+                                         .resolved = !row->stale &&
                                                      wire_time_cmp(row->ends_at, view->now) <= 0 };
     }
 

@@ -279,7 +279,7 @@ static void add_change(struct history_log *log, wall_ms now, const struct alert 
     buf_deinit(&text);
 }
 
-/* Returns the text of an event for an alert that has ended or is uncertain because its data is
+/* Returns the text of an event for an alert that has ended or is stale because its data is
  * missing, in log->arena. */
 static struct str describe_no_data(struct history_log *log, const char *prefix,
                                    const struct alert *alert, wall_ms since)
@@ -303,8 +303,7 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
     double age_s = (double)(now - (fires ? wire_time_to_ms(alert->starts_at) : ended)) / 1000;
     struct str cause = STR_EMPTY;
     if (no_data_since)
-        cause =
-            describe_no_data(log, fires ? "to uncertain, with " : "with ", alert, no_data_since);
+        cause = describe_no_data(log, fires ? "to stale, with " : "with ", alert, no_data_since);
 
     if (fires != was_firing)
         history_add_alert(

@@ -296,7 +296,7 @@ static const struct flag flags[] = {
       "with a shorter \"for\" starts over instead."),
     F(PROM_DURATION, rules.missing_data_grace_ms, "rules.alert.missing-data-grace", "0s",
       "How long an alert is held while the scrape of its target fails, at most 24h. A pending "
-      "alert keeps its start, and the resolution of a firing one is withheld. 0s disables "
+      "alert keeps its start, and notifications leave a firing one out. 0s disables "
       "this."),
     F(PROM_DURATION, rules.resend_delay_ms, "rules.alert.resend-delay", "1m",
       "How long the rule engine waits before it sends an unchanged firing alert again."),

@@ -1,12 +1,7 @@
 /* The life cycle of the metrics process. lifecycle.h has the state diagram.
  *
  * The next process starts only after the previous one has exited, so two processes never have the
- * TSDB open at once.
- *
- * The resolved notifications of expiring rule alerts are withheld from the start of the server,
- * after a failure, and as soon as one heartbeat is overdue, because alerts can expire before a hang
- * is certain. That ends once a process has worked for long enough to send all alerts that are still
- * active. */
+ * TSDB open at once. */
 #include "server/supervisor/supervisor_int.h"
 
 #include "base/log.h"

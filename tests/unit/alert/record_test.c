@@ -399,7 +399,7 @@ static void reports_record_has_the_documented_bytes(void **state)
                               &(struct alert_event){ .kind = ALERT_POSTED, .report = &report });
     reports->incident.period = (struct alert_period){ .began_at = 3, .closed_at = 2 };
     reports->keep_until = 5;
-    reports->local = (struct alert_local){ .received_at = 1, .doubt_until = 2, .withdrawn_at = 3 };
+    reports->local = (struct alert_local){ .received_at = 1, .stale_until = 2, .withdrawn_at = 3 };
     const struct alert_route route = {
         .steps = { .began_at = 8, .closed_at = 9 },
         .postponed_step = 3,

@@ -340,17 +340,17 @@ static void stores_agree_on_any_order_of_the_same_records(void **state)
 }
 
 /* Server A resolves the alert while B's firing report is valid until 100 s. Until that expires or B
- * resolves too, the alert is uncertain: it does not page, and its resolved notification is
+ * resolves too, the alert is stale: it does not page, and its resolved notification is
  * withheld. */
-static void disputed_alert_is_uncertain_until_every_source_has_ended(void **state)
+static void disputed_alert_is_stale_until_every_source_has_ended(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 240));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 100));
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 9));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_UNCERTAIN);
-    assert_int_equal(state_of(local, at_s(99)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(99)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
 
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 80, .ends_s = 79));
@@ -488,8 +488,8 @@ static void report_from_before_a_restart_does_not_inhibit_a_resolution(void **st
 }
 
 /* Only the local replica hears the sender, and the peer has a copy. If the connection is lost, the
- * copy fires until it expires. It is then uncertain (not firing, but not notified as resolved) for
- * another 240 s. If the configurations differ, it is uncertain at once, for five minutes. */
+ * copy fires until it expires. It is then stale (not firing, but not notified as resolved) for
+ * another 240 s. If the configurations differ, it is stale at once, for five minutes. */
 static void end_of_sharing_affects_only_copies(void **state)
 {
     (void)state;
@@ -503,11 +503,11 @@ static void end_of_sharing_affects_only_copies(void **state)
         assert_int_equal(state_of(local, at_s(10)), ALERT_FIRING);
         assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
         assert_int_equal(state_of(peer, at_s(10)),
-                         why == ALERT_PEER_LOST ? ALERT_FIRING : ALERT_UNCERTAIN);
+                         why == ALERT_PEER_LOST ? ALERT_FIRING : ALERT_STALE);
 
-        const int64_t doubt_until = why == ALERT_PEER_LOST ? 240 + 240 : 10 + 300;
-        assert_int_equal(state_of(peer, at_s(doubt_until - 1)), ALERT_UNCERTAIN);
-        assert_int_equal(state_of(peer, at_s(doubt_until)), ALERT_RESOLVED);
+        const int64_t stale_until = why == ALERT_PEER_LOST ? 240 + 240 : 10 + 300;
+        assert_int_equal(state_of(peer, at_s(stale_until - 1)), ALERT_STALE);
+        assert_int_equal(state_of(peer, at_s(stale_until)), ALERT_RESOLVED);
 
         /* Sharing resumes. The conclusion of the copy does not spread. */
         share_with(local, at_s(20));
@@ -524,15 +524,15 @@ static void end_of_sharing_affects_only_copies(void **state)
 }
 
 /* The local rule resolves an alert that fires on the peer. The resolved notification waits (the
- * alert is uncertain) for two of the peer's evaluations, 10 s apart, and a margin of 2 s. */
+ * alert is stale) for two of the peer's evaluations, 10 s apart, and a margin of 2 s. */
 static void rule_disputes_a_resolution_for_two_evaluations(void **state)
 {
     (void)state;
     merge_from_peer(local, at_s(1), RULE_FIRING(.received_s = 1, .ends_s = 240));
     post(local, RULE_RESOLUTION(.received_s = 5, .ends_s = 5));
 
-    assert_int_equal(state_of(local, at_s(5)), ALERT_UNCERTAIN);
-    assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(5)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(5 + 22)), ALERT_RESOLVED);
 }
 
@@ -604,16 +604,16 @@ static void rule_evaluation_after_suspension_overrides_resolution_of_peer(void *
     assert_int_equal(state_of(local, at_s(103)), ALERT_FIRING);
 }
 
-/* A working rule would have sent a resolution, so an expiry may be false. The alert is uncertain,
+/* A working rule would have sent a resolution, so an expiry may be false. The alert is stale,
  * which withholds its resolved notification, for as long as the report was valid (99 s). Only a
  * newer resolution with a plausible time ends that early. */
-static void expired_rule_alert_is_uncertain_for_a_lifetime(void **state)
+static void expired_rule_alert_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 1, .ends_s = 100));
 
-    assert_int_equal(state_of(local, at_s(100)), ALERT_UNCERTAIN);
-    assert_int_equal(state_of(local, at_s(198)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(100)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(198)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(199)), ALERT_RESOLVED);
     assert_false(inhibits_posted(local, "Target", at_s(100)));
 
@@ -624,15 +624,15 @@ static void expired_rule_alert_is_uncertain_for_a_lifetime(void **state)
     delayed.active = true;
     post(local, delayed);
 
-    assert_int_equal(state_of(local, delayed.updated_at), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, delayed.updated_at), ALERT_STALE);
 
     merge_from_peer(local, at_s(150), RULE_RESOLUTION(.received_s = 0, .ends_s = 0));
-    assert_int_equal(state_of(local, at_s(150)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(150)), ALERT_STALE);
 
     merge_from_peer(
         local, at_s(150),
         RULE_RESOLUTION(.received_s = 9000, .ends_s = 9000)); /* The clock of the peer is wrong. */
-    assert_int_equal(state_of(local, at_s(150)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(150)), ALERT_STALE);
 
     merge_from_peer(local, at_s(150),
                     RULE_RESOLUTION(.received_s = 153, .ends_s = 153)); /* It is a little ahead. */
@@ -653,7 +653,7 @@ static void rule_resolution_stays_when_the_clock_is_set_back(void **state)
     assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
 }
 
-/* The firing report expires at 100 s, and is then uncertain for its lifetime of 98 s. */
+/* The firing report expires at 100 s, and is then stale for its lifetime of 98 s. */
 static void pending_rule_neither_fires_nor_resolves(void **state)
 {
     (void)state;
@@ -673,7 +673,7 @@ static void pending_rule_neither_fires_nor_resolves(void **state)
     pending.updated_at = at_s(190);
     post(local, pending);
 
-    assert_int_equal(state_of(local, pending.updated_at), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, pending.updated_at), ALERT_STALE);
 
     pending.updated_at = at_s(200);
     post(local, pending);
@@ -737,7 +737,7 @@ static void late_renewal_from_a_lost_peer_does_not_undo_a_resolution(void **stat
     alert_store_sharing_ended(local, at_s(20), ALERT_PEER_LOST);
     /* Stop waiting for the lost peer, so that the flush finds the expired alert resolved. */
     alert_store_apply(local, at_s(31), alert_in(local),
-                      &(struct alert_event){ .kind = ALERT_DOUBTED });
+                      &(struct alert_event){ .kind = ALERT_UNRENEWED });
     alert_store_apply(local, at_s(31), alert_in(local),
                       &(struct alert_event){ .kind = ALERT_FLUSHED, .route = 1 });
 
@@ -984,7 +984,7 @@ static void identifiers_and_hashes_match_the_specification(void **state)
 /* ---- A replica's own input ---- */
 
 /* A resolution that only a peer has received cannot end what another sender has posted here. Once
- * it arrives here too, the alert is uncertain: it stops firing, but A has yet to confirm the
+ * it arrives here too, the alert is stale: it stops firing, but A has yet to confirm the
  * end. */
 static void own_report_stands_after_a_peer_has_renewed_it(void **state)
 {
@@ -998,7 +998,7 @@ static void own_report_stands_after_a_peer_has_renewed_it(void **state)
     assert_int_equal(state_of(local, at_s(2)), ALERT_FIRING);
 
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 3, .ends_s = 2));
-    assert_int_equal(state_of(local, at_s(3)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(3)), ALERT_STALE);
 }
 
 /* An Alertmanager in this replica's place would know only the first firing, which has expired. */
@@ -1024,7 +1024,7 @@ static void final_resolution_outlasts_the_report_that_it_ends(void **state)
     assert_int_equal(state_of(local, at_s(1000)), ALERT_RESOLVED);
 }
 
-/* The peer's rule still reports the alert. The resolved notification waits (the alert is uncertain)
+/* The peer's rule still reports the alert. The resolved notification waits (the alert is stale)
  * for 22 s after the latest resolution: two evaluations, 10 s apart, and a margin of 2 s. */
 static void latest_resolution_dates_the_end_and_the_dispute(void **state)
 {
@@ -1034,11 +1034,11 @@ static void latest_resolution_dates_the_end_and_the_dispute(void **state)
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 10, .ends_s = 10));
 
     assert_int_equal(alert_in(local)->ends_at.s, at_s(10).s);
-    assert_int_equal(state_of(local, at_s(31)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(31)), ALERT_STALE);
 
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 15, .ends_s = 15));
     assert_int_equal(alert_in(local)->ends_at.s, at_s(15).s);
-    assert_int_equal(state_of(local, at_s(36)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(36)), ALERT_STALE);
 }
 
 static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
@@ -1054,7 +1054,7 @@ static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
     post(peer, RESOLUTION(.from = PROMETHEUS_B, .received_s = 3, .ends_s = 3));
     share_with(local, at_s(3));
 
-    assert_int_equal(state_of(local, at_s(3)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(3)), ALERT_STALE);
 }
 
 /* ---- Findings of flushes ---- */
@@ -1255,7 +1255,7 @@ static void delivered_resolution_is_no_longer_withheld(void **state)
 
 /* A flush decides to send the withheld resolved notification, although one server has not confirmed
  * the end. That closes the incident, so an acknowledgement from 5 s no longer applies. */
-static void released_alert_is_unacknowledged_while_still_uncertain(void **state)
+static void released_alert_is_unacknowledged_while_still_stale(void **state)
 {
     (void)state;
     withhold_disputed_resolution_at_20s(local);
@@ -1501,7 +1501,7 @@ static void recurrence_with_a_future_start_is_dated_by_its_report(void **state)
 
 /* ---- Errors stay local ---- */
 
-/* The alert expired while the peer was down, so re-sends may have been missed. It is uncertain,
+/* The alert expired while the peer was down, so re-sends may have been missed. It is stale,
  * which withholds its resolved notification, for its lifetime of 240 s from the peer's restart. */
 static void new_replica_adopts_the_doubt_of_its_peer(void **state)
 {
@@ -1511,7 +1511,7 @@ static void new_replica_adopts_the_doubt_of_its_peer(void **state)
 
     share_with(local, at_s(310));
 
-    assert_int_equal(state_of(local, at_s(539)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(539)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(540)), ALERT_RESOLVED);
 }
 
@@ -1520,7 +1520,7 @@ static void doubt_about_an_expiry_lasts_at_most_five_minutes(void **state)
     (void)state;
     post(local, RULE_FIRING(.received_s = 0, .ends_s = 4000));
 
-    assert_int_equal(state_of(local, at_s(4299)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(4299)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(4300)), ALERT_RESOLVED);
 }
 
@@ -1548,7 +1548,7 @@ static void expired_renewal_from_a_peer_does_not_end_the_doubt(void **state)
 
     share_with(local, at_s(301));
 
-    assert_int_equal(state_of(local, at_s(301)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(301)), ALERT_STALE);
 }
 
 /* The notification log shows a peer's resolved notification. One from 5 s predates the report at
@@ -1595,7 +1595,7 @@ static void logged_resolution_ends_a_restored_dispute(void **state)
     assert_int_equal(state_of(local, at_s(31)), ALERT_RESOLVED);
 }
 
-/* A rule's expired alert is uncertain (not yet notified as resolved) for another lifetime of 100 s.
+/* A rule's expired alert is stale (not yet notified as resolved) for another lifetime of 100 s.
  * That is until 220 s for the newer report, and only until 200 s for the older one. */
 static void older_journal_record_keeps_the_doubt_of_the_snapshot(void **state)
 {
@@ -1603,7 +1603,7 @@ static void older_journal_record_keeps_the_doubt_of_the_snapshot(void **state)
     load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 20, .ends_s = 120));
     load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 0, .ends_s = 100));
 
-    assert_int_equal(state_of(local, at_s(210)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(210)), ALERT_STALE);
 }
 
 /* The report was saved while the clock was ahead. It must neither count as received after the
@@ -1658,7 +1658,7 @@ static void tombstone_is_corrected_when_the_clock_is_set_back(void **state)
 }
 
 /* Both requests waited in the socket while the process was frozen, and their ends have passed. The
- * first extends the stored end, so it was a re-send, and the alert is uncertain: it is not notified
+ * first extends the stored end, so it was a re-send, and the alert is stale: it is not notified
  * as resolved. The second shortens the end, so it was a resolution. */
 static void renewal_that_expired_during_a_suspension_is_no_end(void **state)
 {
@@ -1668,13 +1668,13 @@ static void renewal_that_expired_during_a_suspension_is_no_end(void **state)
 
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 400, .ends_s = 300));
 
-    assert_int_equal(state_of(local, at_s(400)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(400)), ALERT_STALE);
 
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 400, .ends_s = 100));
     assert_int_equal(state_of(local, at_s(400)), ALERT_RESOLVED);
 }
 
-/* The local clock jumps ten minutes ahead, so a renewal seems to have ended. The alert is uncertain
+/* The local clock jumps ten minutes ahead, so a renewal seems to have ended. The alert is stale
  * for its lifetime of 240 s from the receipt. */
 static void renewal_that_expired_by_a_fast_clock_extends_the_doubt(void **state)
 {
@@ -1685,7 +1685,7 @@ static void renewal_that_expired_by_a_fast_clock_extends_the_doubt(void **state)
 
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 800, .ends_s = 440));
 
-    assert_int_equal(state_of(local, at_s(1039)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(1039)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(1040)), ALERT_RESOLVED);
 }
 
@@ -1731,7 +1731,7 @@ static void end_of_sharing_leaves_a_resolved_copy_resolved(void **state)
     assert_int_equal(state_of(local, at_s(20)), ALERT_RESOLVED);
 }
 
-/* When a peer's configuration differs, its report is withdrawn: the alert is uncertain, neither
+/* When a peer's configuration differs, its report is withdrawn: the alert is stale, neither
  * firing nor resolved, and even a change such as the start of its escalation is not broadcast. Only
  * a newer report makes it fire again. */
 static void withdrawn_report_of_a_rule_needs_a_renewal(void **state)
@@ -1745,7 +1745,7 @@ static void withdrawn_report_of_a_rule_needs_a_renewal(void **state)
     assert_false(save(local, at_s(20)).broadcast);
 
     merge_from_peer(local, at_s(30), RULE_FIRING(.received_s = 10, .ends_s = 250));
-    assert_int_equal(state_of(local, at_s(30)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(30)), ALERT_STALE);
 
     merge_from_peer(local, at_s(40), RULE_FIRING(.received_s = 40, .ends_s = 280));
     assert_int_equal(state_of(local, at_s(40)), ALERT_FIRING);
@@ -1793,7 +1793,7 @@ static void end_outside_a_suspension_or_its_backlog_is_real(void **state)
 }
 
 /* The local clock may be ahead, so the client's report may have been meant as firing. The alert
- * stays uncertain, with its resolved notification withheld, until server B's report expires at
+ * stays stale, with its resolved notification withheld, until server B's report expires at
  * 240 s. */
 static void expired_report_of_a_new_source_is_ignored_under_lag(void **state)
 {
@@ -1803,7 +1803,7 @@ static void expired_report_of_a_new_source_is_ignored_under_lag(void **state)
     post(local, REPORT(.from = API_CLIENT, .received_s = 30, .ends_s = 30));
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 31, .ends_s = 10));
 
-    assert_int_equal(state_of(local, at_s(239)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(239)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
 }
 
@@ -1816,7 +1816,7 @@ static void clock_lag_does_not_hide_a_real_resolution(void **state)
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 10, .ends_s = 10));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
 
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 11, .ends_s = 11));
     assert_int_equal(state_of(local, at_s(11)), ALERT_RESOLVED);
@@ -2090,7 +2090,7 @@ static void resolution_keeps_the_start_if_a_peer_was_faster(void **state)
 
 /* The alert expired during the downtime, and has not been notified as resolved. The client's
  * resolution therefore belongs to that firing, although their times do not overlap. */
-static void resolution_of_an_uncertain_alert_keeps_the_start(void **state)
+static void resolution_of_an_stale_alert_keeps_the_start(void **state)
 {
     (void)state;
     struct alert_spec spec = RESOLUTION(.from = API_CLIENT, .received_s = 310, .ends_s = 310);
@@ -2221,7 +2221,7 @@ static void restored_alert_of_a_moved_rule_fires_until_it_expires(void **state)
 }
 
 /* A running rule engine sends its own resolutions, so an evaluation without a re-send ends nothing.
- * A restarted engine has forgotten the alert. If it does not find it again, the alert is uncertain:
+ * A restarted engine has forgotten the alert. If it does not find it again, the alert is stale:
  * it stops firing, but is not yet notified as resolved. */
 static void current_report_counts_until_the_rule_engine_restarts(void **state)
 {
@@ -2242,7 +2242,7 @@ static void current_report_counts_until_the_rule_engine_restarts(void **state)
     evaluate_without_alert(RULE_GROUP, at_s(110));
     evaluate_without_alert(RULE_GROUP, at_s(120));
 
-    assert_int_equal(state_of(local, at_s(120)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(120)), ALERT_STALE);
 }
 
 /* The clock goes back from 50 s to 0 s. The report from 0 s must then not be taken for one from
@@ -2271,7 +2271,7 @@ static void group_with_another_path_on_a_peer_is_not_removed(void **state)
 
     evaluate_without_alert(THIRD_RULE_GROUP, at_s(260));
 
-    assert_int_equal(state_of(local, at_s(260)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(260)), ALERT_STALE);
 
     evaluate_without_alert(OTHER_RULE_GROUP, at_s(270));
     assert_int_equal(state_of(local, at_s(270)), ALERT_RESOLVED);
@@ -2307,7 +2307,7 @@ static void rule_group_id_has_the_documented_bits(void **state)
     assert_int_equal(rule_groups_id(/*hash=*/UINT64_MAX, /*shard=*/2), 0x0002fffffffffffe);
 }
 
-/* A rule's expired alert is uncertain (its resolved notification is withheld) unless the rule is
+/* A rule's expired alert is stale (its resolved notification is withheld) unless the rule is
  * known to be gone. Only the rule engine of shard 1, which had the group, can know that. */
 static void alert_of_a_removed_group_is_reviewed_only_by_its_shard(void **state)
 {
@@ -2323,7 +2323,7 @@ static void alert_of_a_removed_group_is_reviewed_only_by_its_shard(void **state)
         assert_true(rule_groups_record(rule_groups, at_s(0), &no_groups));
         rule_groups_review(rule_groups, at_s(1), alert_in(local));
 
-        assert_int_equal(state_of(local, at_s(240)), shard == 1 ? ALERT_RESOLVED : ALERT_UNCERTAIN);
+        assert_int_equal(state_of(local, at_s(240)), shard == 1 ? ALERT_RESOLVED : ALERT_STALE);
     }
 }
 
@@ -2348,14 +2348,14 @@ static void absence_counts_only_after_two_intervals_and_a_margin(void **state)
     start_rule_engine(RULE_GROUP, at_s(0));
 
     evaluate_without_alert(RULE_GROUP, at_s(22));
-    assert_int_equal(state_of(local, at_s(240)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(240)), ALERT_STALE);
 
     evaluate_without_alert(RULE_GROUP, at_s(23));
     assert_int_equal(state_of(local, at_s(239)), ALERT_FIRING);
     assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
 }
 
-/* The expiry of a rule's alert is otherwise uncertain, because a rule sends its resolutions. */
+/* The expiry of a rule's alert is otherwise stale, because a rule sends its resolutions. */
 static void reload_that_removes_a_group_makes_its_expiry_certain(void **state)
 {
     (void)state;
@@ -2412,7 +2412,7 @@ static void restart_reload_and_new_rule_engine_make_all_alerts_due(void **state)
 /* ---- Missing data ---- */
 
 /* A rule whose series have vanished holds its alert for a grace period. The alert is then
- * uncertain: it neither pages nor inhibits, and its resolved notification is withheld. The peer's
+ * stale: it neither pages nor inhibits, and its resolved notification is withheld. The peer's
  * grace period ends last, at 15 + 1000 s. */
 static void end_without_data_is_doubtful_until_the_last_grace_ends(void **state)
 {
@@ -2422,7 +2422,7 @@ static void end_without_data_is_doubtful_until_the_last_grace_ends(void **state)
 
     post(local, RULE_LOST_DATA(.received_s = 10, .ends_s = 10, .grace_s = 1000));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
 
     merge_from_peer(local, at_s(15),
                     RULE_LOST_DATA(.received_s = 15, .ends_s = 15, .grace_s = 1000));
@@ -2430,11 +2430,11 @@ static void end_without_data_is_doubtful_until_the_last_grace_ends(void **state)
 
     /* Neither a repetition nor the resolution of a Prometheus server changes the doubt. */
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 20, .ends_s = 20));
-    assert_int_equal(state_of(local, at_s(20)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(20)), ALERT_STALE);
 
     post(local, RULE_LOST_DATA(.received_s = 900, .ends_s = 10, .grace_s = 1000));
-    assert_int_equal(state_of(local, at_s(900)), ALERT_UNCERTAIN);
-    assert_int_equal(state_of(local, at_s(1014)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(900)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(1014)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(1015)), ALERT_RESOLVED);
     assert_int_equal(alert_reports_no_data_since(alert_in(local)->reports),
                      wire_time_to_ms(at_s(15)));
@@ -2511,7 +2511,7 @@ static void recovery_of_an_earlier_firing_does_not_end_a_hold(void **state)
 
     merge_from_peer(local, at_s(40), RULE_RESOLUTION(.received_s = 40, .ends_s = 10));
 
-    assert_int_equal(state_of(local, at_s(40)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(40)), ALERT_STALE);
 }
 
 static void firing_report_cannot_be_marked_as_without_data(void **state)
@@ -2525,7 +2525,7 @@ static void firing_report_cannot_be_marked_as_without_data(void **state)
 }
 
 /* The peer's resolution ends exactly when this firing starts, so it belongs to an earlier one. The
- * alert stays uncertain (not notified as resolved) for the grace period of its missing data. */
+ * alert stays stale (not notified as resolved) for the grace period of its missing data. */
 static void recovery_at_the_start_of_a_firing_does_not_end_its_hold(void **state)
 {
     (void)state;
@@ -2533,7 +2533,7 @@ static void recovery_at_the_start_of_a_firing_does_not_end_its_hold(void **state
 
     merge_from_peer(local, at_s(40), RULE_RESOLUTION(.received_s = 40, .ends_s = 20));
 
-    assert_int_equal(state_of(local, at_s(40)), ALERT_UNCERTAIN);
+    assert_int_equal(state_of(local, at_s(40)), ALERT_STALE);
     assert_int_equal(alert_reports_no_data_since(alert_in(local)->reports),
                      wire_time_to_ms(at_s(20)));
 }
@@ -2667,7 +2667,7 @@ static void requests_count_as_queued_for_two_seconds_after_a_suspension(void **s
 }
 
 /* The process is frozen from 150 s to 160 s. A report that ends in between, and is read within 2 s,
- * may be a re-send that expired in the socket. It leaves the alert uncertain, so no resolved
+ * may be a re-send that expired in the socket. It leaves the alert stale, so no resolved
  * notification is sent yet. Any other report is a resolution. */
 static void only_an_end_within_the_suspension_may_be_a_queued_renewal(void **state)
 {
@@ -2677,7 +2677,7 @@ static void only_an_end_within_the_suspension_may_be_a_queued_renewal(void **sta
         enum alert_state state;
     } cases[] = {
         { .received_s = 160, .ends_s = 150, .state = ALERT_RESOLVED },
-        { .received_s = 160, .ends_s = 151, .state = ALERT_UNCERTAIN },
+        { .received_s = 160, .ends_s = 151, .state = ALERT_STALE },
         { .received_s = 160, .ends_s = 160, .state = ALERT_RESOLVED },
         { .received_s = 162, .ends_s = 151, .state = ALERT_RESOLVED },
     };
@@ -2781,7 +2781,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(merge_is_commutative_associative_and_idempotent),
         TEST(stores_agree_on_any_order_of_the_same_records),
-        TEST(disputed_alert_is_uncertain_until_every_source_has_ended),
+        TEST(disputed_alert_is_stale_until_every_source_has_ended),
         TEST(anonymous_resolution_ends_earlier_records_only),
         TEST(alert_inhibits_only_while_latest_record_is_firing),
         TEST(correction_supersedes_resent_future_start),
@@ -2794,7 +2794,7 @@ int main(void)
         TEST(resolution_after_suspension_is_dated_by_its_own_end),
         TEST(undated_request_after_suspension_fires_only_here),
         TEST(rule_evaluation_after_suspension_overrides_resolution_of_peer),
-        TEST(expired_rule_alert_is_uncertain_for_a_lifetime),
+        TEST(expired_rule_alert_is_stale_for_a_lifetime),
         TEST(rule_resolution_stays_when_the_clock_is_set_back),
         TEST(pending_rule_neither_fires_nor_resolves),
         TEST(restored_alert_stops_inhibiting_when_its_rule_is_gone),
@@ -2827,7 +2827,7 @@ int main(void)
         TEST(end_that_is_withheld_again_replaces_the_refuted_one),
         TEST(backdated_resolution_ends_the_steps),
         TEST(delivered_resolution_is_no_longer_withheld),
-        TEST(released_alert_is_unacknowledged_while_still_uncertain),
+        TEST(released_alert_is_unacknowledged_while_still_stale),
         TEST(expiry_across_a_restart_continues_the_incident),
         TEST(expiry_while_pending_after_a_restart_continues),
         TEST(expiry_of_a_failing_rule_ends_the_incident_at_a_flush),
@@ -2880,7 +2880,7 @@ int main(void)
         TEST(newest_content_wins_in_any_order),
         TEST(resolution_from_a_peer_brings_content_unless_disputed),
         TEST(resolution_keeps_the_start_if_a_peer_was_faster),
-        TEST(resolution_of_an_uncertain_alert_keeps_the_start),
+        TEST(resolution_of_an_stale_alert_keeps_the_start),
         TEST(client_renewal_without_a_start_refutes_a_resolution),
         TEST(renewal_of_an_unknown_alert_does_not_block_its_content),
         TEST(new_incident_from_a_peer_replaces_the_start),

@@ -356,8 +356,8 @@ static void limit_rejects_unless_earliest_alert_has_resolved(void **state)
 }
 
 /* The process is down from 100 s to 700 s. An alert that expired then may only have missed its
- * re-sends. It is uncertain: it does not fire, and its resolved notification is withheld. */
-static void alerts_expired_during_downtime_are_uncertain(void **state)
+ * re-sends. It is stale: it does not fire, and its resolved notification is withheld. */
+static void alerts_expired_during_downtime_are_stale(void **state)
 {
     (void)state;
     static const struct {
@@ -366,7 +366,7 @@ static void alerts_expired_during_downtime_are_uncertain(void **state)
     } cases[] = {
         { .ends_s = 90, .state = ALERT_RESOLVED }, /* The sender resolved it. */
         { .ends_s = 97, .state = ALERT_RESOLVED }, /* It expired while the process ran. */
-        { .ends_s = 300, .state = ALERT_UNCERTAIN },
+        { .ends_s = 300, .state = ALERT_STALE },
         { .ends_s = 1400, .state = ALERT_FIRING },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -379,7 +379,7 @@ static void alerts_expired_during_downtime_are_uncertain(void **state)
     }
 }
 
-static void uncertain_alert_is_not_collected_and_can_fire_again(void **state)
+static void stale_alert_is_not_collected_and_can_fire_again(void **state)
 {
     (void)state;
     post(ALERT(.received_s = 95, .ends_s = 300));
@@ -414,14 +414,14 @@ static void downtime_grace_is_one_lifetime_up_to_five_minutes(void **state)
         else
             alert_store_restored(store, /*alive=*/at_s(100), /*now=*/at_s(700));
 
-        assert_int_equal(alert_slot_state(slot, at_s(700 + cases[i].grace_s - 1)), ALERT_UNCERTAIN);
+        assert_int_equal(alert_slot_state(slot, at_s(700 + cases[i].grace_s - 1)), ALERT_STALE);
         assert_int_equal(alert_slot_state(slot, at_s(700 + cases[i].grace_s)), ALERT_RESOLVED);
     }
 }
 
 /* The previous process last ran at 1000 ms, and the next one starts at back_ms. An expiry that the
- * downtime may have caused is uncertain, so it is not yet notified as resolved. */
-static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
+ * downtime may have caused is stale, so it is not yet notified as resolved. */
+static void downtime_marks_expired_and_expiring_alerts_stale(void **state)
 {
     (void)state;
     static const struct {
@@ -430,17 +430,17 @@ static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
     } cases[] = {
         /* It ends before or during the downtime. */
         { .ends_ms = 1000, .back_ms = 2000, .after_end = ALERT_RESOLVED },
-        { .ends_ms = 1001, .back_ms = 2000, .after_end = ALERT_UNCERTAIN },
-        { .ends_ms = 2000, .back_ms = 2000, .after_end = ALERT_UNCERTAIN },
+        { .ends_ms = 1001, .back_ms = 2000, .after_end = ALERT_STALE },
+        { .ends_ms = 2000, .back_ms = 2000, .after_end = ALERT_STALE },
         /* A resolution is certain, but an expiry is not. */
         { .received_ms = 1500, .ends_ms = 1500, .back_ms = 2000, .after_end = ALERT_RESOLVED },
-        { .received_ms = 1499, .ends_ms = 1500, .back_ms = 2000, .after_end = ALERT_UNCERTAIN },
+        { .received_ms = 1499, .ends_ms = 1500, .back_ms = 2000, .after_end = ALERT_STALE },
         /* After the restart, the sender gets as long as the downtime to renew it. */
         { .ends_ms = 3001, .back_ms = 2000, .after_end = ALERT_RESOLVED },
-        { .ends_ms = 31000, .back_ms = 30999, .after_end = ALERT_UNCERTAIN },
-        { .ends_ms = 61000, .back_ms = 31000, .after_end = ALERT_UNCERTAIN },
+        { .ends_ms = 31000, .back_ms = 30999, .after_end = ALERT_STALE },
+        { .ends_ms = 61000, .back_ms = 31000, .after_end = ALERT_STALE },
         { .ends_ms = 61001, .back_ms = 31000, .after_end = ALERT_RESOLVED },
-        { .received_ms = 1001, .ends_ms = 31001, .back_ms = 31000, .after_end = ALERT_UNCERTAIN },
+        { .received_ms = 1001, .ends_ms = 31001, .back_ms = 31000, .after_end = ALERT_STALE },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
@@ -452,7 +452,7 @@ static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
 
         const struct wire_time ended = at_ms(max_i64(cases[i].ends_ms, cases[i].back_ms));
         assert_int_equal(alert_slot_state(slot, ended), cases[i].after_end);
-        if (cases[i].after_end == ALERT_UNCERTAIN)
+        if (cases[i].after_end == ALERT_STALE)
             assert_true(alert_store_version(store) > version);
     }
 }
@@ -533,7 +533,7 @@ static void backlog_resolution_loses_to_later_peer_update(void **state)
 
 /* A re-send, its resolution and a new firing waited in separate sockets while the process was
  * frozen. The new firing wins in any order. It is then resolved too, which gives final_state. An
- * uncertain alert has ended, but is not yet notified as resolved. */
+ * stale alert has ended, but is not yet notified as resolved. */
 static void backlog_resolution_and_restart_apply_in_any_order(void **state)
 {
     (void)state;
@@ -549,9 +549,9 @@ static void backlog_resolution_and_restart_apply_in_any_order(void **state)
         { .order = { renewal, new_firing, resolution }, .final_state = ALERT_RESOLVED },
         { .order = { new_firing, renewal, resolution }, .final_state = ALERT_RESOLVED },
         /* A renewal that is read after its resolution disputes the end until it expires. */
-        { .order = { resolution, renewal, new_firing }, .final_state = ALERT_UNCERTAIN },
-        { .order = { resolution, new_firing, renewal }, .final_state = ALERT_UNCERTAIN },
-        { .order = { new_firing, resolution, renewal }, .final_state = ALERT_UNCERTAIN },
+        { .order = { resolution, renewal, new_firing }, .final_state = ALERT_STALE },
+        { .order = { resolution, new_firing, renewal }, .final_state = ALERT_STALE },
+        { .order = { new_firing, resolution, renewal }, .final_state = ALERT_STALE },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
@@ -648,7 +648,7 @@ static struct alert_spec sent_by(const char *url, struct alert_spec alert)
 
 /* The alert has fired since 70 s. A resolution from a Prometheus server belongs to an earlier
  * firing if it ends more than 5 s before that. Otherwise, one from another server makes the alert
- * uncertain: ended, but not yet notified as resolved. Other clients always resolve the alert. */
+ * stale: ended, but not yet notified as resolved. Other clients always resolve the alert. */
 static void resolution_of_earlier_firing_is_ignored(void **state)
 {
     (void)state;
@@ -660,7 +660,7 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
         enum alert_state state;
     } cases[] = {
         { .fired_by = server_a, .ended_by = server_a, .ends_ms = 64999, .state = ALERT_FIRING },
-        { .fired_by = server_a, .ended_by = server_b, .ends_ms = 65000, .state = ALERT_UNCERTAIN },
+        { .fired_by = server_a, .ended_by = server_b, .ends_ms = 65000, .state = ALERT_STALE },
         { .fired_by = server_a,
           .ended_by = server_a,
           .starts_s = 70,
@@ -984,10 +984,10 @@ int main(void)
         TEST(tombstones_take_an_eighth_of_the_budget),
         TEST(cache_owner_is_called_when_slot_is_freed),
         TEST(limit_rejects_unless_earliest_alert_has_resolved),
-        TEST(alerts_expired_during_downtime_are_uncertain),
-        TEST(uncertain_alert_is_not_collected_and_can_fire_again),
+        TEST(alerts_expired_during_downtime_are_stale),
+        TEST(stale_alert_is_not_collected_and_can_fire_again),
         TEST(downtime_grace_is_one_lifetime_up_to_five_minutes),
-        TEST(downtime_marks_expired_and_expiring_alerts_uncertain),
+        TEST(downtime_marks_expired_and_expiring_alerts_stale),
         TEST(label_index_names_every_alert_through_churn),
         TEST(backlog_resolution_loses_to_later_peer_update),
         TEST(backlog_resolution_and_restart_apply_in_any_order),

@@ -393,7 +393,7 @@ static void differing_peer_withdraws_copies_until_others_confirm_them(void **sta
     assert_true(str_eq(first_alert_digest()->event.name, STR("unchanged")));
 }
 
-/* Returns the state that an alert will have at its endsAt. ALERT_UNCERTAIN means that a re-send may
+/* Returns the state that an alert will have at its endsAt. ALERT_STALE means that a re-send may
  * have been missed, so that the resolved notification is withheld. */
 static enum alert_state state_at_expiry(const char *instance)
 {
@@ -401,7 +401,7 @@ static enum alert_state state_at_expiry(const char *instance)
     return alert_slot_state(alert, alert->ends_at);
 }
 
-static void lost_peer_gets_no_digests_and_its_alerts_end_uncertain(void **state)
+static void lost_peer_gets_no_digests_and_its_alerts_end_stale(void **state)
 {
     (void)state;
     const struct peer_member peer = tocsin_member("peer");
@@ -414,7 +414,7 @@ static void lost_peer_gets_no_digests_and_its_alerts_end_uncertain(void **state)
 
     assert_null(first_alert_digest());
     assert_int_equal(alert_state("A"), ALERT_FIRING);
-    assert_int_equal(state_at_expiry("A"), ALERT_UNCERTAIN);
+    assert_int_equal(state_at_expiry("A"), ALERT_STALE);
 }
 
 /* ---- Messages about alerts ---- */
@@ -484,7 +484,7 @@ static void message_from_a_clock_more_than_5s_off_is_discarded(void **state)
 
         /* A discarded message may have renewed the earlier alert, so its expiry may be false. */
         assert_int_equal(state_at_expiry("earlier"),
-                         cases[i].accepted ? ALERT_RESOLVED : ALERT_UNCERTAIN);
+                         cases[i].accepted ? ALERT_RESOLVED : ALERT_STALE);
     }
 }
 
@@ -1065,7 +1065,7 @@ int main(void)
         REPLICA_TEST(sender_order_expects_a_status_only_from_capable_peers),
         REPLICA_TEST(differing_configuration_is_logged_at_its_start_and_end),
         REPLICA_TEST(differing_peer_withdraws_copies_until_others_confirm_them),
-        REPLICA_TEST(lost_peer_gets_no_digests_and_its_alerts_end_uncertain),
+        REPLICA_TEST(lost_peer_gets_no_digests_and_its_alerts_end_stale),
         REPLICA_TEST(new_alert_is_broadcast_with_the_local_time),
         REPLICA_TEST(digest_is_sent_reliably_to_the_peer_once_per_interval),
         REPLICA_TEST(differing_digest_of_a_peer_gets_a_list_at_once),

@@ -25,9 +25,9 @@ static mono_ms next_flush_of(const char *group_labels)
 
 /* Counts the alerts of which it is unknown whether they still fire, for example because they
  * expired while the process could not receive their renewal. */
-static size_t uncertain_alerts_count(void)
+static size_t stale_alerts_count(void)
 {
-    return (size_t)gauge_get(&collect_metrics()->uncertain);
+    return (size_t)gauge_get(&collect_metrics()->stale);
 }
 
 static struct dispatch_view *view_of_alerts(void)
@@ -1076,7 +1076,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
 
     /* All firing alerts expire while the process is down, so it may have missed their renewal. */
     stop_and_restart_at("11m");
-    assert_int_equal(uncertain_alerts_count(), STEADY_ALERTS + 1);
+    assert_int_equal(stale_alerts_count(), STEADY_ALERTS + 1);
     run_until("11m10s");
     assert_int_equal(replica.sent_count, STEADY_GROUPS);
 
@@ -1090,7 +1090,7 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     post_steady_alerts(/*ends_at=*/"1h", /*pause=*/"500ms");
     run_until("13m35s");
     assert_int_equal(replica.sent_count, STEADY_GROUPS + 1);
-    assert_int_equal(uncertain_alerts_count(), 1);
+    assert_int_equal(stale_alerts_count(), 1);
 
     /* That one is resolved when its lifetime of 4m has passed since the restart. */
     run_until("17m15s");
@@ -1185,7 +1185,7 @@ static void alert_expiring_soon_after_downtime_awaits_its_renewal(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .resolved = "B" });
 }
 
-/* ---- Suspension and uncertain alerts (docs/developers/internals/alert-status.md) ---- */
+/* ---- Suspension and stale alerts (docs/developers/internals/alert-status.md) ---- */
 
 /* Simulates a frozen process, as after SIGSTOP: the clock advances while nothing runs. On resuming,
  * DISPATCH_PAUSED reports since when it was frozen. */
@@ -1196,9 +1196,9 @@ static void suspend_process_until(const char *time)
     SEND_EVENT(.kind = DISPATCH_PAUSED, .paused_at = paused_at);
 }
 
-/* Both alerts reach their endsAt while the process is frozen. They are "uncertain": they may still
+/* Both alerts reach their endsAt while the process is frozen. They are "stale": they may still
  * fire, so no resolution is sent until Prometheus has had time to renew them. */
-static void alert_expiring_during_suspension_is_uncertain(void **state)
+static void alert_expiring_during_suspension_is_stale(void **state)
 {
     (void)state;
     CONFIGURE(.group_by = "[alertname]", .group_wait = "10s", .group_interval = "30s");
@@ -1210,7 +1210,7 @@ static void alert_expiring_during_suspension_is_uncertain(void **state)
     suspend_process_until("2m10s"); /* No renewal could be received. */
     run_until("2m50s");
     EXPECT_NO_NEW_NOTIFICATIONS();
-    assert_int_equal(uncertain_alerts_count(), 2);
+    assert_int_equal(stale_alerts_count(), 2);
 
     /* Only A is renewed. */
     FIRE("alertname=A", .starts_at = "0s");
@@ -1219,7 +1219,7 @@ static void alert_expiring_during_suspension_is_uncertain(void **state)
 }
 
 /* The process was running until the alert expired, so it cannot have missed a renewal. */
-static void alert_expired_before_suspension_is_not_uncertain(void **state)
+static void alert_expired_before_suspension_is_not_stale(void **state)
 {
     (void)state;
     CONFIGURE(.group_by = "[alertname]", .group_wait = "10s", .group_interval = "30s");
@@ -1229,7 +1229,7 @@ static void alert_expired_before_suspension_is_not_uncertain(void **state)
 
     suspend_process_until("110s");
 
-    assert_int_equal(uncertain_alerts_count(), 0);
+    assert_int_equal(stale_alerts_count(), 0);
 }
 
 /* A hold stops all flushes while a replica fetches the silences and notifications that it may have
@@ -1853,7 +1853,7 @@ static void expect_row_matches_stores(const struct dispatch_alert_row *row, fing
     assert_int_equal(wire_time_cmp(row->ends_at, stored->ends_at), 0);
     assert_int_equal(wire_time_cmp(row->updated_at, stored->updated_at), 0);
     assert_int_equal(row->began_at, stored->began_at);
-    assert_int_equal(row->uncertain, alert_slot_state(stored, wall_now()) == ALERT_UNCERTAIN);
+    assert_int_equal(row->stale, alert_slot_state(stored, wall_now()) == ALERT_STALE);
     assert_int_equal(row->routes->n, 1);
 
     const bool is_warning = str_eq(alert_label_value(row->alert, STR("severity")), STR("warning"));
@@ -2034,8 +2034,8 @@ int main(void)
         TEST(future_timer_keeps_its_time_after_restart),
         TEST(failed_flush_is_retried_at_once_after_restart),
         TEST(alert_expiring_soon_after_downtime_awaits_its_renewal),
-        TEST(alert_expiring_during_suspension_is_uncertain),
-        TEST(alert_expired_before_suspension_is_not_uncertain),
+        TEST(alert_expiring_during_suspension_is_stale),
+        TEST(alert_expired_before_suspension_is_not_stale),
         TEST(hold_delays_a_flush_until_it_is_released),
         TEST(suspension_delays_retry_and_stall_detection),
         TEST(request_read_within_2s_of_a_suspension_is_backdated),

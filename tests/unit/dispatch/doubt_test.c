@@ -1,8 +1,8 @@
-/* Tests what a flush sends while it is uncertain whether an alert has ended. The expected
+/* Tests what a flush sends while it is stale whether an alert has ended. The expected
  * notifications follow from the numbered rules of internals/alert-status.md, and their times
  * from the timers of Alertmanager.
  *
- * The resolution of an uncertain alert is withheld. It is sent just before the next page,
+ * The resolution of a stale alert is withheld. It is sent just before the next page,
  * so that the pager closes the old incident and opens a new one. */
 #include "unit/dispatch/timeline_fixture.h"
 
@@ -13,7 +13,7 @@ struct disagreement {
 };
 
 /* Both servers of a Prometheus pair fire an alert, which is paged. Then only the first resolves it,
- * so it is uncertain until the report of the second expires. */
+ * so it is stale until the report of the second expires. */
 static void pair_pages_then_one_resolves(struct disagreement alert)
 {
     FIRE(alert.labels, .from = SERVER_1, .ends_at = alert.server_2_expires_at);
@@ -171,7 +171,7 @@ static void flush_for_a_withheld_resolution_keeps_the_schedule(void **state)
 }
 
 /* The servers disagree on whether the alert still fires, so repeat_interval does not page again. */
-static void uncertain_alert_is_not_repeated(void **state)
+static void stale_alert_is_not_repeated(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
@@ -591,7 +591,7 @@ static void withheld_resolution_is_dropped_after_a_peer_has_paged(void **state)
     EXPECT_NO_NEW_NOTIFICATIONS();
 }
 
-/* Alert a expires just after a restart, so it is uncertain. A restarted Alertmanager would have
+/* Alert a expires just after a restart, so it is stale. A restarted Alertmanager would have
  * forgotten it and closed the incident with the end of b, so c must open a new incident. */
 static void last_restored_alert_is_resolved_before_a_new_page(void **state)
 {
@@ -729,7 +729,7 @@ static void second_replicated_alert_waits_for_group_interval(void **state)
 
 /* Alertmanager would have resolved a and deleted the group at 1m10s. tocsin keeps it because the
  * servers disagree, but b must not wait longer than in a new group. */
-static void replicated_alert_in_uncertain_group_gets_group_wait(void **state)
+static void replicated_alert_in_stale_group_gets_group_wait(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .group_interval = "1m", .repeat_interval = "1h");
@@ -940,7 +940,7 @@ int main(void)
         TEST(flush_for_a_withheld_resolution_waits_for_group_wait),
         TEST(disagreement_between_two_flushes_adds_no_flush),
         TEST(flush_for_a_withheld_resolution_keeps_the_schedule),
-        TEST(uncertain_alert_is_not_repeated),
+        TEST(stale_alert_is_not_repeated),
         TEST(firing_before_the_next_flush_continues_the_incident),
         TEST(renewal_from_the_other_server_refutes_the_resolution),
         TEST(repeated_resolution_is_not_sent_after_a_renewal),
@@ -970,7 +970,7 @@ int main(void)
         TEST(resolution_in_flight_is_withdrawn_when_a_peer_has_paged),
         TEST(first_direct_alert_in_replicated_group_gets_group_wait),
         TEST(second_replicated_alert_waits_for_group_interval),
-        TEST(replicated_alert_in_uncertain_group_gets_group_wait),
+        TEST(replicated_alert_in_stale_group_gets_group_wait),
         TEST(page_does_not_wait_for_a_withheld_resolution_that_hangs),
         TEST(copy_of_a_resolution_in_flight_does_not_keep_the_group),
         TEST(recurrence_on_a_peer_is_paged_after_group_wait),

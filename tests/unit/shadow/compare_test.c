@@ -302,9 +302,9 @@ static void delayed_resolution_is_an_improvement(void **state)
 {
     (void)state;
     both_notify_of_a();
-    world.alerts[A].state = SHADOW_UNCERTAIN;
+    world.alerts[A].state = SHADOW_STALE;
     notify(SIDE_PRODUCTION, 0, A);
-    expect("improvement", "uncertain");
+    expect("improvement", "stale");
 }
 
 static void release_before_a_page_is_an_improvement(void **state)

@@ -23,7 +23,7 @@ export interface Member {
   state: keyof States | "resolved";
   labels: Labels;
   resolvedAt?: string;
-  uncertainUntil?: string;
+  staleUntil?: string;
   ackId?: string;
   alert?: Alert; // absent if only the history has the alert
 }
@@ -254,11 +254,11 @@ export function IncidentCard({
         <p class="clamp">{annotations.description}</p>
       )}
       <dl>
-        {lead.uncertainUntil && (
+        {lead.staleUntil && (
           <>
-            <dt>Uncertain</dt>
+            <dt>Stale</dt>
             <dd>
-              May have ended; resolves at <Time at={lead.uncertainUntil} /> without a new report
+              Not renewed; ends at <Time at={lead.staleUntil} /> without a new report
             </dd>
           </>
         )}

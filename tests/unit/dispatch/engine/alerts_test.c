@@ -62,7 +62,7 @@ static void receive_rule_alert_from_peer(const char *instance, uint64_t group)
     receive_alert_from_peer(spec);
 }
 
-/* A rule's alert that merely expires is uncertain: the rule may not have run, so no resolved
+/* A rule's alert that merely expires is stale: the rule may not have run, so no resolved
  * notification is sent yet. An evaluation without the alert proves that it has ended. */
 static void expired_alert_resolves_only_after_complete_fresh_evaluation(void **state)
 {
@@ -76,7 +76,7 @@ static void expired_alert_resolves_only_after_complete_fresh_evaluation(void **s
     evaluate((struct evaluation){ .group = OTHER_RULE_GROUP, .alerts = 0 });
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1, .partial = true });
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1, .stale_samples = true });
-    assert_int_equal(alert_state("1"), ALERT_UNCERTAIN);
+    assert_int_equal(alert_state("1"), ALERT_STALE);
 
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1 });
     assert_int_equal(alert_state("0"), ALERT_FIRING);
@@ -84,8 +84,8 @@ static void expired_alert_resolves_only_after_complete_fresh_evaluation(void **s
 }
 
 /* After a restart, the rule's `for` period begins again and the firing alert expires. Its
- * resolution is withheld (ALERT_UNCERTAIN) for one more lifetime, since the problem persists. */
-static void alert_of_pending_rule_is_uncertain_for_a_lifetime(void **state)
+ * resolution is withheld (ALERT_STALE) for one more lifetime, since the problem persists. */
+static void alert_of_pending_rule_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
     start_engine();
@@ -99,7 +99,7 @@ static void alert_of_pending_rule_is_uncertain_for_a_lifetime(void **state)
     while (fixture->now_ms < expiry_ms + LIFETIME_MS - EVALUATION_INTERVAL_MS) {
         evaluate(pending_again);
         assert_int_equal(alert_state("0"),
-                         fixture->now_ms < expiry_ms ? ALERT_FIRING : ALERT_UNCERTAIN);
+                         fixture->now_ms < expiry_ms ? ALERT_FIRING : ALERT_STALE);
     }
 
     evaluate(pending_again);
@@ -107,8 +107,8 @@ static void alert_of_pending_rule_is_uncertain_for_a_lifetime(void **state)
 }
 
 /* A restarted rule that does not find its alert may only lack samples. The alert stops firing, but
- * its resolution is withheld (ALERT_UNCERTAIN) for one lifetime. */
-static void alert_absent_after_restart_is_uncertain_for_a_lifetime(void **state)
+ * its resolution is withheld (ALERT_STALE) for one lifetime. */
+static void alert_absent_after_restart_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
     for (enum restore_source source = FROM_JOURNAL; source <= FROM_SNAPSHOT; source++) {
@@ -121,10 +121,10 @@ static void alert_absent_after_restart_is_uncertain_for_a_lifetime(void **state)
         assert_int_equal(alert_state("0"), ALERT_FIRING);
 
         evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 0 });
-        assert_int_equal(alert_state("0"), ALERT_UNCERTAIN);
+        assert_int_equal(alert_state("0"), ALERT_STALE);
 
         run_until_ms(restarted_ms + LIFETIME_MS - 1);
-        assert_int_equal(alert_state("0"), ALERT_UNCERTAIN);
+        assert_int_equal(alert_state("0"), ALERT_STALE);
 
         run_for_ms(1);
         assert_int_equal(alert_state("0"), ALERT_RESOLVED);
@@ -142,14 +142,14 @@ static void rule_alert_of_peer_is_resolved_only_once_it_has_expired(void **state
     assert_int_equal(alert_state("0"), ALERT_FIRING);
 
     run_for_ms(LIFETIME_MS);
-    assert_int_equal(alert_state("0"), ALERT_UNCERTAIN);
+    assert_int_equal(alert_state("0"), ALERT_STALE);
 
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 0 });
     assert_int_equal(alert_state("0"), ALERT_RESOLVED);
 }
 
 /* A group that is still configured may only be late, so the resolution is withheld
- * (ALERT_UNCERTAIN). A removed group will never renew its alert. */
+ * (ALERT_STALE). A removed group will never renew its alert. */
 static void expired_alert_resolves_only_if_its_group_was_removed(void **state)
 {
     (void)state;
@@ -157,7 +157,7 @@ static void expired_alert_resolves_only_if_its_group_was_removed(void **state)
         uint64_t loaded_group;
         enum alert_state after_expiry;
     } cases[] = {
-        { .loaded_group = RULE_GROUP, .after_expiry = ALERT_UNCERTAIN },
+        { .loaded_group = RULE_GROUP, .after_expiry = ALERT_STALE },
         { .loaded_group = OTHER_RULE_GROUP, .after_expiry = ALERT_RESOLVED },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -205,7 +205,7 @@ static void expired_peer_alert_is_resolved_only_within_its_shard(void **state)
             const enum alert_state with_other_group =
                 state_of_expired_peer_alert(shards[peer], shards[own], OTHER_RULE_GROUP);
 
-            const enum alert_state expected = own == peer ? ALERT_RESOLVED : ALERT_UNCERTAIN;
+            const enum alert_state expected = own == peer ? ALERT_RESOLVED : ALERT_STALE;
             assert_int_equal(with_same_group, expected);
             assert_int_equal(with_other_group, expected);
         }
@@ -371,8 +371,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ENGINE_TEST(expired_alert_resolves_only_after_complete_fresh_evaluation),
-        ENGINE_TEST(alert_of_pending_rule_is_uncertain_for_a_lifetime),
-        ENGINE_TEST(alert_absent_after_restart_is_uncertain_for_a_lifetime),
+        ENGINE_TEST(alert_of_pending_rule_is_stale_for_a_lifetime),
+        ENGINE_TEST(alert_absent_after_restart_is_stale_for_a_lifetime),
         ENGINE_TEST(rule_alert_of_peer_is_resolved_only_once_it_has_expired),
         ENGINE_TEST(expired_alert_resolves_only_if_its_group_was_removed),
         ENGINE_TEST(expired_peer_alert_is_resolved_only_within_its_shard),

@@ -71,8 +71,8 @@ static void recent_renewal_is_restored_only_from_a_snapshot(void **state)
 }
 
 /* The sender of an alert that expired during the downtime may have tried to renew it. Such an alert
- * is uncertain, which means that its resolved notification is withheld. */
-static void uncertain_alerts_stay_uncertain_after_second_restart(void **state)
+ * is stale, which means that its resolved notification is withheld. */
+static void stale_alerts_stay_stale_after_second_restart(void **state)
 {
     (void)state;
     for (enum restore_source source = FROM_JOURNAL; source <= FROM_SNAPSHOT; source++) {
@@ -87,7 +87,7 @@ static void uncertain_alerts_stay_uncertain_after_second_restart(void **state)
 
             assert_true(effects_contain("INFO: Restored alerts alerts=2\n"));
             assert_int_equal(alert_state("expires before downtime"), ALERT_RESOLVED);
-            assert_int_equal(alert_state("expires in downtime"), ALERT_UNCERTAIN);
+            assert_int_equal(alert_state("expires in downtime"), ALERT_STALE);
         }
     }
 }
@@ -753,7 +753,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ENGINE_TEST(recent_renewal_is_restored_only_from_a_snapshot),
-        ENGINE_TEST(uncertain_alerts_stay_uncertain_after_second_restart),
+        ENGINE_TEST(stale_alerts_stay_stale_after_second_restart),
         ENGINE_TEST(deferred_renewal_is_journaled_without_another_request),
         ENGINE_TEST(deferred_renewals_beyond_one_slice_are_journaled_on_time),
         ENGINE_TEST(downtime_counts_from_the_latest_timestamp_in_any_file),

@@ -1039,7 +1039,7 @@ static void entry_from_fast_clock_does_not_rebuild_every_retry(void **state)
     assert_ptr_equal(notification_of_attempt(1), notification_of_attempt(0));
 }
 
-/* ---- Alerts after a restart. One that expired during the downtime is uncertain. ---- */
+/* ---- Alerts after a restart. One that expired during the downtime is stale. ---- */
 
 static void restart_after_downtime_ms(int64_t downtime_ms)
 {
@@ -1050,33 +1050,33 @@ static void restart_after_downtime_ms(int64_t downtime_ms)
 
 /* Alert A expires while the process is down, so it is unknown whether it still fires. Neither
  * webhook gets it, as firing or as resolved, until it is renewed. */
-static void uncertain_alert_is_left_out_until_it_fires(void **state)
+static void stale_alert_is_left_out_until_it_fires(void **state)
 {
     (void)state;
     set_webhooks_count(2);
     fixture.webhooks[1].send_resolved = false;
-    struct alert_slot *uncertain = fire_for_ms("A", 40000);
+    struct alert_slot *stale = fire_for_ms("A", 40000);
     struct alert_slot *firing = fire("B");
     restart_after_downtime_ms(60000);
-    assert_int_equal(FLUSH_AND_DELIVER(uncertain), NOTIFY_REASON_NONE);
+    assert_int_equal(FLUSH_AND_DELIVER(stale), NOTIFY_REASON_NONE);
 
-    FLUSH(uncertain, firing);
+    FLUSH(stale, firing);
     for (size_t attempt = 0; attempt < 2; attempt++) {
         assert_int_equal(notification_of_attempt(attempt)->alerts_count, 1);
         assert_ptr_equal(notification_of_attempt(attempt)->alerts[0].alert, firing->value);
         attempt_succeeds(attempt);
     }
 
-    FLUSH(uncertain); /* This does not resolve the group either. */
+    FLUSH(stale); /* This does not resolve the group either. */
     assert_int_equal(fixture.attempts_count, 2);
 
     FLUSH(fire("A"), firing);
     assert_int_equal(fixture.attempts_count, 4);
 }
 
-/* Alert A expires while the process is down, so it may have been renewed ("uncertain"). A peer's
+/* Alert A expires while the process is down, so it may have been renewed ("stale"). A peer's
  * log entry that lists it as resolved settles that. The other hashes stand for unrelated alerts. */
-static void uncertain_alert_resolves_if_peer_notified_its_end(void **state)
+static void stale_alert_resolves_if_peer_notified_its_end(void **state)
 {
     (void)state;
     static const struct {
@@ -1086,9 +1086,9 @@ static void uncertain_alert_resolves_if_peer_notified_its_end(void **state)
     } cases[] = {
         { .logged_at_ms = 50000, .lists_alert = true, .expected = ALERT_RESOLVED },
         { .logged_at_ms = 40000, .lists_alert = true, .expected = ALERT_RESOLVED },
-        { .logged_at_ms = 40000, .lists_alert = false, .expected = ALERT_UNCERTAIN },
+        { .logged_at_ms = 40000, .lists_alert = false, .expected = ALERT_STALE },
         /* The entry is not newer than the alert, so it is about an earlier incident. */
-        { .logged_at_ms = 0, .lists_alert = true, .expected = ALERT_UNCERTAIN },
+        { .logged_at_ms = 0, .lists_alert = true, .expected = ALERT_STALE },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
@@ -2356,8 +2356,8 @@ int main(void)
         TEST(flush_older_than_peer_entry_does_not_resolve_group_twice),
         TEST(peer_entry_newer_than_the_flush_refreshes_alert_states),
         TEST(entry_from_fast_clock_does_not_rebuild_every_retry),
-        TEST(uncertain_alert_is_left_out_until_it_fires),
-        TEST(uncertain_alert_resolves_if_peer_notified_its_end),
+        TEST(stale_alert_is_left_out_until_it_fires),
+        TEST(stale_alert_resolves_if_peer_notified_its_end),
         TEST(restored_alert_with_logged_resolution_waits_for_a_renewal),
         TEST(logged_resolution_that_proves_nothing_does_not_stop_a_page),
         TEST(held_pipeline_starts_no_attempt),
