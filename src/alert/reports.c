@@ -666,7 +666,10 @@ bool alert_reports_apply(struct alert_reports **address, struct wire_time now, w
                          const struct alert_event *event)
 {
     const bool was_resolved = alert_reports_state(*address, now) == ALERT_RESOLVED;
-    const bool is_report = event->kind == ALERT_POSTED || event->kind == ALERT_SHARED;
+
+    /* An orphan that has expired is forgotten (rule 6), also when the journal is replayed. */
+    const bool is_report =
+        event->kind == ALERT_POSTED || event->kind == ALERT_SHARED || event->kind == ALERT_RESTORED;
     if (is_report && was_resolved && (*address)->local.is_orphan)
         alert_incident_forget(&(*address)->incident);
 
