@@ -14,9 +14,7 @@ enum { ROUTE = 7 };
 static void assert_same(const struct alert_route a, const struct alert_route b)
 {
     assert_int_equal(a.resolution.state, b.resolution.state);
-    assert_int_equal(a.resolution.starts_at, b.resolution.starts_at);
     assert_int_equal(a.resolution.ends_at, b.resolution.ends_at);
-    assert_int_equal(a.resolution.withheld_at, b.resolution.withheld_at);
     assert_int_equal(a.reopened_at, b.reopened_at);
     assert_int_equal(a.steps.began_at, b.steps.began_at);
     assert_int_equal(a.steps.closed_at, b.steps.closed_at);
@@ -49,10 +47,9 @@ static wall_ms random_time(struct rng *rng)
 static struct alert_route random_route(struct rng *rng)
 {
     return (struct alert_route){
-        .resolution = { .state = (enum alert_resolution_state)(1 + rng_below(rng, 3)),
-                        .starts_at = random_time(rng),
-                        .ends_at = random_time(rng),
-                        .withheld_at = random_time(rng) },
+        .resolution = { .state =
+                            rng_below(rng, 2) ? ALERT_RESOLUTION_OWED : ALERT_RESOLUTION_SETTLED,
+                        .ends_at = random_time(rng) },
         .reopened_at = random_time(rng),
         .steps = { .began_at = random_time(rng), .closed_at = random_time(rng) },
         .postponed_step = (uint32_t)rng_below(rng, 3),
@@ -99,7 +96,7 @@ static void start_at_the_time_of_the_end_belongs_to_the_old_period(void **state)
     assert_int_equal(MERGE(&closed, &next).steps.began_at, 300);
 }
 
-/* A resolved notification advances from withheld to owed (it must be sent) to settled (nothing is
+/* A resolved notification advances from owed (it must be sent) to settled (nothing is
  * left to send). A peer that is behind must not cause it to be sent again. */
 static void settled_resolution_is_replaced_only_by_a_later_end(void **state)
 {
@@ -108,11 +105,11 @@ static void settled_resolution_is_replaced_only_by_a_later_end(void **state)
                                                          .ends_at = 100 } };
     const struct alert_route owed = { .resolution = { .state = ALERT_RESOLUTION_OWED,
                                                       .ends_at = 100 } };
-    const struct alert_route later = { .resolution = { .state = ALERT_RESOLUTION_WITHHELD,
+    const struct alert_route later = { .resolution = { .state = ALERT_RESOLUTION_OWED,
                                                        .ends_at = 200 } };
 
     assert_int_equal(MERGE(&settled, &owed).resolution.state, ALERT_RESOLUTION_SETTLED);
-    assert_int_equal(MERGE(&settled, &later).resolution.state, ALERT_RESOLUTION_WITHHELD);
+    assert_int_equal(MERGE(&settled, &later).resolution.state, ALERT_RESOLUTION_OWED);
 }
 
 /* The escalation step was postponed before the incident ended, so it must not carry over to the
@@ -167,10 +164,8 @@ static void routes_from_peers_are_limited_but_still_updated(void **state)
 static void clock_correction_discards_only_the_future(void **state)
 {
     (void)state;
-    const struct alert_route before = { .resolution = { .state = ALERT_RESOLUTION_WITHHELD,
-                                                        .starts_at = 10,
-                                                        .ends_at = 500,
-                                                        .withheld_at = 600 },
+    const struct alert_route before = { .resolution = { .state = ALERT_RESOLUTION_OWED,
+                                                        .ends_at = 500 },
                                         .reopened_at = 700,
                                         .steps = { .began_at = 200, .closed_at = 300 },
                                         .postponed_step = 2 };
@@ -182,7 +177,7 @@ static void clock_correction_discards_only_the_future(void **state)
     assert_same(route, before);
 
     alert_incident_correct_clock(&incident, /*now=*/550);
-    assert_int_equal(alert_incident_latest_time(&incident), 550);
+    assert_int_equal(alert_incident_latest_time(&incident), 500);
 
     alert_incident_correct_clock(&incident, /*now=*/100);
     assert_same(route, (struct alert_route){ .steps.began_at = 100 });

@@ -399,15 +399,14 @@ static void reports_record_has_the_documented_bytes(void **state)
                               &(struct alert_event){ .kind = ALERT_POSTED, .report = &report });
     reports->incident.period = (struct alert_period){ .began_at = 3, .closed_at = 2 };
     reports->keep_until = 5;
-    reports->local = (struct alert_local){ .received_at = 1, .stale_until = 2, .withdrawn_at = 3 };
+    reports->local = (struct alert_local){
+        .received_at = 1, .stale_until = 2, .withdrawn_at = 3, .is_orphan = true
+    };
     const struct alert_route route = {
         .steps = { .began_at = 8, .closed_at = 9 },
         .postponed_step = 3,
         .reopened_at = 4,
-        .resolution = { .state = ALERT_RESOLUTION_OWED,
-                        .starts_at = 1,
-                        .ends_at = 5,
-                        .withheld_at = 6 },
+        .resolution = { .state = ALERT_RESOLUTION_OWED, .ends_at = 5 },
     };
     (void)alert_incident_set_route(&reports->incident, /*id=*/7, route);
 
@@ -420,9 +419,9 @@ static void reports_record_has_the_documented_bytes(void **state)
                                     "\x22\4" TIME_3S TIME_2S     /* report: update and end */
                                     "\x30\2"                     /* report: flags */
                                     "\x42\5\6\4\x0a\0\4"         /* incident */
-                                    "\x4a\2\2\6"                 /* received, withdrawn */
-                                    "\x3a\x09\x0e\x10\x12\6\x08" /* route: ID to reopened_at */
-                                    "\4\2\x0a\x0c");             /* route: resolution */
+                                    "\x4a\3\2\6\2"               /* received, withdrawn, orphan */
+                                    "\x3a\x08\x0e\x10\x12\6\x08" /* route: ID to reopened_at */
+                                    "\4\0\x0a");                 /* route: resolution */
     assert_bytes(buf_view(&encoded), expected);
 
     /* Decoding loses nothing, so the result encodes to the same bytes. */
@@ -432,6 +431,38 @@ static void reports_record_has_the_documented_bytes(void **state)
                        ALERT_TO_DISK);
     assert_bytes(buf_view(&encoded), expected);
     alert_reports_free(reports);
+}
+
+/* Earlier versions wrote two local times, and three times for a resolution. The state 1 stood for a
+ * resolution that no flush had tried to send. */
+static void record_of_an_earlier_version_is_read(void **state)
+{
+    (void)state;
+    assert_true(parses(STR(REPORTS_KIND                   /* kind */
+                           "\x09" HASH_7                  /* fingerprint */
+                           "\x1a\x13\x09" HASH_7          /* report: source */
+                           "\x18\2\x22\4" TIME_3S TIME_2S /* report: times */
+                           "\x30\2"                       /* report: flags */
+                           "\x42\5\6\4\x0a\0\4"           /* incident */
+                           "\x4a\2\2\6"                   /* received, withdrawn */
+                           "\x3a\x09\x0e\x10\x12\6\x08"   /* route 7 */
+                           "\4\2\x0a\x0c"                 /* state 2, times 1, 5 and 6 */
+                           "\x3a\x09\x12\x10\x12\6\x08"   /* route 9 */
+                           "\2\2\x0a\x0c")));             /* state 1, the same times */
+
+    const struct alert_reports *reports = record.update.reports;
+    assert_int_equal(reports->local.received_at, 1);
+    assert_int_equal(reports->local.withdrawn_at, 3);
+    assert_false(reports->local.is_orphan);
+
+    const struct alert_route *owed = alert_incident_route(&reports->incident, 7);
+    assert_int_equal(owed->resolution.state, ALERT_RESOLUTION_OWED);
+    assert_int_equal(owed->resolution.ends_at, 5);
+
+    const struct alert_route *unsent = alert_incident_route(&reports->incident, 9);
+    assert_int_equal(unsent->resolution.state, ALERT_RESOLUTION_NONE);
+    assert_int_equal(unsent->resolution.ends_at, 0);
+    assert_int_equal(unsent->steps.began_at, 8);
 }
 
 static void routes_beyond_the_limit_are_counted_as_dropped(void **state)
@@ -666,6 +697,7 @@ int main(void)
         TEST(utc_offsets_of_a_day_and_empty_annotations_are_accepted),
         TEST(alert_with_one_invalid_field_is_rejected),
         TEST(reports_record_has_the_documented_bytes),
+        TEST(record_of_an_earlier_version_is_read),
         TEST(routes_beyond_the_limit_are_counted_as_dropped),
         TEST(timer_record_has_the_documented_bytes),
         TEST(timer_keeps_the_start_of_a_failure_without_a_config_hash),

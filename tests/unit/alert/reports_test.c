@@ -275,7 +275,7 @@ static bool inhibits_posted(struct alert_store *store, const char *target_name,
 }
 
 /* Sends the alert, in its encoded form, from the other store to this one. */
-static void share_with(struct alert_store *to, struct wire_time now)
+static void copy_record(struct alert_store *to, struct wire_time now, enum alert_origin origin)
 {
     struct alert_store *from = to == local ? peer : local;
     struct buf message = { 0 };
@@ -284,12 +284,18 @@ static void share_with(struct alert_store *to, struct wire_time now)
     struct str bytes;
     struct alert_slot *alert = alert_in(from);
     arena_init(&arena, ARENA_NO_LIMIT);
-    alert_record_write(&message, alert->fp, alert->reports, alert->value, ALERT_TO_PEERS);
+    alert_record_write(&message, alert->fp, alert->reports, alert->value,
+                       origin == ALERT_FROM_DISK ? ALERT_TO_DISK : ALERT_TO_PEERS);
     assert_true(alert_snapshot_next(&(struct str){ message.p, message.n }, &bytes));
     assert_true(alert_record_parse(&arena, bytes, &record, &(struct err){ 0 }));
-    (void)alert_store_merge(to, now, &record.update, ALERT_FROM_PEER, &alert);
+    (void)alert_store_merge(to, now, &record.update, origin, &alert);
     arena_deinit(&arena);
     buf_deinit(&message);
+}
+
+static void share_with(struct alert_store *to, struct wire_time now)
+{
+    copy_record(to, now, ALERT_FROM_PEER);
 }
 
 static struct alert_spec random_report(struct rng *rng)
@@ -328,7 +334,6 @@ static void stores_agree_on_any_order_of_the_same_records(void **state)
 
         assert_same(alert_in(local)->reports, alert_in(peer)->reports);
         assert_time_equal(alert_in(local)->ends_at, alert_in(peer)->ends_at);
-        assert_int_equal(alert_in(local)->disputed_until, alert_in(peer)->disputed_until);
 
         /* Each replica dates the incident itself, until they have exchanged their reports. */
         share_with(peer, now);
@@ -339,22 +344,16 @@ static void stores_agree_on_any_order_of_the_same_records(void **state)
     }
 }
 
-/* Server A resolves the alert while B's firing report is valid until 100 s. Until that expires or B
- * resolves too, the alert is stale: it does not page, and its resolved notification is
- * withheld. */
-static void disputed_alert_is_stale_until_every_source_has_ended(void **state)
+/* As in Alertmanager, the last report decides. */
+static void resolution_of_one_server_ends_the_report_of_the_other(void **state)
 {
     (void)state;
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 240));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 100));
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 9));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
-    assert_int_equal(state_of(local, at_s(99)), ALERT_STALE);
-    assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
-
-    post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 80, .ends_s = 79));
-    assert_int_equal(state_of(local, at_s(80)), ALERT_RESOLVED);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_RESOLVED);
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
 }
 
 static void anonymous_resolution_ends_earlier_records_only(void **state)
@@ -488,8 +487,7 @@ static void report_from_before_a_restart_does_not_inhibit_a_resolution(void **st
 }
 
 /* Only the local replica hears the sender, and the peer has a copy. If the connection is lost, the
- * copy fires until it expires. It is then stale (not firing, but not notified as resolved) for
- * another 240 s. If the configurations differ, it is stale at once, for five minutes. */
+ * copy fires until it expires. If the configurations differ, it is stale at once. */
 static void end_of_sharing_affects_only_copies(void **state)
 {
     (void)state;
@@ -505,9 +503,9 @@ static void end_of_sharing_affects_only_copies(void **state)
         assert_int_equal(state_of(peer, at_s(10)),
                          why == ALERT_PEER_LOST ? ALERT_FIRING : ALERT_STALE);
 
-        const int64_t stale_until = why == ALERT_PEER_LOST ? 240 + 240 : 10 + 300;
-        assert_int_equal(state_of(peer, at_s(stale_until - 1)), ALERT_STALE);
-        assert_int_equal(state_of(peer, at_s(stale_until)), ALERT_RESOLVED);
+        assert_int_equal(state_of(peer, at_s(240)), ALERT_RESOLVED);
+        assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_FORGOTTEN);
+        assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_ORIGINAL);
 
         /* Sharing resumes. The conclusion of the copy does not spread. */
         share_with(local, at_s(20));
@@ -520,20 +518,75 @@ static void end_of_sharing_affects_only_copies(void **state)
         share_with(peer, at_s(30));
 
         assert_int_equal(state_of(peer, at_s(30)), ALERT_RESOLVED);
+        assert_int_equal(alert_store_classify_end(peer, alert_in(peer)), ALERT_END_COPY);
     }
 }
 
-/* The local rule resolves an alert that fires on the peer. The resolved notification waits (the
- * alert is stale) for two of the peer's evaluations, 10 s apart, and a margin of 2 s. */
-static void rule_disputes_a_resolution_for_two_evaluations(void **state)
+static void resolution_of_the_local_rule_ends_the_report_of_a_peer(void **state)
 {
     (void)state;
     merge_from_peer(local, at_s(1), RULE_FIRING(.received_s = 1, .ends_s = 240));
     post(local, RULE_RESOLUTION(.received_s = 5, .ends_s = 5));
 
-    assert_int_equal(state_of(local, at_s(5)), ALERT_STALE);
-    assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
+}
+
+/* Evaluations are 10 s apart, and the margin is 2 s. */
+static void own_rule_outlasts_a_peers_resolution_for_two_evaluations(void **state)
+{
+    (void)state;
+    post(local, RULE_FIRING(.received_s = 1, .ends_s = 240));
+    merge_from_peer(local, at_s(5), RULE_RESOLUTION(.received_s = 5, .ends_s = 5));
+
+    assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_FIRING);
     assert_int_equal(state_of(local, at_s(5 + 22)), ALERT_RESOLVED);
+}
+
+/* The peer can still scrape the target. Its report counts for two evaluations and 2 s, unless it is
+ * renewed. */
+static void failed_scrape_ends_only_the_report_of_its_rule(void **state)
+{
+    (void)state;
+    post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
+    merge_from_peer(local, at_s(1), RULE_FIRING(.received_s = 1, .ends_s = 240));
+    post(local, RULE_LOST_DATA(.received_s = 5, .ends_s = 5));
+    assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_FIRING);
+    assert_int_equal(state_of(local, at_s(5 + 22)), ALERT_RESOLVED);
+
+    merge_from_peer(local, at_s(60), RULE_FIRING(.received_s = 60, .ends_s = 300));
+    post(local, RULE_LOST_DATA(.received_s = 65, .ends_s = 5));
+    assert_int_equal(state_of(local, at_s(65)), ALERT_FIRING);
+
+    merge_from_peer(local, at_s(70), RULE_LOST_DATA(.received_s = 70, .ends_s = 70));
+    assert_int_equal(state_of(local, at_s(70)), ALERT_RESOLVED);
+}
+
+static void failed_scrape_does_not_undo_a_real_resolution(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(1), RULE_FIRING(.received_s = 1, .ends_s = 240));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 4, .ends_s = 4));
+    post(local, RULE_LOST_DATA(.received_s = 5, .ends_s = 5));
+
+    assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
+}
+
+static void expired_alert_of_a_running_rule_is_resolved(void **state)
+{
+    (void)state;
+    post(local, RULE_FIRING(.received_s = 1, .ends_s = 100));
+
+    assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
+}
+
+static void report_of_a_peers_rule_from_before_the_start_becomes_stale(void **state)
+{
+    (void)state;
+    restart(local, (struct gap){ .from_s = 0, .until_s = 20 });
+    merge_from_peer(local, at_s(21), RULE_FIRING(.received_s = 10, .ends_s = 110));
+
+    assert_int_equal(state_of(local, at_s(209)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(210)), ALERT_RESOLVED);
 }
 
 /* The local clock is ten minutes ahead of the sender's and the peer's. The first report still fires
@@ -604,13 +657,13 @@ static void rule_evaluation_after_suspension_overrides_resolution_of_peer(void *
     assert_int_equal(state_of(local, at_s(103)), ALERT_FIRING);
 }
 
-/* A working rule would have sent a resolution, so an expiry may be false. The alert is stale,
- * which withholds its resolved notification, for as long as the report was valid (99 s). Only a
- * newer resolution with a plausible time ends that early. */
-static void expired_rule_alert_is_stale_for_a_lifetime(void **state)
+/* The lifetime is 99 s. Only a newer resolution with a plausible time ends the stale period
+ * early. */
+static void expired_copy_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 1, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
 
     assert_int_equal(state_of(local, at_s(100)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(198)), ALERT_STALE);
@@ -665,6 +718,7 @@ static void pending_rule_neither_fires_nor_resolves(void **state)
     assert_int_equal(state_of(local, pending.updated_at), ALERT_RESOLVED);
 
     post(local, RULE_FIRING(.received_s = 2, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
     pending.updated_at = at_s(90);
     post(local, pending);
 
@@ -695,7 +749,7 @@ static void restored_alert_stops_inhibiting_when_its_rule_is_gone(void **state)
     assert_true(inhibits_posted(local, "Target", at_s(31)));
 
     (void)rule_groups_record(rule_groups, at_s(40), &(struct alert_publication){ .fresh = true });
-    rule_groups_review(rule_groups, at_s(40), alert_in(local));
+    rule_groups_review(rule_groups, at_s(41), alert_in(local));
 
     assert_false(inhibits_posted(local, "Target", at_s(41)));
 
@@ -735,9 +789,6 @@ static void late_renewal_from_a_lost_peer_does_not_undo_a_resolution(void **stat
     (void)state;
     merge_from_peer(local, at_s(10), RULE_FIRING(.received_s = 10, .ends_s = 30));
     alert_store_sharing_ended(local, at_s(20), ALERT_PEER_LOST);
-    /* Stop waiting for the lost peer, so that the flush finds the expired alert resolved. */
-    alert_store_apply(local, at_s(31), alert_in(local),
-                      &(struct alert_event){ .kind = ALERT_UNRENEWED });
     alert_store_apply(local, at_s(31), alert_in(local),
                       &(struct alert_event){ .kind = ALERT_FLUSHED, .route = 1 });
 
@@ -983,9 +1034,7 @@ static void identifiers_and_hashes_match_the_specification(void **state)
 
 /* ---- A replica's own input ---- */
 
-/* A resolution that only a peer has received cannot end what another sender has posted here. Once
- * it arrives here too, the alert is stale: it stops firing, but A has yet to confirm the
- * end. */
+/* A resolution that only a peer has received cannot end what another sender has posted here. */
 static void own_report_stands_after_a_peer_has_renewed_it(void **state)
 {
     (void)state;
@@ -998,7 +1047,7 @@ static void own_report_stands_after_a_peer_has_renewed_it(void **state)
     assert_int_equal(state_of(local, at_s(2)), ALERT_FIRING);
 
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 3, .ends_s = 2));
-    assert_int_equal(state_of(local, at_s(3)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(3)), ALERT_RESOLVED);
 }
 
 /* An Alertmanager in this replica's place would know only the first firing, which has expired. */
@@ -1024,21 +1073,20 @@ static void final_resolution_outlasts_the_report_that_it_ends(void **state)
     assert_int_equal(state_of(local, at_s(1000)), ALERT_RESOLVED);
 }
 
-/* The peer's rule still reports the alert. The resolved notification waits (the alert is stale)
- * for 22 s after the latest resolution: two evaluations, 10 s apart, and a margin of 2 s. */
-static void latest_resolution_dates_the_end_and_the_dispute(void **state)
+/* The local rule has 22 s to report again: two evaluations, 10 s apart, and a margin of 2 s. */
+static void latest_resolution_dates_the_expiry_of_a_standing_rule(void **state)
 {
     (void)state;
-    merge_from_peer(local, at_s(1), RULE_FIRING(.received_s = 1, .ends_s = 240));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 5, .ends_s = 5));
-    post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 10, .ends_s = 10));
+    post(local, RULE_FIRING(.received_s = 1, .ends_s = 240));
+    merge_from_peer(local, at_s(5), RESOLUTION(.from = PROMETHEUS_A, .received_s = 5, .ends_s = 5));
+    merge_from_peer(local, at_s(10),
+                    RESOLUTION(.from = PROMETHEUS_B, .received_s = 10, .ends_s = 10));
 
-    assert_int_equal(alert_in(local)->ends_at.s, at_s(10).s);
-    assert_int_equal(state_of(local, at_s(31)), ALERT_STALE);
+    assert_int_equal(alert_in(local)->ends_at.s, at_s(10 + 22).s);
 
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 15, .ends_s = 15));
-    assert_int_equal(alert_in(local)->ends_at.s, at_s(15).s);
-    assert_int_equal(state_of(local, at_s(36)), ALERT_STALE);
+    merge_from_peer(local, at_s(15),
+                    RESOLUTION(.from = PROMETHEUS_A, .received_s = 15, .ends_s = 15));
+    assert_int_equal(alert_in(local)->ends_at.s, at_s(15 + 22).s);
 }
 
 static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
@@ -1054,7 +1102,7 @@ static void copy_fires_only_if_it_is_newer_than_every_resolution(void **state)
     post(peer, RESOLUTION(.from = PROMETHEUS_B, .received_s = 3, .ends_s = 3));
     share_with(local, at_s(3));
 
-    assert_int_equal(state_of(local, at_s(3)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(3)), ALERT_RESOLVED);
 }
 
 /* ---- Findings of flushes ---- */
@@ -1087,14 +1135,15 @@ static const struct alert_route *route_state(struct alert_store *store)
     return alert_incident_route(&alert_in(store)->reports->incident, ROUTE);
 }
 
-/* Two Prometheus servers report the alert until 240 s. One resolves it at 10 s. The other may still
- * object, so a flush at 20 s withholds the resolved notification. */
-static void withhold_disputed_resolution_at_20s(struct alert_store *store)
+/* Two Prometheus servers report the alert until 240 s. One resolves it at 10 s, and the flush at 20
+ * s cannot deliver that. */
+static void fail_to_deliver_resolution_at_20s(struct alert_store *store)
 {
     post(store, FIRING(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 240));
     post(store, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
     post(store, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 10));
     flush(store, at_s(20));
+    record_finding(store, ALERT_END_OWED, at_s(20));
 }
 
 /* A flush starts the alert's escalation. The peers must learn of that, by a broadcast or by
@@ -1113,13 +1162,13 @@ static void finding_is_broadcast_and_changes_the_hash(void **state)
     assert_int_not_equal(alert_reports_hash(alert_in(local)->reports, at_s(5)), hash);
 }
 
-/* A firing that starts after a withheld resolved notification is a new incident. On both replicas,
+/* A firing that starts after an undelivered resolution is a new incident. On both replicas,
  * an acknowledgement from 5 s no longer applies, and one from 35 s does. */
 static void peer_that_missed_the_end_learns_of_the_new_incident(void **state)
 {
     (void)state;
     start_firing(peer, PROMETHEUS_B, at_s(0));
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     start_firing(local, PROMETHEUS_A, at_s(30));
     flush(local, at_s(40));
     share_with(local, at_s(41));
@@ -1132,36 +1181,11 @@ static void peer_that_missed_the_end_learns_of_the_new_incident(void **state)
     assert_int_equal(route_state(peer)->reopened_at, wire_time_to_ms(at_s(30)));
 }
 
-/* The alert has kept firing here while the peer withheld its resolution. */
-static void end_that_only_a_peer_withheld_is_no_new_incident(void **state)
-{
-    (void)state;
-    start_firing(local, PROMETHEUS_B, at_s(0));
-    withhold_disputed_resolution_at_20s(peer);
-    share_with(local, at_s(20));
-
-    flush(local, at_s(21));
-
-    assert_true(incident_includes(local, at_s(5)));
-}
-
-/* The peer's clock is 3 s ahead, so its resolution seems to end in the future. It must not count as
- * a firing, which would cancel the withheld resolution. */
-static void resolution_from_a_fast_clock_does_not_refute(void **state)
-{
-    (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    merge_from_peer(local, at_s(30), RULE_RESOLUTION(.received_s = 33, .ends_s = 33));
-
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(30), ROUTE),
-                     wire_time_to_ms(at_s(20)));
-}
-
 /* The firing was posted here, so the later resolution on the peer does not cancel it. */
 static void standing_report_begins_a_new_incident(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     start_firing(local, PROMETHEUS_A, at_s(30));
     merge_from_peer(local, at_s(31), RULE_RESOLUTION(.received_s = 31, .ends_s = 31));
 
@@ -1170,25 +1194,10 @@ static void standing_report_begins_a_new_incident(void **state)
     assert_false(incident_includes(local, at_s(5)));
 }
 
-/* B's re-send would show that A's resolution was false, but it expires before the next flush. The
- * firing at 260 s is thus a new incident, to which an acknowledgement from 5 s does not apply. */
-static void expired_report_does_not_refute(void **state)
+static void renewal_after_an_undelivered_resolution_is_a_new_incident(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 21, .ends_s = 250));
-    start_firing(local, PROMETHEUS_A, at_s(260));
-
-    flush(local, at_s(270));
-
-    assert_false(incident_includes(local, at_s(5)));
-}
-
-/* The flush at 250 s finds that all reports have ended, so B's late renewal is a new incident. */
-static void confirmed_end_cannot_be_refuted(void **state)
-{
-    (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     flush(local, at_s(250));
     post(local, FIRING(.from = PROMETHEUS_B, .received_s = 260, .ends_s = 500));
 
@@ -1197,9 +1206,8 @@ static void confirmed_end_cannot_be_refuted(void **state)
     assert_int_not_equal(route_state(local)->reopened_at, 0);
 }
 
-/* A repeats the resolution of an earlier firing. B's renewal shows that the current one
- * continues. */
-static void repeated_old_resolution_can_be_refuted(void **state)
+/* A repeats its resolution, although B has reported the alert since that end. */
+static void repeated_end_leaves_the_incident_open(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_B, at_s(50));
@@ -1211,24 +1219,46 @@ static void repeated_old_resolution_can_be_refuted(void **state)
 
     flush(local, at_s(90));
 
-    assert_true(incident_includes(local, at_s(55)));
+    assert_int_equal(alert_in(local)->began_at, wire_time_to_ms(at_s(50)));
 }
 
-/* B's renewal cancels the first withheld resolution. A then repeats its resolution. */
-static void end_that_is_withheld_again_replaces_the_refuted_one(void **state)
+static void repeated_end_closes_the_incident_when_the_other_report_expires(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 30, .ends_s = 270));
-    flush(local, at_s(40));
-    share_with(peer, at_s(40));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 50, .ends_s = 10));
-    flush(local, at_s(60));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
+    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
+    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 1));
 
-    share_with(peer, at_s(60));
+    flush(local, at_s(239));
+    assert_true(alert_period_is_open(route_state(local)->steps));
 
-    assert_int_equal(alert_reports_withheld_at(alert_in(peer)->reports, at_s(60), ROUTE),
-                     wire_time_to_ms(at_s(60)));
+    flush(local, at_s(240));
+    assert_false(alert_period_is_open(route_state(local)->steps));
+}
+
+static void new_end_closes_the_incident_while_the_other_report_is_unexpired(void **state)
+{
+    (void)state;
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
+    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
+    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 60));
+
+    flush(local, at_s(70));
+    assert_false(alert_period_is_open(route_state(local)->steps));
+}
+
+static void backdated_end_from_a_client_closes_the_incident(void **state)
+{
+    (void)state;
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 1, .ends_s = 1));
+    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 2, .ends_s = 240));
+    record_finding(local, ALERT_STEPS_STARTED, at_s(10));
+    post(local, RESOLUTION(.from = API_CLIENT, .received_s = 60, .ends_s = 1));
+
+    flush(local, at_s(70));
+    assert_false(alert_period_is_open(route_state(local)->steps));
 }
 
 /* Escalation stops, although the resolution is dated before its first step. */
@@ -1244,24 +1274,13 @@ static void backdated_resolution_ends_the_steps(void **state)
     assert_false(alert_period_is_open(route_state(local)->steps));
 }
 
-static void delivered_resolution_is_no_longer_withheld(void **state)
+static void delivered_resolution_is_no_longer_owed(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     record_finding(local, ALERT_END_DELIVERED, at_s(250));
 
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(250), ROUTE), 0);
-}
-
-/* A flush decides to send the withheld resolved notification, although one server has not confirmed
- * the end. That closes the incident, so an acknowledgement from 5 s no longer applies. */
-static void released_alert_is_unacknowledged_while_still_stale(void **state)
-{
-    (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    record_finding(local, ALERT_END_OWED, at_s(30));
-
-    assert_false(incident_includes(local, at_s(5)));
+    assert_int_equal(route_state(local)->resolution.state, ALERT_RESOLUTION_SETTLED);
 }
 
 /* The report expired only because the replica was down. */
@@ -1287,7 +1306,6 @@ static void expiry_while_pending_after_a_restart_continues(void **state)
     pending.pending = true;
     load_from_disk(local, at_s(20), RULE_FIRING(.received_s = 0, .ends_s = 100));
     restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
-    merge_from_peer(local, at_s(30), RULE_FIRING(.received_s = 30, .ends_s = 130));
     post(local, pending);
     flush(local, at_s(140));
     start_firing(local, PROMETHEUS_B, at_s(150));
@@ -1437,33 +1455,75 @@ static void ordinary_incident_needs_no_state_for_its_route(void **state)
     assert_int_equal(alert_in(local)->reports->incident.routes_count, 0);
 }
 
-/* A flush that finds nothing new leaves nothing to save. */
-static void later_findings_keep_the_time_of_the_withholding(void **state)
+static void flush_that_finds_nothing_new_leaves_nothing_to_save(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     save(local, at_s(20));
 
     flush(local, at_s(30));
 
     assert_int_equal(alert_in(local)->save_at, 0);
-
-    record_finding(local, ALERT_STEPS_STARTED, at_s(31));
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(31), ROUTE),
-                     wire_time_to_ms(at_s(20)));
 }
 
-static void disputed_resolution_from_before_a_restart_is_withheld(void **state)
+/* The second store replays the journal of the first, and must come to the same result. */
+static void firing_after_a_forgotten_orphan_is_a_new_incident(void **state)
 {
     (void)state;
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 0, .ends_s = 240));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 10));
-    restart(local, (struct gap){ .from_s = 11, .until_s = 12 });
+    merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    alert_store_sharing_ended(local, at_s(10), ALERT_PEER_LOST);
+    flush(local, at_s(110));
+    copy_record(peer, at_s(200), ALERT_FROM_DISK);
 
-    flush(local, at_s(20));
+    start_firing(local, PROMETHEUS_B, at_s(120));
+    assert_false(incident_includes(local, at_s(5)));
 
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(20), ROUTE),
-                     wire_time_to_ms(at_s(20)));
+    copy_record(peer, at_s(200), ALERT_FROM_DISK);
+    assert_false(incident_includes(peer, at_s(5)));
+}
+
+static void expiry_of_an_orphan_does_not_close_the_incident_of_the_peer(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    alert_store_sharing_ended(local, at_s(10), ALERT_PEER_LOST);
+    flush(local, at_s(110));
+
+    merge_from_peer(local, at_s(120),
+                    FIRING(.from = PROMETHEUS_A, .received_s = 120, .ends_s = 220));
+
+    assert_true(incident_includes(local, at_s(5)));
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_COPY);
+}
+
+static void copy_from_a_peer_is_an_orphan_after_a_restart(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
+
+    assert_int_equal(state_of(local, at_s(99)), ALERT_FIRING);
+    assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
+}
+
+static void copy_from_a_peer_is_an_orphan_after_a_suspension(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(0), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    suspend(local, (struct gap){ .from_s = 10, .until_s = 200 });
+
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_FORGOTTEN);
+}
+
+/* The rules of all replicas count as senders to each. */
+static void report_of_a_lost_peers_rule_is_no_orphan(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(0), RULE_FIRING(.received_s = 0, .ends_s = 100));
+    alert_store_sharing_ended(local, at_s(10), ALERT_PEER_LOST);
+
+    assert_int_equal(alert_store_classify_end(local, alert_in(local)), ALERT_END_COPY);
 }
 
 /* The resolved notification of the flush at 20 s fails after a new incident has begun to
@@ -1489,7 +1549,7 @@ static void late_failure_of_a_resolution_spares_the_next_incident(void **state)
 static void recurrence_with_a_future_start_is_dated_by_its_report(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     struct alert_spec spec = FIRING(.from = API_CLIENT, .received_s = 250, .ends_s = 2000);
     spec.starts_at = at_s(1000);
     post(local, spec);
@@ -1501,9 +1561,9 @@ static void recurrence_with_a_future_start_is_dated_by_its_report(void **state)
 
 /* ---- Errors stay local ---- */
 
-/* The alert expired while the peer was down, so re-sends may have been missed. It is stale,
- * which withholds its resolved notification, for its lifetime of 240 s from the peer's restart. */
-static void new_replica_adopts_the_doubt_of_its_peer(void **state)
+/* The alert expired while the peer was down, so re-sends may have been missed. It is stale for its
+ * lifetime of 240 s from the peer's restart. */
+static void new_replica_adopts_the_stale_period_of_its_peer(void **state)
 {
     (void)state;
     start_firing(peer, PROMETHEUS_A, at_s(0));
@@ -1515,31 +1575,30 @@ static void new_replica_adopts_the_doubt_of_its_peer(void **state)
     assert_int_equal(state_of(local, at_s(540)), ALERT_RESOLVED);
 }
 
-static void doubt_about_an_expiry_lasts_at_most_five_minutes(void **state)
+static void copy_is_stale_for_at_most_five_minutes(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 0, .ends_s = 4000));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
 
     assert_int_equal(state_of(local, at_s(4299)), ALERT_STALE);
     assert_int_equal(state_of(local, at_s(4300)), ALERT_RESOLVED);
 }
 
-/* Unlike the alert of a rule, one of tocsin's alerts about itself resolves as soon as it
- * expires. */
-static void expiry_of_a_builtin_alert_is_not_doubtful(void **state)
+static void suspension_does_not_extend_the_stale_period(void **state)
 {
     (void)state;
-    struct alert_spec spec = RULE_FIRING(.received_s = 0, .ends_s = 100);
-    spec.group = ALERT_GROUP_BUILTIN;
+    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 20 });
+    suspend(local, (struct gap){ .from_s = 150, .until_s = 199 });
 
-    post(local, spec);
-
-    assert_int_equal(state_of(local, at_s(100)), ALERT_RESOLVED);
+    assert_int_equal(state_of(local, at_s(199)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(200)), ALERT_RESOLVED);
 }
 
 /* The alert expired during the downtime. The peer's newer report has expired too and shows no
- * recovery, so the resolved notification is still withheld. */
-static void expired_renewal_from_a_peer_does_not_end_the_doubt(void **state)
+ * recovery, so the alert is still stale. */
+static void expired_renewal_from_a_peer_leaves_the_alert_stale(void **state)
 {
     (void)state;
     load_from_disk(local, at_s(300), FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
@@ -1585,25 +1644,17 @@ static void slow_delivery_of_the_previous_resolution_ends_nothing(void **state)
     assert_true(is_ended_by_peer_notification(local, at_s(35)));
 }
 
-static void logged_resolution_ends_a_restored_dispute(void **state)
+/* The second store loads the snapshot of the first, and then an older record. */
+static void older_journal_record_keeps_the_stale_period_of_the_snapshot(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    post(local, RULE_FIRING(.received_s = 20, .ends_s = 120));
+    restart(local, (struct gap){ .from_s = 21, .until_s = 22 });
 
-    assert_true(is_ended_by_peer_notification(local, at_s(31)));
-    assert_int_equal(state_of(local, at_s(31)), ALERT_RESOLVED);
-}
+    copy_record(peer, at_s(30), ALERT_FROM_DISK);
+    load_from_disk(peer, at_s(30), RULE_FIRING(.received_s = 0, .ends_s = 100));
 
-/* A rule's expired alert is stale (not yet notified as resolved) for another lifetime of 100 s.
- * That is until 220 s for the newer report, and only until 200 s for the older one. */
-static void older_journal_record_keeps_the_doubt_of_the_snapshot(void **state)
-{
-    (void)state;
-    load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 20, .ends_s = 120));
-    load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 0, .ends_s = 100));
-
-    assert_int_equal(state_of(local, at_s(210)), ALERT_STALE);
+    assert_int_equal(state_of(peer, at_s(210)), ALERT_STALE);
 }
 
 /* The report was saved while the clock was ahead. It must neither count as received after the
@@ -1658,8 +1709,8 @@ static void tombstone_is_corrected_when_the_clock_is_set_back(void **state)
 }
 
 /* Both requests waited in the socket while the process was frozen, and their ends have passed. The
- * first extends the stored end, so it was a re-send, and the alert is stale: it is not notified
- * as resolved. The second shortens the end, so it was a resolution. */
+ * first extends the stored end, so it was a re-send, and must not end the alert on a peer. The
+ * second shortens the end, so it was a resolution. */
 static void renewal_that_expired_during_a_suspension_is_no_end(void **state)
 {
     (void)state;
@@ -1668,25 +1719,10 @@ static void renewal_that_expired_during_a_suspension_is_no_end(void **state)
 
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 400, .ends_s = 300));
 
-    assert_int_equal(state_of(local, at_s(400)), ALERT_STALE);
+    assert_false(alert_reports_newest(alert_in(local)->reports)->resolved);
 
     post(local, REPORT(.from = PROMETHEUS_A, .received_s = 400, .ends_s = 100));
-    assert_int_equal(state_of(local, at_s(400)), ALERT_RESOLVED);
-}
-
-/* The local clock jumps ten minutes ahead, so a renewal seems to have ended. The alert is stale
- * for its lifetime of 240 s from the receipt. */
-static void renewal_that_expired_by_a_fast_clock_extends_the_doubt(void **state)
-{
-    (void)state;
-    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
-    suspend(local, (struct gap){ .from_s = 10, .until_s = 610 });
-    alert_store_set_clock_lag(local, TEN_MINUTES_MS);
-
-    post(local, REPORT(.from = PROMETHEUS_A, .received_s = 800, .ends_s = 440));
-
-    assert_int_equal(state_of(local, at_s(1039)), ALERT_STALE);
-    assert_int_equal(state_of(local, at_s(1040)), ALERT_RESOLVED);
+    assert_true(alert_reports_newest(alert_in(local)->reports)->resolved);
 }
 
 /* A restored alert does not inhibit new alerts that are posted here. This target was posted only to
@@ -1706,7 +1742,7 @@ static void restored_alert_inhibits_a_target_that_only_a_peer_has(void **state)
 }
 
 /* A peer's resolved notification ends only an alert for which this replica depends on its peers. */
-static void lost_peer_casts_no_doubt_on_own_reports(void **state)
+static void lost_peer_does_not_affect_own_reports(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
@@ -1792,19 +1828,16 @@ static void end_outside_a_suspension_or_its_backlog_is_real(void **state)
     }
 }
 
-/* The local clock may be ahead, so the client's report may have been meant as firing. The alert
- * stays stale, with its resolved notification withheld, until server B's report expires at
- * 240 s. */
+/* The local clock may be ahead, so the client's report may have been meant as firing. */
 static void expired_report_of_a_new_source_is_ignored_under_lag(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 20));
+    restart(local, (struct gap){ .from_s = 10, .until_s = 15 });
     alert_store_set_clock_lag(local, TEN_MINUTES_MS);
     post(local, REPORT(.from = API_CLIENT, .received_s = 30, .ends_s = 30));
-    post(local, REPORT(.from = PROMETHEUS_A, .received_s = 31, .ends_s = 10));
 
-    assert_int_equal(state_of(local, at_s(239)), ALERT_STALE);
-    assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
+    assert_int_equal(state_of(local, at_s(30)), ALERT_STALE);
 }
 
 /* The local clock may be ahead, but a report that shortens a firing is a resolution by any
@@ -1816,12 +1849,13 @@ static void clock_lag_does_not_hide_a_real_resolution(void **state)
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 0, .ends_s = 240));
     post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 10, .ends_s = 10));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_RESOLVED);
 
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 11, .ends_s = 11));
     assert_int_equal(state_of(local, at_s(11)), ALERT_RESOLVED);
 
     post(local, RULE_FIRING(.received_s = 20, .ends_s = 100));
+    restart(local, (struct gap){ .from_s = 30, .until_s = 40 });
     post(local, RULE_RESOLUTION(.received_s = 110, .ends_s = 110));
 
     assert_int_equal(state_of(local, at_s(110)), ALERT_RESOLVED);
@@ -1933,12 +1967,12 @@ static void repeated_resolution_from_a_peer_is_not_routed_again(void **state)
 }
 
 /* A resolves an older firing while B still fires. Notifications must keep B's start time. */
-static void disputed_resolution_does_not_replace_the_content(void **state)
+static void resolution_of_an_earlier_firing_keeps_the_content(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_B, at_s(50));
     share_with(peer, at_s(50));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 48));
+    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 60, .ends_s = 44));
 
     share_with(peer, at_s(60));
 
@@ -2054,22 +2088,22 @@ static void newest_content_wins_in_any_order(void **state)
     }
 }
 
-/* B's resolution is disputed, because A still fires, so its generator URL is not adopted. That of
- * A's own resolution is. */
-static void resolution_from_a_peer_brings_content_unless_disputed(void **state)
+/* A's report stands, so the generator URL of B's resolution is not adopted. That of A's own
+ * resolution is. */
+static void resolution_from_a_peer_brings_content_if_it_ends_the_alert(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_A, at_s(0));
 
-    struct alert_spec disputed = RESOLUTION(.from = PROMETHEUS_B, .received_s = 40, .ends_s = 40);
-    disputed.generator_url = STR("new");
-    merge_from_peer(local, at_s(40), disputed);
+    struct alert_spec from_b = RESOLUTION(.from = PROMETHEUS_B, .received_s = 40, .ends_s = 40);
+    from_b.generator_url = STR("new");
+    merge_from_peer(local, at_s(40), from_b);
     assert_str(alert_in(local)->value->schema->generator_url, "");
 
     post(local, FIRING(.from = PROMETHEUS_A, .received_s = 40, .ends_s = 280));
-    struct alert_spec undisputed = RESOLUTION(.from = PROMETHEUS_A, .received_s = 41, .ends_s = 40);
-    undisputed.generator_url = STR("new");
-    merge_from_peer(local, at_s(41), undisputed);
+    struct alert_spec from_a = RESOLUTION(.from = PROMETHEUS_A, .received_s = 41, .ends_s = 40);
+    from_a.generator_url = STR("new");
+    merge_from_peer(local, at_s(41), from_a);
     assert_str(alert_in(local)->value->schema->generator_url, "new");
 }
 
@@ -2086,36 +2120,6 @@ static void resolution_keeps_the_start_if_a_peer_was_faster(void **state)
     post(local, spec);
 
     assert_int_equal(alert_in(local)->value->starts_at.s, at_s(0).s);
-}
-
-/* The alert expired during the downtime, and has not been notified as resolved. The client's
- * resolution therefore belongs to that firing, although their times do not overlap. */
-static void resolution_of_an_stale_alert_keeps_the_start(void **state)
-{
-    (void)state;
-    struct alert_spec spec = RESOLUTION(.from = API_CLIENT, .received_s = 310, .ends_s = 310);
-    spec.starts_at = at_s(310);
-    start_firing(local, API_CLIENT, at_s(0));
-    restart(local, (struct gap){ .from_s = 10, .until_s = 300 });
-
-    post(local, spec);
-
-    assert_int_equal(alert_in(local)->value->starts_at.s, at_s(0).s);
-}
-
-/* A re-send without startsAt gets its time of receipt as the start. It still continues the client's
- * firing and shows that A's resolution was false, so an acknowledgement from 5 s applies. */
-static void client_renewal_without_a_start_refutes_a_resolution(void **state)
-{
-    (void)state;
-    start_firing(local, API_CLIENT, at_s(0));
-    post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 10, .ends_s = 10));
-    flush(local, at_s(20));
-    start_firing(local, API_CLIENT, at_s(30));
-
-    flush(local, at_s(40));
-
-    assert_true(incident_includes(local, at_s(5)));
 }
 
 /* The first message lacks the labels, so it cannot create the alert. The complete one that follows
@@ -2139,7 +2143,7 @@ static void new_incident_from_a_peer_replaces_the_start(void **state)
 {
     (void)state;
     start_firing(local, PROMETHEUS_B, at_s(0));
-    withhold_disputed_resolution_at_20s(peer);
+    fail_to_deliver_resolution_at_20s(peer);
     start_firing(peer, PROMETHEUS_A, at_s(50));
     flush(peer, at_s(60));
 
@@ -2185,12 +2189,14 @@ static void evaluate_without_alert(uint64_t group, struct wire_time now)
 }
 
 /* After a restart, the rule has the alert as pending again. It fires on until the rule drops it. */
-static void restored_alert_of_a_pending_rule_fires_without_inhibiting(void **state)
+static void restored_alert_of_a_pending_rule_fires_and_inhibits(void **state)
 {
     (void)state;
     struct alert_spec pending = RULE_REPORT(.received_s = 35, .ends_s = 275);
     pending.pending = true;
     load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    assert_true(inhibits_posted(local, "Target", at_s(3)));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
     start_rule_engine(RULE_GROUP, at_s(30));
     post(local, pending);
 
@@ -2200,30 +2206,40 @@ static void restored_alert_of_a_pending_rule_fires_without_inhibiting(void **sta
 
     evaluate_without_alert(RULE_GROUP, at_s(36));
     assert_int_equal(state_of(local, at_s(36)), ALERT_FIRING);
-    assert_false(inhibits_posted(local, "Target", at_s(36)));
+    assert_true(inhibits_posted(local, "Target", at_s(36)));
 
     evaluate_without_alert(RULE_GROUP, at_s(60));
     assert_int_equal(state_of(local, at_s(60)), ALERT_RESOLVED);
 }
 
-/* The alert's group is no longer configured. Its rule may have moved to another group, so the alert
- * is not ended early. */
-static void restored_alert_of_a_moved_rule_fires_until_it_expires(void **state)
+/* Its rule may have moved to another group, which has one lifetime to find the alert again. */
+static void restored_alert_of_a_removed_group_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
     load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
     start_rule_engine(OTHER_RULE_GROUP, at_s(30));
+    assert_int_equal(state_of(local, at_s(31)), ALERT_FIRING);
 
-    assert_true(inhibits_posted(local, "Target", at_s(31)));
+    evaluate_without_alert(OTHER_RULE_GROUP, at_s(60));
+    assert_int_equal(state_of(local, at_s(60)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(30 + 239)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(30 + 240)), ALERT_RESOLVED);
+}
+
+static void copy_from_a_group_that_only_a_peer_has_keeps_firing(void **state)
+{
+    (void)state;
+    merge_from_peer(local, at_s(2), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    start_rule_engine(OTHER_RULE_GROUP, at_s(30));
 
     evaluate_without_alert(OTHER_RULE_GROUP, at_s(60));
     assert_int_equal(state_of(local, at_s(60)), ALERT_FIRING);
 }
 
-/* A running rule engine sends its own resolutions, so an evaluation without a re-send ends nothing.
- * A restarted engine has forgotten the alert. If it does not find it again, the alert is stale:
- * it stops firing, but is not yet notified as resolved. */
-static void current_report_counts_until_the_rule_engine_restarts(void **state)
+/* That also holds if the rule engine restarts, as for an Alertmanager whose Prometheus restarts. */
+static void report_to_this_process_counts_until_it_expires(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
@@ -2242,39 +2258,27 @@ static void current_report_counts_until_the_rule_engine_restarts(void **state)
     evaluate_without_alert(RULE_GROUP, at_s(110));
     evaluate_without_alert(RULE_GROUP, at_s(120));
 
-    assert_int_equal(state_of(local, at_s(120)), ALERT_STALE);
-}
-
-/* The clock goes back from 50 s to 0 s. The report from 0 s must then not be taken for one from
- * before the start of the rule engine, which an evaluation without the alert would end. */
-static void rule_alert_fires_after_the_clock_is_set_back(void **state)
-{
-    (void)state;
-    post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
-    start_rule_engine(RULE_GROUP, at_s(50));
-    evaluate_without_alert(RULE_GROUP, at_s(0));
-    evaluate_without_alert(RULE_GROUP, at_s(60));
-
-    assert_int_equal(state_of(local, at_s(60)), ALERT_FIRING);
+    assert_int_equal(state_of(local, at_s(299)), ALERT_FIRING);
+    assert_int_equal(state_of(local, at_s(300)), ALERT_RESOLVED);
 }
 
 /* The peer has the same rule in a group with another ID. Only an evaluation of the local group
- * confirms the expiry. */
+ * ends the copy. */
 static void group_with_another_path_on_a_peer_is_not_removed(void **state)
 {
     (void)state;
     struct alert_spec own = RULE_FIRING(.received_s = 0, .ends_s = 240);
     own.group = OTHER_RULE_GROUP;
     post(local, own);
-    start_rule_engine(OTHER_RULE_GROUP, at_s(0));
     merge_from_peer(local, at_s(10), RULE_FIRING(.received_s = 10, .ends_s = 250));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    start_rule_engine(OTHER_RULE_GROUP, at_s(30));
 
-    evaluate_without_alert(THIRD_RULE_GROUP, at_s(260));
+    evaluate_without_alert(THIRD_RULE_GROUP, at_s(40));
+    assert_int_equal(state_of(local, at_s(40)), ALERT_FIRING);
 
-    assert_int_equal(state_of(local, at_s(260)), ALERT_STALE);
-
-    evaluate_without_alert(OTHER_RULE_GROUP, at_s(270));
-    assert_int_equal(state_of(local, at_s(270)), ALERT_RESOLVED);
+    evaluate_without_alert(OTHER_RULE_GROUP, at_s(50));
+    assert_int_equal(state_of(local, at_s(50)), ALERT_STALE);
 }
 
 /* Local rule evaluations say nothing about the alerts of Prometheus or tocsin's built-in alerts, so
@@ -2307,8 +2311,7 @@ static void rule_group_id_has_the_documented_bits(void **state)
     assert_int_equal(rule_groups_id(/*hash=*/UINT64_MAX, /*shard=*/2), 0x0002fffffffffffe);
 }
 
-/* A rule's expired alert is stale (its resolved notification is withheld) unless the rule is
- * known to be gone. Only the rule engine of shard 1, which had the group, can know that. */
+/* Only the rule engine of shard 1, which had the group, can know that the rule is gone. */
 static void alert_of_a_removed_group_is_reviewed_only_by_its_shard(void **state)
 {
     (void)state;
@@ -2317,13 +2320,14 @@ static void alert_of_a_removed_group_is_reviewed_only_by_its_shard(void **state)
         struct alert_spec spec = RULE_FIRING(.received_s = 0, .ends_s = 240);
         spec.group = rule_groups_id(RULE_GROUP, /*shard=*/1);
         post(local, spec);
+        restart(local, (struct gap){ .from_s = 0, .until_s = 0 });
         rule_groups = rule_groups_new(local, shard);
 
         const struct alert_publication no_groups = { .fresh = true };
         assert_true(rule_groups_record(rule_groups, at_s(0), &no_groups));
         rule_groups_review(rule_groups, at_s(1), alert_in(local));
 
-        assert_int_equal(state_of(local, at_s(240)), shard == 1 ? ALERT_RESOLVED : ALERT_STALE);
+        assert_int_equal(state_of(local, at_s(1)), shard == 1 ? ALERT_STALE : ALERT_FIRING);
     }
 }
 
@@ -2339,34 +2343,23 @@ static void only_a_complete_evaluation_on_fresh_samples_needs_a_review(void **st
     assert_false(rule_groups_record(rule_groups, at_s(0), &stale));
 }
 
-/* An expiry is certain once the group has run without the alert. That counts after two intervals of
- * 10 s, and 2 s more. */
+/* The rule last had the alert as pending at 40 s. Its absence counts after two intervals of 10 s,
+ * and 2 s more. */
 static void absence_counts_only_after_two_intervals_and_a_margin(void **state)
 {
     (void)state;
-    post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
-    start_rule_engine(RULE_GROUP, at_s(0));
+    struct alert_spec pending = RULE_REPORT(.received_s = 40, .ends_s = 280);
+    pending.pending = true;
+    load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    start_rule_engine(RULE_GROUP, at_s(30));
+    post(local, pending);
 
-    evaluate_without_alert(RULE_GROUP, at_s(22));
-    assert_int_equal(state_of(local, at_s(240)), ALERT_STALE);
+    evaluate_without_alert(RULE_GROUP, at_s(62));
+    assert_int_equal(state_of(local, at_s(62)), ALERT_FIRING);
 
-    evaluate_without_alert(RULE_GROUP, at_s(23));
-    assert_int_equal(state_of(local, at_s(239)), ALERT_FIRING);
-    assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
-}
-
-/* The expiry of a rule's alert is otherwise stale, because a rule sends its resolutions. */
-static void reload_that_removes_a_group_makes_its_expiry_certain(void **state)
-{
-    (void)state;
-    post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
-    start_rule_engine(RULE_GROUP, at_s(0));
-
-    const struct alert_publication no_groups = { .fresh = true };
-    assert_true(rule_groups_record(rule_groups, at_s(1), &no_groups));
-    rule_groups_review(rule_groups, at_s(1), alert_in(local));
-
-    assert_int_equal(state_of(local, at_s(240)), ALERT_RESOLVED);
+    evaluate_without_alert(RULE_GROUP, at_s(63));
+    assert_int_equal(state_of(local, at_s(63)), ALERT_RESOLVED);
 }
 
 /* Returns true if a scan finds the alert. That clears its due time. */
@@ -2376,19 +2369,21 @@ static bool scan_finds_alert(struct wire_time now)
     return alert_store_next_due(local, wire_time_to_ms(now), &cursor) != NULL;
 }
 
-/* Checking an alert against its rule schedules the next check. The rule may take two intervals of
- * 10 s, and 2 s more, to report again. */
-static void reported_alert_is_due_when_its_next_report_is_overdue(void **state)
+static void copy_stays_due_until_its_rule_reports_it(void **state)
 {
     (void)state;
-    post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
-    start_rule_engine(RULE_GROUP, at_s(0));
-    assert_true(scan_finds_alert(at_s(0)));
+    load_from_disk(local, at_s(30), RULE_FIRING(.received_s = 2, .ends_s = 242));
+    restart(local, (struct gap){ .from_s = 20, .until_s = 30 });
+    start_rule_engine(RULE_GROUP, at_s(30));
+    assert_true(scan_finds_alert(at_s(30)));
 
-    rule_groups_review(rule_groups, at_s(0), alert_in(local));
+    rule_groups_review(rule_groups, at_s(30), alert_in(local));
+    assert_true(scan_finds_alert(at_s(31)));
 
-    assert_false(scan_finds_alert(at_s(21)));
-    assert_true(scan_finds_alert(at_s(22)));
+    post(local, RULE_FIRING(.received_s = 40, .ends_s = 280));
+    (void)scan_finds_alert(at_s(40));
+    rule_groups_review(rule_groups, at_s(40), alert_in(local));
+    assert_false(scan_finds_alert(at_s(41)));
 }
 
 /* A periodic scan visits the alerts that are due to be saved or checked against their rule. */
@@ -2411,10 +2406,9 @@ static void restart_reload_and_new_rule_engine_make_all_alerts_due(void **state)
 
 /* ---- Missing data ---- */
 
-/* A rule whose series have vanished holds its alert for a grace period. The alert is then
- * stale: it neither pages nor inhibits, and its resolved notification is withheld. The peer's
- * grace period ends last, at 15 + 1000 s. */
-static void end_without_data_is_doubtful_until_the_last_grace_ends(void **state)
+/* A rule whose series have vanished holds its alert for a grace period. The peer's ends last, at 15
+ * + 1000 s. */
+static void alert_without_data_is_stale_until_the_last_grace_ends(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 0, .ends_s = 240));
@@ -2422,13 +2416,13 @@ static void end_without_data_is_doubtful_until_the_last_grace_ends(void **state)
 
     post(local, RULE_LOST_DATA(.received_s = 10, .ends_s = 10, .grace_s = 1000));
 
-    assert_int_equal(state_of(local, at_s(10)), ALERT_STALE);
+    assert_int_equal(state_of(local, at_s(10)), ALERT_FIRING);
 
     merge_from_peer(local, at_s(15),
                     RULE_LOST_DATA(.received_s = 15, .ends_s = 15, .grace_s = 1000));
     assert_false(inhibits_posted(local, "Target", at_s(16)));
 
-    /* Neither a repetition nor the resolution of a Prometheus server changes the doubt. */
+    /* Neither a repetition nor the resolution of a Prometheus server changes the hold. */
     post(local, RESOLUTION(.from = PROMETHEUS_A, .received_s = 20, .ends_s = 20));
     assert_int_equal(state_of(local, at_s(20)), ALERT_STALE);
 
@@ -2612,25 +2606,11 @@ static void notification_at_the_instant_of_a_report_does_not_end_it(void **state
                                               /*timeout_ms=*/0));
 }
 
-static void renewal_at_the_instant_of_the_flush_cancels_the_resolution(void **state)
-{
-    (void)state;
-    withhold_disputed_resolution_at_20s(local);
-
-    post(local, FIRING(.from = PROMETHEUS_B, .received_s = 20, .ends_s = 260));
-
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(259), ROUTE), 0);
-
-    /* It does so only until it expires. */
-    assert_int_equal(alert_reports_withheld_at(alert_in(local)->reports, at_s(260), ROUTE),
-                     wire_time_to_ms(at_s(20)));
-}
-
 /* The old incident closed at 10 s, so the new one begins a millisecond later. */
-static void firing_that_starts_at_the_withheld_end_is_a_new_incident(void **state)
+static void firing_that_starts_at_the_undelivered_end_is_a_new_incident(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
+    fail_to_deliver_resolution_at_20s(local);
     post(local, FIRING(.from = PROMETHEUS_A, .starts_s = 10, .received_s = 30, .ends_s = 270));
 
     flush(local, at_s(40));
@@ -2751,12 +2731,13 @@ static void new_source_from_a_peer_is_saved_at_once(void **state)
 static void hash_covers_the_state_of_a_resolution(void **state)
 {
     (void)state;
-    withhold_disputed_resolution_at_20s(local);
-    const uint64_t withheld = alert_reports_hash(alert_in(local)->reports, at_s(30));
+    fail_to_deliver_resolution_at_20s(local);
+    start_firing(local, PROMETHEUS_A, at_s(25));
+    const uint64_t owed = alert_reports_hash(alert_in(local)->reports, at_s(30));
 
-    record_finding(local, ALERT_END_OWED, at_s(30));
+    record_finding(local, ALERT_END_DELIVERED, at_s(30));
 
-    assert_int_not_equal(alert_reports_hash(alert_in(local)->reports, at_s(30)), withheld);
+    assert_int_not_equal(alert_reports_hash(alert_in(local)->reports, at_s(30)), owed);
 }
 
 /* Escalation step 1 falls due while the alert is muted, which stops the escalation. It resumes in
@@ -2781,7 +2762,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(merge_is_commutative_associative_and_idempotent),
         TEST(stores_agree_on_any_order_of_the_same_records),
-        TEST(disputed_alert_is_stale_until_every_source_has_ended),
+        TEST(resolution_of_one_server_ends_the_report_of_the_other),
         TEST(anonymous_resolution_ends_earlier_records_only),
         TEST(alert_inhibits_only_while_latest_record_is_firing),
         TEST(correction_supersedes_resent_future_start),
@@ -2789,12 +2770,17 @@ int main(void)
         TEST(report_from_before_a_gap_inhibits_only_known_incidents),
         TEST(report_from_before_a_restart_does_not_inhibit_a_resolution),
         TEST(end_of_sharing_affects_only_copies),
-        TEST(rule_disputes_a_resolution_for_two_evaluations),
+        TEST(resolution_of_the_local_rule_ends_the_report_of_a_peer),
+        TEST(own_rule_outlasts_a_peers_resolution_for_two_evaluations),
+        TEST(failed_scrape_ends_only_the_report_of_its_rule),
+        TEST(failed_scrape_does_not_undo_a_real_resolution),
+        TEST(expired_alert_of_a_running_rule_is_resolved),
+        TEST(report_of_a_peers_rule_from_before_the_start_becomes_stale),
         TEST(report_that_expired_only_by_the_local_clock_is_ignored),
         TEST(resolution_after_suspension_is_dated_by_its_own_end),
         TEST(undated_request_after_suspension_fires_only_here),
         TEST(rule_evaluation_after_suspension_overrides_resolution_of_peer),
-        TEST(expired_rule_alert_is_stale_for_a_lifetime),
+        TEST(expired_copy_is_stale_for_a_lifetime),
         TEST(rule_resolution_stays_when_the_clock_is_set_back),
         TEST(pending_rule_neither_fires_nor_resolves),
         TEST(restored_alert_stops_inhibiting_when_its_rule_is_gone),
@@ -2814,20 +2800,18 @@ int main(void)
         TEST(own_report_stands_after_a_peer_has_renewed_it),
         TEST(later_firing_on_a_peer_does_not_count_as_received),
         TEST(final_resolution_outlasts_the_report_that_it_ends),
-        TEST(latest_resolution_dates_the_end_and_the_dispute),
+        TEST(latest_resolution_dates_the_expiry_of_a_standing_rule),
         TEST(copy_fires_only_if_it_is_newer_than_every_resolution),
         TEST(finding_is_broadcast_and_changes_the_hash),
         TEST(peer_that_missed_the_end_learns_of_the_new_incident),
-        TEST(end_that_only_a_peer_withheld_is_no_new_incident),
-        TEST(resolution_from_a_fast_clock_does_not_refute),
         TEST(standing_report_begins_a_new_incident),
-        TEST(expired_report_does_not_refute),
-        TEST(confirmed_end_cannot_be_refuted),
-        TEST(repeated_old_resolution_can_be_refuted),
-        TEST(end_that_is_withheld_again_replaces_the_refuted_one),
+        TEST(renewal_after_an_undelivered_resolution_is_a_new_incident),
+        TEST(repeated_end_leaves_the_incident_open),
+        TEST(repeated_end_closes_the_incident_when_the_other_report_expires),
+        TEST(new_end_closes_the_incident_while_the_other_report_is_unexpired),
+        TEST(backdated_end_from_a_client_closes_the_incident),
         TEST(backdated_resolution_ends_the_steps),
-        TEST(delivered_resolution_is_no_longer_withheld),
-        TEST(released_alert_is_unacknowledged_while_still_stale),
+        TEST(delivered_resolution_is_no_longer_owed),
         TEST(expiry_across_a_restart_continues_the_incident),
         TEST(expiry_while_pending_after_a_restart_continues),
         TEST(expiry_of_a_failing_rule_ends_the_incident_at_a_flush),
@@ -2839,25 +2823,27 @@ int main(void)
         TEST(finding_from_a_peer_takes_effect_without_a_new_report),
         TEST(end_cancels_a_postponement),
         TEST(ordinary_incident_needs_no_state_for_its_route),
-        TEST(later_findings_keep_the_time_of_the_withholding),
-        TEST(disputed_resolution_from_before_a_restart_is_withheld),
+        TEST(flush_that_finds_nothing_new_leaves_nothing_to_save),
+        TEST(firing_after_a_forgotten_orphan_is_a_new_incident),
+        TEST(expiry_of_an_orphan_does_not_close_the_incident_of_the_peer),
+        TEST(copy_from_a_peer_is_an_orphan_after_a_restart),
+        TEST(copy_from_a_peer_is_an_orphan_after_a_suspension),
+        TEST(report_of_a_lost_peers_rule_is_no_orphan),
         TEST(late_failure_of_a_resolution_spares_the_next_incident),
         TEST(recurrence_with_a_future_start_is_dated_by_its_report),
-        TEST(new_replica_adopts_the_doubt_of_its_peer),
-        TEST(doubt_about_an_expiry_lasts_at_most_five_minutes),
-        TEST(expiry_of_a_builtin_alert_is_not_doubtful),
-        TEST(expired_renewal_from_a_peer_does_not_end_the_doubt),
+        TEST(new_replica_adopts_the_stale_period_of_its_peer),
+        TEST(copy_is_stale_for_at_most_five_minutes),
+        TEST(suspension_does_not_extend_the_stale_period),
+        TEST(expired_renewal_from_a_peer_leaves_the_alert_stale),
         TEST(later_logged_resolution_ends_a_restored_alert),
         TEST(slow_delivery_of_the_previous_resolution_ends_nothing),
-        TEST(logged_resolution_ends_a_restored_dispute),
-        TEST(older_journal_record_keeps_the_doubt_of_the_snapshot),
+        TEST(older_journal_record_keeps_the_stale_period_of_the_snapshot),
         TEST(report_restored_from_the_future_is_not_new_input),
         TEST(findings_from_the_future_are_shared_only_once_corrected),
         TEST(tombstone_is_corrected_when_the_clock_is_set_back),
         TEST(renewal_that_expired_during_a_suspension_is_no_end),
-        TEST(renewal_that_expired_by_a_fast_clock_extends_the_doubt),
         TEST(restored_alert_inhibits_a_target_that_only_a_peer_has),
-        TEST(lost_peer_casts_no_doubt_on_own_reports),
+        TEST(lost_peer_does_not_affect_own_reports),
         TEST(end_of_sharing_leaves_a_resolved_copy_resolved),
         TEST(withdrawn_report_of_a_rule_needs_a_renewal),
         TEST(withdrawn_report_does_not_extend_the_next_one),
@@ -2871,34 +2857,31 @@ int main(void)
         TEST(copy_keeps_the_earlier_start_within_one_firing_only),
         TEST(deferred_renewal_is_sent_to_a_peer_that_disagrees),
         TEST(repeated_resolution_from_a_peer_is_not_routed_again),
-        TEST(disputed_resolution_does_not_replace_the_content),
+        TEST(resolution_of_an_earlier_firing_keeps_the_content),
         TEST(change_of_a_source_or_an_earlier_end_is_saved_at_once),
         TEST(repeated_reports_are_not_saved_at_once),
         TEST(content_that_keeps_changing_is_saved_in_time),
         TEST(client_edit_with_a_new_start_is_saved_at_once),
         TEST(renewal_that_is_broadcast_has_its_new_content),
         TEST(newest_content_wins_in_any_order),
-        TEST(resolution_from_a_peer_brings_content_unless_disputed),
+        TEST(resolution_from_a_peer_brings_content_if_it_ends_the_alert),
         TEST(resolution_keeps_the_start_if_a_peer_was_faster),
-        TEST(resolution_of_an_stale_alert_keeps_the_start),
-        TEST(client_renewal_without_a_start_refutes_a_resolution),
         TEST(renewal_of_an_unknown_alert_does_not_block_its_content),
         TEST(new_incident_from_a_peer_replaces_the_start),
         TEST(new_firing_does_not_take_the_start_of_an_ended_copy),
-        TEST(restored_alert_of_a_pending_rule_fires_without_inhibiting),
-        TEST(restored_alert_of_a_moved_rule_fires_until_it_expires),
-        TEST(current_report_counts_until_the_rule_engine_restarts),
-        TEST(rule_alert_fires_after_the_clock_is_set_back),
+        TEST(restored_alert_of_a_pending_rule_fires_and_inhibits),
+        TEST(restored_alert_of_a_removed_group_is_stale_for_a_lifetime),
+        TEST(copy_from_a_group_that_only_a_peer_has_keeps_firing),
+        TEST(report_to_this_process_counts_until_it_expires),
         TEST(group_with_another_path_on_a_peer_is_not_removed),
         TEST(alerts_of_other_senders_are_not_reviewed),
         TEST(rule_group_id_has_the_documented_bits),
         TEST(alert_of_a_removed_group_is_reviewed_only_by_its_shard),
         TEST(only_a_complete_evaluation_on_fresh_samples_needs_a_review),
         TEST(absence_counts_only_after_two_intervals_and_a_margin),
-        TEST(reload_that_removes_a_group_makes_its_expiry_certain),
-        TEST(reported_alert_is_due_when_its_next_report_is_overdue),
+        TEST(copy_stays_due_until_its_rule_reports_it),
         TEST(restart_reload_and_new_rule_engine_make_all_alerts_due),
-        TEST(end_without_data_is_doubtful_until_the_last_grace_ends),
+        TEST(alert_without_data_is_stale_until_the_last_grace_ends),
         TEST(end_without_data_or_grace_is_resolved_and_keeps_its_cause),
         TEST(recovery_on_one_replica_ends_the_holds_of_all),
         TEST(hold_from_a_clock_that_was_ahead_is_discarded),
@@ -2911,8 +2894,7 @@ int main(void)
         TEST(gaps_move_back_with_the_clock),
         TEST(report_at_the_instant_of_a_restart_is_new_input),
         TEST(notification_at_the_instant_of_a_report_does_not_end_it),
-        TEST(renewal_at_the_instant_of_the_flush_cancels_the_resolution),
-        TEST(firing_that_starts_at_the_withheld_end_is_a_new_incident),
+        TEST(firing_that_starts_at_the_undelivered_end_is_a_new_incident),
         TEST(expired_report_is_dropped_after_five_minutes),
         TEST(requests_count_as_queued_for_two_seconds_after_a_suspension),
         TEST(only_an_end_within_the_suspension_may_be_a_queued_renewal),

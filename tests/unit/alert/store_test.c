@@ -356,7 +356,7 @@ static void limit_rejects_unless_earliest_alert_has_resolved(void **state)
 }
 
 /* The process is down from 100 s to 700 s. An alert that expired then may only have missed its
- * re-sends. It is stale: it does not fire, and its resolved notification is withheld. */
+ * re-sends. It is stale: it neither fires nor is resolved. */
 static void alerts_expired_during_downtime_are_stale(void **state)
 {
     (void)state;
@@ -392,35 +392,29 @@ static void stale_alert_is_not_collected_and_can_fire_again(void **state)
 }
 
 /* The grace is the time that a sender gets to re-send an alert that expired while the process was
- * down or frozen. The lifetime runs from the receipt to endsAt. */
+ * down. The lifetime runs from the receipt to endsAt. */
 static void downtime_grace_is_one_lifetime_up_to_five_minutes(void **state)
 {
     (void)state;
     static const struct {
         int64_t lifetime_s, grace_s;
-        bool was_suspended;
     } cases[] = {
         { .lifetime_s = 200, .grace_s = 200 },
         { .lifetime_s = 500, .grace_s = 300 },
-        { .lifetime_s = 200, .grace_s = 200, .was_suspended = true },
-        { .lifetime_s = 500, .grace_s = 300, .was_suspended = true },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
         post(ALERT(.received_s = 95, .ends_s = 95 + cases[i].lifetime_s));
 
-        if (cases[i].was_suspended)
-            alert_store_resumed(store, /*since=*/at_s(100), /*now=*/at_s(700));
-        else
-            alert_store_restored(store, /*alive=*/at_s(100), /*now=*/at_s(700));
+        alert_store_restored(store, /*alive=*/at_s(100), /*now=*/at_s(700));
 
         assert_int_equal(alert_slot_state(slot, at_s(700 + cases[i].grace_s - 1)), ALERT_STALE);
         assert_int_equal(alert_slot_state(slot, at_s(700 + cases[i].grace_s)), ALERT_RESOLVED);
     }
 }
 
-/* The previous process last ran at 1000 ms, and the next one starts at back_ms. An expiry that the
- * downtime may have caused is stale, so it is not yet notified as resolved. */
+/* The previous process last ran at 1000 ms, and the next one starts at back_ms. An alert that fired
+ * then is stale when it expires. */
 static void downtime_marks_expired_and_expiring_alerts_stale(void **state)
 {
     (void)state;
@@ -435,17 +429,12 @@ static void downtime_marks_expired_and_expiring_alerts_stale(void **state)
         /* A resolution is certain, but an expiry is not. */
         { .received_ms = 1500, .ends_ms = 1500, .back_ms = 2000, .after_end = ALERT_RESOLVED },
         { .received_ms = 1499, .ends_ms = 1500, .back_ms = 2000, .after_end = ALERT_STALE },
-        /* After the restart, the sender gets as long as the downtime to renew it. */
-        { .ends_ms = 3001, .back_ms = 2000, .after_end = ALERT_RESOLVED },
-        { .ends_ms = 31000, .back_ms = 30999, .after_end = ALERT_STALE },
-        { .ends_ms = 61000, .back_ms = 31000, .after_end = ALERT_STALE },
-        { .ends_ms = 61001, .back_ms = 31000, .after_end = ALERT_RESOLVED },
-        { .received_ms = 1001, .ends_ms = 31001, .back_ms = 31000, .after_end = ALERT_STALE },
+        /* It expires after the restart. */
+        { .ends_ms = 61001, .back_ms = 2000, .after_end = ALERT_STALE },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
-        merge_from_peer(at_ms(0),
-                        ALERT(.received_ms = cases[i].received_ms, .ends_ms = cases[i].ends_ms));
+        post(ALERT(.received_ms = cases[i].received_ms, .ends_ms = cases[i].ends_ms));
         const uint64_t version = alert_store_version(store);
 
         alert_store_restored(store, /*alive=*/at_ms(1000), /*now=*/at_ms(cases[i].back_ms));
@@ -532,8 +521,7 @@ static void backlog_resolution_loses_to_later_peer_update(void **state)
 }
 
 /* A re-send, its resolution and a new firing waited in separate sockets while the process was
- * frozen. The new firing wins in any order. It is then resolved too, which gives final_state. An
- * stale alert has ended, but is not yet notified as resolved. */
+ * frozen. The new firing wins in any order, until it is resolved too. */
 static void backlog_resolution_and_restart_apply_in_any_order(void **state)
 {
     (void)state;
@@ -543,15 +531,13 @@ static void backlog_resolution_and_restart_apply_in_any_order(void **state)
         ALERT(.source = 3, .starts_s = 70, .received_s = 100, .ends_s = 310);
     const struct {
         struct alert_spec order[3];
-        enum alert_state final_state;
     } cases[] = {
-        { .order = { renewal, resolution, new_firing }, .final_state = ALERT_RESOLVED },
-        { .order = { renewal, new_firing, resolution }, .final_state = ALERT_RESOLVED },
-        { .order = { new_firing, renewal, resolution }, .final_state = ALERT_RESOLVED },
-        /* A renewal that is read after its resolution disputes the end until it expires. */
-        { .order = { resolution, renewal, new_firing }, .final_state = ALERT_STALE },
-        { .order = { resolution, new_firing, renewal }, .final_state = ALERT_STALE },
-        { .order = { new_firing, resolution, renewal }, .final_state = ALERT_STALE },
+        { .order = { renewal, resolution, new_firing } },
+        { .order = { renewal, new_firing, resolution } },
+        { .order = { new_firing, renewal, resolution } },
+        { .order = { resolution, renewal, new_firing } },
+        { .order = { resolution, new_firing, renewal } },
+        { .order = { new_firing, resolution, renewal } },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_fixture();
@@ -562,7 +548,7 @@ static void backlog_resolution_and_restart_apply_in_any_order(void **state)
         assert_time_equal(slot->ends_at, new_firing.ends_at);
 
         post(ALERT(.source = new_firing.source, .received_s = 100, .ends_s = 90));
-        assert_int_equal(alert_slot_state(slot, at_s(100)), cases[i].final_state);
+        assert_int_equal(alert_slot_state(slot, at_s(100)), ALERT_RESOLVED);
     }
 }
 
@@ -647,8 +633,7 @@ static struct alert_spec sent_by(const char *url, struct alert_spec alert)
 }
 
 /* The alert has fired since 70 s. A resolution from a Prometheus server belongs to an earlier
- * firing if it ends more than 5 s before that. Otherwise, one from another server makes the alert
- * stale: ended, but not yet notified as resolved. Other clients always resolve the alert. */
+ * firing if it ends more than 5 s before that. Other clients always resolve the alert. */
 static void resolution_of_earlier_firing_is_ignored(void **state)
 {
     (void)state;
@@ -660,7 +645,7 @@ static void resolution_of_earlier_firing_is_ignored(void **state)
         enum alert_state state;
     } cases[] = {
         { .fired_by = server_a, .ended_by = server_a, .ends_ms = 64999, .state = ALERT_FIRING },
-        { .fired_by = server_a, .ended_by = server_b, .ends_ms = 65000, .state = ALERT_STALE },
+        { .fired_by = server_a, .ended_by = server_b, .ends_ms = 65000, .state = ALERT_RESOLVED },
         { .fired_by = server_a,
           .ended_by = server_a,
           .starts_s = 70,

@@ -393,15 +393,13 @@ static void differing_peer_withdraws_copies_until_others_confirm_them(void **sta
     assert_true(str_eq(first_alert_digest()->event.name, STR("unchanged")));
 }
 
-/* Returns the state that an alert will have at its endsAt. ALERT_STALE means that a re-send may
- * have been missed, so that the resolved notification is withheld. */
-static enum alert_state state_at_expiry(const char *instance)
+/* Returns true if the alert will be forgotten at its endsAt, without a resolution. */
+static bool is_orphan(const char *instance)
 {
-    const struct alert_slot *alert = find_alert(instance);
-    return alert_slot_state(alert, alert->ends_at);
+    return find_alert(instance)->reports->local.is_orphan;
 }
 
-static void lost_peer_gets_no_digests_and_its_alerts_end_stale(void **state)
+static void lost_peer_gets_no_digests_and_its_alerts_are_orphans(void **state)
 {
     (void)state;
     const struct peer_member peer = tocsin_member("peer");
@@ -414,7 +412,7 @@ static void lost_peer_gets_no_digests_and_its_alerts_end_stale(void **state)
 
     assert_null(first_alert_digest());
     assert_int_equal(alert_state("A"), ALERT_FIRING);
-    assert_int_equal(state_at_expiry("A"), ALERT_STALE);
+    assert_true(is_orphan("A"));
 }
 
 /* ---- Messages about alerts ---- */
@@ -475,6 +473,7 @@ static void message_from_a_clock_more_than_5s_off_is_discarded(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         reset_replica();
         start_replica();
+        run_replica_for_ms(1000);
         receive_peer_alert("earlier");
 
         receive_message(ENGINE_ALERT_RECORDS_KEY, alert_message("skewed", cases[i].clock_ahead_ms));
@@ -483,8 +482,7 @@ static void message_from_a_clock_more_than_5s_off_is_discarded(void **state)
         assert_int_equal(metric("tocsin_alert_sync_mistimed_total"), cases[i].accepted ? 0 : 1);
 
         /* A discarded message may have renewed the earlier alert, so its expiry may be false. */
-        assert_int_equal(state_at_expiry("earlier"),
-                         cases[i].accepted ? ALERT_RESOLVED : ALERT_STALE);
+        assert_int_equal(is_orphan("earlier"), !cases[i].accepted);
     }
 }
 
@@ -1065,7 +1063,7 @@ int main(void)
         REPLICA_TEST(sender_order_expects_a_status_only_from_capable_peers),
         REPLICA_TEST(differing_configuration_is_logged_at_its_start_and_end),
         REPLICA_TEST(differing_peer_withdraws_copies_until_others_confirm_them),
-        REPLICA_TEST(lost_peer_gets_no_digests_and_its_alerts_end_stale),
+        REPLICA_TEST(lost_peer_gets_no_digests_and_its_alerts_are_orphans),
         REPLICA_TEST(new_alert_is_broadcast_with_the_local_time),
         REPLICA_TEST(digest_is_sent_reliably_to_the_peer_once_per_interval),
         REPLICA_TEST(differing_digest_of_a_peer_gets_a_list_at_once),

@@ -157,9 +157,7 @@ static void acknowledgement_ends_with_a_muted_resolution(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
-/* Of a Prometheus pair, server 1 resolves the alert and fires it again. Server 2 confirms that it
- * has fired all along, so it stays acknowledged and does not escalate. */
-static void false_resolution_keeps_the_acknowledgement(void **state)
+static void resolution_from_one_server_of_a_pair_voids_the_acknowledgement(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
@@ -172,35 +170,11 @@ static void false_resolution_keeps_the_acknowledgement(void **state)
 
     RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s");
     run_until("1h1m40s");
-    EXPECT_NO_NEW_NOTIFICATIONS();
-
-    FIRE("name=a", .from = SERVER_1_NEW_FIRING);
-    FIRE("name=a", .from = SERVER_2, .starts_at = "0s");
-    run_until("14h");
-    EXPECT_NO_NEW_NOTIFICATIONS();
-}
-
-/* The resolution is withheld, because server 2 has not resolved the alert. Server 2 never reports
- * again, so the next firing is a new incident. */
-static void recurrence_after_disputed_end_voids_the_acknowledgement(void **state)
-{
-    (void)state;
-    CONFIGURE(.group_wait = "30s", .group_interval = "1h",
-              .escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
-    FIRE("name=a", .from = SERVER_1);
-    FIRE("name=a", .from = SERVER_2);
-    run_until("1m40s");
-    acknowledge_for("name=a", "1d");
-    run_until("50m");
-
-    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s");
-    run_until("1h1m40s");
-    EXPECT_NO_NEW_NOTIFICATIONS();
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h30s", .to = "primary", .resolved = "a" });
 
     FIRE("name=a", .from = SERVER_1_NEW_FIRING);
     run_until("1h13m");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h2m10s", .to = "primary", .resolved = "a" },
-                             { .at = "1h2m10s", .to = "primary", .firing = "a" },
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h2m10s", .to = "primary", .firing = "a" },
                              { .at = "1h12m10s", .to = "secondary", .firing = "a" });
 }
 
@@ -522,7 +496,7 @@ static void second_resolution_of_a_step_survives_a_reload(void **state)
 
 /* The step of the old incident would be due at 1h1m30s, just after the alert has fired again. It
  * must count from the page of the new incident instead. */
-static void step_waits_for_the_flush_that_finds_a_new_incident(void **state)
+static void step_of_a_resolved_incident_does_not_run_for_the_next(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
@@ -536,8 +510,7 @@ static void step_waits_for_the_flush_that_finds_a_new_incident(void **state)
     FIRE("name=a", .from = SERVER_1_NEW_FIRING);
     run_until("2h10m");
 
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h1m50s", .to = "primary", .resolved = "a" },
-                             { .at = "1h1m50s", .to = "primary", .firing = "a" },
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h1m50s", .to = "primary", .firing = "a" },
                              { .at = "2h2m50s", .to = "secondary", .firing = "a" });
 }
 
@@ -594,24 +567,45 @@ static void recurrence_in_a_larger_group_gets_its_overdue_step(void **state)
     EXPECT_NEW_NOTIFICATIONS({ .at = "12m", .to = "secondary", .firing = "a, b" });
 }
 
-/* The step leaves out alert a while the servers disagree about it. */
-static void renewed_alert_in_a_larger_group_gets_its_overdue_step(void **state)
+/* Server 2 has reported alert a since the end that server 1 repeats. The step leaves a out, and is
+ * overdue when a is renewed. */
+static void repeated_end_does_not_restart_the_steps(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
               .escalation = "[{after: 61m, receiver: secondary}]");
-    FIRE("name=a", .from = SERVER_1);
     FIRE("name=a", .from = SERVER_2);
     FIRE("name=b");
     run_until("50m");
+    FIRE("name=a", .from = SERVER_2, .starts_at = "0s");
 
-    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s");
+    RESOLVE("name=a", .from = SERVER_1, .starts_at = "0s", .ends_at = "40m");
     run_until("1h3m20s");
-    EXPECT_NEW_NOTIFICATIONS({ .at = "1h1m30s", .to = "secondary", .firing = "b" });
+    EXPECT_NEW_NOTIFICATIONS({ .at = "1h30s", .to = "primary", .firing = "b", .resolved = "a" },
+                             { .at = "1h1m30s", .to = "secondary", .firing = "b" });
 
     FIRE("name=a", .from = SERVER_2, .starts_at = "0s");
     run_until("1h5m");
     EXPECT_NEW_NOTIFICATIONS({ .at = "1h3m20s", .to = "secondary", .firing = "a, b" });
+}
+
+/* Alert a is stale from 10m. */
+static void stale_alert_gets_its_overdue_step_when_it_is_renewed(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_wait = "30s", .group_interval = "1h",
+              .escalation = SECONDARY_AFTER_10M_TERTIARY_AFTER_20M);
+    FIRE("name=a", .from = SERVER_1, .ends_at = "10m");
+    FIRE("name=b");
+    run_until("1m");
+    restore_alerts_saved_at("1m");
+    FIRE("name=b");
+    run_until("12m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "10m30s", .to = "secondary", .firing = "b" });
+
+    FIRE("name=a", .from = SERVER_1, .starts_at = "0s");
+    run_until("13m");
+    EXPECT_NEW_NOTIFICATIONS({ .at = "12m", .to = "secondary", .firing = "a, b" });
 }
 
 /* An escalation step that falls due during a silence is postponed, and the primary is paged again
@@ -1083,8 +1077,7 @@ int main(void)
         TEST(incident_after_notified_resolution_restarts_the_steps),
         TEST(acknowledgement_lasts_until_a_flush_finds_the_end),
         TEST(acknowledgement_ends_with_a_muted_resolution),
-        TEST(false_resolution_keeps_the_acknowledgement),
-        TEST(recurrence_after_disputed_end_voids_the_acknowledgement),
+        TEST(resolution_from_one_server_of_a_pair_voids_the_acknowledgement),
         TEST(step_due_while_briefly_resolved_is_sent_on_refiring),
         TEST(step_due_while_servers_disagree_is_sent_on_renewal),
         TEST(end_on_another_route_does_not_restart_the_steps),
@@ -1102,11 +1095,12 @@ int main(void)
         TEST(children_inherit_steps_unless_they_set_their_own),
         TEST(steps_survive_reloads_and_restarts),
         TEST(second_resolution_of_a_step_survives_a_reload),
-        TEST(step_waits_for_the_flush_that_finds_a_new_incident),
+        TEST(step_of_a_resolved_incident_does_not_run_for_the_next),
         TEST(acknowledgement_before_the_first_flush_delays_nothing),
         TEST(silence_postpones_no_step_that_is_not_due),
         TEST(recurrence_in_a_larger_group_gets_its_overdue_step),
-        TEST(renewed_alert_in_a_larger_group_gets_its_overdue_step),
+        TEST(repeated_end_does_not_restart_the_steps),
+        TEST(stale_alert_gets_its_overdue_step_when_it_is_renewed),
         TEST(reload_during_a_silence_does_not_postpone_a_sent_step),
         TEST(later_silence_does_not_postpone_a_step_that_failed),
         TEST(steps_that_fall_due_together_are_batched),

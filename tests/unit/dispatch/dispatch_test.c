@@ -1066,36 +1066,37 @@ static void restart_after_downtime_notifies_only_changes(void **state)
     (void)state;
     CONFIGURE(.group_by = "[alertname]", .group_wait = "10s", .group_interval = "30s");
     post_steady_alerts(/*ends_at=*/"4m", /*pause=*/"0s");
-    FIRE("alertname=7,name=resolved", .ends_at = "4m");
+    FIRE("alertname=Other,name=resolved", .ends_at = "4m");
     FIRE("alertname=8,name=vanishes", .ends_at = "4m");
     run_until("1m");
-    assert_int_equal(replica.sent_count, STEADY_GROUPS);
+    const size_t pages = STEADY_GROUPS + 1;
+    assert_int_equal(replica.sent_count, pages);
     post_steady_alerts(/*ends_at=*/"5m", /*pause=*/"0s");
-    RESOLVE("alertname=7,name=resolved", .starts_at = "0s");
+    RESOLVE("alertname=Other,name=resolved", .starts_at = "0s");
     FIRE("alertname=8,name=vanishes", .starts_at = "0s", .ends_at = "5m");
 
     /* All firing alerts expire while the process is down, so it may have missed their renewal. */
     stop_and_restart_at("11m");
     assert_int_equal(stale_alerts_count(), STEADY_ALERTS + 1);
     run_until("11m10s");
-    assert_int_equal(replica.sent_count, STEADY_GROUPS);
+    assert_int_equal(replica.sent_count, pages);
 
     /* Only the explicit resolution is notified. */
     SET_CLUSTER(.settled = true);
     run_until("11m30s");
-    assert_int_equal(replica.sent_count, STEADY_GROUPS + 1);
-    ASSERT_STR(replica.sent[STEADY_GROUPS].resolved_names, "resolved");
+    assert_int_equal(replica.sent_count, pages + 1);
+    ASSERT_STR(replica.sent[pages].resolved_names, "resolved");
 
     /* The senders gradually renew all alerts but one, which notifies nothing. */
     post_steady_alerts(/*ends_at=*/"1h", /*pause=*/"500ms");
     run_until("13m35s");
-    assert_int_equal(replica.sent_count, STEADY_GROUPS + 1);
+    assert_int_equal(replica.sent_count, pages + 1);
     assert_int_equal(stale_alerts_count(), 1);
 
     /* That one is resolved when its lifetime of 4m has passed since the restart. */
     run_until("17m15s");
-    assert_int_equal(replica.sent_count, STEADY_GROUPS + 2);
-    ASSERT_STR(replica.sent[STEADY_GROUPS + 1].resolved_names, "vanishes");
+    assert_int_equal(replica.sent_count, pages + 2);
+    ASSERT_STR(replica.sent[pages + 1].resolved_names, "vanishes");
 }
 
 static void timer_that_fell_due_while_down_fires_when_settled(void **state)
@@ -1196,9 +1197,8 @@ static void suspend_process_until(const char *time)
     SEND_EVENT(.kind = DISPATCH_PAUSED, .paused_at = paused_at);
 }
 
-/* Both alerts reach their endsAt while the process is frozen. They are "stale": they may still
- * fire, so no resolution is sent until Prometheus has had time to renew them. */
-static void alert_expiring_during_suspension_is_stale(void **state)
+/* Both alerts reach their endsAt while the process is frozen. Alertmanager resolves them too. */
+static void alert_expiring_during_suspension_is_resolved(void **state)
 {
     (void)state;
     CONFIGURE(.group_by = "[alertname]", .group_wait = "10s", .group_interval = "30s");
@@ -1209,13 +1209,7 @@ static void alert_expiring_during_suspension_is_stale(void **state)
 
     suspend_process_until("2m10s"); /* No renewal could be received. */
     run_until("2m50s");
-    EXPECT_NO_NEW_NOTIFICATIONS();
-    assert_int_equal(stale_alerts_count(), 2);
-
-    /* Only A is renewed. */
-    FIRE("alertname=A", .starts_at = "0s");
-    run_for("5m");
-    EXPECT_NEW_NOTIFICATIONS({ .resolved = "B" });
+    EXPECT_NEW_NOTIFICATIONS({ .resolved = "A" }, { .resolved = "B" });
 }
 
 /* The process was running until the alert expired, so it cannot have missed a renewal. */
@@ -1298,36 +1292,6 @@ static void request_read_within_2s_of_a_suspension_is_backdated(void **state)
 
         assert_int_equal(wire_time_to_ms(stored_alert("alertname=A")->updated_at),
                          wire_time_to_ms(wall_at(cases[i].updated_at)));
-    }
-}
-
-/* Neither a page nor a repeat is sent while two Prometheus servers disagree about the alert. */
-static void withheld_page_or_repeat_is_sent_when_the_alert_fires(void **state)
-{
-    (void)state;
-    static const struct {
-        const char *resolved_at;
-        size_t earlier_pages;
-        enum notify_reason reason;
-    } cases[] = {
-        { .resolved_at = "5s", .earlier_pages = 0, .reason = NOTIFY_REASON_FIRST },
-        { .resolved_at = "20s", .earlier_pages = 1, .reason = NOTIFY_REASON_REPEAT },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        reset_fixture();
-        CONFIGURE(.group_wait = "10s", .group_interval = "30s", .repeat_interval = "1h");
-        FIRE("alertname=A", .from = SERVER_1);
-        FIRE("alertname=A", .from = SERVER_2);
-        run_until(cases[i].resolved_at);
-        RESOLVE("alertname=A", .from = SERVER_1, .starts_at = "0s");
-        run_until("3h");
-        assert_int_equal(replica.sent_count, cases[i].earlier_pages);
-
-        FIRE("alertname=A", .from = SERVER_2, .starts_at = "0s");
-        run_pending_work();
-
-        EXPECT_ATTEMPT(cases[i].earlier_pages, .at = "3h", .firing = "A",
-                       .reason = cases[i].reason);
     }
 }
 
@@ -2034,12 +1998,11 @@ int main(void)
         TEST(future_timer_keeps_its_time_after_restart),
         TEST(failed_flush_is_retried_at_once_after_restart),
         TEST(alert_expiring_soon_after_downtime_awaits_its_renewal),
-        TEST(alert_expiring_during_suspension_is_stale),
+        TEST(alert_expiring_during_suspension_is_resolved),
         TEST(alert_expired_before_suspension_is_not_stale),
         TEST(hold_delays_a_flush_until_it_is_released),
         TEST(suspension_delays_retry_and_stall_detection),
         TEST(request_read_within_2s_of_a_suspension_is_backdated),
-        TEST(withheld_page_or_repeat_is_sent_when_the_alert_fires),
         TEST(many_due_groups_are_flushed_in_slices),
         TEST(step_flushes_or_frees_200_single_alert_groups),
         TEST(loading_routes_200_alerts_per_step_before_flushing),

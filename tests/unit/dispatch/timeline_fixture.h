@@ -114,8 +114,8 @@ struct receiver_behaviour {
     const char *retry_after; /* If set, a failure has status 429 and this Retry-After. */
     bool hangs;
 
-    /* These apply only to notifications without a firing alert. */
-    bool fails_resolutions, hangs_on_resolutions;
+    /* This applies only to notifications without a firing alert. */
+    bool fails_resolutions;
 };
 static const struct receiver_behaviour HEALTHY_RECEIVER = { .outcome = SEND_DONE,
                                                             .response_time = "2ms" };
@@ -133,8 +133,7 @@ static inline enum send_outcome respond_as_receiver(void *arg, struct alert_fixt
         receiver = &secondary_receiver;
 
     const bool is_resolution = !attempt->firing;
-    const bool hangs = receiver->hangs || (is_resolution && receiver->hangs_on_resolutions);
-    *delay_ms = to_ms(hangs ? "1d" : receiver->response_time);
+    *delay_ms = to_ms(receiver->hangs ? "1d" : receiver->response_time);
     if (is_resolution && receiver->fails_resolutions)
         return SEND_RETRY;
     if (receiver->retry_after)
@@ -413,6 +412,7 @@ static inline void store_silence(const struct silence_spec *spec)
 static inline void acknowledge_for(const char *labels, const char *duration)
 {
     const struct ack_spec ack = { .alerts = &stored_alert(labels)->fp,
+                                  .starts = &stored_alert(labels)->began_at,
                                   .alerts_count = 1,
                                   .created_at = wall_now(),
                                   .expires_at = alert_fixture_at(&replica, to_ms(duration)),

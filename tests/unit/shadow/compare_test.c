@@ -298,24 +298,13 @@ static void false_resolution_is_extra(void **state)
     expect("extra", "resolution");
 }
 
-static void delayed_resolution_is_an_improvement(void **state)
+static void resolution_of_a_stale_alert_differs_in_timing(void **state)
 {
     (void)state;
     both_notify_of_a();
     world.alerts[A].state = SHADOW_STALE;
     notify(SIDE_PRODUCTION, 0, A);
-    expect("improvement", "stale");
-}
-
-static void release_before_a_page_is_an_improvement(void **state)
-{
-    delayed_resolution_is_an_improvement(state);
-    fire(B, 0);
-    notify(SIDE_SHADOW, 0, A);
-    pass(POLL_S);
-    notify(SIDE_SHADOW, B, 0);
-    notify(SIDE_PRODUCTION, B, 0);
-    expect("matching improvement", "released");
+    expect("timing", "stale");
 }
 
 static void reminder_after_a_postponed_step_is_an_improvement(void **state)
@@ -462,8 +451,7 @@ int main(void)
         CASE(incident_between_two_flushes_is_no_difference),
         CASE(lost_resolution_is_missing),
         CASE(false_resolution_is_extra),
-        CASE(delayed_resolution_is_an_improvement),
-        CASE(release_before_a_page_is_an_improvement),
+        CASE(resolution_of_a_stale_alert_differs_in_timing),
         CASE(reminder_after_a_postponed_step_is_an_improvement),
         CASE(resolution_withheld_by_mute_action_is_an_improvement),
         CASE(unsent_resolution_gets_no_verdict),

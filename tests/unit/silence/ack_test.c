@@ -28,7 +28,7 @@ static int teardown(void **state)
 /* An acknowledgement of the alerts n=0, n=1 and so on. */
 struct test_ack {
     size_t alerts;
-    int64_t created_s, expires_s;
+    int64_t firing_since_s, created_s, expires_s;
 };
 
 #define ACK(...) encode_ack((struct test_ack){ __VA_ARGS__ })
@@ -36,9 +36,13 @@ struct test_ack {
 static struct silence_spec encode_ack(struct test_ack ack)
 {
     fingerprint *alerts = arena_alloc_array(&arena, ack.alerts, sizeof *alerts);
-    for (size_t i = 0; i < ack.alerts; i++)
+    wall_ms *starts = arena_alloc_array(&arena, ack.alerts, sizeof *starts);
+    for (size_t i = 0; i < ack.alerts; i++) {
         alerts[i] = labels_fingerprint(parse_labels(arena_printf(&arena, "n=%zu", i).p));
+        starts[i] = wire_time_to_ms(at_s(ack.firing_since_s));
+    }
     const struct ack_spec spec = { .alerts = alerts,
+                                   .starts = starts,
                                    .alerts_count = ack.alerts,
                                    .created_at = at_s(ack.created_s),
                                    .expires_at = at_s(ack.expires_s),
@@ -90,23 +94,67 @@ static void acknowledgement_covers_only_listed_alerts(void **state)
 static void acknowledgement_covers_only_alerts_that_already_fired(void **state)
 {
     (void)state;
-    acknowledge(ACK(.alerts = 1, .created_s = 100, .expires_s = 200));
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 100, .created_s = 100, .expires_s = 200));
 
     assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 50, .now_s = 150));
     assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 100, .now_s = 150));
     assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 101, .now_s = 150));
 
     /* The later firing needs its own acknowledgement, which may be the shorter one. */
-    acknowledge(ACK(.alerts = 1, .created_s = 120, .expires_s = 160));
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 101, .created_s = 120, .expires_s = 160));
     assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 101, .now_s = 150));
     assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 101, .now_s = 160));
+}
+
+/* By the clock of its creator, the acknowledgement is older than the incident. */
+static void acknowledgement_from_a_slow_clock_covers_its_incident(void **state)
+{
+    (void)state;
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 700, .created_s = 100, .expires_s = 2000));
+
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 700, .now_s = 800));
+    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 701, .now_s = 800));
+}
+
+/* By the clock of its creator, the acknowledgement is newer than both incidents. */
+static void acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident(void **state)
+{
+    (void)state;
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 50, .created_s = 700, .expires_s = 2000));
+
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 50, .now_s = 800));
+    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 200, .now_s = 800));
+}
+
+/* If a client omits the start, each replica uses its own time of receipt. */
+static void replicas_may_date_an_incident_five_seconds_apart(void **state)
+{
+    (void)state;
+    acknowledge(ACK(.alerts = 1, .firing_since_s = 50, .created_s = 100, .expires_s = 2000));
+
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 55, .now_s = 150));
+    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 56, .now_s = 150));
+}
+
+/* Earlier versions did not write the last annotation, ack_starts. */
+static void record_without_starts_covers_what_fired_at_its_creation(void **state)
+{
+    (void)state;
+    struct silence_spec spec =
+        ACK(.alerts = 1, .firing_since_s = 50, .created_s = 100, .expires_s = 2000);
+    spec.annotations.n--;
+    acknowledge(spec);
+
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 100, .now_s = 150));
+    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 101, .now_s = 150));
 }
 
 /* An acknowledgement is stored as a silence, with its own times in the annotations. */
 static void editing_its_silence_does_not_widen_an_acknowledgement(void **state)
 {
     (void)state;
-    struct silence_spec spec = ACK(.alerts = 1, .created_s = 100, .expires_s = 200);
+    struct silence_spec spec =
+        ACK(.alerts = 1, .firing_since_s = 50, .created_s = 100, .expires_s = 200);
     spec.id = acknowledge(spec);
 
     /* Changing the start replaces the silence with one that starts now. */
@@ -132,13 +180,13 @@ static void shortening_its_silence_shortens_an_acknowledgement(void **state)
                       at_s(160));
 }
 
-/* Each of the three annotations loses its last character, or gets a wrong one. */
+/* Each of the four annotations loses its last character, or gets a wrong one. */
 static void malformed_acknowledgement_covers_no_alert(void **state)
 {
     (void)state;
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < 4; i++) {
         struct silence_spec spec = ACK(.alerts = 2, .created_s = 100, .expires_s = 200);
-        struct label annotations[3];
+        struct label annotations[4];
         memcpy(annotations, spec.annotations.v, sizeof annotations);
         spec.annotations.v = annotations;
 
@@ -219,7 +267,8 @@ static void latest_of_many_acknowledgements_covers_until_removed(void **state)
 {
     (void)state;
     for (int64_t now_s = 0; now_s <= 100; now_s++)
-        acknowledge(ACK(.alerts = 3, .created_s = now_s, .expires_s = now_s + 1000));
+        acknowledge(ACK(.alerts = 3, .firing_since_s = now_s, .created_s = now_s,
+                        .expires_s = now_s + 1000));
     assert_true(IS_COVERED(.alert = "n=2", .firing_since_s = 100, .now_s = 150));
 
     expire(last_id(), at_s(150));
@@ -258,6 +307,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(acknowledgement_covers_only_listed_alerts),
         TEST(acknowledgement_covers_only_alerts_that_already_fired),
+        TEST(acknowledgement_from_a_slow_clock_covers_its_incident),
+        TEST(acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident),
+        TEST(replicas_may_date_an_incident_five_seconds_apart),
+        TEST(record_without_starts_covers_what_fired_at_its_creation),
         TEST(editing_its_silence_does_not_widen_an_acknowledgement),
         TEST(shortening_its_silence_shortens_an_acknowledgement),
         TEST(malformed_acknowledgement_covers_no_alert),

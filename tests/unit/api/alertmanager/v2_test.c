@@ -78,13 +78,15 @@ static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT
     return true;
 }
 
-/* Builds a view in which alerts with the label `held` are stale, as after a restart. */
+/* Builds a view in which expired alerts with the label `held` are stale, as after a restart. */
 static struct dispatch_view *view(bool groups)
 {
     struct dispatch_view *v =
         dispatch_view(w.fixture.dispatcher, alert_fixture_wall(&w.fixture), groups);
     for (size_t i = 0; v && i < v->alerts_count; i++) {
-        v->alerts[i].stale = alert_label_value(v->alerts[i].alert, STR("held")).n > 0;
+        v->alerts[i].stale =
+            alert_label_value(v->alerts[i].alert, STR("held")).n > 0 &&
+            wire_time_cmp(v->alerts[i].ends_at, alert_fixture_at(&w.fixture, w.ahead_ms)) <= 0;
         v->alerts[i].stale_until = wire_time_to_ms(v->alerts[i].ends_at) + 60000;
     }
     return v;

@@ -62,29 +62,27 @@ static void receive_rule_alert_from_peer(const char *instance, uint64_t group)
     receive_alert_from_peer(spec);
 }
 
-/* A rule's alert that merely expires is stale: the rule may not have run, so no resolved
- * notification is sent yet. An evaluation without the alert proves that it has ended. */
-static void expired_alert_resolves_only_after_complete_fresh_evaluation(void **state)
+static void copy_stops_firing_only_after_complete_fresh_evaluation(void **state)
 {
     (void)state;
     start_engine();
     load_only_rule_group(RULE_GROUP);
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 2 });
-    run_for_ms(LIFETIME_MS);
+    restart_engine(FROM_JOURNAL, /*downtime_ms=*/0);
+    load_only_rule_group(RULE_GROUP);
 
     /* Each of these lacks alert 1, but none proves that it has ended. */
     evaluate((struct evaluation){ .group = OTHER_RULE_GROUP, .alerts = 0 });
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1, .partial = true });
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1, .stale_samples = true });
-    assert_int_equal(alert_state("1"), ALERT_STALE);
+    assert_int_equal(alert_state("1"), ALERT_FIRING);
 
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1 });
     assert_int_equal(alert_state("0"), ALERT_FIRING);
-    assert_int_equal(alert_state("1"), ALERT_RESOLVED);
+    assert_int_equal(alert_state("1"), ALERT_STALE);
 }
 
-/* After a restart, the rule's `for` period begins again and the firing alert expires. Its
- * resolution is withheld (ALERT_STALE) for one more lifetime, since the problem persists. */
+/* After a restart, the rule's `for` period begins again and the copy expires. */
 static void alert_of_pending_rule_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
@@ -92,6 +90,7 @@ static void alert_of_pending_rule_is_stale_for_a_lifetime(void **state)
     load_only_rule_group(RULE_GROUP);
     const int64_t expiry_ms = fixture->now_ms + LIFETIME_MS;
     evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1 });
+    restart_engine(FROM_JOURNAL, /*downtime_ms=*/0);
     const struct evaluation pending_again = {
         .group = RULE_GROUP, .alerts = 1, .pending = true, .rule_engine_restarts = 1
     };
@@ -106,8 +105,8 @@ static void alert_of_pending_rule_is_stale_for_a_lifetime(void **state)
     assert_int_equal(alert_state("0"), ALERT_RESOLVED);
 }
 
-/* A restarted rule that does not find its alert may only lack samples. The alert stops firing, but
- * its resolution is withheld (ALERT_STALE) for one lifetime. */
+/* A restarted rule that does not find its alert may only lack samples. The alert is stale for one
+ * lifetime. */
 static void alert_absent_after_restart_is_stale_for_a_lifetime(void **state)
 {
     (void)state;
@@ -142,70 +141,56 @@ static void rule_alert_of_peer_is_resolved_only_once_it_has_expired(void **state
     assert_int_equal(alert_state("0"), ALERT_FIRING);
 
     run_for_ms(LIFETIME_MS);
-    assert_int_equal(alert_state("0"), ALERT_STALE);
-
-    evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 0 });
     assert_int_equal(alert_state("0"), ALERT_RESOLVED);
 }
 
-/* A group that is still configured may only be late, so the resolution is withheld
- * (ALERT_STALE). A removed group will never renew its alert. */
-static void expired_alert_resolves_only_if_its_group_was_removed(void **state)
+static void alert_of_a_group_that_a_reload_removes_fires_until_it_expires(void **state)
 {
     (void)state;
-    static const struct {
-        uint64_t loaded_group;
-        enum alert_state after_expiry;
-    } cases[] = {
-        { .loaded_group = RULE_GROUP, .after_expiry = ALERT_STALE },
-        { .loaded_group = OTHER_RULE_GROUP, .after_expiry = ALERT_RESOLVED },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        reset_fixture();
-        start_engine();
-        evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1 });
+    start_engine();
+    evaluate((struct evaluation){ .group = RULE_GROUP, .alerts = 1 });
 
-        load_only_rule_group(cases[i].loaded_group);
-        run_for_ms(LIFETIME_MS / 2);
-        assert_int_equal(alert_state("0"), ALERT_FIRING);
+    load_only_rule_group(OTHER_RULE_GROUP);
+    run_for_ms(LIFETIME_MS / 2);
+    assert_int_equal(alert_state("0"), ALERT_FIRING);
 
-        run_for_ms(LIFETIME_MS);
-        assert_int_equal(alert_state("0"), cases[i].after_expiry);
-    }
+    run_for_ms(LIFETIME_MS / 2);
+    assert_int_equal(alert_state("0"), ALERT_RESOLVED);
 }
 
 /* A rule group is identified by the hash of its name and by its shard. */
 #define PEER_GROUP_HASH UINT64_MAX
 
-/* Lets a peer's rule alert expire, evaluates a local group without it, and returns its state. */
-static enum alert_state state_of_expired_peer_alert(uint16_t peer_shard, uint16_t own_shard,
-                                                    uint64_t own_group_hash)
+/* Restores a peer's rule alert, evaluates a local group without it, and returns its state. */
+static enum alert_state state_of_restored_peer_alert(uint16_t peer_shard, uint16_t own_shard,
+                                                     uint64_t own_group_hash)
 {
     reset_fixture();
     fixture->options.shard = own_shard;
     start_engine();
     receive_rule_alert_from_peer("0", rule_groups_id(PEER_GROUP_HASH, peer_shard));
+    run_for_ms(EVALUATION_INTERVAL_MS);
+    restart_engine(FROM_JOURNAL, /*downtime_ms=*/0);
 
     const uint64_t own_group = rule_groups_id(own_group_hash, own_shard);
     load_only_rule_group(own_group);
-    run_for_ms(LIFETIME_MS);
     evaluate((struct evaluation){ .group = own_group, .alerts = 0 });
     return alert_state("0");
 }
 
 /* Another shard scrapes other targets, so a local evaluation proves nothing about its alerts. */
-static void expired_peer_alert_is_resolved_only_within_its_shard(void **state)
+static void restored_peer_alert_stops_firing_only_within_its_shard(void **state)
 {
     (void)state;
     static const uint16_t shards[] = { 0, 1, 2, UINT16_MAX };
     for (size_t own = 0; own < ARRAY_LEN(shards); own++) {
         for (size_t peer = 0; peer < ARRAY_LEN(shards); peer++) {
             const enum alert_state with_same_group =
-                state_of_expired_peer_alert(shards[peer], shards[own], PEER_GROUP_HASH);
+                state_of_restored_peer_alert(shards[peer], shards[own], PEER_GROUP_HASH);
             const enum alert_state with_other_group =
-                state_of_expired_peer_alert(shards[peer], shards[own], OTHER_RULE_GROUP);
+                state_of_restored_peer_alert(shards[peer], shards[own], OTHER_RULE_GROUP);
 
-            const enum alert_state expected = own == peer ? ALERT_RESOLVED : ALERT_STALE;
+            const enum alert_state expected = own == peer ? ALERT_STALE : ALERT_FIRING;
             assert_int_equal(with_same_group, expected);
             assert_int_equal(with_other_group, expected);
         }
@@ -370,12 +355,12 @@ static void alert_affects_only_its_own_bucket_of_the_digest(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ENGINE_TEST(expired_alert_resolves_only_after_complete_fresh_evaluation),
+        ENGINE_TEST(copy_stops_firing_only_after_complete_fresh_evaluation),
         ENGINE_TEST(alert_of_pending_rule_is_stale_for_a_lifetime),
         ENGINE_TEST(alert_absent_after_restart_is_stale_for_a_lifetime),
         ENGINE_TEST(rule_alert_of_peer_is_resolved_only_once_it_has_expired),
-        ENGINE_TEST(expired_alert_resolves_only_if_its_group_was_removed),
-        ENGINE_TEST(expired_peer_alert_is_resolved_only_within_its_shard),
+        ENGINE_TEST(alert_of_a_group_that_a_reload_removes_fires_until_it_expires),
+        ENGINE_TEST(restored_peer_alert_stops_firing_only_within_its_shard),
         ENGINE_TEST(end_caused_by_failed_scrape_is_reported_with_its_time),
         ENGINE_TEST(restored_tombstone_rejects_outdated_alert_from_peer),
         ENGINE_TEST(restored_tombstone_resolves_the_alert_on_a_peer),

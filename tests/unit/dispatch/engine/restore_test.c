@@ -71,7 +71,7 @@ static void recent_renewal_is_restored_only_from_a_snapshot(void **state)
 }
 
 /* The sender of an alert that expired during the downtime may have tried to renew it. Such an alert
- * is stale, which means that its resolved notification is withheld. */
+ * is stale, so a flush leaves it out. */
 static void stale_alerts_stay_stale_after_second_restart(void **state)
 {
     (void)state;
@@ -169,6 +169,7 @@ static void timers_are_restored_and_notified_alerts_make_no_group(void **state)
         post_alert("resolved at third flush", /*lifetime_ms=*/400000);
         const int64_t second_flush_ms = fixture->now_ms + GROUP_WAIT_MS + GROUP_INTERVAL_MS;
         run_until_ms(second_flush_ms + 9000);
+        post_alert("resolved at third flush", /*lifetime_ms=*/0);
 
         restart_engine(source, /*downtime_ms=*/1000);
         configure_route();

@@ -9,10 +9,10 @@
 
 enum { ALERT_A = 1, ALERT_B = 2, LIST_MAX = 4, REPEAT_INTERVAL_S = 3600 };
 
-/* Each list has sorted alert hashes and ends at the first 0. A stale alert may or may not
- * have ended. The logged lists are those of the notification log entry. */
+/* Each list has sorted alert hashes and ends at the first 0. The logged lists are those of
+ * the notification log entry. */
 struct group_state {
-    uint64_t firing[LIST_MAX], resolved[LIST_MAX], stale[LIST_MAX];
+    uint64_t firing[LIST_MAX], resolved[LIST_MAX];
     bool has_no_entry;
     uint64_t logged_firing[LIST_MAX], logged_resolved[LIST_MAX];
     int64_t entry_age_s;
@@ -35,7 +35,6 @@ static enum notify_reason decide(struct group_state group)
         .firing_count = list_length(group.firing),
         .resolved = group.resolved,
         .resolved_count = list_length(group.resolved),
-        .stale_count = list_length(group.stale),
         .has_entry = !group.has_no_entry,
         .entry_firing = group.logged_firing,
         .entry_firing_count = list_length(group.logged_firing),
@@ -110,27 +109,6 @@ static void unchanged_group_is_repeated_after_repeat_interval(void **state)
                     .entry_age_s = REPEAT_INTERVAL_S + 1);
 }
 
-/* An alert is stale if it may or may not have ended, as when two Prometheus servers
- * disagree. */
-static void stale_alert_is_neither_paged_nor_repeated(void **state)
-{
-    (void)state;
-    EXPECT_DECISION(NOTIFY_REASON_NONE, .stale = { ALERT_A }, .has_no_entry = true);
-    EXPECT_DECISION(NOTIFY_REASON_NONE, .stale = { ALERT_A }, .logged_firing = { ALERT_A },
-                    .entry_age_s = 2 * REPEAT_INTERVAL_S);
-}
-
-static void stale_alert_keeps_its_group_firing(void **state)
-{
-    (void)state;
-    EXPECT_DECISION(NOTIFY_REASON_NONE, .stale = { ALERT_A }, .resolved = { ALERT_B },
-                    .logged_firing = { ALERT_A }, .logged_resolved = { ALERT_B });
-    EXPECT_DECISION(NOTIFY_REASON_SOME_RESOLVED, .stale = { ALERT_A }, .resolved = { ALERT_B },
-                    .logged_firing = { ALERT_A, ALERT_B });
-    EXPECT_DECISION(NOTIFY_REASON_NEW_ALERTS, .stale = { ALERT_A }, .firing = { ALERT_B },
-                    .logged_firing = { ALERT_A });
-}
-
 static void duplicate_alert_hashes_do_not_affect_notify_decision(void **state)
 {
     (void)state;
@@ -162,8 +140,6 @@ int main(void)
         cmocka_unit_test(partial_resolution_is_notified_once_with_send_resolved),
         cmocka_unit_test(alert_that_vanishes_without_resolving_is_not_notified),
         cmocka_unit_test(unchanged_group_is_repeated_after_repeat_interval),
-        cmocka_unit_test(stale_alert_is_neither_paged_nor_repeated),
-        cmocka_unit_test(stale_alert_keeps_its_group_firing),
         cmocka_unit_test(duplicate_alert_hashes_do_not_affect_notify_decision),
         cmocka_unit_test(notification_reason_texts_match_alertmanager),
     };

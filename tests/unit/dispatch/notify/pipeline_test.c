@@ -594,6 +594,7 @@ static void route_inside_any_active_interval_is_notified(void **state)
 static void acknowledge_for_ms(const struct alert_slot *alert, int64_t duration_ms)
 {
     const struct ack_spec ack = { .alerts = &alert->fp,
+                                  .starts = &alert->began_at,
                                   .alerts_count = 1,
                                   .created_at = wall_now(),
                                   .expires_at = wire_time_add_ms(wall_now(), duration_ms),
@@ -1074,8 +1075,8 @@ static void stale_alert_is_left_out_until_it_fires(void **state)
     assert_int_equal(fixture.attempts_count, 4);
 }
 
-/* Alert A expires while the process is down, so it may have been renewed ("stale"). A peer's
- * log entry that lists it as resolved settles that. The other hashes stand for unrelated alerts. */
+/* Alert A expires while the process is down, so it is stale. A peer's log entry that lists it as
+ * resolved ends it. The other hashes stand for unrelated alerts. */
 static void stale_alert_resolves_if_peer_notified_its_end(void **state)
 {
     (void)state;
@@ -1104,8 +1105,7 @@ static void stale_alert_resolves_if_peer_notified_its_end(void **state)
         FLUSH(expired, firing);
 
         assert_int_equal(alert_slot_state(expired, wall_now()), cases[i].expected);
-        assert_int_equal(notification_of_attempt(0)->alerts[0].resolved,
-                         cases[i].expected == ALERT_RESOLVED);
+        assert_int_equal(notification_of_attempt(0)->alerts_count, 1); /* It has only B. */
     }
 }
 
