@@ -1,4 +1,4 @@
-/* The event queue of the simulator, its random numbers and its output. */
+/* The event queue of the simulator and its output. */
 #include "sim.h"
 
 #include <stdarg.h>
@@ -87,16 +87,6 @@ void sim_discard_events(struct sim *sim)
     while ((timer = timer_pop(&sim->events, MONO_NEVER)) != NULL)
         discard(container_of(timer, struct event, entry));
     timer_heap_deinit(&sim->events);
-}
-
-int64_t sim_between(struct sim *sim, int64_t low, int64_t high)
-{
-    return low + (int64_t)rng_below(&sim->rng, (uint64_t)(high - low + 1));
-}
-
-bool sim_one_in(struct sim *sim, uint64_t n)
-{
-    return rng_below(&sim->rng, n) == 0;
 }
 
 bool sim_is_traced(const struct sim *sim, alert_set alerts)

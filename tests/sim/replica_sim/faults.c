@@ -20,14 +20,15 @@ struct fault_type {
 /* Separates the machine from all others, from some of them, or only in one direction. */
 static void begin_partition(struct sim *sim, struct node *node)
 {
-    const bool complete = sim_one_in(sim, 2);
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
+    const bool complete = random_one_in(rng, 2);
     FOR_EACH_NODE (sim, other) {
         const bool same_side = other->faults & BIT(FAULT_PARTITION);
-        if (other == node || (complete && same_side && sim_one_in(sim, 2)))
+        if (other == node || (complete && same_side && random_one_in(rng, 2)))
             continue;
-        if (complete || sim_one_in(sim, 2))
+        if (complete || random_one_in(rng, 2))
             sim->unreachable[node->index] |= BIT(other->index);
-        if (complete || sim_one_in(sim, 2))
+        if (complete || random_one_in(rng, 2))
             sim->unreachable[other->index] |= BIT(node->index);
     }
 }
@@ -55,8 +56,9 @@ static void begin_kill(struct sim *sim, struct node *node)
 
 static void begin_power_failure(struct sim *sim, struct node *node)
 {
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
     node_kill(node);
-    memfs_crash(node->disk, sim_one_in(sim, 2) ? &sim->rng : NULL);
+    memfs_crash(node->disk, random_one_in(rng, 2) ? rng : NULL);
 }
 
 static void copy_directory(struct sim *sim, struct memfs *from, struct memfs *to, struct str dir)
@@ -133,7 +135,8 @@ static void begin_suspension(struct sim *sim, struct node *node)
 
 static void end_suspension(struct sim *sim, struct node *node)
 {
-    if (sim_one_in(sim, 3)) {
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
+    if (random_one_in(rng, 3)) {
         TRACE(sim, node, "did not count the suspension on its monotonic clock");
         node->mono_offset_ms -= sim->now_ms - node->suspended_ms;
     }
@@ -155,12 +158,13 @@ static void starve(struct sim *sim, struct event *event)
     if (!periods_cover(starved, event->began_ms, sim->now_ms))
         return;
 
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
     if (node->suspended) {
         node_resume(node);
-        sim_schedule(sim, sim_between(sim, 100, 500), *event);
+        sim_schedule(sim, random_between(rng, 100, 500), *event);
     } else {
         node->suspended = true;
-        sim_schedule(sim, sim_between(sim, STARVED_MS / 3, STARVED_MS), *event);
+        sim_schedule(sim, random_between(rng, STARVED_MS / 3, STARVED_MS), *event);
     }
 }
 
@@ -179,9 +183,10 @@ static void reload(struct sim *sim, struct node *node)
 
 static void begin_skew(struct sim *sim, struct node *node)
 {
-    node->skew_ms = sim_between(sim, -sim->scenario.skew_max_ms, sim->scenario.skew_max_ms);
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
+    node->skew_ms = random_between(rng, -sim->scenario.skew_max_ms, sim->scenario.skew_max_ms);
     FOR_EACH_NODE (sim, other) /* Machines that use the same time server are equally wrong. */
-        if (other->skew_ms && sim_one_in(sim, 2))
+        if (other->skew_ms && random_one_in(rng, 2))
             node->skew_ms = other->skew_ms;
     TRACE(sim, node, "has a clock offset of %+.3f s", (double)node->skew_ms / 1000);
 }
@@ -194,20 +199,22 @@ static void end_skew(struct sim *sim, struct node *node)
 
 static void begin_disk_full(struct sim *sim, struct node *node)
 {
-    const uint64_t capacity = memfs_bytes(node->disk) + (uint64_t)sim_between(sim, 1, 300);
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
+    const uint64_t capacity = memfs_bytes(node->disk) + (uint64_t)random_between(rng, 1, 300);
     memfs_set_faults(node->disk, &(struct memfs_faults){ .capacity_bytes = capacity });
 }
 
 /* Makes one of the next syncs fail, or a series of writes, of which a part may reach the disk. */
 static void begin_disk_errors(struct sim *sim, struct node *node)
 {
+    struct rng *rng = random_now(sim, PART_FAULT_EFFECTS, node->index);
     struct memfs_faults faults = { 0 };
-    if (sim_one_in(sim, 3)) {
-        faults.fail_sync_at = (uint64_t)sim_between(sim, 1, 5);
+    if (random_one_in(rng, 3)) {
+        faults.fail_sync_at = (uint64_t)random_between(rng, 1, 5);
     } else {
-        faults.fail_write_at = (uint64_t)sim_between(sim, 1, 5);
-        faults.fail_write_keep = (size_t)sim_between(sim, 0, 200);
-        faults.fail_writes = (uint64_t)sim_between(sim, 1, 50);
+        faults.fail_write_at = (uint64_t)random_between(rng, 1, 5);
+        faults.fail_write_keep = (size_t)random_between(rng, 0, 200);
+        faults.fail_writes = (uint64_t)random_between(rng, 1, 50);
     }
     memfs_set_faults(node->disk, &faults);
 }
@@ -347,34 +354,35 @@ static void begin_fault(struct sim *sim, struct event *event)
 }
 
 /* Returns a duration for which short and long values are both likely. */
-static int64_t random_duration_ms(struct sim *sim, const struct fault_type *type)
+static int64_t random_duration_ms(struct sim *sim, struct rng *rng, const struct fault_type *type)
 {
     const int64_t range_ms = type->duration_ms.max * sim->scenario.pace - type->duration_ms.min;
     return type->duration_ms.min +
-           sim_between(sim, 0, sim_one_in(sim, 3) ? range_ms / 15 : range_ms);
+           random_between(rng, 0, random_one_in(rng, 3) ? range_ms / 15 : range_ms);
 }
 
 /* Schedules a fault on one machine, on a random set of them, or on all. It begins on all of them at
  * the same instant, or on one after the other. */
-static void schedule_fault(struct sim *sim, enum fault_kind kind, int64_t duration_ms)
+static void schedule_fault(struct sim *sim, struct rng *rng, enum fault_kind kind,
+                           int64_t duration_ms)
 {
-    const bool from_start = kind == FAULT_CLOCK_SKEW && sim_one_in(sim, 3);
-    const int64_t first_ms = from_start ? 0 : sim_between(sim, 0, duration_ms - 10000);
-    const int64_t stagger_ms = sim_one_in(sim, 3) ? sim_between(sim, 0, 30000) : 0;
+    const bool from_start = kind == FAULT_CLOCK_SKEW && random_one_in(rng, 3);
+    const int64_t first_ms = from_start ? 0 : random_between(rng, 0, duration_ms - 10000);
+    const int64_t stagger_ms = random_one_in(rng, 3) ? random_between(rng, 0, 30000) : 0;
     node_set nodes = BIT(sim->scenario.nodes) - 1;
-    if (sim_one_in(sim, 2))
-        nodes = BIT(rng_below(&sim->rng, sim->scenario.nodes));
-    else if (sim_one_in(sim, 2))
-        nodes = 1 + rng_below(&sim->rng, nodes);
-    const bool end_together = sim_one_in(sim, 2);
-    int64_t length_ms = random_duration_ms(sim, &fault_types[kind]);
+    if (random_one_in(rng, 2))
+        nodes = BIT(rng_below(rng, sim->scenario.nodes));
+    else if (random_one_in(rng, 2))
+        nodes = 1 + rng_below(rng, nodes);
+    const bool end_together = random_one_in(rng, 2);
+    int64_t length_ms = random_duration_ms(sim, rng, &fault_types[kind]);
 
     FOR_EACH_NODE (sim, node) {
         const int64_t begin_ms = first_ms + (int64_t)node->index * stagger_ms;
         if (!(nodes & BIT(node->index)) || begin_ms >= duration_ms)
             continue;
         if (!end_together)
-            length_ms = random_duration_ms(sim, &fault_types[kind]);
+            length_ms = random_duration_ms(sim, rng, &fault_types[kind]);
         sim_schedule(sim, begin_ms,
                      (struct event){ .run = begin_fault,
                                      .machine = node,
@@ -384,11 +392,12 @@ static void schedule_fault(struct sim *sim, enum fault_kind kind, int64_t durati
 }
 
 /* Schedules a fault on each machine in turn, with time to recover in between, like an upgrade. */
-static void schedule_rolling_fault(struct sim *sim, enum fault_kind kind, int64_t duration_ms)
+static void schedule_rolling_fault(struct sim *sim, struct rng *rng, enum fault_kind kind,
+                                   int64_t duration_ms)
 {
-    const int64_t turn_ms = sim_between(sim, 30000, 50000);
+    const int64_t turn_ms = random_between(rng, 30000, 50000);
     const int64_t first_ms =
-        sim_between(sim, 0, duration_ms - (int64_t)sim->scenario.nodes * turn_ms);
+        random_between(rng, 0, duration_ms - (int64_t)sim->scenario.nodes * turn_ms);
     FOR_EACH_NODE (sim, node)
         sim_schedule(
             sim, first_ms + (int64_t)node->index * turn_ms,
@@ -400,17 +409,19 @@ void faults_start(struct sim *sim, int64_t duration_ms)
 {
     /* A scenario with many kinds of fault gets each only once. */
     const int64_t repeats_max = __builtin_popcountll(sim->scenario.faults) > 5 ? 1 : 3;
-    if (sim->scenario.faults & BIT(FAULT_OLD_DISK))
-        sim_schedule(sim, sim_between(sim, 0, duration_ms / 2),
-                     (struct event){ .run = take_backups });
     for (enum fault_kind kind = 0; kind < FAULT_KINDS; kind++) {
         if (!(sim->scenario.faults & BIT(kind)))
             continue;
-        for (int64_t count = sim_between(sim, 1, repeats_max); count > 0; count--) {
-            if ((PROCESS_FAULTS & BIT(kind)) && sim_one_in(sim, 3))
-                schedule_rolling_fault(sim, kind, duration_ms);
+
+        struct rng *rng = random_now(sim, PART_FAULT_SCHEDULE, kind);
+        if (kind == FAULT_OLD_DISK)
+            sim_schedule(sim, random_between(rng, 0, duration_ms / 2),
+                         (struct event){ .run = take_backups });
+        for (int64_t count = random_between(rng, 1, repeats_max); count > 0; count--) {
+            if ((PROCESS_FAULTS & BIT(kind)) && random_one_in(rng, 3))
+                schedule_rolling_fault(sim, rng, kind, duration_ms);
             else
-                schedule_fault(sim, kind, duration_ms);
+                schedule_fault(sim, rng, kind, duration_ms);
         }
     }
 }

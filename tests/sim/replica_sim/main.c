@@ -34,31 +34,29 @@ static struct period selected_period = { 0, NEVER };
 static bool has_mute_action;
 static struct summary *summary;
 
-static void choose_short_timers(struct sim *sim)
+static void choose_short_timers(struct scenario *scenario, struct rng *rng)
 {
-    struct scenario *scenario = &sim->scenario;
     scenario->pace = 1;
-    scenario->peer_timeout_ms = PICK(sim, 5000, 5000, 15000);
+    scenario->peer_timeout_ms = PICK(rng, 5000, 5000, 15000);
     scenario->group_wait_ms = 3000;
-    scenario->group_interval_ms = PICK(sim, 5000, 10000, 20000, 30000);
-    scenario->repeat_interval_ms = PICK(sim, 60000, 4 * HOUR_MS);
-    scenario->evaluation_ms = PICK(sim, 5000, 10000);
-    scenario->resend_ms = PICK(sim, 10000, 10000, 30000);
+    scenario->group_interval_ms = PICK(rng, 5000, 10000, 20000, 30000);
+    scenario->repeat_interval_ms = PICK(rng, 60000, 4 * HOUR_MS);
+    scenario->evaluation_ms = PICK(rng, 5000, 10000);
+    scenario->resend_ms = PICK(rng, 10000, 10000, 30000);
     scenario->resolve_timeout_ms = 4 * scenario->resend_ms;
-    scenario->maintenance_ms = PICK(sim, 20000, 100000, 900000);
-    scenario->alerts_gc_ms = PICK(sim, 10000, 60000, 1800000, 1800000);
+    scenario->maintenance_ms = PICK(rng, 20000, 100000, 900000);
+    scenario->alerts_gc_ms = PICK(rng, 10000, 60000, 1800000, 1800000);
 }
 
 /* The defaults of Alertmanager and Prometheus. */
-static void choose_default_timers(struct sim *sim)
+static void choose_default_timers(struct scenario *scenario, struct rng *rng)
 {
-    struct scenario *scenario = &sim->scenario;
     scenario->pace = 8;
     scenario->peer_timeout_ms = 15000;
     scenario->group_wait_ms = 30000;
     scenario->group_interval_ms = scenario->resolve_timeout_ms = 300000;
     scenario->repeat_interval_ms = 4 * HOUR_MS;
-    scenario->evaluation_ms = PICK(sim, 15000, 60000);
+    scenario->evaluation_ms = PICK(rng, 15000, 60000);
     scenario->resend_ms = 60000;
     scenario->maintenance_ms = 900000;
     scenario->alerts_gc_ms = 1800000;
@@ -66,44 +64,45 @@ static void choose_default_timers(struct sim *sim)
 
 static void choose_scenario(struct sim *sim)
 {
+    struct rng *rng = random_now(sim, PART_SCENARIO, 0);
     struct scenario *scenario = &sim->scenario;
     if (scenario->seed % 8 == 0)
-        choose_default_timers(sim);
+        choose_default_timers(scenario, rng);
     else
-        choose_short_timers(sim);
+        choose_short_timers(scenario, rng);
     scenario->lifetime_ms = 4 * scenario->resend_ms;
-    scenario->pair_lag_ms = PICK(sim, 0, scenario->evaluation_ms / 2);
+    scenario->pair_lag_ms = PICK(rng, 0, scenario->evaluation_ms / 2);
     scenario->step_ms[0] = 25000 * scenario->pace;
     scenario->step_ms[1] = 60000 * scenario->pace;
     scenario->fallback_ms = scenario->heartbeat_timeout_ms = 30000 * scenario->pace;
 
-    scenario->nodes = (size_t)PICK(sim, 1, 2, 2, 3, 3);
-    if (scenario->pace == 1 && sim_one_in(sim, 16))
-        scenario->nodes = (size_t)PICK(sim, 4, NODES_MAX);
-    if (scenario->nodes > 1 && sim_one_in(sim, 8))
+    scenario->nodes = (size_t)PICK(rng, 1, 2, 2, 3, 3);
+    if (scenario->pace == 1 && random_one_in(rng, 16))
+        scenario->nodes = (size_t)PICK(rng, 4, NODES_MAX);
+    if (scenario->nodes > 1 && random_one_in(rng, 8))
         scenario->alertmanagers =
-            1 + rng_below(&sim->rng, BIT(scenario->nodes) - 1); /* Any non-empty set. */
-    scenario->stable_names = sim_one_in(sim, 2);
+            1 + rng_below(rng, BIT(scenario->nodes) - 1); /* Any non-empty set. */
+    scenario->stable_names = random_one_in(rng, 2);
 
     /* A value that PICK() lists several times is more likely. */
-    for (int64_t count = PICK(sim, 0, 0, 1, 1, 1, 1, 2, 2, 2, 3, 3, 4, 6, 12); count > 0; count--)
-        scenario->faults |= BIT(rng_below(&sim->rng, FAULT_KINDS));
+    for (int64_t count = PICK(rng, 0, 0, 1, 1, 1, 1, 2, 2, 2, 3, 3, 4, 6, 12); count > 0; count--)
+        scenario->faults |= BIT(rng_below(rng, FAULT_KINDS));
 
     /* These faults make the end of an incident hard to recognize, so they get seeds of their
      * own. */
-    if (sim_one_in(sim, scenario->pace > 1 ? 3 : 8))
-        scenario->faults = BIT(PICK(sim, FAULT_SCRAPE_FAILURE, FAULT_SCRAPE_FAILURE,
+    if (random_one_in(rng, scenario->pace > 1 ? 3 : 8))
+        scenario->faults = BIT(PICK(rng, FAULT_SCRAPE_FAILURE, FAULT_SCRAPE_FAILURE,
                                     FAULT_POWER_FAILURE, FAULT_DISK_LOSS));
 
-    scenario->scrapes_flap = sim_one_in(sim, 2);
-    scenario->pair_has_one_url = sim_one_in(sim, 2);
-    scenario->pair_is_split = sim_one_in(sim, 4) && !scenario->alertmanagers;
-    scenario->sticky_balancer = sim_one_in(sim, 2);
-    scenario->failing_groups = rng_u64(&sim->rng);
-    scenario->network_delay_min_ms = sim_one_in(sim, 6) ? 150 : 1;
-    scenario->network_delay_max_ms = scenario->network_delay_min_ms + PICK(sim, 1, 20, 50);
-    scenario->receiver_latency_ms = PICK(sim, 20, 200, 2000);
-    scenario->skew_max_ms = PICK(sim, 3000, 60000, 600000);
+    scenario->scrapes_flap = random_one_in(rng, 2);
+    scenario->pair_has_one_url = random_one_in(rng, 2);
+    scenario->pair_is_split = random_one_in(rng, 4) && !scenario->alertmanagers;
+    scenario->sticky_balancer = random_one_in(rng, 2);
+    scenario->failing_groups = rng_u64(rng);
+    scenario->network_delay_min_ms = random_one_in(rng, 6) ? 150 : 1;
+    scenario->network_delay_max_ms = scenario->network_delay_min_ms + PICK(rng, 1, 20, 50);
+    scenario->receiver_latency_ms = PICK(rng, 20, 200, 2000);
+    scenario->skew_max_ms = PICK(rng, 3000, 60000, 600000);
 
     /* Alertmanager rejects a configuration with mute_action. */
     scenario->mute_action = has_mute_action;
@@ -179,7 +178,6 @@ static bool simulate(uint64_t seed, bool verbose)
     sim->traced_period = selected_period;
 
     sim->scenario.seed = seed;
-    rng_seed(&sim->rng, seed);
     arena_init(&sim->arena, ARENA_NO_LIMIT);
     choose_scenario(sim);
     sim->nodes = arena_alloc_array(&sim->arena, sim->scenario.nodes, sizeof *sim->nodes);

@@ -40,9 +40,15 @@ static bool is_reachable(const struct node *from, const struct node *to)
            !((from->faults | to->faults) & BIT(FAULT_POWER_FAILURE));
 }
 
-static int64_t random_delay_ms(struct sim *sim)
+static struct rng *link_rng(enum part protocol, const struct node *from, const struct node *to)
 {
-    return sim_between(sim, sim->scenario.network_delay_min_ms, sim->scenario.network_delay_max_ms);
+    return random_now(from->sim, protocol, from->index * NODES_MAX + to->index);
+}
+
+static int64_t random_delay_ms(const struct sim *sim, struct rng *rng)
+{
+    return random_between(rng, sim->scenario.network_delay_min_ms,
+                          sim->scenario.network_delay_max_ms);
 }
 
 /* ---- UDP ---- */
@@ -55,22 +61,23 @@ static void receive_packet(struct sim *sim, struct event *event)
                                                           .bytes = event->bytes });
 }
 
-static bool is_dropped(struct sim *sim, fault_set faults, size_t bytes)
+static bool is_dropped(struct rng *rng, fault_set faults, size_t bytes)
 {
     return (faults & BIT(FAULT_UDP_BLOCKED)) ||
            ((faults & BIT(FAULT_SMALL_MTU)) && bytes > SMALL_MTU_BYTES) ||
-           ((faults & BIT(FAULT_LIGHT_LOSS)) && sim_one_in(sim, 20)) ||
-           ((faults & BIT(FAULT_HEAVY_LOSS)) && sim_one_in(sim, 2));
+           ((faults & BIT(FAULT_LIGHT_LOSS)) && random_one_in(rng, 20)) ||
+           ((faults & BIT(FAULT_HEAVY_LOSS)) && random_one_in(rng, 2));
 }
 
 static void send_packet(struct node *from, struct node *to, struct str bytes)
 {
     struct sim *sim = from->sim;
-    if (!is_reachable(from, to) || is_dropped(sim, from->faults | to->faults, bytes.n))
+    struct rng *rng = link_rng(PART_UDP, from, to);
+    if (!is_reachable(from, to) || is_dropped(rng, from->faults | to->faults, bytes.n))
         return;
 
-    for (int copies = sim_one_in(sim, 50) ? 2 : 1; copies > 0; copies--)
-        sim_schedule(sim, random_delay_ms(sim),
+    for (int copies = random_one_in(rng, 50) ? 2 : 1; copies > 0; copies--)
+        sim_schedule(sim, random_delay_ms(sim, rng),
                      (struct event){ .run = receive_packet,
                                      .for_gossip = true,
                                      .node = to,
@@ -116,7 +123,8 @@ static void receive_segment(struct sim *sim, struct event *event);
 static void send_segment(struct socket *from, enum gossip_event_kind kind, struct str bytes)
 {
     struct sim *sim = from->node->sim;
-    from->last_arrival_ms = later(from->last_arrival_ms, sim->now_ms + random_delay_ms(sim));
+    struct rng *rng = link_rng(PART_TCP, from->node, from->remote->node);
+    from->last_arrival_ms = later(from->last_arrival_ms, sim->now_ms + random_delay_ms(sim, rng));
     sim_schedule(sim, from->last_arrival_ms - sim->now_ms,
                  (struct event){ .run = receive_segment,
                                  .data = from->remote,

@@ -49,6 +49,11 @@ static void on_gossip_timer(struct sim *sim, struct event *event)
 
 /* ---- The disk thread ---- */
 
+static int64_t disk_latency_ms(const struct node *node)
+{
+    return random_between(random_now(node->sim, PART_DISKS, node->index), 0, DISK_OP_MAX_MS);
+}
+
 static void on_job_done(struct sim *sim, struct event *event)
 {
     struct engine_job *job = event->data;
@@ -86,7 +91,7 @@ static void run_disk(struct sim *sim, struct event *event)
 
     node->disk_busy = node->jobs_count > 0;
     if (node->disk_busy)
-        sim_schedule(sim, sim_between(sim, 0, DISK_OP_MAX_MS), *event);
+        sim_schedule(sim, disk_latency_ms(node), *event);
 }
 
 static void queue_job(struct node *node, struct engine_job *job)
@@ -94,7 +99,7 @@ static void queue_job(struct node *node, struct engine_job *job)
     ASSERT(node->jobs_count < ARRAY_LEN(node->jobs));
     node->jobs[node->jobs_count++] = job;
     if (!node->disk_busy)
-        sim_schedule(node->sim, sim_between(node->sim, 0, DISK_OP_MAX_MS),
+        sim_schedule(node->sim, disk_latency_ms(node),
                      (struct event){ .run = run_disk, .node = node });
     node->disk_busy = true;
 }
@@ -269,7 +274,7 @@ static void open_gossip(struct node *node, struct str name)
     config.gossip.name = config.peer.name = name;
     config.gossip.advertise = config.peer.advertise = network_address(node->index);
     config.gossip.peers_configured = config.peer.peers_count = sim->scenario.nodes;
-    config.gossip.seed = rng_u64(&sim->rng);
+    config.gossip.seed = rng_u64(random_now(sim, PART_PROCESSES, node->index));
     if (node->is_alertmanager)
         config.gossip.meta = STR_EMPTY;
     config.peer.peers = hosts;
@@ -282,13 +287,14 @@ static void open_gossip(struct node *node, struct str name)
 
 void node_init(struct sim *sim, size_t index)
 {
+    struct rng *rng = random_now(sim, PART_PROCESSES, index);
     struct node *node = &sim->nodes[index];
     *node = (struct node){ .sim = sim,
                            .index = index,
                            .is_alertmanager = sim->scenario.alertmanagers & BIT(index),
                            .disk = memfs_new(),
                            .alert_history = history_new(0),
-                           .mono_offset_ms = sim_between(sim, 1000000, 1000000000),
+                           .mono_offset_ms = random_between(rng, 1000000, 1000000000),
                            .suspended_input_end = &node->suspended_input,
                            .replica_timer = { .run = on_replica_timer, .node = node },
                            .gossip_timer = {
@@ -341,6 +347,7 @@ static void retry_start(struct sim *sim, struct event *event)
 void node_start(struct node *node)
 {
     struct sim *sim = node->sim;
+    struct rng *rng = random_now(sim, PART_PROCESSES, node->index);
     const struct scenario *scenario = &sim->scenario;
     struct err err = { 0 };
     ASSERT(node->state == NODE_DOWN);
@@ -361,11 +368,11 @@ void node_start(struct node *node)
         .name = name,
         .version = STR("simulated"),
         .extensions = !node->is_alertmanager,
-        .seed = rng_u64(&sim->rng),
+        .seed = rng_u64(rng),
         .missing_ms = peer_config_default().reconnect_timeout_ms,
     };
-    rng_seed(&options.engine.rng, rng_u64(&sim->rng));
-    rng_seed(&options.engine.dispatch.rng, rng_u64(&sim->rng));
+    rng_seed(&options.engine.rng, rng_u64(rng));
+    rng_seed(&options.engine.dispatch.rng, rng_u64(rng));
 
     TRACE(sim, node, "starts");
     node->replica = replica_new(&options, node_now(node).mono);
@@ -465,21 +472,22 @@ void node_kill(struct node *node)
 void node_resume(struct node *node)
 {
     struct sim *sim = node->sim;
+    struct rng *rng = random_now(sim, PART_PROCESSES, node->index);
     node->suspended = false;
 
     /* Either thread can run first, and can find its timer or its input first. */
-    if (sim_one_in(sim, 2))
+    if (random_one_in(rng, 2))
         node_step(node, &(struct replica_event){ .kind = REPLICA_TIMER });
-    if (sim_one_in(sim, 2))
+    if (random_one_in(rng, 2))
         node_step_gossip(node, &(struct gossip_event){ .kind = GOSSIP_TIMER });
     sim_run_suspended_input(sim, node);
     arm_timer(node, &node->replica_timer, replica_deadline(node->replica));
     arm_timer(node, &node->gossip_timer, gossip_node_deadline(node->gossip));
 }
 
-struct node *node_pick_awake(struct sim *sim)
+struct node *node_pick_awake(struct sim *sim, struct rng *rng)
 {
-    const size_t first = (size_t)rng_below(&sim->rng, sim->scenario.nodes);
+    const size_t first = (size_t)rng_below(rng, sim->scenario.nodes);
     for (size_t i = 0; i < sim->scenario.nodes; i++) {
         struct node *node = &sim->nodes[(first + i) % sim->scenario.nodes];
         if (node_is_awake(node))

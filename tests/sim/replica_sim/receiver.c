@@ -75,15 +75,18 @@ static enum response choose_response(const struct node *node, const struct messa
     return node->faults & failures ? RESPONSE_UNAVAILABLE : RESPONSE_ACCEPTED;
 }
 
-static int64_t choose_latency_ms(const struct node *node)
+static int64_t choose_latency_ms(const struct node *node, const struct message *message)
 {
-    struct sim *sim = node->sim;
+    const struct sim *sim = node->sim;
+    const size_t attempts = sim->history.groups[message->group].messages[message->receiver].n;
+    struct rng rng =
+        random_for(sim, PART_RECEIVERS, message->group * RECEIVERS + message->receiver, attempts);
     if (node->faults & BIT(FAULT_RECEIVER_HANG))
         return NEVER;
     if (node->faults & BIT(FAULT_RECEIVER_SLOW))
-        return sim_between(sim, 5000, 25000);
-    return sim_between(sim, sim->scenario.receiver_latency_ms * 3 / 4,
-                       sim->scenario.receiver_latency_ms);
+        return random_between(&rng, 5000, 25000);
+    return random_between(&rng, sim->scenario.receiver_latency_ms * 3 / 4,
+                          sim->scenario.receiver_latency_ms);
 }
 
 void receiver_start_attempt(struct node *node, uint64_t id, struct message message,
@@ -92,7 +95,7 @@ void receiver_start_attempt(struct node *node, uint64_t id, struct message messa
     static const char *const responses[] = { "accepted", "unavailable", "rejected" };
     struct sim *sim = node->sim;
     struct group_history *group = &sim->history.groups[message.group];
-    const int64_t latency_ms = choose_latency_ms(node);
+    const int64_t latency_ms = choose_latency_ms(node, &message);
     message.node = node->index;
     message.sent_ms = sim->now_ms;
     message.ended_ms = message.confirmed_ms = NEVER;

@@ -66,34 +66,34 @@ static void receive_batch(struct sim *sim, struct event *event)
     driver_submit_batch(node, &batch);
 }
 
-static void send_batch(struct sim *sim, const struct batch *batch, node_set to)
+static void send_batch(struct sim *sim, struct rng *rng, const struct batch *batch, node_set to)
 {
     if (sim->traced)
         trace_batch(sim, batch, to);
     FOR_EACH_NODE (sim, node)
         if ((to & BIT(node->index)) && (batch->count || batch->is_local))
-            sim_schedule(sim, batch->is_local ? 1 : sim_between(sim, 1, 30),
+            sim_schedule(sim, batch->is_local ? 1 : random_between(rng, 1, 30),
                          (struct event){ .run = receive_batch,
                                          .node = node,
                                          .bytes = str_of((const char *)batch, sizeof *batch) });
 }
 
 /* Returns the replica that a load balancer selects. Alertmanagers must all be sent each alert. */
-static node_set load_balancer_target(struct sim *sim)
+static node_set load_balancer_target(struct sim *sim, struct rng *rng)
 {
     const struct node *node = &sim->nodes[sim->scenario.nodes - 1];
     if (!sim->scenario.sticky_balancer || !node_is_awake(node))
-        node = node_pick_awake(sim);
+        node = node_pick_awake(sim, rng);
     if (sim->scenario.alertmanagers)
         return ALL_REPLICAS;
     return node ? BIT(node->index) : 0;
 }
 
 /* Returns the replicas to which a Prometheus server sends. */
-static node_set destinations(struct sim *sim, size_t server)
+static node_set destinations(struct sim *sim, struct rng *rng, size_t server)
 {
     if (server == EVALUATOR_BALANCED)
-        return load_balancer_target(sim);
+        return load_balancer_target(sim, rng);
     if (server == EVALUATOR_SINGLE || !sim->scenario.pair_is_split)
         return ALL_REPLICAS;
     return server == EVALUATOR_PAIR_A ? BIT(0) : BIT(sim->scenario.nodes - 1);
@@ -149,8 +149,9 @@ static bool evaluate_rule(struct sim *sim, size_t evaluator, size_t alert, int64
     const bool has_samples =
         evaluator_state->run % 2 ||
         sim->now_ms - evaluator_state->started_ms >= sim->scenario.evaluation_ms;
-    const bool has_missed_scrape =
-        (faults & BIT(FAULT_SCRAPE_FAILURE)) && (!sim->scenario.scrapes_flap || sim_one_in(sim, 4));
+    const bool has_missed_scrape = (faults & BIT(FAULT_SCRAPE_FAILURE)) &&
+                                   (!sim->scenario.scrapes_flap ||
+                                    random_one_in(random_now(sim, PART_EVALUATORS, evaluator), 4));
     enum report_state state = REPORT_RESOLVED;
     if (has_samples && !has_missed_scrape &&
         periods_overlap(alert_history->incidents, scraped_ms, scraped_ms)) {
@@ -220,11 +221,12 @@ static void evaluate_prometheus(struct sim *sim, struct event *event)
             add_report(sim, &batch, evaluator->rules[alert]);
     }
 
-    node_set to = destinations(sim, server);
+    struct rng *rng = random_now(sim, PART_EVALUATORS, server);
+    node_set to = destinations(sim, rng, server);
     FOR_EACH_NODE (sim, node)
         if (node->faults & BIT(FAULT_PROMETHEUS_CUT_OFF))
             to &= ~BIT(node->index);
-    send_batch(sim, &batch, to);
+    send_batch(sim, rng, &batch, to);
 }
 
 /* A local rule also reports its pending and firing alerts at each evaluation. */
@@ -287,7 +289,8 @@ static void evaluate_rule_group(struct sim *sim, struct event *event)
         batch.rules |= BIT(alert);
         evaluate_local_rule(sim, node, alert, &batch);
     }
-    send_batch(sim, &batch, BIT(node->index));
+    struct rng *rng = random_now(sim, PART_EVALUATORS, PROMETHEUS_SERVERS + node->index);
+    send_batch(sim, rng, &batch, BIT(node->index));
 }
 
 /* ---- Clients ---- */
@@ -295,6 +298,7 @@ static void evaluate_rule_group(struct sim *sim, struct event *event)
 /* Reports a client's alert at the start of an incident, during it and at its end. */
 static void run_client(struct sim *sim, struct event *event)
 {
+    struct rng *rng = random_now(sim, PART_CLIENTS, event->alert);
     const struct alert_history *alert = &sim->history.alerts[event->alert];
     const struct period incident = periods_next(alert->incidents, sim->now_ms - 1);
     const bool is_once = alert->source == SOURCE_ONCE;
@@ -321,12 +325,13 @@ static void run_client(struct sim *sim, struct event *event)
 
     if (report.state == REPORT_FIRING || alert->source != SOURCE_LAPSING)
         add_report(sim, &batch, report);
-    send_batch(sim, &batch, is_once ? load_balancer_target(sim) : ALL_REPLICAS);
+    send_batch(sim, rng, &batch, is_once ? load_balancer_target(sim, rng) : ALL_REPLICAS);
     sim_schedule(sim, next_ms - sim->now_ms, *event);
 }
 
 static void send_heartbeat(struct sim *sim, struct event *event)
 {
+    struct rng *rng = random_now(sim, PART_CLIENTS, event->alert);
     const struct alert_history *alert = &sim->history.alerts[event->alert];
     struct batch batch = { .address = CLIENT_NETWORK + (uint32_t)event->alert };
     /* With three heartbeats for each timeout, a single lost one raises no alert. */
@@ -339,28 +344,29 @@ static void send_heartbeat(struct sim *sim, struct event *event)
                                 .state = REPORT_HEARTBEAT,
                                 .starts_ms = NEVER,
                                 .ends_ms = NEVER });
-    send_batch(sim, &batch,
-               alert->source == SOURCE_PING ? load_balancer_target(sim) : ALL_REPLICAS);
+    send_batch(sim, rng, &batch,
+               alert->source == SOURCE_PING ? load_balancer_target(sim, rng) : ALL_REPLICAS);
 }
 
 void senders_start(struct sim *sim)
 {
+    struct rng *rng = random_now(sim, PART_SENDER_SCHEDULE, 0);
     const int64_t interval_ms = sim->scenario.evaluation_ms;
-    sim->prometheus_offset = (size_t)rng_below(&sim->rng, NODES_MAX);
+    sim->prometheus_offset = (size_t)rng_below(rng, NODES_MAX);
     for (size_t server = 0; server < PROMETHEUS_SERVERS; server++)
-        sim_schedule(sim, sim_between(sim, 1, interval_ms),
+        sim_schedule(sim, random_between(rng, 1, interval_ms),
                      (struct event){ .run = evaluate_prometheus, .server = server });
     FOR_EACH_NODE (sim, node)
         for (size_t group = 0; group < RULE_GROUPS; group++)
             sim_schedule(
-                sim, sim_between(sim, 1, interval_ms),
+                sim, random_between(rng, 1, interval_ms),
                 (struct event){ .run = evaluate_rule_group, .machine = node, .rule_group = group });
 
     for (size_t alert = 0; alert < ALERTS; alert++) {
         const struct alert_history *alert_history = &sim->history.alerts[alert];
         if (source_is_heartbeat(alert_history->source)) {
             if (!sim->scenario.alertmanagers)
-                sim_schedule(sim, sim_between(sim, 1, interval_ms),
+                sim_schedule(sim, random_between(rng, 1, interval_ms),
                              (struct event){ .run = send_heartbeat, .alert = alert });
         } else if (alert_history->source >= SOURCE_CLIENT) {
             sim_schedule(sim, periods_next(alert_history->incidents, 0).start,

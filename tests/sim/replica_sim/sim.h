@@ -19,6 +19,54 @@
 struct sim;
 struct node;
 
+/* ---- Random numbers (random.c) ---- */
+
+/* The parts of the simulation that draw random numbers. The comments say what distinguishes the
+ * streams of a part. Add new parts at the end, so that existing seeds keep their meaning. */
+enum part {
+    PART_SCENARIO,
+    PART_INCIDENTS,      /* The alert. */
+    PART_ROUTES,         /* The group. */
+    PART_FAULT_SCHEDULE, /* The kind of fault. */
+    PART_FAULT_EFFECTS,  /* The machine. */
+    PART_SENDER_SCHEDULE,
+    PART_EVALUATORS, /* The evaluator. */
+    PART_CLIENTS,    /* The alert. */
+    PART_USERS,
+    PART_ON_CALL,   /* The alert and its incident. */
+    PART_RECEIVERS, /* The group and the receiver. */
+    PART_PROCESSES, /* The machine. */
+    PART_DISKS,     /* The machine. */
+    PART_UDP,       /* The source and the destination. */
+    PART_TCP,       /* The source and the destination. */
+    PARTS
+};
+
+enum { PART_STREAMS_MAX = 64 };
+
+struct random_stream {
+    struct rng rng;
+    int64_t expires_ms; /* The generator must be seeded again from this time on. */
+};
+
+/* Returns a generator that depends only on the seed of the run and on the arguments. `occasion`
+ * distinguishes the uses of one stream, such as the attempts to notify a receiver. */
+struct rng random_for(const struct sim *sim, enum part part, size_t stream, uint64_t occasion);
+
+/* Returns the generator of a stream for the current millisecond. `sim` owns it, and it must not be
+ * kept beyond the current event. `stream` must be less than PART_STREAMS_MAX. */
+struct rng *random_now(struct sim *sim, enum part part, size_t stream);
+
+/* Returns a random number from `low` to `high`, inclusive. */
+int64_t random_between(struct rng *rng, int64_t low, int64_t high);
+
+/* Returns true with a probability of 1/n. */
+bool random_one_in(struct rng *rng, uint64_t n);
+
+/* Returns one of the arguments at random. */
+#define PICK(rng, ...)                                                                             \
+    ((const int64_t[]){ __VA_ARGS__ })[rng_below(rng, ARRAY_LEN(((int64_t[]){ __VA_ARGS__ })))]
+
 /* ---- Events (events.c) ---- */
 
 struct event {
@@ -38,7 +86,7 @@ struct event {
     enum fault_kind fault;
     enum gossip_event_kind stream_event;
     size_t alert, server, rule_group, peer; /* Indexes. */
-    uint64_t attempt_id, lookup_tag, segment_number;
+    uint64_t attempt_id, lookup_tag, segment_number, seed;
     int64_t began_ms, duration_ms, deadline_ms;
     bool gives_up, starts;
     void *data;
@@ -57,17 +105,6 @@ void sim_run_suspended_input(struct sim *sim, struct node *node);
 
 /* Discards all scheduled events. */
 void sim_discard_events(struct sim *sim);
-
-/* Returns a random number from `low` to `high`, inclusive. */
-int64_t sim_between(struct sim *sim, int64_t low, int64_t high);
-
-/* Returns true with a probability of 1/n. */
-bool sim_one_in(struct sim *sim, uint64_t n);
-
-/* Returns one of the arguments at random. */
-#define PICK(sim, ...)                                                                             \
-    ((const int64_t[]){                                                                            \
-        __VA_ARGS__ })[rng_below(&(sim)->rng, ARRAY_LEN(((int64_t[]){ __VA_ARGS__ })))]
 
 /* Print a line of the trace if a single seed is being replayed. node may be NULL. TRACE_ALERTS()
  * omits the line unless one of its alerts is being traced at this time. */
@@ -263,7 +300,7 @@ static inline bool node_is_awake(const struct node *node)
 }
 
 /* Returns a random replica that serves requests, or NULL. */
-struct node *node_pick_awake(struct sim *sim);
+struct node *node_pick_awake(struct sim *sim, struct rng *rng);
 
 /* Returns the reading of the machine's wall clock, or the true time if node is NULL. */
 wall_ms node_clock(const struct sim *sim, const struct node *node);
@@ -300,7 +337,7 @@ void receiver_abandon_attempts(struct node *node);
 
 struct sim {
     struct scenario scenario;
-    struct rng rng;
+    struct random_stream random[PARTS][PART_STREAMS_MAX];
     struct arena arena; /* Memory that lives until the end of the run. */
     int64_t now_ms;
     struct timer_heap events;

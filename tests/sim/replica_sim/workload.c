@@ -86,15 +86,15 @@ alert_set workload_related_alerts(size_t alert)
 }
 
 /* Returns periods with lengths and gaps of up to the given times. The last one may never end. */
-static struct periods random_periods(struct sim *sim, int64_t length_ms, int64_t gap_ms,
-                                     int64_t duration_ms)
+static struct periods random_periods(struct sim *sim, struct rng *rng, int64_t length_ms,
+                                     int64_t gap_ms, int64_t duration_ms)
 {
     const int64_t pace = sim->scenario.pace;
     struct periods result = { 0 };
-    for (int64_t start = sim_between(sim, 1, 80000 * pace); start < duration_ms;) {
-        const int64_t end = start + sim_between(sim, 1000, length_ms * pace);
+    for (int64_t start = random_between(rng, 1, 80000 * pace); start < duration_ms;) {
+        const int64_t end = start + random_between(rng, 1000, length_ms * pace);
         periods_add(&sim->arena, &result, start, end < duration_ms ? end : NEVER);
-        start = end + sim_between(sim, 1000, gap_ms * pace);
+        start = end + random_between(rng, 1000, gap_ms * pace);
     }
     return result;
 }
@@ -119,20 +119,21 @@ static void create_alert(struct sim *sim, size_t index, int64_t duration_ms)
         [SOURCE_PING] = "missing pings",
         [SOURCE_WATCHDOG] = "a missing Watchdog alert",
     };
+    struct rng *rng = random_now(sim, PART_INCIDENTS, index);
     struct alert_history *alert = &sim->history.alerts[index];
     *alert = alerts[index];
     if (!source_is_heartbeat(alert->source))
-        alert->source = (enum source)PICK(sim, SOURCE_PAIR, SOURCE_PAIR, SOURCE_PAIR, SOURCE_RULES,
+        alert->source = (enum source)PICK(rng, SOURCE_PAIR, SOURCE_PAIR, SOURCE_PAIR, SOURCE_RULES,
                                           SOURCE_RULES, SOURCE_RULES, SOURCE_RULES, SOURCE_SINGLE,
                                           SOURCE_BALANCED, SOURCE_CLIENT, SOURCE_LAPSING,
                                           SOURCE_END_ONLY, SOURCE_ONCE);
-    alert->for_ms = sim_one_in(sim, 3) ? 2 * sim->scenario.evaluation_ms : 0;
+    alert->for_ms = random_one_in(rng, 3) ? 2 * sim->scenario.evaluation_ms : 0;
     if (sim->traced & BIT(index))
         TRACE(sim, NULL, "%s comes from %s", alert->name, sources[alert->source]);
 
-    const int64_t length_ms = PICK(sim, 40000, 120000, 120000, 300000);
-    const int64_t gap_ms = PICK(sim, 10000, 60000, 120000, 120000);
-    alert->incidents = random_periods(sim, length_ms, gap_ms, duration_ms);
+    const int64_t length_ms = PICK(rng, 40000, 120000, 120000, 300000);
+    const int64_t gap_ms = PICK(rng, 10000, 60000, 120000, 120000);
+    alert->incidents = random_periods(sim, rng, length_ms, gap_ms, duration_ms);
     FOR_EACH (period, alert->incidents) {
         sim_schedule(sim, period->start,
                      (struct event){ .run = trace_change, .alert = index, .starts = true });
@@ -156,10 +157,12 @@ void workload_create(struct sim *sim, int64_t duration_ms)
                 group == PING || group == WATCHDOG ? 0 : BIT(RECEIVER_PAGER) | BIT(RECEIVER_CHAT);
         if (group_history->receivers & BIT(RECEIVER_FALLBACK))
             group_history->outages =
-                random_periods(sim, /*length_ms=*/200000, /*gap_ms=*/200000, duration_ms);
+                random_periods(sim, random_now(sim, PART_ROUTES, group), /*length_ms=*/200000,
+                               /*gap_ms=*/200000, duration_ms);
     }
 
-    const int64_t muted_ms = sim_between(sim, 1, duration_ms / MINUTE_MS - 1) * MINUTE_MS;
+    struct rng *rng = random_now(sim, PART_ROUTES, BACKUP);
+    const int64_t muted_ms = random_between(rng, 1, duration_ms / MINUTE_MS - 1) * MINUTE_MS;
     sim->history.groups[BACKUP].muted =
         periods_of(&sim->arena, muted_ms, muted_ms + sim->scenario.pace * MINUTE_MS);
 }
