@@ -14,6 +14,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "base/rng.h"
 #include "base/wire/pb.h"
 #include "gossip/gossip_int.h"
 
@@ -92,11 +93,6 @@ struct gossip_sim {
 int64_t gossip_sim_now(const struct gossip_sim *sim)
 {
     return sim->now;
-}
-
-struct rng *gossip_sim_rng(struct gossip_sim *sim)
-{
-    return &sim->rng;
 }
 
 size_t gossip_sim_nodes(const struct gossip_sim *sim)

@@ -15,7 +15,6 @@
 #ifndef TOCSIN_TESTS_LIB_GOSSIP_FIXTURE_H
 #define TOCSIN_TESTS_LIB_GOSSIP_FIXTURE_H
 
-#include "base/rng.h"
 #include "base/str.h"
 #include "gossip/gossip.h"
 #include "gossip/peer.h"
@@ -66,7 +65,7 @@ void gossip_sim_free(struct gossip_sim *sim);
 
 /* Returns the simulation time in milliseconds, without any node's skew. */
 int64_t gossip_sim_now(const struct gossip_sim *sim);
-struct rng *gossip_sim_rng(struct gossip_sim *sim);
+
 size_t gossip_sim_nodes(const struct gossip_sim *sim);
 
 /* Starts or restarts a node. Generation 0 uses the original name, and any other generation uses a

@@ -18,6 +18,7 @@
 #include "base/crypto/aead.h"
 #include "base/minmax.h"
 #include "base/num.h"
+#include "base/rng.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -46,6 +47,7 @@ enum {
 
 struct cluster {
     struct gossip_sim *sim;
+    struct rng rng; /* Chooses the load and the faults. The network has its own generator. */
     struct gossip_sim_sets *sets; /* The records of each node. */
     size_t nodes;
     bool has_alertmanagers;
@@ -55,7 +57,7 @@ struct cluster {
 
 static uint64_t random_below(struct cluster *cluster, uint64_t limit)
 {
-    return rng_below(gossip_sim_rng(cluster->sim), limit);
+    return rng_below(&cluster->rng, limit);
 }
 
 static bool one_in(struct cluster *cluster, uint64_t count)
@@ -106,7 +108,7 @@ static void add_record_at_every_node(struct cluster *cluster)
 static void partition_network(struct cluster *cluster)
 {
     enum { TWO_SIDES, TWO_SIDES_ONE_WAY, RANDOM_LINKS, SHAPES };
-    const uint64_t sides = rng_u64(gossip_sim_rng(cluster->sim)); /* One bit for each node. */
+    const uint64_t sides = rng_u64(&cluster->rng); /* One bit for each node. */
     const uint64_t shape = random_below(cluster, SHAPES);
 
     for (size_t from = 0; from < cluster->nodes; from++) {
@@ -277,6 +279,7 @@ static struct cluster random_cluster(uint64_t seed, size_t nodes)
     config.app = gossip_sim_sets_app(sets);
     config.app.member = count_false_departure;
     return (struct cluster){ .sim = gossip_sim_new(&config),
+                             .rng = rng,
                              .sets = sets,
                              .nodes = nodes,
                              .has_alertmanagers = config.alertmanagers > 0 };
@@ -347,6 +350,7 @@ static struct cluster idle_cluster(size_t nodes, unsigned loss_percent)
 {
     enum { HOUR_MS = 3600 * 1000 };
     struct cluster cluster = { .nodes = nodes, .sets = gossip_sim_sets_new(nodes) };
+    rng_seed(&cluster.rng, nodes);
     cluster.sim = gossip_sim_new(&(struct gossip_sim_config){
         .seed = 42 + nodes,
         .nodes = nodes,
@@ -373,7 +377,7 @@ static void measure_propagation(size_t nodes, unsigned loss_percent)
 {
     enum { LIMIT_MS = 20000, RESOLUTION_MS = 5, ROUND_MS = 200 };
     struct cluster cluster = idle_cluster(nodes, loss_percent);
-    rng_bytes(gossip_sim_rng(cluster.sim), measured_record, sizeof measured_record);
+    rng_bytes(&cluster.rng, measured_record, sizeof measured_record);
     const struct gossip_sim_traffic before = gossip_sim_traffic(cluster.sim);
     const int64_t began_ms = gossip_sim_now(cluster.sim);
 
