@@ -60,7 +60,7 @@ struct alert_slot {
     fingerprint fp;
     struct alert_charge charge;
     uint32_t index;       /* The dense slot number, which is reused after the slot is freed. */
-    uint32_t refs;        /* References held by groups and the inhibitor. */
+    uint32_t refs;        /* References held by groups. */
     bool timeout;         /* ends_at was derived from resolve_timeout. */
     enum alert_mark mark; /* The state that the last flush found, for metrics. */
     void *cache[ALERT_CACHE_OWNERS];

@@ -110,7 +110,6 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
                                         &dispatcher->options.rng);
 
     dispatcher->start_at = mono_add(now, options->start_delay_ms);
-    dispatcher->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
     arena_init(&dispatcher->scratch, ARENA_NO_LIMIT);
 
     dispatcher->views.pool = dispatch_view_pool_new();
@@ -376,20 +375,11 @@ static enum alert_change store_alert(struct dispatch *dispatcher, struct dispatc
     return alert_store_put(dispatcher->alerts, dispatcher->wall, alert->spec, &alert->slot);
 }
 
-/* Passes a stored alert to the inhibitor, unless it has been resolved since before the inhibitor's
- * last garbage collection. Every reload would otherwise keep the store from collecting it. */
-static void offer_to_inhibitor(struct dispatch *dispatcher, struct alert_slot *slot)
-{
-    if (alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED ||
-        alert_slot_state(slot, dispatcher->inhibit_collected_at) != ALERT_RESOLVED)
-        inhibitor_put(dispatcher->inhibitor, slot);
-}
-
 /* Passes a stored alert to the inhibitor and adds it to its groups. */
 static void route_alert(struct dispatch *dispatcher, struct alert_slot *slot,
                         enum alert_origin origin, enum alert_change change)
 {
-    offer_to_inhibitor(dispatcher, slot);
+    inhibitor_put(dispatcher->inhibitor, slot);
     dispatch_group_route(dispatcher, slot, origin, change);
 }
 
@@ -404,7 +394,7 @@ static uint64_t routing_steps(const struct dispatch *dispatcher)
 /* Passes a stored alert to the inhibitor, and leaves its groups to unrouted_slice(). */
 static void defer_routing(struct dispatch *dispatcher, struct alert_slot *slot)
 {
-    offer_to_inhibitor(dispatcher, slot);
+    inhibitor_put(dispatcher->inhibitor, slot);
     if (dispatcher->unrouted_count == 0 || slot->index < dispatcher->unrouted_cursor)
         dispatcher->unrouted_cursor = slot->index;
     dispatcher->unrouted_count++;
@@ -525,7 +515,6 @@ static void on_event(struct dispatch *dispatcher, const struct dispatch_event *e
     case DISPATCH_LOW_MEMORY:
         dispatch_view_release(dispatcher->views.latest);
         dispatcher->views.latest = NULL;
-        dispatcher->inhibit_gc_at = dispatcher->now;
         break;
     case DISPATCH_STOP:
         on_stop(dispatcher, out);
@@ -671,16 +660,6 @@ static void collect_finished_flushes(struct dispatch *dispatcher)
     }
 }
 
-static void collect_inhibitor_garbage(struct dispatch *dispatcher)
-{
-    if (mono_before(dispatcher->now, dispatcher->inhibit_gc_at))
-        return;
-    dispatcher->inhibit_gc_at = mono_add(dispatcher->now, INHIBIT_GC_INTERVAL_MS);
-    dispatcher->inhibit_collected_at = dispatcher->wall;
-    if (dispatcher->inhibitor)
-        inhibitor_gc(dispatcher->inhibitor, dispatcher->wall);
-}
-
 /* Returns true if peers should wait for this replica. That includes a reload and a hold, which are
  * short. Peers that did not wait would overlap with its first attempts. */
 static bool is_ready_to_send(const struct dispatch *dispatcher)
@@ -708,7 +687,6 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
         load_slice(dispatcher, out);
     else if (dispatcher->phase == PHASE_RUNNING && dispatcher->unrouted_count)
         unrouted_slice(dispatcher);
-    collect_inhibitor_garbage(dispatcher);
     if (dispatch_is_active(dispatcher))
         flush_slice(dispatcher, out);
 
@@ -735,7 +713,7 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
         (dispatcher->due.first && may_flush))
         return (mono_ms){ 0 };
 
-    mono_ms at = mono_min(notifier_deadline(dispatcher->notifier), dispatcher->inhibit_gc_at);
+    mono_ms at = notifier_deadline(dispatcher->notifier);
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */

@@ -137,7 +137,7 @@ enum dispatch_event_kind {
      * check their silences and the notification log again. */
     DISPATCH_HOLD,
     DISPATCH_PAUSED, /* Like DISPATCH_HOLD, and the process was suspended since `paused_at`. */
-    /* Memory is low. The cached view and the inhibitor release their resolved alerts. */
+    /* Memory is low. The cached view releases its resolved alerts. */
     DISPATCH_LOW_MEMORY,
     /* Stops flushing. Attempts in flight finish and are logged; a second DISPATCH_STOP cancels
      * them. */

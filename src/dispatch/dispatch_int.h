@@ -185,10 +185,8 @@ struct dispatch {
 
     bool settled;
     bool has_peers;
-    bool held;        /* See DISPATCH_HOLD. */
-    mono_ms start_at; /* End of the start delay. */
-    mono_ms inhibit_gc_at;
-    struct wire_time inhibit_collected_at;
+    bool held;                    /* See DISPATCH_HOLD. */
+    mono_ms start_at;             /* End of the start delay. */
     struct map64 timers_restored; /* Group ID to struct restored_timer. */
     struct buf timer_records;     /* See dispatch_timer_records(). */
     uint64_t version;             /* Incremented when groups, members or muting intervals change. */

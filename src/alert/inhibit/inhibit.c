@@ -9,7 +9,7 @@
  *
  * The code maintains these invariants:
  *
- * - I1: A source holds one reference to its slot.
+ * - I1: A source is freed with its slot at the latest.
  * - I2: The links of a source that has not resolved are in their lists. A query unlinks the
  *   resolved sources that it passes, so each is passed once. The update that makes an alert fire
  *   again restores its links.
@@ -194,13 +194,12 @@ static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot 
     source->links_count = n;
     memcpy(source->links, inhibitor->scratch, n * sizeof *source->links);
     inhibitor->links_count += n;
-    alert_slot_retain(slot);
 
     LIST_INSERT_HEAD(&inhibitor->sources, source, entry);
     return source;
 }
 
-/* Removes a source from its inhibitor. This may free the slot. */
+/* Removes a source from its inhibitor. */
 static void source_free(struct source *source)
 {
     struct inhibitor *inhibitor = source->owner;
@@ -211,8 +210,18 @@ static void source_free(struct source *source)
 
     LIST_REMOVE(source, entry);
     source->slot->cache[ALERT_CACHE_INHIBIT] = NULL;
-    alert_slot_release(source->slot);
     mem_free(source);
+}
+
+/* Frees the source of an alert that the store collects (I1). */
+static void forget_slot(void *arg, struct alert_slot *slot)
+{
+    struct alert_store *alerts = arg;
+    struct source *source = source_of(slot);
+    if (!source)
+        return;
+    source->owner->stamp = alert_store_stamp(alerts); /* I4 */
+    source_free(source);
 }
 
 /* Matches the alert against all rules and returns the value for its cache pointer (I3). */
@@ -261,6 +270,7 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
     struct inhibitor *inhibitor = MEM_NEW(struct inhibitor);
     inhibitor->alerts = alerts;
     inhibitor->first_stamp = inhibitor->stamp = alert_store_stamp(alerts);
+    alert_store_on_end(alerts, ALERT_CACHE_INHIBIT, forget_slot, alerts);
     inhibitor->rules_count = rules_count;
     inhibitor->rules = mem_alloc_array(rules_count, sizeof *inhibitor->rules);
     inhibitor->scratch = mem_alloc_array(rules_count, sizeof *inhibitor->scratch);
@@ -445,16 +455,6 @@ const struct inhibit_rule *inhibitor_rule(struct inhibitor *inhibitor, struct wi
                                           struct alert_slot *slot)
 {
     return find_rule(inhibitor, now, slot, &(const struct alert_slot *){ NULL });
-}
-
-void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now)
-{
-    inhibitor->stamp = alert_store_stamp(inhibitor->alerts); /* I4 */
-    for (struct source *source = LIST_FIRST(&inhibitor->sources), *next; source; source = next) {
-        next = LIST_NEXT(source, entry);
-        if (alert_slot_state(source->slot, now) == ALERT_RESOLVED)
-            source_free(source);
-    }
 }
 
 static bool starts_with_firing_source(const struct map64 *lists, uint64_t key, struct wire_time now)

@@ -6,8 +6,8 @@
  * one. Targets take no memory. A query costs one lookup per rule that has sources, and nothing for
  * an alert that is the target of no rule.
  *
- * Rules borrow from the configuration, which must outlive the inhibitor. The inhibitor retains the
- * slots of its source alerts. It must be used on the alert thread. */
+ * Rules borrow from the configuration, which must outlive the inhibitor. A source leaves the index
+ * when the store collects it. The inhibitor must be used on the alert thread. */
 #ifndef TOCSIN_ALERT_INHIBIT_INHIBIT_H
 #define TOCSIN_ALERT_INHIBIT_INHIBIT_H
 
@@ -20,8 +20,6 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-
-#define INHIBIT_GC_INTERVAL_MS (15 * 60 * 1000)
 
 struct inhibit_rule {
     struct str name;
@@ -82,9 +80,5 @@ uint64_t inhibitor_steps(const struct inhibitor *inhibitor);
 
 /* Returns the estimated size of the index of source alerts, in bytes. */
 size_t inhibitor_bytes(const struct inhibitor *inhibitor);
-
-/* Drops resolved source alerts, which takes a few microseconds each. Call it every
- * INHIBIT_GC_INTERVAL_MS. */
-void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now);
 
 #endif

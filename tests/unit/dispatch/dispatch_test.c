@@ -1420,9 +1420,9 @@ static void state_of_repeated_reloads_is_freed_in_slices(void **state)
     for (int reloads = 0; reloads < 6; reloads++)
         CONFIGURE(.group_by = "[alertname]", .group_wait = "10s");
 
-    /* The old inhibitor still holds both alerts, and an old group holds one of them. */
+    /* An old group still holds one of the two alerts. */
     assert_int_equal(groups_count(), 0);
-    assert_int_equal(first->refs + last->refs, 3);
+    assert_int_equal(first->refs + last->refs, 1);
 
     /* In the end, only their new groups hold them. */
     run_pending_work();
@@ -1431,27 +1431,11 @@ static void state_of_repeated_reloads_is_freed_in_slices(void **state)
     EXPECT_NEXT_FLUSH("alertname=0", "10s");
 }
 
-/* The inhibitor keeps a reference to a resolved source alert until its garbage collection. */
-static void resolved_inhibit_source_is_freed_every_15_minutes(void **state)
-{
-    (void)state;
-    CONFIGURE(.inhibit_rules = CRITICAL_INHIBITS_WARNING);
-    assert_true(gauge_get(&dispatch_inhibit_stats(replica.dispatcher)->rules) == 1);
-
-    for (int round = 0; round < 2; round++) {
-        alert_fixture_post(&replica, "severity=critical", /*ends_ms=*/1000);
-        run_for("14m59s999ms");
-        assert_int_equal(stored_alert("severity=critical")->refs, 1);
-
-        run_for("1ms");
-        assert_int_equal(stored_alert("severity=critical")->refs, 0);
-    }
-}
-
 static void resolved_inhibit_source_is_collected_after_a_reload(void **state)
 {
     (void)state;
     CONFIGURE(.group_wait = "10s", .inhibit_rules = CRITICAL_INHIBITS_WARNING);
+    assert_true(gauge_get(&dispatch_inhibit_stats(replica.dispatcher)->rules) == 1);
     FIRE("severity=critical", .ends_at = "1s");
     run_until("20m");
     CONFIGURE(.group_wait = "10s", .inhibit_rules = CRITICAL_INHIBITS_WARNING);
@@ -1460,19 +1444,6 @@ static void resolved_inhibit_source_is_collected_after_a_reload(void **state)
     collect_garbage();
 
     assert_int_equal(alert_store_count(replica.alerts), 0);
-}
-
-static void low_memory_frees_resolved_inhibit_source_at_once(void **state)
-{
-    (void)state;
-    CONFIGURE(.group_wait = "10s", .inhibit_rules = CRITICAL_INHIBITS_WARNING);
-    FIRE("severity=critical", .ends_at = "1s");
-    run_until("1m");
-    dispatch_view_release(view_of_alerts()); /* The dispatcher caches this view. */
-
-    SEND_EVENT(.kind = DISPATCH_LOW_MEMORY);
-
-    assert_int_equal(stored_alert("severity=critical")->refs, 0);
 }
 
 static void renewals_allocate_nothing(void **state)
@@ -1626,8 +1597,7 @@ static void acknowledged_gauge_counts_only_firing_alerts(void **state)
     assert_true(gauge_get(&collect_metrics()->acknowledged) == 1);
 }
 
-/* The test runs long enough for the inhibitor's garbage collection, which must tolerate the missing
- * configuration. NaN means that the series does not exist. */
+/* NaN means that the series does not exist. */
 static void unconfigured_dispatcher_has_no_view_and_counts_no_alerts(void **state)
 {
     (void)state;
@@ -1636,7 +1606,7 @@ static void unconfigured_dispatcher_has_no_view_and_counts_no_alerts(void **stat
                         dispatch_stats(replica.dispatcher), NULL, NULL);
 
     FIRE("alertname=A");
-    run_for_ms(INHIBIT_GC_INTERVAL_MS);
+    run_until("15m");
 
     assert_null(view_of_alerts());
     assert_int_equal(counter_get(&collect_metrics()->writes_dispatcher), 0);
@@ -2044,9 +2014,7 @@ int main(void)
         TEST(step_flushes_or_frees_200_single_alert_groups),
         TEST(loading_routes_200_alerts_per_step_before_flushing),
         TEST(state_of_repeated_reloads_is_freed_in_slices),
-        TEST(resolved_inhibit_source_is_freed_every_15_minutes),
         TEST(resolved_inhibit_source_is_collected_after_a_reload),
-        TEST(low_memory_frees_resolved_inhibit_source_at_once),
         TEST(renewals_allocate_nothing),
         TEST(routing_and_views_do_not_accumulate_memory),
         TEST(alert_metrics_reflect_last_flush),

@@ -117,13 +117,19 @@ static void collect_resolved_alerts(struct wire_time now)
     alert_store_gc(alerts, ALERT_GC_REGULAR, now, &cursor, SIZE_MAX);
 }
 
-/* Counts references, because the inhibitor holds one for each source alert. */
+/* The cache entry of a source is a pointer. That of any other alert is NULL or odd. */
+static bool is_indexed(const struct alert_slot *alert)
+{
+    const uintptr_t entry = (uintptr_t)alert->cache[ALERT_CACHE_INHIBIT];
+    return entry != 0 && entry % 2 == 0;
+}
+
 static size_t count_indexed_sources(void)
 {
     size_t count = 0;
     const struct alert_slot *alert;
     for (uint32_t cursor = 0; (alert = alert_store_next(alerts, &cursor)) != NULL;)
-        count += alert->refs;
+        count += is_indexed(alert);
     return count;
 }
 
@@ -171,7 +177,6 @@ static void alert_in_the_slot_of_a_former_source_does_not_inhibit(void **state)
 
     assert_true(is_inhibited(target, at_s(1)));
 
-    inhibitor_gc(inhibitor, at_s(200));
     collect_resolved_alerts(at_s(200));
 
     assert_int_equal(POST(.name = "unrelated", .matches = NO_SIDE, .received_s = 200)->index,
@@ -239,7 +244,7 @@ static void every_source_with_the_same_equal_labels_inhibits(void **state)
     assert_true(inhibitor_query(inhibitor, at_s(150), target, &inhibited_by));
     assert_int_equal(inhibited_by, other->fp);
 
-    inhibitor_gc(inhibitor, at_s(150));
+    collect_resolved_alerts(at_s(150));
     assert_int_equal(count_indexed_sources(), 1);
     assert_true(is_inhibited(target, at_s(150)));
 
@@ -249,23 +254,22 @@ static void every_source_with_the_same_equal_labels_inhibits(void **state)
     assert_true(is_inhibited(target, at_s(501)));
 }
 
-static void unresolved_source_mutes_after_store_gc(void **state)
+static void resolved_source_is_collected_although_a_reload_indexed_it_again(void **state)
 {
     (void)state;
     load_rules(&any_cluster_rule, 1);
     struct alert_slot *source = POST(.matches = SOURCE_SIDE, .ends_s = 100);
     struct alert_slot *target = POST(.matches = TARGET_SIDE);
-    collect_resolved_alerts(at_s(100));
     const fingerprint fp = source->fp;
-
-    /* The inhibitor keeps its own reference, as Alertmanager does. */
-    assert_ptr_equal(alert_store_get(alerts, fp), source);
+    collect_resolved_alerts(at_s(99));
     assert_true(is_inhibited(target, at_s(99)));
 
-    inhibitor_gc(inhibitor, at_s(100));
+    load_rules(&any_cluster_rule, 1);
+    inhibitor_put(inhibitor, source);
     collect_resolved_alerts(at_s(100));
 
     assert_null(alert_store_get(alerts, fp));
+    assert_false(is_inhibited(target, at_s(100)));
 }
 
 static void source_that_expired_during_downtime_does_not_mute(void **state)
@@ -355,11 +359,11 @@ static void old_inhibitor_retires_in_slices_beside_new_one(void **state)
     assert_false(is_inhibited(target, at_s(10)));
 
     inhibitor_put(inhibitor, taken);
-    assert_int_equal(left->refs, 1);
-    assert_int_equal(taken->refs, 1);
+    assert_true(is_indexed(left));
+    assert_true(is_indexed(taken));
     assert_true(inhibitor_retire(old, /*alerts_max=*/0));
     assert_false(inhibitor_retire(old, /*alerts_max=*/1));
-    assert_int_equal(left->refs, 0);
+    assert_false(is_indexed(left));
     assert_true(is_inhibited(target, at_s(10)));
 }
 
@@ -404,10 +408,8 @@ static void source_of_several_rules_is_released_by_all(void **state)
 
     POST(.matches = SOURCE_SIDE, .received_s = 1, .ends_s = 100);
 
-    assert_int_equal(source->refs, 1);
+    assert_true(is_indexed(source));
 
-    collect_resolved_alerts(at_s(100));
-    inhibitor_gc(inhibitor, at_s(100));
     collect_resolved_alerts(at_s(100));
 
     assert_null(alert_store_get(alerts, fp));
@@ -484,7 +486,7 @@ static void memory_estimate_follows_the_indexed_sources(void **state)
     POST(.matches = SOURCE_SIDE, .ends_s = 100);
     assert_in_range(inhibitor_bytes(inhibitor), 64, 128);
 
-    inhibitor_gc(inhibitor, at_s(100));
+    collect_resolved_alerts(at_s(100));
     assert_int_equal(inhibitor_bytes(inhibitor), 0);
 }
 
@@ -500,7 +502,7 @@ int main(void)
         TEST(two_sided_alerts_do_not_mute_each_other_nor_themselves),
         TEST(two_sided_source_does_not_hide_other_sources),
         TEST(every_source_with_the_same_equal_labels_inhibits),
-        TEST(unresolved_source_mutes_after_store_gc),
+        TEST(resolved_source_is_collected_although_a_reload_indexed_it_again),
         TEST(source_that_expired_during_downtime_does_not_mute),
         TEST(new_rules_ignore_cache_of_old_rules),
         TEST(ties_use_last_source_and_first_matching_rule),

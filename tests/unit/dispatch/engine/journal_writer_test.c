@@ -52,7 +52,7 @@ static void engine_without_alerts_wakes_only_to_sync_a_write(void **state)
 
     create_silence();
     fixture->steps = 0;
-    run_for_ms(INHIBIT_GC_INTERVAL_MS - 1); /* The first periodic work is due at 900000 ms. */
+    run_for_ms(899999); /* The first periodic work is due at 900000 ms. */
     assert_int_equal(fixture->steps, 0);
 
     receive_from_peer(NFLOG_KEY, encode_nflog_entries(1));
