@@ -4,7 +4,9 @@
 
 #include "base/num.h"
 
+#include <signal.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -17,6 +19,17 @@ struct counts {
     uint64_t passed, failed;
 };
 
+/* The line that tells the user how to repeat the current seed. */
+static char replay_line[128];
+
+/* Names the seed of a failed assertion. abort() ends the process when this handler returns. */
+static void on_abort(int signal_number)
+{
+    const ssize_t written = write(STDOUT_FILENO, replay_line, strlen(replay_line));
+    (void)written;
+    (void)signal_number;
+}
+
 /* Runs the seeds of one job, which are every jobs-th one. */
 static struct counts run_share(const struct work *work, uint64_t job, uint64_t jobs)
 {
@@ -24,12 +37,13 @@ static struct counts run_share(const struct work *work, uint64_t job, uint64_t j
     struct counts counts = { 0 };
     for (uint64_t i = job; i < work->seeds && counts.failed < work->failures_max; i += jobs) {
         const uint64_t seed = work->first_seed + i;
+        (void)snprintf(replay_line, sizeof replay_line, "replay: %s --seed 0x%llx\n", work->program,
+                       (unsigned long long)seed);
         if (work->simulate(seed, verbose)) {
             counts.passed++;
         } else {
             counts.failed++;
-            printf("replay: %s --seed 0x%llx\n", work->program, (unsigned long long)seed);
-            fflush(stdout);
+            printf("%s", replay_line);
         }
     }
     return counts;
@@ -101,6 +115,9 @@ int seeds_main(int argc, char **argv, const char *program, uint64_t seeds,
     const bool replays_one_seed = argc == 3 && str_eq(str_c(argv[1]), STR("--seed"));
     if (replays_one_seed)
         work.seeds = 1;
+
+    (void)setvbuf(stdout, NULL, _IOLBF, 0); /* A crash must not discard the end of a trace. */
+    (void)signal(SIGABRT, on_abort);
     printf("seed=0x%llx\n", (unsigned long long)work.first_seed);
     struct counts counts = run_jobs(&work, work.seeds == 1 ? 1 : jobs);
     printf("%llu passed, %llu failed\n", (unsigned long long)counts.passed,
