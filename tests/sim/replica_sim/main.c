@@ -3,8 +3,10 @@
  *
  *      replica_sim [--seeds N] [--first-seed S] [--jobs J] [--max-failures N]
  *      replica_sim --seed S [--alert NAME] [--from SECONDS] [--to SECONDS]
+ *      replica_sim --known-faults
  *
- * The first form runs N seeds and prints a summary. The second prints the trace of one seed.
+ * The first form runs N seeds and prints a summary. The second prints the trace of one seed. The
+ * third runs the seeds of known_faults.h.
  *
  * With --mute-action as the first argument, the receivers get the resolutions of muted alerts, and
  * users write more silences.
@@ -15,6 +17,7 @@
  * 1. Incidents start and end, users write silences, and faults come and go.
  * 2. All faults have ended, and the cluster sends what is outstanding.
  * 3. The replicas must agree on the members and the silences. */
+#include "known_faults.h"
 #include "sim.h"
 
 #include "base/crypto/aead.h"
@@ -33,6 +36,7 @@ static size_t selected_alert = ALERTS;
 static struct period selected_period = { 0, NEVER };
 static bool has_mute_action;
 static struct summary *summary;
+static unsigned unexpected_passes;
 
 static void choose_short_timers(struct scenario *scenario, struct rng *rng)
 {
@@ -165,6 +169,22 @@ static void run_phases(struct sim *sim)
     sim->history.end_ms = sim->now_ms;
 }
 
+/* Removes the expected failures of a seed from its verdict, and reports those that are missing. */
+static void apply_known_faults(uint64_t seed, struct verdict *verdict)
+{
+    for (const struct known_fault *known = known_faults; known->name; known++) {
+        if (known->seed != seed || known->mute_action != has_mute_action)
+            continue;
+        const bool has_failed = verdict->failed & BIT(known->check);
+        printf("seed=%#llx %s [%s]: %s\n", (unsigned long long)seed,
+               has_failed ? "expected failure" : "UNEXPECTED PASS", check_name(known->check),
+               known->name);
+        verdict->failed &= ~BIT(known->check);
+        if (!has_failed)
+            unexpected_passes++;
+    }
+}
+
 static bool simulate(uint64_t seed, bool verbose)
 {
     struct sim *sim = MEM_NEW(struct sim);
@@ -188,6 +208,7 @@ static bool simulate(uint64_t seed, bool verbose)
 
     if (!sim->verdict.failed)
         sim->verdict = judge_history(&sim->history, explained);
+    apply_known_faults(seed, &sim->verdict);
     summary_add(summary, seed, sim->verdict);
     const bool passed = !sim->verdict.failed;
     if (!passed || verbose)
@@ -201,6 +222,17 @@ static bool simulate(uint64_t seed, bool verbose)
     arena_deinit(&sim->arena);
     mem_free(sim);
     return passed;
+}
+
+/* Returns true if each known fault fails its check and no other. */
+static bool run_known_faults(void)
+{
+    bool ok = true;
+    for (const struct known_fault *known = known_faults; known->name; known++) {
+        has_mute_action = known->mute_action;
+        ok &= simulate(known->seed, /*verbose=*/false);
+    }
+    return ok && unexpected_passes == 0;
 }
 
 /* Applies an option that limits the trace. Returns false for any other option or a bad value. */
@@ -237,6 +269,9 @@ int main(int argc, char **argv)
     crypto_init();
     log_configure(LOG_ERROR, LOG_LOGFMT);
     summary = summary_new();
+    if (argc == 2 && str_eq(str_c(argv[1]), STR("--known-faults")))
+        return run_known_faults() ? 0 : 1;
+
     const char *program = has_mute_action ? "replica_sim --mute-action" : "replica_sim";
     const int status = seeds_main(argc, argv, program, 200, simulate);
     return summary_print(summary) ? status : 1;
