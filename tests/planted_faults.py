@@ -235,7 +235,7 @@ def first_failure(program, seeds):
     if result.returncode == 0:
         return None
     # The summary omits the expected failures of known faults.
-    found = re.search(r"^failed .*|fatal: .*", result.stdout + result.stderr, re.MULTILINE)
+    found = re.search(r"^failed.*|fatal: .*", result.stdout + result.stderr, re.MULTILINE)
     return " ".join(found[0].split()) if found else f"exit status {result.returncode}"
 
 

@@ -34,10 +34,21 @@ static void print_model(const struct judge *judge, size_t node, size_t alert)
     print_periods(judge, "can send", judge->replicas[node].can_send[alert_history->group]);
 }
 
+/* Returns true if a violation is counted instead of failing its seed. Delivery is at least once, so
+ * a fault or a race between replicas can cause a duplicate. For example, if a page and a resolution
+ * cross, their order at the receiver is unknown and one of them is sent again. */
+static bool is_noise(const struct judge *judge, enum check check, int64_t at_ms)
+{
+    const int faults = model_count_faults(judge, at_ms);
+    if (check_is_duplicate(check))
+        return faults > 0 || judge->scenario->nodes > 1;
+    return check_is_unwanted(check) && faults > 1;
+}
+
 void judge_fail(struct judge *judge, enum check check, size_t node, size_t alert, int64_t at_ms,
                 const char *format, ...)
 {
-    const bool is_counted = check_is_unwanted(check) && model_count_faults(judge, at_ms) > 1;
+    const bool is_counted = is_noise(judge, check, at_ms);
     uint64_t *violated = is_counted ? &judge->verdict.counted : &judge->verdict.failed;
     if ((*violated & BIT(check)) || (judge->explain && !(judge->explain & BIT(alert))))
         return;

@@ -3,13 +3,17 @@
 
 #include "base/mem.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <sys/mman.h>
 
-enum {
-    EXAMPLES = 5,
-    COUNTED_ONE_IN = 200, /* At most one of this many seeds may have counted violations. */
-};
+enum { EXAMPLES = 5 };
+
+/* The accepted share of seeds with counted violations. */
+#define NOISE_RATE 0.005
+
+/* The probability that a run fails by chance if the true share is NOISE_RATE. */
+#define FALSE_ALARM_PROBABILITY 1e-4
 
 struct tally {
     _Atomic unsigned seeds;
@@ -99,16 +103,32 @@ static void print_tallies(const char *verdict, const struct tally tallies[CHECKS
     }
 }
 
+/* Returns how many of the seeds may have noise. Seeds are independent, so this is a quantile of the
+ * binomial distribution. Its terms are computed as logarithms, which do not underflow. */
+static unsigned noise_limit(unsigned seeds)
+{
+    const double odds = NOISE_RATE / (1 - NOISE_RATE);
+    double log_probability = seeds * log1p(-NOISE_RATE); /* Exactly `limit` seeds have noise. */
+    double cumulative = exp(log_probability);
+    unsigned limit = 0;
+    while (cumulative < 1 - FALSE_ALARM_PROBABILITY) {
+        log_probability += log(odds * (seeds - limit) / (limit + 1));
+        cumulative += exp(log_probability);
+        limit++;
+    }
+    return limit;
+}
+
 bool summary_print(const struct summary *summary)
 {
     const unsigned seeds = summary->seeds, counted = summary->counted_seeds;
-    const unsigned limit = (seeds + COUNTED_ONE_IN - 1) / COUNTED_ONE_IN;
+    const unsigned limit = noise_limit(seeds);
     if (seeds > 1) {
         printf("\n%-8s %-18s %6s  %s\n", "Verdict", "Check", "Seeds", "Examples");
         print_tallies("failed", summary->failed);
         print_tallies("counted", summary->counted);
-        printf("%u of %u seeds have unwanted notifications under several faults; the limit is %u\n",
-               counted, seeds, limit);
+        printf("%s: %u of %u seeds have noise, and the limit is %u\n",
+               counted <= limit ? "accepted" : "failed", counted, seeds, limit);
     }
     return counted <= limit;
 }

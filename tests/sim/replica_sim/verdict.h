@@ -1,7 +1,8 @@
 /* The checks of a run, its verdict, and the summary of all seeds.
  *
- * A missing notification always fails its seed. So does an unwanted one, unless several kinds of
- * fault were in effect. It is then counted, and the share of such seeds has a limit. */
+ * A missing or late notification always fails its seed. So does an unwanted one, unless it is noise:
+ * a duplicate that at-least-once delivery allows, or the result of several kinds of fault. Noise is
+ * counted, and the share of seeds that have it is limited. */
 #ifndef TOCSIN_TESTS_SIM_REPLICA_SIM_VERDICT_H
 #define TOCSIN_TESTS_SIM_REPLICA_SIM_VERDICT_H
 
@@ -49,6 +50,11 @@ enum check {
 static inline bool check_is_unwanted(enum check check)
 {
     return check >= CHECK_FALSE_PAGE;
+}
+
+static inline bool check_is_duplicate(enum check check)
+{
+    return check == CHECK_DUPLICATE || check == CHECK_OVERLAP;
 }
 
 const char *check_name(enum check check);
