@@ -80,14 +80,11 @@ static void change_free(struct change *change)
     buf_deinit(&change->bytes);
 }
 
-/* Makes the current contents durable. */
-static void node_make_durable(struct node *node)
+static void node_forget_changes(struct node *node)
 {
     for (size_t i = 0; i < node->changes_count; i++)
         change_free(&node->changes[i]);
     node->changes_count = 0;
-    buf_reset(&node->durable);
-    buf_str(&node->durable, buf_view(&node->current));
 }
 
 static struct node *node_retain(struct node *node)
@@ -100,8 +97,7 @@ static void node_release(struct node *node)
 {
     if (!node || --node->refs > 0)
         return;
-    for (size_t i = 0; i < node->changes_count; i++)
-        change_free(&node->changes[i]);
+    node_forget_changes(node);
     mem_free(node->changes);
     buf_deinit(&node->current);
     buf_deinit(&node->durable);
@@ -150,6 +146,23 @@ static void node_truncate(struct node *node, uint64_t size)
     change->offset = size;
 }
 
+/* Applies a truncation, or the first `bytes` bytes of a write. */
+static void apply_change(struct buf *contents, const struct change *change, size_t bytes)
+{
+    if (change->truncate)
+        apply_truncate(contents, change->offset);
+    else
+        apply_write(contents, change->offset, str_of(change->bytes.p, bytes));
+}
+
+/* Makes the current contents durable. */
+static void node_make_durable(struct node *node)
+{
+    for (size_t i = 0; i < node->changes_count; i++)
+        apply_change(&node->durable, &node->changes[i], node->changes[i].bytes.n);
+    node_forget_changes(node);
+}
+
 /* Resets a file to its durable contents plus, if rng is set, a random prefix of its changes. */
 static void node_crash(struct node *node, struct rng *rng)
 {
@@ -159,16 +172,13 @@ static void node_crash(struct node *node, struct rng *rng)
         size_t bytes = change->bytes.n;
         if (i + 1 == surviving && bytes) /* The last surviving write may be partial. */
             bytes = (size_t)rng_below(rng, bytes + 1);
-        if (change->truncate)
-            apply_truncate(&node->durable, change->offset);
-        else
-            apply_write(&node->durable, change->offset, str_of(change->bytes.p, bytes));
+        apply_change(&node->durable, change, bytes);
     }
 
     buf_reset(&node->current);
     buf_str(&node->current, buf_view(&node->durable));
     node->locked = false;
-    node_make_durable(node);
+    node_forget_changes(node);
 }
 
 /* ---- Names ---- */
@@ -992,8 +1002,8 @@ void memfs_put(struct memfs *memfs, struct str path, struct str bytes)
         names_set(&memfs->current, buf_view(&clean), node);
     }
     names_set(&memfs->durable, buf_view(&clean), node);
-    buf_reset(&node->current);
-    buf_str(&node->current, bytes);
+    node_truncate(node, 0);
+    node_write(node, 0, bytes);
     node_make_durable(node);
     mutex_unlock(&memfs->lock);
     buf_deinit(&clean);
