@@ -1,0 +1,25 @@
+/* The faults of the product that the simulator finds and that have not been fixed yet. */
+#ifndef TOCSIN_TESTS_SIM_REPLICA_SIM_KNOWN_FAULTS_H
+#define TOCSIN_TESTS_SIM_REPLICA_SIM_KNOWN_FAULTS_H
+
+#include "verdict.h"
+
+#include <stddef.h>
+
+/* A seed that is expected to fail one check. Its other checks apply as usual. */
+struct known_fault {
+    const char *name;
+    uint64_t seed;
+    enum check check;
+    bool mute_action; /* The seed runs with --mute-action. */
+};
+
+static const struct known_fault known_faults[] = {
+    { "a notified incident is also recorded as ended early", .seed = 0xb2,
+      .check = CHECK_WRONG_OUTCOME },
+    { "an alert with escalation steps misses a repeat", .seed = 0x32d,
+      .check = CHECK_REPEAT_MISSED },
+    { .name = NULL },
+};
+
+#endif
