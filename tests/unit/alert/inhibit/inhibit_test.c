@@ -272,7 +272,7 @@ static void resolved_source_is_collected_although_a_reload_indexed_it_again(void
     assert_false(is_inhibited(target, at_s(100)));
 }
 
-static void source_that_expired_during_downtime_does_not_mute(void **state)
+static void stale_source_mutes_a_target_until_that_is_reported(void **state)
 {
     (void)state;
     load_rules(&any_cluster_rule, 1);
@@ -282,6 +282,9 @@ static void source_that_expired_during_downtime_does_not_mute(void **state)
     assert_true(is_inhibited(target, at_s(50)));
 
     alert_store_restored(alerts, /*alive=*/at_s(50), /*now=*/at_s(200));
+    assert_true(is_inhibited(target, at_s(200)));
+
+    POST(.matches = TARGET_SIDE, .received_s = 200);
     assert_false(is_inhibited(target, at_s(200)));
 }
 
@@ -503,7 +506,7 @@ int main(void)
         TEST(two_sided_source_does_not_hide_other_sources),
         TEST(every_source_with_the_same_equal_labels_inhibits),
         TEST(resolved_source_is_collected_although_a_reload_indexed_it_again),
-        TEST(source_that_expired_during_downtime_does_not_mute),
+        TEST(stale_source_mutes_a_target_until_that_is_reported),
         TEST(new_rules_ignore_cache_of_old_rules),
         TEST(ties_use_last_source_and_first_matching_rule),
         TEST(old_inhibitor_retires_in_slices_beside_new_one),
