@@ -80,13 +80,14 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
     assert acknowledged(server) == 0
 
 
-def test_pair_with_one_url_keeps_its_acknowledgement():
+def test_acknowledgement_survives_only_a_repeated_end():
+    """The servers of the pair have the same URL, so only their addresses tell them apart."""
     sink = Sink()
     server = Server(ACK_CONFIG % sink.url)
     started = time.time() - 60
 
-    def post_from(address, starts, lifetime):
-        body = alert("A", NAMESPACE, starts=starts, ends=time.time() + lifetime)
+    def post_from(address, ends):
+        body = alert("A", NAMESPACE, starts=started, ends=ends)
         body["generatorURL"] = "http://prometheus/graph?g0.expr=up"
         connection = http.client.HTTPConnection(
             "127.0.0.1", server.port, source_address=(address, 0)
@@ -96,28 +97,29 @@ def test_pair_with_one_url_keeps_its_acknowledgement():
         )
         assert connection.getresponse().status == 200
         connection.close()
-        return body["endsAt"]
 
-    post_from("127.0.0.2", started, 600)
-    expiry = post_from("127.0.0.3", started, 600)
+    def wait_for_status(status):
+        wait_for(status, lambda: [b["status"] for b in sink.bodies()[-1:]] == [status], 30)
+
+    def flap(ended):
+        post_from("127.0.0.2", ended)
+        wait_for_status("resolved")
+        post_from("127.0.0.3", started + 3600)
+
+    # One server lost the alert a while ago, and the other has reported it since.
+    post_from("127.0.0.2", started + 30)
+    post_from("127.0.0.3", started + 3600)
+    wait_for_status("firing")
     acknowledge(server, "A")
-    wait_for_skipped_repeats(server)
 
-    # One server misses its scrapes. The doubt lasts until the other's report expires.
-    post_from("127.0.0.2", started, -1)
-    [member] = get_json(server.port, "/api/v2/tocsin/incident?filter=alertname=A")["members"]
-    assert member.get("staleUntil", "")[:19] == expiry[:19]
-    why = get_json(server.port, "/api/v2/tocsin/why?filter=alertname=A")
-    assert "counts as resolved at " + expiry[:19] in str(why)
-
-    # The repeat of another group shows that flushes have run in the meantime.
-    post_alerts(server.port, alert("Other"))
-    wait_for("a repeat", lambda: sum(not b["groupLabels"] for b in sink.bodies()) >= 2, 30)
-    post_from("127.0.0.3", started, 600)
-    post_from("127.0.0.2", time.time(), 600)
-    wait_for_skipped_repeats(server)
+    flap(started + 30)
+    wait_for_status("firing")
+    expect_no_repeats(sink, server)
     assert acknowledged(server) == 1
-    assert {b["status"] for b in sink.bodies()} == {"firing"}
+
+    flap(time.time())
+    expect_repeats(sink)
+    assert acknowledged(server) == 0
 
 
 def test_acknowledgement_ends_at_the_maximum_age():

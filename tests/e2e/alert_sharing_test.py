@@ -140,13 +140,19 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{sink.url}"}}]}}]
         set_metric(node, 1)
     wait_for("the page", lambda: cluster.received()["High"], 30)
 
-    # The rule of each replica loses the alert in turn, while the other keeps it.
-    for node in cluster.nodes:
+    def last_evaluation(node):
+        return get_json(node.port, "/api/v1/rules")["data"]["groups"][0]["lastEvaluation"]
+
+    # The rule of each replica resolves the alert in turn. If both were one source, that would
+    # replace the other's report too.
+    for node, other in cluster.nodes, reversed(cluster.nodes):
         set_metric(node, 0)
-        evaluated = lambda n=node: get_json(n.port, "/api/v1/rules")["data"]["groups"][0][
-            "lastEvaluation"
-        ]
-        before = evaluated()
-        wait_for("another evaluation", lambda: evaluated() != before, 30, 0.1)
+        before, listed = last_evaluation(node), []
+
+        def is_evaluated_again():
+            listed.append("High" in alert_names(other))
+            return last_evaluation(node) != before
+
+        wait_for("another evaluation", is_evaluated_again, 30, 0.1)
+        assert all(listed)
         set_metric(node, 1)
-    assert not cluster.received("resolved")["High"]

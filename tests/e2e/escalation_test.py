@@ -19,6 +19,10 @@ route:
     escalation: [{after: 3s, receiver: second}, {after: 12s, receiver: third}]
   - {matchers: [alertname=HeartbeatMissed], group_by: [heartbeat], group_interval: 1s}
   - {matchers: [alertname=Rejected], receiver: rejecting, group_interval: 2s}
+  - matchers: [alertname=Flapping]
+    group_interval: 500ms
+    repeat_interval: 1s
+    escalation: [{after: 6s, receiver: second}]
   - {matchers: [alertname=Failing], receiver: failing}
 receivers:
 - {name: first, webhook_configs: [{url: "%(url)s"}]}
@@ -243,3 +247,22 @@ def test_heartbeats_need_a_gossip_secret_if_the_server_requires_one():
         f.write(VALID)
     status, _, body = call(server.port, "POST", "/-/reload")
     assert status == 500 and b"heartbeats cannot be replicated" in body
+
+
+def test_repeated_end_of_a_partner_does_not_restart_the_steps():
+    sink = new_sink()
+    server, started = Server(CONFIG % {"url": sink.url}), time.time() - 60
+
+    def report(host, ends, status, notifications):
+        wanted = len(times(sink, "first", "Flapping", status)) + notifications
+        body = alert("Flapping", starts=started, ends=ends)
+        post_alerts(server.port, {**body, "generatorURL": f"http://{host}/graph?g0.expr=up"})
+        wait_for(status, lambda: len(times(sink, "first", "Flapping", status)) >= wanted, 40)
+
+    # Each firing lasts until its first repeat, which is much earlier than the step.
+    for _ in range(15):
+        report("healthy", started + 3600, "firing", notifications=2)
+        report("cut-off", started + 30, "resolved", notifications=1)
+        if times(sink, "second", "Flapping"):
+            return
+    pytest.fail("the alert did not escalate")

@@ -147,6 +147,37 @@ def test_failed_scrape_without_the_flag_resolves_and_is_explained():
         assert missing["labels"]["instance"] == d.target.address and "heldUntil" not in missing
 
 
+def test_held_alert_is_stale_until_its_target_returns():
+    with deployment() as d:
+        port = d.nodes[0].port
+        d.wait_for_notifications("firing")
+        d.target.fail_for(0)
+        wait_for("a stale alert", lambda: samples(port)["tocsin_alerts_stale"] == 1, 60, 0.2)
+        [member] = get_json(port, "/api/v2/tocsin/incident?filter=alertname=DiskFull")["members"]
+        assert member["staleUntil"] > rfc3339(time.time() + 3000)
+        assert not get_json(port, "/api/v2/alerts?filter=alertname=DiskFull")
+        d.target.wait_for_scrapes(3)
+
+        d.target.fail_for()
+        wait_for("no stale alert", lambda: samples(port)["tocsin_alerts_stale"] == 0, 60, 0.2)
+        d.target.wait_for_scrapes(3)
+        assert d.notified() == ["firing"]
+
+
+def test_failed_scrapes_of_one_replica_do_not_flap_the_alert():
+    with deployment(replicas=2, grace=None) as d:
+        d.wait_for_rule_states("firing", "firing")
+        d.wait_for_notifications("firing")
+        d.target.fail_for(0)
+        d.wait_for_rule_states("inactive", "firing")
+
+        # This covers two repetitions of the resolution, and the peer wait.
+        d.target.wait_for_scrapes(12)
+        assert d.notified() == ["firing"]
+        d.target.fail_for(0, 1)
+        d.wait_for_notifications("firing", "resolved")
+
+
 def test_replicas_that_see_a_failure_at_different_times_notify_once():
     with deployment(replicas=3, pending="2s") as d:
         d.wait_for_rule_states("firing", "firing", "firing")

@@ -26,11 +26,12 @@ class TargetHandler(HttpHandler):
     event, hidden_from = None, ()
 
     def do_GET(self):
-        self.respond_without_length(200, Content_Type=METRICS_TYPE)
-        shown = TargetHandler.event and self.client_address[0] not in TargetHandler.hidden_from
-        self.wfile.write(
-            f'trouble{{event="{TargetHandler.event}"}} 1\n'.encode() if shown else b"calm 1\n"
-        )
+        if self.client_address[0] in TargetHandler.hidden_from:
+            self.respond(503)
+            return
+        event = TargetHandler.event
+        body = f'trouble{{event="{event}"}} 1\n' if event else "calm 1\n"
+        self.respond(200, body.encode(), Content_Type=METRICS_TYPE)
 
 
 class RuleNode(NetNode):
@@ -146,28 +147,27 @@ def test_suspended_replica_does_not_renotify_expired_alert():
         assert notified() == ["firing", "resolved"], notified()
 
 
-def test_alert_stays_firing_while_restarted_replicas_are_pending():
-    """Alerts from the rules are valid for 16 s, and the rules are pending for 25 s. In production,
+def test_stored_alert_is_stale_while_restarted_rules_are_pending():
+    """Alerts from the rules are valid for 32 s, and the rules are pending for 33 s. In production,
     the default validity is four minutes and `for` is often five. The short outage tolerance keeps
-    the rules from restoring the alert.
+    the rules from restoring the alert, which has a `for` period only after the restart.
     """
-    flags = ["--rules.alert.resend-delay=4s", "--rules.alert.for-outage-tolerance=1ms"]
-    with cluster(*flags, pending="25s") as c:
+    flags = ["--rules.alert.resend-delay=8s", "--rules.alert.for-outage-tolerance=1ms"]
+    with cluster(*flags, pending="0s") as c:
 
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
         TargetHandler.event, TargetHandler.hidden_from = "upgrade", ()
         wait_for("the notification", notified, 60, 0.1)
+        with open(c.rules, "w", encoding="ascii") as f:
+            f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 33s}]}]")
         for node in c.nodes:
             node.stop()
+        for node in c.nodes:
             node.begin()
-            wait_for(
-                f"{node.name} has it pending",
-                lambda n=node: n.status() and n.holds("upgrade"),
-                30,
-                0.1,
-            )
+        for node in c.nodes:
+            wait_for(f"{node.name} has it pending", lambda n=node: n.holds("upgrade"), 30, 0.1)
         wait_for(
             "it fires on all",
             lambda: all(
@@ -208,7 +208,7 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
 
 
 def test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.stop):
-    """The replica's own rule resolves, because it no longer sees the data. The other replicas would
+    """The replica's own rule resolves, because its scrapes start to fail. The other replicas would
     not resend for minutes.
     """
     with cluster(pending="0s") as c:

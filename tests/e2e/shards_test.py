@@ -78,7 +78,7 @@ def test_external_label_that_duplicates_alerts_is_reported_until_dropped():
 
 
 @pytest.mark.parametrize("rules", ["same", "different"])
-def test_shard_withholds_the_resolutions_of_a_failed_shard(rules):
+def test_alerts_of_a_failed_shard_fire_until_they_expire(rules):
     shards = Shards()
     if rules == "different":
         give_shard_1_other_rules(shards)
@@ -97,11 +97,14 @@ def test_shard_withholds_the_resolutions_of_a_failed_shard(rules):
     }
     shards.expect_no_notification("TargetDown")
 
-    # The target is still down, but no replica evaluates its alert any more. The resolution waits
-    # for one alert lifetime, although the rules of the other shard do not have the alert.
+    # The target is still down, but no replica evaluates its alert any more. As in Alertmanager, it
+    # fires until it expires, although the rules of the other shard do not have it.
+    (stored,) = shards.get(shards.replicas[0], "/api/v2/alerts", filter="alertname=TargetDown")
     for replica in shards.replicas[2:]:
         replica.kill()
-    assert shards.sink.resolution_delay("TargetDown") > 7
+    shards.wait_for_statuses("TargetDown", "firing", "resolved")
+    (resolved,) = shards.notifications("TargetDown")[1]["alerts"]
+    assert resolved["endsAt"][:19] >= stored["endsAt"][:19]
 
 
 def test_each_shard_scrapes_its_own_targets_and_fills_gaps_only_from_its_own_replicas():
