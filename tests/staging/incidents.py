@@ -27,7 +27,8 @@ class Incident:
     paged_after_s: float | None = None
     fired_after_s: dict = dataclasses.field(default_factory=dict)  # By the name of the server.
     escalated: bool = False
-    resolved_after_s: float | None = None  # The first resolution at a webhook.
+    resolved: bool = False  # A webhook got a resolution.
+    escalated_unresolved: bool = False  # It escalated before that.
     held: bool = False
 
     def age_s(self):
@@ -67,8 +68,7 @@ class Incidents:
         for incident in self.mentioned_in(request):
             if incident.paged_after_s is None:
                 incident.paged_after_s = incident.age_s()
-            if incident.resolved_after_s is None and b'"status":"resolved"' in request.body:
-                incident.resolved_after_s = incident.age_s()
+            incident.resolved |= b'"status":"resolved"' in request.body
 
     def advance(self):
         """Ends the incidents that were paged or missed, and posts those of the source `client`."""

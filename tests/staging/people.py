@@ -58,36 +58,38 @@ def acknowledge(deployment, rng):
 
 @actor(every=5)
 def acknowledge_before_missed_scrapes(deployment, rng):
-    """An acknowledgement must hold while one server of the pair loses and regains the alert. A
-    second incident that nobody acknowledges must escalate.
+    """One server of the pair loses and regains its alerts, so they may flap. An acknowledgement must
+    hold unless a resolution was sent, and that of a client's alert in any case. An incident that
+    nobody acknowledges must escalate, although the server repeats its resolution.
     """
     replica, judge, wait = deployment.replicas[0], deployment.judge, deployment.ending.wait
     lasting, server = deployment.incidents.lasting, rng.choice(["prometheus-0", "prometheus-1"])
-    with lasting("pair", "oncall") as incident, lasting("pair", "oncall") as ignored:
+    with (
+        lasting("pair", "oncall") as flapping,
+        lasting("client", "oncall") as steady,
+        lasting("pair", "oncall") as ignored,
+    ):
         wait(12)
-        alerts = replica.json("admin", "GET", f"/api/v2/alerts?filter=namespace%3D{incident.name}")
-        if not alerts or not incident.paged_after_s or len(incident.fired_after_s) < 2:
+        query = urlencode({"filter": f'namespace=~"{flapping.name}|{steady.name}"'})
+        alerts = replica.json("admin", "GET", f"/api/v2/alerts?{query}") or []
+        if len(alerts) < 2 or not flapping.paged_after_s or len(flapping.fired_after_s) < 2:
             return
-        body = {"fingerprints": [alerts[0]["fingerprint"]]}
+        body = {"fingerprints": [a["fingerprint"] for a in alerts]}
         confirmed = replica.call("admin", "POST", "/api/v2/tocsin/acks", body)
-        if not confirmed or incident.age_s() > MANAGER_AFTER_S - 5:
+        if not confirmed or flapping.age_s() > MANAGER_AFTER_S - 5:
             return
 
         deployment.targets.failing_scrapers.add(server)
         wait(16)
         deployment.targets.failing_scrapers.remove(server)
-        recovered_after_s = incident.age_s()
         if wait(MANAGER_AFTER_S + 25):
             return
 
     judge.count("checks", "acknowledgement")
-
-    # If the flush for the new firing comes before the other server's next report, it releases the
-    # withheld resolution. That ends the acknowledgement (docs/developers/internals/alert-status.md).
-    if (incident.resolved_after_s or 0) > recovered_after_s:
-        judge.count("checks", "released resolution")
-    elif incident.escalated:
-        judge.fail("false escalation", "the alert was acknowledged", incident)
+    if steady.escalated:
+        judge.fail("false escalation", "the alert was acknowledged", steady)
+    if flapping.escalated_unresolved:
+        judge.fail("false escalation", "the alert was acknowledged and not resolved", flapping)
     if not ignored.escalated:
         judge.fail("missed escalation", "the alert was not acknowledged", ignored)
 

@@ -62,6 +62,7 @@ class Receivers:
     def record_escalation(self, request):
         for incident in self.deployment.incidents.mentioned_in(request):
             incident.escalated = True
+            incident.escalated_unresolved |= not incident.resolved
         return self.accept(request)
 
     def authentication(self, service, rng):
