@@ -10,6 +10,9 @@ from schedule import CHANNELS, NETWORK_FAULTS, NODE_FAULTS, ROLLING, Message, ov
 
 FAILURES = ("lost", "late", "open", "unrepeated", "unescalated")
 
+# The operations during which a replica can miss reports.
+GAPS = {*NODE_FAULTS, *ROLLING, *NETWORK_FAULTS, "scale"}
+
 Notice = collections.namedtuple("Notice", "time status node")  # One alert of a message.
 
 
@@ -131,11 +134,24 @@ class Case:
             return None
         return "late" if own_pages else "lost"
 
+    def copy_allowance(self, closed):
+        """Returns how long a copy may delay a resolution that the other side sent at `closed`. That
+        is one lifetime if a replica can have missed a report, and otherwise 0.
+        """
+        schedule = self.schedule
+        gaps = [op[:2] for op in schedule.operations if op.kind in GAPS]
+        may_be_copy = (
+            self.subject.source == "balanced"
+            or schedule.clocks
+            or overlaps(gaps, self.end - 2 * schedule.lifetime, closed + self.tolerance)
+        )
+        return schedule.lifetime if may_be_copy else 0
+
     def check_resolution(self, own, other):
         closings = self.times(other, "resolved", self.end, self.next_start)
-        deadline = (
-            closings[0] + self.schedule.lifetime + self.tolerance if closings else float("inf")
-        )
+        if not closings:
+            return None
+        deadline = closings[0] + self.copy_allowance(closings[0]) + self.tolerance
         # mute_action waits for the others.
         mutes = [period for a in self.members for period in self.schedule.mutes(a, self.channel)]
         if (
@@ -337,7 +353,7 @@ def judge(schedule, own, other):
 
 
 INTEGRATIONS = dict(pager="pager/webhook[0]", chat="chat/webhook[0]", mail="chat/webhook[1]")
-UNDECIDABLE = {*NODE_FAULTS, *ROLLING, *NETWORK_FAULTS, "scale", "slow", "hang"}
+UNDECIDABLE = {*GAPS, "slow", "hang"}
 
 
 def check_outcomes(schedule, side):
