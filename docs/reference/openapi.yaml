@@ -41,7 +41,7 @@ paths:
                         state: {type: string, enum: [active, acknowledged, silenced, inhibited, muted, resolved]}
                         labels: {$ref: "#/components/schemas/Labels"}
                         resolvedAt: {$ref: "#/components/schemas/Time"}
-                        staleUntil: {$ref: "#/components/schemas/Time", description: The alert may have ended. Without a new report it resolves at this time.}
+                        staleUntil: {$ref: "#/components/schemas/Time", description: Present while notifications leave the alert out because it is stale. Without a new report it ends at this time.}
                         ackId: {type: string}
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
                   counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
