@@ -83,7 +83,7 @@ static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
 }
 
 /* Returns the latest resolution that ends a firing report, or NULL (rule 2). That of a client takes
- * precedence, because it is final. One for missing data is returned only if there is no other. */
+ * precedence, because it is final. One that ends only itself is returned if there is no other. */
 static const struct alert_report *resolution_of(const struct alert_reports *set,
                                                 const struct alert_report *firing)
 {
@@ -97,9 +97,13 @@ static const struct alert_report *resolution_of(const struct alert_reports *set,
         const wall_ms began_at = min_i64(firing->starts_at, wire_time_to_ms(firing->updated_at));
         const bool is_of_earlier_firing =
             wire_time_to_ms(report->ends_at) + ALERT_CLOCK_TOLERANCE_MS < began_at;
-        if (is_of_earlier_firing || (latest && report->no_data && !latest->no_data))
+        if (is_of_earlier_firing)
             continue;
-        if (!latest || latest->no_data != report->no_data || updated_after(report, latest))
+
+        const bool is_limited = alert_report_ends_only_itself(report);
+        if (latest && is_limited != alert_report_ends_only_itself(latest))
+            latest = is_limited ? latest : report;
+        else if (!latest || updated_after(report, latest))
             latest = report;
     }
     return latest;
@@ -108,7 +112,7 @@ static const struct alert_report *resolution_of(const struct alert_reports *set,
 /* Returns true if a firing report counts in spite of its resolution, which may be NULL (rule 3). */
 static bool counts(const struct alert_report *firing, const struct alert_report *resolution)
 {
-    return !resolution || resolution->no_data || firing->stands;
+    return !resolution || alert_report_ends_only_itself(resolution) || firing->stands;
 }
 
 /* Returns when a firing report expires, given its resolution or NULL (rule 3). */
@@ -440,7 +444,8 @@ static bool on_posted(struct alert_reports **address, struct wire_time now, wall
     struct alert_reports *set = *address;
     if (set->n == 0)
         close_forgotten_incident(set, now, started_at, report->starts_at);
-    for (size_t i = 0; report->resolved && !report->no_data && i < set->n; i++)
+    const bool ends_others = report->resolved && !alert_report_ends_only_itself(report);
+    for (size_t i = 0; ends_others && i < set->n; i++)
         set->v[i].stands = false;
     set->local.received_at = wire_time_to_ms(now);
     set->local.is_orphan = false;

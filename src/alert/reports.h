@@ -103,6 +103,13 @@ static inline int64_t alert_report_wait_ms(uint32_t interval_ms)
     return 2 * (int64_t)interval_ms + 2000;
 }
 
+/* Returns true if a resolution describes only its own replica, so that it ends no other report
+ * (rule 3). That applies to a failed scrape, and to the recovery from a fault of the server. */
+static inline bool alert_report_ends_only_itself(const struct alert_report *resolution)
+{
+    return resolution->no_data || resolution->group == ALERT_GROUP_BUILTIN;
+}
+
 /* Marks a resolution as one for which the rule had no data. See alert_spec.no_data. A longer grace
  * than ALERT_GRACE_MS_MAX is shortened, and a firing report is left unchanged. */
 void alert_report_set_no_data(struct alert_report *report, uint64_t grace_ms);

@@ -915,7 +915,7 @@ static bool is_urgent(const struct alert_reports *set, const struct alert_report
     /* While the sources disagree, the order of their reports decides the state. */
     for (const struct alert_report *other = set->v; other < set->v + set->n; other++)
         if (!report->resolved && other->resolved &&
-            (other->no_data ||
+            (alert_report_ends_only_itself(other) ||
              wire_time_to_ms(report->updated_at) - wire_time_to_ms(other->updated_at) <
                  DEFER_MS_MAX))
             return true;
