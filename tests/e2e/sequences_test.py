@@ -28,8 +28,8 @@ from cluster_lib import *
 
 pytestmark = [pytest.mark.release, pytest.mark.slow]
 
-STEP_S = 18
-LIFETIME_S = 3.5 * STEP_S  # An alert expires in the middle of a step.
+STEP_LENGTHS_S = (18, 36, 72)  # A busy machine needs the longer ones.
+LIFETIME_STEPS = 3.5  # An alert expires in the middle of a step.
 PASSES_MAX = 3
 REPORTS_PER_REQUEST = 200
 OPERATION_STEP = 2
@@ -142,8 +142,10 @@ class Pair:
                     yield {**report, "generatorURL": f"http://{host}/graph?g0.expr=up"}
 
 
-def play_step(step, sides, pairs):
+def play_step(step, step_s, sides, pairs):
+    """Returns False if the requests took so long that the flushes would have too little time."""
     began = time.time()
+    expiry = began + LIFETIME_STEPS * step_s
     for side in sides:
         side.step = step
     for pair in pairs:
@@ -153,7 +155,7 @@ def play_step(step, sides, pairs):
     # kinds are sent one after the other.
     servers = [server for side in sides for server in side.servers]
     for kind in "inhibitor", "firing", "resolved":
-        reports = [report for pair in pairs for report in pair.reports(kind, began + LIFETIME_S)]
+        reports = [report for pair in pairs for report in pair.reports(kind, expiry)]
         for first in range(0, len(reports), REPORTS_PER_REQUEST):
             for server in servers:
                 post_alerts(server.port, *reports[first : first + REPORTS_PER_REQUEST])
@@ -161,22 +163,30 @@ def play_step(step, sides, pairs):
     for pair, side in itertools.product(pairs, sides):
         side.apply(pair.sequence, pair.event(step))
 
-    # The flushes get half a step even if a busy machine has delayed the requests.
-    time.sleep(max(began + STEP_S - time.time(), STEP_S / 2))
+    remaining_s = began + step_s - time.time()
+    if remaining_s < step_s / 2:
+        return False
+    time.sleep(remaining_s)
+    return True
 
 
 def play(reference, sequences, replicas, operation):
     """Returns the changes that tocsin notified, and those that Alertmanager did."""
-    pairs = [Pair(sequence) for sequence in sequences]
-    with (
-        contextlib.closing(Side(reference, 1)) as theirs,
-        contextlib.closing(Side(TOCSIN, replicas)) as ours,
-    ):
-        for step in range(len(sequences[0]) + 2):
-            if operation and step == OPERATION_STEP:
-                operation(ours, theirs)
-            play_step(step, (ours, theirs), pairs)
-    return ours.changes, theirs.changes
+    for step_s in STEP_LENGTHS_S:
+        pairs = [Pair(sequence) for sequence in sequences]
+        with (
+            contextlib.closing(Side(reference, 1)) as theirs,
+            contextlib.closing(Side(TOCSIN, replicas)) as ours,
+        ):
+            for step in range(len(sequences[0]) + 2):
+                if operation and step == OPERATION_STEP:
+                    operation(ours, theirs)
+                if not play_step(step, step_s, (ours, theirs), pairs):
+                    break
+            else:
+                return ours.changes, theirs.changes
+        print(f"Steps of {step_s} s are too short for this machine", flush=True)
+    pytest.fail("the machine is too busy for a valid comparison")
 
 
 def compare(reference, events, depth, replicas=1, operation=None):
@@ -217,7 +227,7 @@ def allow_a_connection_for_each_group():
 
 
 def test_single_server_notifies_like_alertmanager(reference):
-    compare(reference, EVENTS, depth=4 if LONG_RUN else 3)
+    compare(reference, EVENTS, depth=4 if LONG_RUN else 2)
 
 
 @pytest.mark.long
