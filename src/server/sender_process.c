@@ -35,6 +35,8 @@ struct sender_process {
     struct compiled_config *configs[SENDER_CONFIGS];
     struct map64 alerts; /* By ID. Each has one reference. */
     struct arena scratch;
+    struct loop_call flush_call;
+    bool is_flush_due;
     mono_ms sent_at;    /* The time of the last message. */
     struct buf message; /* The payload for the next call of send_message(). */
 };
@@ -59,7 +61,7 @@ static void send_metrics(struct sender_process *sender)
     send_message(sender, SENDER_METRICS);
 }
 
-/* Keeps a series of slow renderings from looking like a hang. */
+/* Keeps long work that advances from looking like a hang. */
 static void report_progress(void *arg)
 {
     struct sender_process *sender = arg;
@@ -67,11 +69,34 @@ static void report_progress(void *arg)
         send_metrics(sender);
 }
 
-static void send_started(void *arg, uint64_t attempt)
+static void flush_progress(void *arg)
 {
     struct sender_process *sender = arg;
-    sender_id_write(&sender->message, attempt);
-    send_message(sender, SENDER_STARTED);
+    sender->is_flush_due = false;
+    channel_flush(sender->channel);
+}
+
+/* The message is written at the end of the loop iteration, or with an earlier one. */
+static void queue_progress(struct sender_process *sender, uint64_t attempt, enum task_stage stage,
+                           uint32_t cpu_us)
+{
+    sender_progress_write(&sender->message, attempt, (struct sender_progress){ stage, cpu_us });
+    channel_queue(sender->channel, SENDER_PROGRESS, buf_view(&sender->message));
+    buf_reset(&sender->message);
+    if (!sender->is_flush_due)
+        loop_at_iteration_end(sender->loop, &sender->flush_call);
+    sender->is_flush_due = true;
+    report_progress(sender);
+}
+
+static void send_started(void *arg, uint64_t attempt)
+{
+    queue_progress(arg, attempt, TASK_CONNECTED, /*cpu_us=*/0);
+}
+
+static void send_step(void *arg, uint64_t attempt, struct notify_step step)
+{
+    queue_progress(arg, attempt, step.is_deferred ? TASK_DEFERRED : TASK_RENDERED, step.cpu_us);
 }
 
 static void send_result(void *arg, struct notify_result *result)
@@ -142,6 +167,10 @@ static void begin_attempt(struct sender_process *sender, struct sender_request r
                                             .integration = &receiver->v[request.integration],
                                             .deadline = request.deadline,
                                             .number = request.number };
+
+    /* If the attempt crashes the process, the pool must know that it had begun. */
+    queue_progress(sender, request.id, TASK_BEGUN, /*cpu_us=*/0);
+    channel_flush(sender->channel);
     notify_io_attempt(sender->io, &attempt, report);
 }
 
@@ -163,6 +192,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
         (void)map64_put(&sender->alerts, sender_id_read(payload),
                         sender_alert_read(&sender->scratch, payload));
         arena_reset(&sender->scratch);
+        report_progress(sender);
         break;
     case SENDER_FORGET:
         alert_release(map64_remove(&sender->alerts, sender_id_read(payload)));
@@ -212,10 +242,12 @@ int sender_process_main(struct app *app, const int *fds)
                                               STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
                                           .render_only = options_is_shadow(&app->options),
                                           .env = env_of,
-                                          .stepped = report_progress,
+                                          .rendering = report_progress,
+                                          .stepped = send_step,
                                           .started = send_started,
                                           .result = send_result,
                                           .arg = &sender };
+    sender.flush_call = (struct loop_call){ .run = flush_progress, .arg = &sender };
     arena_init(&sender.scratch, ARENA_NO_LIMIT);
     sender.channel = channel_new(&channel);
     sender.io = notify_io_new(sender.loop, &io);

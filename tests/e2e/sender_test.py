@@ -108,14 +108,15 @@ def test_crash_names_its_integration(library):
 
 
 @pytest.mark.parametrize("bystander", ["pager", "chat"])
-def test_repeated_crash_interrupts_another_group_once(library, bystander):
+def test_repeated_crash_stops_interrupting_another_group(library, bystander):
     setup = Setup(library)
     setup.page("waiting", to=bystander)
 
     setup.page("crash", to="chat")
-    setup.wait_for_failures("signal", count=4)
+    setup.wait_for_failures("signal", count=5)
 
-    assert len(setup.receivers.requests["waiting"]) == 2
+    # It can be interrupted once in each of the three senders.
+    assert 2 <= len(setup.receivers.requests["waiting"]) <= 4
     assert not setup.metric(
         'tocsin_sender_failed_attempts_total{integration="webhook",receiver="pager"}'
     )
@@ -132,6 +133,7 @@ def test_new_groups_of_crashing_integration_spare_others(library):
     )
     setup.wait_for_failures("signal", count=20)
 
+    assert len(setup.children("tocsin-sender")) <= 3
     assert len(setup.receivers.requests["waiting"]) == 1
 
 

@@ -34,6 +34,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             abort();
 
     struct notify_result result;
+    ASSERT(sender_progress_read(bytes).stage <= TASK_CONNECTED);
     if (sender_result_read(&a, bytes, &result) && result.attempt != sender_id_read(bytes))
         abort();
     (void)!sender_report_read(bytes, &(struct test_report){ .arena = &a });

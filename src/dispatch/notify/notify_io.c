@@ -4,8 +4,8 @@
  *   begin -> read files -> step() -> call -> step(response) -> ... -> DONE | RETRY | FAIL
  *   cancellation or deadline -> RETRY, with "context canceled" or the error of the call
  *
- * The HTTP client reserves connection slots for each integration. Email has a shared budget of
- * slots; without one, a delivery still starts, but is not reported as started.
+ * The HTTP client reserves connection slots for each integration. An email is rendered, and
+ * reported as started, when it gets an SMTP session.
  *
  * Route labels are rendered once per attempt, before the first step. Renderers are cached per
  * template set, so that templates are compiled once; the least recently used renderer is evicted.
@@ -29,9 +29,10 @@
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
-#include "io/os/fd_limit.h"
 #include "io/os/file_set.h"
 #include "io/smtp_client/smtp_client.h"
+
+#include <time.h>
 
 #define STEPS_MAX     64
 #define RENDERERS_MAX 8
@@ -57,10 +58,11 @@ struct attempt_state {
     struct send_request request;
     struct http_call http;
     struct smtp_call smtp;
+    struct smtp_job smtp_job; /* The job of the request, with render_email() as its callback. */
+    int64_t step_began_us;    /* On the CPU clock of the thread. */
     uint32_t requests;
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;
-    bool has_smtp_slot;
     bool withdrawn;         /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
 };
@@ -91,7 +93,6 @@ struct notify_io {
     struct http_client *http;
     struct dns *dns;
     struct smtp_client *smtp;
-    uint64_t smtp_slots_free;
     struct map64 running; /* Indexed by attempt ID. */
 
     /* Free list of attempts, which keep the first block of their arena. */
@@ -236,8 +237,6 @@ static void finish_attempt(struct active_attempt *attempt, enum send_outcome out
 {
     struct notify_io *io = attempt->io;
     const double seconds = stopwatch_seconds(attempt->watch);
-    if (attempt->state->has_smtp_slot)
-        io->smtp_slots_free++;
     (void)map64_remove(&io->running, attempt->spec.id);
     if (attempt->report)
         test_report_end(attempt->report, &attempt->state->send, outcome, &why->err);
@@ -323,6 +322,37 @@ static void on_request_started(void *arg)
         options->started(options->arg, attempt->spec.id);
 }
 
+static int64_t clock_thread_cpu_us(void)
+{
+    struct timespec used = { 0 };
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (int64_t)used.tv_sec * 1000000 + used.tv_nsec / 1000;
+}
+
+/* Reports the CPU time since step_began_us. */
+static void report_step(struct active_attempt *attempt, struct notify_step step)
+{
+    const struct notify_io_options *options = &attempt->io->options;
+    step.cpu_us = (uint32_t)(clock_thread_cpu_us() - attempt->state->step_began_us);
+    attempt->state->step_began_us += step.cpu_us;
+    if (options->stepped)
+        options->stepped(options->arg, attempt->spec.id, step);
+}
+
+/* Called when an email gets an SMTP session. */
+static bool render_email(void *arg, struct smtp_job *job, struct err *err)
+{
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
+    const struct smtp_job *original = state->request.smtp;
+    state->step_began_us = clock_thread_cpu_us();
+    state->send.renderer = renderer_for(attempt->io, state->send.env);
+    const bool ok = !original->render || original->render(original->render_arg, job, err);
+    report_step(attempt, (struct notify_step){ 0 });
+    on_request_started(attempt);
+    return ok;
+}
+
 /* Starts the HTTP or SMTP request that step() has produced. */
 static void start_request(struct active_attempt *attempt)
 {
@@ -333,16 +363,13 @@ static void start_request(struct active_attempt *attempt)
     state->in_call = true;
 
     if (request->smtp) {
+        state->smtp_job = *request->smtp;
+        state->smtp_job.render = render_email;
+        state->smtp_job.render_arg = attempt;
         state->smtp = (struct smtp_call){
-            .job = request->smtp, .timeout_ms = left_ms, .done = smtp_done, .arg = attempt
+            .job = &state->smtp_job, .timeout_ms = left_ms, .done = smtp_done, .arg = attempt
         };
         smtp_client_send(attempt->io->smtp, &state->smtp);
-
-        if (!state->has_smtp_slot && attempt->io->smtp_slots_free > 0) {
-            attempt->io->smtp_slots_free--;
-            state->has_smtp_slot = true;
-            on_request_started(attempt);
-        }
         return;
     }
 
@@ -506,6 +533,8 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
     struct send_error why = { .reason = SEND_REASON_OTHER };
     struct attempt_state *state = attempt->state;
     state->send.now = clock_wall();
+    if (response)
+        state->step_began_us = clock_thread_cpu_us();
 
     /* The renderer of the previous step may have been evicted during the request. */
     state->send.renderer = renderer_for(attempt->io, state->send.env);
@@ -516,8 +545,7 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         test_report_response(attempt->report, response);
     enum send_outcome outcome =
         state->send.type->step(&state->send, response, &state->request, &why);
-    if (attempt->io->options.stepped)
-        attempt->io->options.stepped(attempt->io->options.arg);
+    report_step(attempt, (struct notify_step){ .is_deferred = state->request.smtp != NULL });
 
     /* The report of a test notification redacts its error itself. */
     if (response && response->status && why.err.code != ERR_NONE && !attempt->report)
@@ -567,6 +595,7 @@ static void on_files_read(void *arg)
     struct active_attempt *attempt = arg;
     struct attempt_state *state = attempt->state;
     struct send_error timeout = { .reason = SEND_REASON_OTHER };
+    state->step_began_us = clock_thread_cpu_us();
 
     for (struct send_file *file = state->send.files;
          file < state->send.files + state->send.files_count; file++) {
@@ -594,12 +623,15 @@ static void begin_attempt(struct active_attempt *attempt)
     const struct notify_attempt *spec = &attempt->spec;
     struct attempt_state *state = ARENA_NEW(&attempt->arena, struct attempt_state);
     attempt->state = state;
+    state->step_began_us = clock_thread_cpu_us();
 
     state->send = (struct send_attempt){ .env = io->options.env(spec->receivers),
                                          .type = spec->integration->type,
                                          .config = spec->integration->config,
                                          .notification = spec->notification,
                                          .cache = io->cache,
+                                         .rendering = io->options.rendering,
+                                         .rendering_arg = io->options.arg,
                                          .arena = &attempt->arena };
     state->send.is_actionable = spec->receiver->is_actionable && state->send.type->styled_fields;
 
@@ -618,7 +650,9 @@ static void begin_attempt(struct active_attempt *attempt)
         file_set_read(io->loop, sources, state->send.files_count, on_files_read, attempt);
 
     /* Without files to read, on_files_read() is not called. */
-    if (!state->files)
+    if (state->files)
+        report_step(attempt, (struct notify_step){ .is_deferred = true });
+    else
         run_first_step(attempt);
 }
 
@@ -641,6 +675,22 @@ uint64_t notify_io_integration_key(const struct notify_attempt *attempt)
 {
     const uint64_t seed = str_hash(str_c(attempt->integration->name), attempt->integration->idx);
     return str_hash(attempt->notification->receiver, seed) | 1;
+}
+
+size_t notify_io_estimate_bytes(const struct notification *notification)
+{
+    /* The text is in the sender's alert, in the output of a template and in the request. */
+    enum { TEXT_COPIES = 3, BYTES_PER_ALERT = 640, BYTES_PER_LABEL = 64 };
+    size_t bytes = 0;
+    for (size_t i = 0; i < notification->alerts_count; i++) {
+        const struct alert *alert = notification->alerts[i].alert;
+        struct alert_walk walks[] = { alert_walk_labels(alert), alert_walk_annotations(alert) };
+        bytes += BYTES_PER_ALERT + TEXT_COPIES * alert->schema->generator_url.n;
+        for (size_t k = 0; k < ARRAY_LEN(walks); k++)
+            for (struct label label; alert_walk_next(&walks[k], &label);)
+                bytes += BYTES_PER_LABEL + TEXT_COPIES * (label.name.n + label.value.n);
+    }
+    return bytes;
 }
 
 void notify_io_cancel(struct notify_io *io, uint64_t id)
@@ -683,7 +733,6 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
                                                                  .dns_pool = DNS_POOL_ALERTING });
     io->dns = dns_new(l, DNS_POOL_ALERTING);
     io->smtp = smtp_client_new(l, io->dns);
-    io->smtp_slots_free = fd_limit_get() / 8; /* HTTP may use half of the descriptors. */
     io->cache = send_cache_new();
     return io;
 }

@@ -12,6 +12,12 @@
 
 #include <stddef.h>
 
+/* One uninterrupted piece of an attempt's work. */
+struct notify_step {
+    uint32_t cpu_us;
+    bool is_deferred; /* The rendering follows later, after a file or an SMTP session is ready. */
+};
+
 struct notify_io;
 struct notify_io_options {
     struct str user_agent;
@@ -26,8 +32,11 @@ struct notify_io_options {
     /* Reports that a request of an attempt has a connection slot. May be NULL. */
     void (*started)(void *arg, uint64_t attempt);
 
-    /* Reports that an attempt has rendered a request or read a response. It may be NULL. */
-    void (*stepped)(void *arg);
+    /* Reports that an attempt has begun, rendered a request or read a response. May be NULL. */
+    void (*stepped)(void *arg, uint64_t attempt, struct notify_step step);
+
+    /* Reports every few hundred instructions that a template advances. May be NULL. */
+    void (*rendering)(void *arg);
 
     /* Reports the end of an attempt. The strings in r are valid only during the call. */
     void (*result)(void *arg, struct notify_result *r);
@@ -47,6 +56,10 @@ void notify_io_init_metrics(void);
 
 /* Returns a number other than 0 that identifies an attempt's integration, also across reloads. */
 uint64_t notify_io_integration_key(const struct notify_attempt *attempt);
+
+/* Estimates the peak memory for passing a notification to a sender and rendering it with a default
+ * template. May be called on any thread. */
+size_t notify_io_estimate_bytes(const struct notification *notification);
 
 struct test_report;
 

@@ -127,6 +127,10 @@ struct send_attempt {
     int state;                  /* For use by the integration; initially 0. */
     void *memory;               /* For use by the integration; points into the arena. */
 
+    /* Called regularly while a template advances. May be NULL. */
+    void (*rendering)(void *arg);
+    void *rendering_arg;
+
     bool is_preview; /* Secrets are placeholders, and the first request is shown instead of sent. */
     bool is_actionable; /* message_style is actionable, and the receiver has not rejected it. */
     const struct message *message; /* Set once the attempt has used that style. */

@@ -14,6 +14,16 @@
 
 /* ---- rendering ---- */
 
+static bool report_rendering(void *arg, uint64_t steps, struct err *err)
+{
+    const struct send_attempt *attempt = arg;
+    (void)steps;
+    (void)err;
+    if (attempt->rendering)
+        attempt->rendering(attempt->rendering_arg);
+    return true;
+}
+
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
     *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
@@ -23,7 +33,9 @@ void send_render_init(struct send_render *render, struct send_attempt *attempt, 
     /* A NULL array would be written as JSON null instead of {}. */
     if (!render->data.route_labels.v)
         render->data.route_labels = (struct labels){ ARENA_NEW(attempt->arena, struct label), 0 };
-    render->hooks = (struct template_hooks){ .zone = attempt->env->zone,
+    render->hooks = (struct template_hooks){ .arg = attempt,
+                                             .spend = report_rendering,
+                                             .zone = attempt->env->zone,
                                              .route_labels = attempt->route_labels,
                                              .route_labels_rendered = true };
 }

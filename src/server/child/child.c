@@ -11,11 +11,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #define REAP_POLL_MS 5
@@ -89,6 +91,39 @@ uint64_t child_measure_memory(struct child_process *child)
 uint64_t children_memory_bytes(void)
 {
     return atomic_load(&metrics_bytes) + atomic_load(&senders_bytes);
+}
+
+/* ---- activity ---- */
+
+/* Returns the state in /proc/PID/stat, which starts with "PID (NAME) STATE", or 0. */
+static char read_state(pid_t pid)
+{
+    char path[32], text[64] = "";
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    const ssize_t length = read(fd, text, sizeof text - 1);
+    close(fd);
+
+    /* If /proc belongs to another PID namespace, the file describes some other program. */
+    const char *name_end = strstr(text, ") ");
+    if (length <= 0 || !name_end || !strstr(text, "(tocsin-"))
+        return 0;
+    return name_end[2];
+}
+
+struct child_activity child_measure_activity(struct child_process *child)
+{
+    if (!child_pid(child))
+        return (struct child_activity){ 0 };
+
+    clockid_t clock;
+    struct timespec used = { 0 };
+    if (clock_getcpuclockid(child->pid, &clock) == 0)
+        (void)clock_gettime(clock, &used);
+    return (struct child_activity){ .cpu_ns = (int64_t)used.tv_sec * 1000000000 + used.tv_nsec,
+                                    .state = read_state(child->pid) };
 }
 
 /* ---- the end of a process ---- */

@@ -10,6 +10,7 @@
 
 #include "base/memory_policy.h"
 #include "server/child/channel.h"
+#include "server/child/policy.h"
 
 #include <sys/types.h>
 
@@ -74,6 +75,9 @@ uint64_t child_measure_memory(struct child_process *child);
 
 /* Returns the sum of the last measurements of all children. May be called on any thread. */
 uint64_t children_memory_bytes(void);
+
+/* Returns the CPU time and the scheduling state of the process. Only the latter needs /proc. */
+struct child_activity child_measure_activity(struct child_process *child);
 
 /* Kills the process, unless it is already exiting. The text becomes child_exit.detail. */
 void child_kill(struct child_process *child, enum child_end reason, const char *format, ...)

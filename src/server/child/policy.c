@@ -16,10 +16,9 @@ enum {
     MEMORY_CHECK_MS_MIN = 10,
     MEMORY_CHECK_MS_MAX = 1000,
 
-    /* Upper estimates of what a sender needs. Templates expand their input several times. */
+    SENDER_BASE_BYTES = 4 << 20,
     BYTES_PER_CONFIG_BYTE = 64,
-    BYTES_PER_ATTEMPT_BYTE = 32,
-    BYTES_PER_CONNECTION = 128 << 10,
+    ESTIMATE_TOLERANCE = 8, /* A custom template can need far more than a default one. */
     SENDER_ALLOWED_BYTES_MIN = 16 << 20,
     SENDER_STOP_PERCENT = 94,
 
@@ -45,11 +44,32 @@ bool policy_is_hung(const struct liveness *liveness)
     return liveness->silent >= SILENT_INTERVALS_MAX || liveness->stalled >= STALLED_INTERVALS_MAX;
 }
 
+bool policy_watch_sender(struct sender_watch *watch, struct child_activity activity,
+                         uint32_t ticks_max)
+{
+    /* Some CPU limiters stop and continue a process, so a stopped one may still be working. */
+    const bool has_run = activity.cpu_ns != watch->last_cpu_ns;
+    const bool is_asleep = activity.state == 'S' || (activity.state != 'R' && !has_run);
+    if (!watch->is_silent)
+        watch->first_cpu_ns = activity.cpu_ns;
+    watch->asleep_ticks = watch->is_silent && is_asleep ? watch->asleep_ticks + 1 : 0;
+    watch->last_cpu_ns = activity.cpu_ns;
+    watch->is_silent = true;
+
+    const int64_t cpu_ms = (activity.cpu_ns - watch->first_cpu_ns) / 1000000;
+    return watch->asleep_ticks >= ticks_max || cpu_ms >= (int64_t)ticks_max * HEARTBEAT_INTERVAL_MS;
+}
+
 int64_t policy_memory_check_ms(uint64_t used_bytes, uint64_t stop_bytes)
 {
     const uint64_t ms =
         used_bytes < stop_bytes ? (stop_bytes - used_bytes) / GROWTH_BYTES_PER_MS : 0;
     return (int64_t)min_u64(max_u64(ms, MEMORY_CHECK_MS_MIN), MEMORY_CHECK_MS_MAX);
+}
+
+uint64_t policy_sender_bytes(uint64_t config_bytes)
+{
+    return SENDER_BASE_BYTES + config_bytes * BYTES_PER_CONFIG_BYTE;
 }
 
 bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_usage usage)
@@ -59,9 +79,7 @@ bool policy_sender_is_too_large(struct sender_footprint sender, struct memory_us
 
     uint64_t allowed_bytes = usage.limit_bytes / 10;
     if (usage.used_bytes < usage.limit_bytes / 100 * SENDER_STOP_PERCENT)
-        allowed_bytes += sender.config_bytes * BYTES_PER_CONFIG_BYTE +
-                         sender.attempt_bytes * BYTES_PER_ATTEMPT_BYTE +
-                         sender.attempts * BYTES_PER_CONNECTION;
+        allowed_bytes += sender.process_bytes + sender.attempt_bytes * ESTIMATE_TOLERANCE;
     return sender.grown_bytes > max_u64(allowed_bytes, SENDER_ALLOWED_BYTES_MIN);
 }
 

@@ -30,15 +30,37 @@ struct liveness {
  * it may only be waiting for a slow disk, and a restart would add a WAL replay. */
 bool policy_is_hung(const struct liveness *liveness);
 
+/* What the kernel reports about a process. A field that is unknown is 0. */
+struct child_activity {
+    int64_t cpu_ns;
+    char state; /* Of the main thread, as in proc_pid_stat(5). */
+};
+
+/* The observations since the last message of a sender. Initialize it to zero. */
+struct sender_watch {
+    bool is_silent; /* The owner clears this at every message. */
+    int64_t first_cpu_ns, last_cpu_ns;
+    uint32_t asleep_ticks;
+};
+
+/* Records the activity of a sender that is asked for a response every HEARTBEAT_INTERVAL_MS.
+ * Returns true if it is hung: without a message, it has used ticks_max intervals of CPU time, or
+ * was asleep or stopped in that many consecutive calls. Waiting for a CPU counts as neither. */
+bool policy_watch_sender(struct sender_watch *watch, struct child_activity activity,
+                         uint32_t ticks_max);
+
 /* Returns the time until memory must be measured again, between 10 ms and 1 s, so that usage which
  * grows by 1 GiB/s is noticed before it passes stop_bytes. */
 int64_t policy_memory_check_ms(uint64_t used_bytes, uint64_t stop_bytes);
 
+/* Estimates the memory of an idle sender from the size of the configuration and template files. */
+uint64_t policy_sender_bytes(uint64_t config_bytes);
+
 /* The memory of a sender process, and the work that explains it. */
 struct sender_footprint {
-    uint64_t grown_bytes;             /* The growth since the process started. */
-    uint64_t config_bytes;            /* The size of the configuration and template files. */
-    uint64_t attempts, attempt_bytes; /* The attempts in progress, and their encoded size. */
+    uint64_t grown_bytes;   /* The growth since the process started. */
+    uint64_t process_bytes; /* The result of policy_sender_bytes(). */
+    uint64_t attempt_bytes; /* The estimates for the attempts in progress. */
 };
 
 /* Returns true if a sender must be killed, because it has grown by a tenth of the limit and memory

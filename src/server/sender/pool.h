@@ -3,7 +3,7 @@
  *
  * The pool queues the attempts of each integration, starts and monitors the processes, and reports
  * an attempt whose process has failed as a temporary failure. Every attempt has exactly one result.
- * placement.h selects the process, and server/sender_process.c is the other side.
+ * scheduler.h makes the decisions, and server/sender_process.c is the other side.
  *
  * Unless noted, the functions must be called on the thread of the pool's loop. */
 #ifndef TOCSIN_SERVER_SENDER_POOL_H

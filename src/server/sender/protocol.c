@@ -2,6 +2,7 @@
  * and its last constant is one more than the highest number. */
 #include "server/sender/protocol.h"
 
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
 
@@ -9,6 +10,7 @@
 
 enum { FIELD_ID = 1 };
 enum { CONFIG_FILES = 2, CONFIG_FIELDS };
+enum { PROGRESS_STAGE = 2, PROGRESS_CPU, PROGRESS_FIELDS };
 enum { TIME_SECONDS = 1, TIME_NANOSECONDS, TIME_FIELDS };
 enum { LABELS_NAME = 1, LABELS_VALUE }; /* The two fields alternate. */
 enum { PAIR_KEY = 1, PAIR_VALUE, PAIR_FIELDS };
@@ -356,6 +358,22 @@ struct sender_request sender_request_read(struct str message, const struct map64
 }
 
 /* ---- results ---- */
+
+void sender_progress_write(struct buf *out, uint64_t id, struct sender_progress progress)
+{
+    sender_id_write(out, id);
+    pb_write_u64(out, PROGRESS_STAGE, progress.stage);
+    pb_write_u64(out, PROGRESS_CPU, progress.cpu_us);
+}
+
+struct sender_progress sender_progress_read(struct str message)
+{
+    struct pb_field fields[PROGRESS_FIELDS];
+    (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
+    const uint64_t stage = min_u64(pb_u64(&fields[PROGRESS_STAGE]), TASK_CONNECTED);
+    return (struct sender_progress){ (enum task_stage)stage,
+                                     (uint32_t)pb_u64(&fields[PROGRESS_CPU]) };
+}
 
 void sender_result_write(struct buf *out, const struct notify_result *result)
 {

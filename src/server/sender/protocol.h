@@ -2,14 +2,15 @@
  * protocol has no versions. Payloads are protobuf messages.
  *
  * The main process does not trust a sender, which parses the replies of receivers. The readers of
- * IDs, results and reports therefore accept any bytes. The functions are pure and may be called on
- * any thread. Writers append to `out`. */
+ * IDs, progress, results and reports therefore accept any bytes. The functions are pure and may be
+ * called on any thread. Writers append to `out`. */
 #ifndef TOCSIN_SERVER_SENDER_PROTOCOL_H
 #define TOCSIN_SERVER_SENDER_PROTOCOL_H
 
 #include "base/map.h"
 #include "dispatch/notify/pipeline.h"
 #include "dispatch/notify/test_report.h"
+#include "server/sender/scheduler.h"
 
 /* The largest messages to and from a sender. */
 #define SENDER_REQUEST_BYTES_MAX  ((size_t)UINT32_MAX)
@@ -34,8 +35,8 @@ enum sender_message {
     SENDER_METRICS, /* Its metrics in the text format. This is also its first message. */
     /* Empty. It loads a configuration, which may be slow, until its next message. */
     SENDER_LOADING,
-    SENDER_STARTED, /* An ID: a request of that attempt has a connection slot. */
-    SENDER_RESULT,  /* struct notify_result, or struct test_report for a test */
+    SENDER_PROGRESS, /* struct sender_progress */
+    SENDER_RESULT,   /* struct notify_result, or struct test_report for a test */
 };
 
 /* Every message about an attempt has its ID. The reader returns 0 if it is missing. */
@@ -72,6 +73,13 @@ struct sender_request {
  * release the notification. */
 void sender_request_write(struct buf *out, const struct sender_request *request);
 struct sender_request sender_request_read(struct str message, const struct map64 *alerts);
+
+struct sender_progress {
+    enum task_stage stage;
+    uint32_t cpu_us; /* What the attempt has used since its last report. */
+};
+void sender_progress_write(struct buf *out, uint64_t id, struct sender_progress progress);
+struct sender_progress sender_progress_read(struct str message);
 
 /* *result borrows from `message` and the arena. The reader returns false if a value is invalid. */
 void sender_result_write(struct buf *out, const struct notify_result *result);

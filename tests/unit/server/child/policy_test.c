@@ -65,9 +65,8 @@ static void sender_is_killed_only_for_growth_under_pressure(void **state)
     const struct memory_usage short_of_memory = { 1000 * mib, .used_bytes = 800 * mib };
     const struct memory_usage nearly_full = { 1000 * mib, .used_bytes = 950 * mib };
     const struct sender_footprint small = { .grown_bytes = 20 * mib };
-    const struct sender_footprint leaking = { .grown_bytes = 200 * mib, .attempts = 1 };
+    const struct sender_footprint leaking = { .grown_bytes = 200 * mib, .attempt_bytes = 100000 };
     const struct sender_footprint large_group = { .grown_bytes = 200 * mib,
-                                                  .attempts = 1,
                                                   .attempt_bytes = 30 * mib };
 
     assert_false(policy_sender_is_too_large(leaking, half_free));
@@ -77,9 +76,38 @@ static void sender_is_killed_only_for_growth_under_pressure(void **state)
     assert_false(policy_sender_is_too_large(small, nearly_full));
 }
 
+/* Returns the tick at which a silent sender counts as hung, or 0 if that takes over a minute. */
+static int ticks_until_hung(char state, int64_t cpu_ms_per_tick)
+{
+    struct sender_watch watch = { 0 };
+    for (int tick = 0; tick < 60; tick++) {
+        const struct child_activity activity = { (9000 + tick * cpu_ms_per_tick) * 1000000, state };
+        if (policy_watch_sender(&watch, activity, /*ticks_max=*/4))
+            return tick;
+    }
+    return 0;
+}
+
+static void sender_is_hung_if_it_spins_or_sleeps_but_not_throttled(void **state)
+{
+    (void)state;
+    assert_int_equal(ticks_until_hung('R', 1000), 4);
+    assert_int_equal(ticks_until_hung('R', 100), 40);
+    assert_int_equal(ticks_until_hung('R', 0), 0);
+    assert_int_equal(ticks_until_hung('S', 1), 4);
+    assert_int_equal(ticks_until_hung('T', 0), 4);
+    assert_int_equal(ticks_until_hung('T', 10), 0);
+
+    /* Without /proc, the state is unknown. */
+    assert_int_equal(ticks_until_hung(0, 1000), 4);
+    assert_int_equal(ticks_until_hung(0, 0), 4);
+    assert_int_equal(ticks_until_hung(0, 10), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(sender_is_hung_if_it_spins_or_sleeps_but_not_throttled),
         cmocka_unit_test(sender_is_killed_only_for_growth_under_pressure),
         cmocka_unit_test(metrics_process_restart_delay_doubles_up_to_its_limit),
         cmocka_unit_test(missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread),

@@ -1,0 +1,397 @@
+/* Each integration has a queue for each lane and size class. The queues share the CPU by fair
+ * queueing: the task that would finish first in virtual time goes first (Demers, Keshav and
+ * Shenker, "Analysis and Simulation of a Fair Queueing Algorithm", 1989). A task is charged an
+ * estimate when it starts, which the reports of its sender correct. */
+#include "server/sender/scheduler.h"
+
+#include "base/mem.h"
+#include "base/minmax.h"
+
+enum {
+    BACKLOG_US_MAX = 2000,
+    RENDERED_BYTES_PER_US = 100,
+    UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
+    CONNECTION_BYTES = 96 << 10,
+    RESERVE_PERCENT = 4,
+    CAP_MS = 60 * 1000,
+    SUSPICION_MS = 10 * 60 * 1000,
+    REPEATS_MAX = 3,
+    TURN_DOUBLINGS_MAX = 6,
+};
+
+/* A queue exists while it has tasks, which wait or have a process. */
+struct task_queue {
+    uint64_t key;
+    enum lane lane;
+    bool is_large;
+    struct task_list waiting;
+    TAILQ_ENTRY(task_queue) link;
+    int64_t finish_us; /* The virtual time at which its started tasks end. */
+    int64_t last_us;   /* The cost of its last rendering, or -1. */
+    int64_t unrendered_us, unconnected, held_bytes;
+};
+
+/* The evidence against a delivery or an integration. */
+struct suspicion {
+    enum lane lane;
+    int64_t failures, turn_size_max;
+    mono_ms until;
+};
+
+/* ---- suspicions ---- */
+
+static struct suspicion suspicion_of(const struct scheduler *scheduler, mono_ms now,
+                                     const struct task *task)
+{
+    const uint64_t keys[] = { task->delivery, task->integration };
+    for (size_t i = 0; i < ARRAY_LEN(keys) && !task->is_test; i++) {
+        const struct suspicion *found = map64_get(&scheduler->suspicions, keys[i]);
+        if (found && mono_before(now, found->until))
+            return *found;
+    }
+    return (struct suspicion){ .lane = task->is_test ? LANE_TESTS : LANE_SHARED };
+}
+
+static void suspect(struct scheduler *scheduler, mono_ms now, uint64_t key, struct suspicion value)
+{
+    value.until = scheduler->suspicions_until = mono_add(now, SUSPICION_MS);
+    mem_free(map64_put(&scheduler->suspicions, key, mem_dup(&value, sizeof value)));
+}
+
+static void free_suspicions(struct scheduler *scheduler)
+{
+    for (size_t i = 0, cursor = 0; i < scheduler->suspicions.count; i++)
+        mem_free(map64_next(&scheduler->suspicions, &cursor));
+    map64_deinit(&scheduler->suspicions);
+}
+
+void scheduler_record_success(struct scheduler *scheduler, const struct task *task)
+{
+    mem_free(map64_remove(&scheduler->suspicions, task->delivery));
+    mem_free(map64_remove(&scheduler->suspicions, task->integration));
+}
+
+void scheduler_record_failure(struct scheduler *scheduler, mono_ms now, enum lane process)
+{
+    /* The tasks of the latest turn are blamed. Without turns, those are all that had begun. */
+    struct task *first = TAILQ_FIRST(&scheduler->processes[process].tasks);
+    uint64_t turn = 0;
+    int64_t blamed = 0;
+    for (const struct task *task = first; task; task = TAILQ_NEXT(task, link)) {
+        if (task->stage < TASK_BEGUN || task->turn < turn)
+            continue;
+        blamed = task->turn == turn ? blamed + 1 : 1;
+        turn = task->turn;
+    }
+
+    for (struct task *task = first; task; task = TAILQ_NEXT(task, link)) {
+        task->has_failed = task->is_test;
+        if (task->stage < TASK_BEGUN || task->is_test)
+            continue;
+        const bool was_alone = task->turn == turn && blamed == 1;
+        const bool is_repeated = task->turn == turn && task->queue->lane != LANE_SHARED;
+        struct suspicion suspicion = suspicion_of(scheduler, now, task);
+        suspicion.lane = was_alone || is_repeated ? LANE_REPEATED : LANE_SUSPECTS;
+        suspicion.failures++;
+        suspicion.turn_size_max = (blamed + 1) / 2;
+        suspect(scheduler, now, task->delivery, suspicion);
+        if (was_alone)
+            suspect(scheduler, now, task->integration, (struct suspicion){ .lane = LANE_SUSPECTS });
+        task->has_failed = was_alone || suspicion.failures > REPEATS_MAX;
+    }
+}
+
+void scheduler_record_shortage(struct scheduler *scheduler, mono_ms now, enum lane process)
+{
+    scheduler->cap_bytes = scheduler->held_bytes / 2;
+    scheduler->capped_until = mono_add(now, CAP_MS);
+    struct task *first = TAILQ_FIRST(&scheduler->processes[process].tasks);
+    for (struct task *task = first; task; task = TAILQ_NEXT(task, link))
+        task->has_failed = true;
+}
+
+/* ---- tasks ---- */
+
+static int64_t bytes_of(const struct task *task)
+{
+    return task->render_bytes + CONNECTION_BYTES;
+}
+
+static int64_t percent_of_limit(const struct scheduler *scheduler, int64_t percent)
+{
+    return (int64_t)(scheduler->usage.limit_bytes / 100) * percent;
+}
+
+/* Adds a task that has a process to the sums, or subtracts it if sign is -1. */
+static void account(struct scheduler *scheduler, const struct task *task, int64_t sign)
+{
+    struct task_queue *queue = task->queue;
+    const int64_t bytes = sign * bytes_of(task);
+    queue->held_bytes += bytes;
+    scheduler->held_bytes += bytes;
+    scheduler->large_bytes += queue->is_large ? bytes : 0;
+    scheduler->reserve_bytes += task->uses_reserve ? bytes : 0;
+    if (task->turn == scheduler->turn.number)
+        scheduler->turn.running += sign;
+    if (task->stage < TASK_DEFERRED)
+        scheduler->processes[task->process].backlog_us += sign * task->estimated_us;
+    if (task->stage < TASK_RENDERED) {
+        queue->unrendered_us += sign * task->estimated_us;
+        scheduler->unallocated_bytes += sign * task->render_bytes;
+    }
+    if (task->stage < TASK_CONNECTED) {
+        queue->unconnected += sign;
+        scheduler->unallocated_bytes += sign * CONNECTION_BYTES;
+    }
+}
+
+void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task)
+{
+    if (!mono_before(now, scheduler->suspicions_until))
+        free_suspicions(scheduler);
+    const enum lane lane = suspicion_of(scheduler, now, task).lane;
+    const bool is_large = bytes_of(task) > percent_of_limit(scheduler, 1);
+    const uint64_t key = (task->integration * LANES + lane) * 2 + is_large;
+    struct task_queue *queue = map64_get(&scheduler->queues, key);
+    if (!queue) {
+        queue = MEM_NEW(struct task_queue);
+        *queue = (struct task_queue){ key, lane, is_large, .last_us = -1 };
+        TAILQ_INIT(&queue->waiting);
+        (void)map64_put(&scheduler->queues, key, queue);
+    }
+
+    task->stage = TASK_WAITING;
+    task->queue = queue;
+    task->queued_at = now;
+    if (TAILQ_EMPTY(&queue->waiting)) {
+        queue->finish_us = max_i64(queue->finish_us, scheduler->virtual_us);
+        TAILQ_INSERT_TAIL(&scheduler->backlog, queue, link);
+    }
+    TAILQ_INSERT_TAIL(&queue->waiting, task, link);
+    scheduler->waiting_count++;
+}
+
+static void stop_waiting(struct scheduler *scheduler, struct task *task)
+{
+    scheduler->waiting_count--;
+    TAILQ_REMOVE(&task->queue->waiting, task, link);
+    if (TAILQ_EMPTY(&task->queue->waiting))
+        TAILQ_REMOVE(&scheduler->backlog, task->queue, link);
+}
+
+void scheduler_remove(struct scheduler *scheduler, struct task *task)
+{
+    if (task->stage == TASK_WAITING) {
+        stop_waiting(scheduler, task);
+    } else {
+        account(scheduler, task, -1);
+        TAILQ_REMOVE(&scheduler->processes[task->process].tasks, task, link);
+    }
+    if (task->queue->held_bytes == 0 && TAILQ_EMPTY(&task->queue->waiting))
+        mem_free(map64_remove(&scheduler->queues, task->queue->key));
+}
+
+void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
+                               enum task_stage stage, int64_t cpu_us)
+{
+    task->used_us += cpu_us;
+    task->queue->finish_us += cpu_us;
+    if (task->stage < TASK_RENDERED && stage >= TASK_RENDERED) {
+        task->queue->finish_us -= task->estimated_us;
+        task->queue->last_us = task->used_us;
+    }
+    account(scheduler, task, -1);
+    task->stage = stage > task->stage ? stage : task->stage;
+    account(scheduler, task, 1);
+}
+
+/* ---- choosing the next task ---- */
+
+/* Returns whether a consumer that holds held_bytes may take `bytes` more. */
+static bool fits(const struct scheduler *scheduler, mono_ms now, int64_t held_bytes, int64_t bytes)
+{
+    if (mono_before(now, scheduler->capped_until) &&
+        scheduler->held_bytes + bytes > scheduler->cap_bytes)
+        return false;
+    return memory_decide(held_bytes > 0 ? MEMORY_CLIENTS : MEMORY_SMALL, (uint64_t)held_bytes,
+                         (uint64_t)(scheduler->unmeasured_bytes + bytes),
+                         scheduler->usage) == MEMORY_GRANT;
+}
+
+static bool has_memory(const struct scheduler *scheduler, mono_ms now, const struct task *task)
+{
+    const struct task_queue *queue = task->queue;
+    if (fits(scheduler, now, queue->held_bytes, bytes_of(task)))
+        return true;
+    if (queue->is_large)
+        return scheduler->large_bytes <= bytes_of(task) / 4;
+    const int64_t percent = queue->held_bytes > 0 ? RESERVE_PERCENT / 2 : RESERVE_PERCENT;
+    return scheduler->reserve_bytes + bytes_of(task) <= percent_of_limit(scheduler, percent);
+}
+
+static enum lane process_for(const struct scheduler *scheduler, mono_ms now, enum lane lane)
+{
+    for (; lane == LANE_SUSPECTS || lane == LANE_REPEATED; lane--) {
+        const struct scheduler_process *process = &scheduler->processes[lane];
+        if (process->exists || (!mono_before(now, process->unavailable_until) &&
+                                fits(scheduler, now, /*held_bytes=*/0, scheduler->process_bytes)))
+            break;
+    }
+    return lane;
+}
+
+static int64_t turn_length_ms(struct suspicion suspicion)
+{
+    return INT64_C(1000) << min_i64(suspicion.failures, TURN_DOUBLINGS_MAX);
+}
+
+static bool turn_has_ended(const struct scheduler_turn *turn, mono_ms now)
+{
+    return turn->running == 0 || !mono_before(now, turn->ends_at);
+}
+
+/* Returns whether a task may start if there is memory for it. */
+static bool is_ready(const struct scheduler *scheduler, mono_ms now, const struct task *task)
+{
+    const struct task_queue *queue = task->queue;
+    const enum lane process = process_for(scheduler, now, queue->lane);
+    if (scheduler->processes[process].backlog_us >= BACKLOG_US_MAX ||
+        queue->unrendered_us >= BACKLOG_US_MAX || queue->unconnected >= UNCONNECTED_MAX)
+        return false;
+    if (queue->lane != LANE_REPEATED)
+        return true;
+
+    const struct suspicion suspicion = suspicion_of(scheduler, now, task);
+    if (!turn_has_ended(&scheduler->turn, now))
+        return scheduler->turn.started < min_i64(scheduler->turn.size_max, suspicion.turn_size_max);
+    return process == LANE_REPEATED || TAILQ_EMPTY(&scheduler->processes[process].tasks) ||
+           now.ms - task->queued_at.ms >= turn_length_ms(suspicion);
+}
+
+static int64_t cost_us(const struct task *task)
+{
+    return max_i64(task->queue->last_us, task->render_bytes / RENDERED_BYTES_PER_US);
+}
+
+/* Returns the virtual time at which a task would end. A queue that was blocked saves up no more
+ * than the cost of one task. */
+static int64_t finish_us(const struct scheduler *scheduler, const struct task *task)
+{
+    return max_i64(task->queue->finish_us + cost_us(task), scheduler->virtual_us);
+}
+
+/* Returns the task that would end first among those that may start, or NULL. */
+static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
+{
+    struct task *best = NULL;
+    int64_t passing_bytes_max = INT64_MAX;
+    for (const struct task_queue *queue = TAILQ_FIRST(&scheduler->backlog); queue;
+         queue = TAILQ_NEXT(queue, link)) {
+        struct task *task = TAILQ_FIRST(&queue->waiting);
+        if (!is_ready(scheduler, now, task) ||
+            (queue->is_large && bytes_of(task) + queue->held_bytes > passing_bytes_max))
+            continue;
+
+        /* The later queues have waited less, and must not keep a large task from ever fitting. */
+        if (queue->is_large && queue->held_bytes == 0 &&
+            !fits(scheduler, now, /*held_bytes=*/0, bytes_of(task)))
+            passing_bytes_max = bytes_of(task) / 4;
+        if ((!best || finish_us(scheduler, task) < finish_us(scheduler, best)) &&
+            has_memory(scheduler, now, task))
+            best = task;
+    }
+    return best;
+}
+
+/* Counts a task in the current turn or in a new one, and returns the number of that. */
+static uint64_t join_turn(struct scheduler_turn *turn, mono_ms now, struct suspicion suspicion)
+{
+    if (turn_has_ended(turn, now))
+        *turn = (struct scheduler_turn){ .number = turn->number + 1, .size_max = INT64_MAX };
+    turn->started++;
+    turn->size_max = min_i64(turn->size_max, suspicion.turn_size_max);
+    turn->ends_at = mono_max(turn->ends_at, mono_add(now, turn_length_ms(suspicion)));
+    return turn->number;
+}
+
+struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
+{
+    /* A suspicion may have begun or ended while the task waited. */
+    struct task *task = find_next(scheduler, now);
+    while (task && suspicion_of(scheduler, now, task).lane != task->queue->lane) {
+        scheduler_remove(scheduler, task);
+        scheduler_add(scheduler, now, task);
+        task = find_next(scheduler, now);
+    }
+    if (!task)
+        return NULL;
+
+    struct task_queue *queue = task->queue;
+    TAILQ_REMOVE(&scheduler->backlog, queue, link);
+    TAILQ_INSERT_TAIL(&scheduler->backlog, queue, link);
+    stop_waiting(scheduler, task);
+    task->stage = TASK_ASSIGNED;
+    task->process = process_for(scheduler, now, queue->lane);
+    task->uses_reserve =
+        !queue->is_large && !fits(scheduler, now, queue->held_bytes, bytes_of(task));
+    task->used_us = 0;
+    task->turn = 0;
+    if (queue->lane == LANE_REPEATED)
+        task->turn = join_turn(&scheduler->turn, now, suspicion_of(scheduler, now, task));
+
+    /* An unknown template may be slow, so no other task is assigned behind it. */
+    task->estimated_us = queue->last_us < 0 ? BACKLOG_US_MAX : cost_us(task);
+    const int64_t start_us = finish_us(scheduler, task) - cost_us(task);
+    scheduler->virtual_us = max_i64(scheduler->virtual_us, start_us);
+    queue->finish_us = start_us + task->estimated_us;
+
+    scheduler->unmeasured_bytes += bytes_of(task);
+    scheduler->processes[task->process].exists = true;
+    TAILQ_INSERT_TAIL(&scheduler->processes[task->process].tasks, task, link);
+    account(scheduler, task, 1);
+    return task;
+}
+
+/* ---- the scheduler ---- */
+
+void scheduler_init(struct scheduler *scheduler, struct memory_usage usage)
+{
+    *scheduler = (struct scheduler){ .usage = usage, .turn.number = 1 };
+    TAILQ_INIT(&scheduler->backlog);
+    for (size_t i = 0; i < LANES; i++)
+        TAILQ_INIT(&scheduler->processes[i].tasks);
+}
+
+void scheduler_deinit(struct scheduler *scheduler)
+{
+    scheduler_check(scheduler);
+    ASSERT(scheduler->queues.count == 0);
+    map64_deinit(&scheduler->queues);
+    free_suspicions(scheduler);
+}
+
+void scheduler_set_memory(struct scheduler *scheduler, struct memory_usage usage)
+{
+    scheduler->usage = usage;
+    scheduler->unmeasured_bytes = scheduler->unallocated_bytes;
+}
+
+void scheduler_check(const struct scheduler *scheduler)
+{
+    int64_t held_bytes = 0, in_turn = 0;
+    for (enum lane process = 0; process < LANES; process++) {
+        int64_t backlog_us = 0;
+        const struct task *first = TAILQ_FIRST(&scheduler->processes[process].tasks);
+        for (const struct task *task = first; task; task = TAILQ_NEXT(task, link)) {
+            ASSERT(task->stage > TASK_WAITING && task->is_test == (process == LANE_TESTS));
+            ASSERT(process <= task->queue->lane && task->queue->unconnected <= UNCONNECTED_MAX);
+            held_bytes += bytes_of(task);
+            in_turn += task->turn == scheduler->turn.number;
+            backlog_us += task->stage < TASK_DEFERRED ? task->estimated_us : 0;
+        }
+        ASSERT(backlog_us == scheduler->processes[process].backlog_us);
+    }
+    ASSERT(held_bytes == scheduler->held_bytes && scheduler->unallocated_bytes <= held_bytes);
+    ASSERT(in_turn == scheduler->turn.running && in_turn <= scheduler->turn.size_max);
+    ASSERT(scheduler->reserve_bytes <= percent_of_limit(scheduler, RESERVE_PERCENT));
+}
