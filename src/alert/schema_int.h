@@ -1,5 +1,4 @@
-/* The table of shared label schemas (see alert.h). It holds one reference to each schema, and a
- * sweep releases those that no alert uses.
+/* Finds and creates the schemas of a table. A sweep releases those that no alert uses.
  *
  * alert_schema_release() may be called on any thread, and the other functions only on the table's
  * owner. */
@@ -7,14 +6,7 @@
 #define TOCSIN_ALERT_SCHEMA_INT_H
 
 #include "alert/alert.h"
-#include "base/map.h"
-
-struct alert_schema_table {
-    struct map64 by_hash;
-    size_t cursor; /* The position of the sweep. */
-};
-
-void alert_schema_table_deinit(struct alert_schema_table *table);
+#include "alert/schema_table.h"
 
 /* Returns a reference to the schema for spec, and creates the schema if necessary. If the table is
  * NULL, it always creates one. */

@@ -215,8 +215,27 @@ struct str arena_str(struct arena *arena, struct str s)
     return str_of(p, s.n);
 }
 
+/* Turns the memory of b into a full block of `size` bytes, which must exceed its length. */
+static struct str adopt_buffer(struct arena *arena, struct buf *b, size_t size)
+{
+    size_t n;
+    struct arena_block *block = mem_realloc(buf_take(b, &n), sizeof *block + size);
+    memmove(block->data, block, n);
+    block->data[n] = 0;
+    block->older = arena->head;
+    block->size = block->used = size;
+    arena->head = block;
+    arena->used_bytes += size;
+    return str_of(block->data, n);
+}
+
 struct str arena_str_take(struct arena *arena, struct buf *b)
 {
+    /* A large text needs a block of its own anyway, and a copy would double its memory. */
+    const size_t size = (b->n / _Alignof(max_align_t) + 1) * _Alignof(max_align_t);
+    if (size > BLOCK_BYTES_MAX && arena->used_bytes + size <= arena->limit_bytes)
+        return adopt_buffer(arena, b, size);
+
     struct str s = arena_str(arena, buf_view(b));
     buf_deinit(b);
     return s;

@@ -7,6 +7,7 @@
  * process shuts down. */
 #include "server/app_int.h"
 
+#include "alert/schema_table.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
@@ -34,6 +35,7 @@ struct sender_process {
     struct metric_registry *registry;
     struct compiled_config *configs[SENDER_CONFIGS];
     struct map64 alerts; /* By ID. Each has one reference. */
+    struct alert_schema_table schemas;
     struct arena scratch;
     struct loop_call flush_call;
     bool is_flush_due;
@@ -190,7 +192,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
         break;
     case SENDER_ALERT:
         (void)map64_put(&sender->alerts, sender_id_read(payload),
-                        sender_alert_read(&sender->scratch, payload));
+                        sender_alert_read(&sender->schemas, &sender->scratch, payload));
         arena_reset(&sender->scratch);
         report_progress(sender);
         break;
@@ -208,6 +210,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
         break;
     case SENDER_PING:
         /* Memory that finished attempts have freed must not look like a leak. */
+        alert_schema_table_deinit(&sender->schemas);
         malloc_trim(0);
         send_metrics(sender);
         break;
@@ -263,6 +266,7 @@ int sender_process_main(struct app *app, const int *fds)
     for (size_t cursor = 0; (alert = map64_next(&sender.alerts, &cursor)) != NULL;)
         alert_release(alert);
     map64_deinit(&sender.alerts);
+    alert_schema_table_deinit(&sender.schemas);
     arena_deinit(&sender.scratch);
     for (size_t i = 0; i < SENDER_CONFIGS; i++)
         compiled_config_release(sender.configs[i]);

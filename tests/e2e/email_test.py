@@ -103,10 +103,10 @@ class SmtpServer:
                 await send_line("250 ok")
             elif verb == "DATA":
                 await send_line("354 send it")
-                message = b""
+                message = bytearray()
                 while (part := await reader.readline()) not in (b".\r\n", b""):
                     message += part[1:] if part.startswith(b".") else part
-                state["message"] = message
+                state["message"] = bytes(message)
                 self.mails.append(state)
                 await send_line("250 queued")
             elif verb == "QUIT":
@@ -182,6 +182,17 @@ def one_of_each(receivers, posts, deadline=20):
     wait_for("all mails", all_there, deadline)
     server.stop()
     return {k: p.mails[0] for k, p in posts.items()}
+
+
+def test_long_email_arrives_intact():
+    """The message exceeds the socket's buffers, and each line needs dot-stuffing."""
+    post, padding = SmtpServer(), "x" * 65
+    text = "{{ range $i := 100000 }}.{{ $i }}" + padding + "\n{{ end }}"
+
+    state = one_of_each({"long": mail_to(post, html="", text=text)}, {"long": post})["long"]
+
+    lines = read(state).get_body().get_content().splitlines()
+    assert lines == [f".{i}{padding}" for i in range(100000)]
 
 
 def test_email_has_expected_parts_and_headers():

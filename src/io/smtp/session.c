@@ -269,6 +269,18 @@ static void fail_with_reply(struct smtp_session *session, struct buf *out)
     send_quit(session, out);
 }
 
+/* Sends whole lines of the message, so that a long one is never copied at once. */
+static void send_message_part(struct smtp_session *session, struct buf *out)
+{
+    enum { PART_BYTES_MIN = 64 << 10 };
+    const size_t line_end = str_find_byte(str_from(session->unsent, PART_BYTES_MIN), '\n');
+    const size_t length = line_end == STR_NPOS ? session->unsent.n : PART_BYTES_MIN + line_end + 1;
+    smtp_write_message(out, str_sub(session->unsent, 0, length));
+    session->unsent = str_from(session->unsent, length);
+    if (session->unsent.n == 0)
+        buf_c(out, ".\r\n");
+}
+
 /* Makes the transition for a complete reply. */
 static void handle_reply(struct smtp_session *session, struct buf *out)
 {
@@ -291,9 +303,9 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
         send_recipient_or_data(session, out);
     } else if (state == SMTP_DATA && session->code == REPLY_SEND_MESSAGE) {
         session->state = SMTP_MESSAGE;
-        smtp_write_message(out, session->job->message);
-        buf_c(out, ".\r\n");
-    } else if (state == SMTP_MESSAGE && is_accepted) {
+        session->unsent = session->job->message;
+        send_message_part(session, out);
+    } else if (state == SMTP_MESSAGE && is_accepted && session->unsent.n == 0) {
         session->result.delivered = true;
         send_quit(session, out);
     } else if (state == SMTP_QUIT) {
@@ -369,6 +381,14 @@ void smtp_session_receive(struct smtp_session *session, struct str bytes, struct
         buf_reset(&session->line);
         bytes = str_from(bytes, end + 1);
     }
+}
+
+bool smtp_session_continue(struct smtp_session *session, struct buf *out)
+{
+    if (session->state != SMTP_MESSAGE || session->unsent.n == 0)
+        return false;
+    send_message_part(session, out);
+    return true;
 }
 
 void smtp_session_closed(struct smtp_session *session, struct str reason)

@@ -36,6 +36,7 @@ struct smtp_session {
     struct buf credentials; /* The encoded lines that were sent to authenticate. */
     int code;               /* The code of the current reply, or 0 before its first line. */
     size_t received_bytes;
+    struct str unsent; /* The rest of the message. */
 
     bool has_started_tls, offers_8bitmime, offers_smtputf8;
     enum smtp_auth auth;
@@ -46,6 +47,10 @@ struct smtp_session {
 /* Processes bytes from the server, and appends the bytes to send to out. They may contain
  * secrets. */
 void smtp_session_receive(struct smtp_session *session, struct str bytes, struct buf *out);
+
+/* Appends the next part of a long message to out, or returns false if there is none. Call it
+ * whenever the previous output has been sent. */
+bool smtp_session_continue(struct smtp_session *session, struct buf *out);
 
 /* Continues from SMTP_HANDSHAKE, and appends the bytes to send to out. */
 void smtp_session_secured(struct smtp_session *session, struct buf *out);

@@ -148,9 +148,12 @@ static void on_deadline(void *arg)
 static void continue_session(struct smtp_call_state *delivery, struct buf *output)
 {
     const bool has_output = output->n > 0;
-    if (has_output && !tcp_write(delivery->tcp, buf_view(output)))
-        smtp_session_abort(&delivery->session, STR("the connection is closed"));
-    tls_wipe(output);
+    do {
+        if (output->n > 0 && !tcp_write(delivery->tcp, buf_view(output)))
+            smtp_session_abort(&delivery->session, STR("the connection is closed"));
+        tls_wipe(output);
+    } while (tcp_write_queued(delivery->tcp) == 0 &&
+             smtp_session_continue(&delivery->session, output));
 
     if (delivery->session.state == SMTP_HANDSHAKE)
         tcp_start_tls(delivery->tcp, delivery->tls);
@@ -166,6 +169,14 @@ static void on_data(void *arg, struct str bytes)
     struct buf output = { 0 };
     smtp_session_receive(&delivery->session, bytes, &output);
     continue_session(delivery, &output);
+}
+
+static void on_drained(void *arg)
+{
+    struct smtp_call_state *delivery = arg;
+    struct buf output = { 0 };
+    if (smtp_session_continue(&delivery->session, &output))
+        continue_session(delivery, &output);
 }
 
 /* Called after connecting, and again after the handshake of STARTTLS. */
@@ -199,7 +210,10 @@ static void connect_to_port(struct smtp_call_state *delivery, uint16_t port)
                                                                          : STR("localhost"),
                                         .address.port = port };
     const struct tcp_options options = {
-        .events = { .opened = on_opened, .data = on_data, .closed = on_closed },
+        .events = { .opened = on_opened,
+                    .data = on_data,
+                    .closed = on_closed,
+                    .drained = on_drained },
         .arg = delivery,
         .deadline = MONO_NEVER,      /* The delivery has its own deadline. */
         .write_bytes_max = SIZE_MAX, /* The limits of templates bound the message. */

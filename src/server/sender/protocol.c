@@ -213,7 +213,8 @@ void sender_alert_write(struct buf *out, struct arena *scratch, const struct ale
     pb_write_s64(out, ALERT_ENDS_OFFSET, alert->ends_offset_s);
 }
 
-struct alert *sender_alert_read(struct arena *scratch, struct str message)
+struct alert *sender_alert_read(struct alert_schema_table *schemas, struct arena *scratch,
+                                struct str message)
 {
     struct pb_field fields[ALERT_FIELDS];
     (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
@@ -225,7 +226,7 @@ struct alert *sender_alert_read(struct arena *scratch, struct str message)
         .starts_offset_s = (int32_t)pb_s64(&fields[ALERT_STARTS_OFFSET]),
         .ends_offset_s = (int32_t)pb_s64(&fields[ALERT_ENDS_OFFSET]),
     };
-    return alert_new(/*schemas=*/NULL, &spec);
+    return alert_new(schemas, &spec);
 }
 
 static void write_alerts(struct buf *out, const struct notification *notification)

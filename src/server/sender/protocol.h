@@ -55,7 +55,8 @@ struct sender_config sender_config_read(struct str message);
 /* All integrations of a group notify the same alerts, so a sender gets each alert once. Its ID is
  * its address in the main process. The caller of the reader must release the result. */
 void sender_alert_write(struct buf *out, struct arena *scratch, const struct alert *alert);
-struct alert *sender_alert_read(struct arena *scratch, struct str message);
+struct alert *sender_alert_read(struct alert_schema_table *schemas, struct arena *scratch,
+                                struct str message);
 
 enum sender_purpose { SENDER_NOTIFICATION, SENDER_TEST, SENDER_PREVIEW };
 

@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "base/arena.h"
+#include "base/buf.h"
 #include "lib/alloc_count.h"
 
 #include <pthread.h>
@@ -243,9 +244,31 @@ static void arena_string_copy_uses_length_plus_nul_rounded_up(void **state)
     arena_deinit(&a);
 }
 
+static void arena_takes_a_large_buffer_intact(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t n = 2 << 20; n < (2 << 20) + 2; n++) {
+        struct buf b = { 0 };
+        buf_fill(&b, 'x', n - 2);
+        buf_byte(&b, 'y');
+        const struct str text = arena_str_take(&a, &b);
+        assert_string_equal(arena_cstr(&a, STR("next")), "next");
+        assert_null(b.p);
+        assert_int_equal(text.n, n - 1);
+        assert_int_equal(strspn(text.p, "x"), n - 2);
+        assert_string_equal(text.p + n - 2, "y");
+    }
+    arena_reset(&a);
+    assert_int_equal(*ARENA_NEW(&a, uint64_t), 0);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(arena_takes_a_large_buffer_intact),
         cmocka_unit_test(arena_array_growth_preserves_elements),
         cmocka_unit_test(arena_memory_is_aligned_and_zeroed_after_reset),
         cmocka_unit_test(arena_recycled_memory_is_zeroed_across_threads),
