@@ -13,7 +13,9 @@
 #include "base/version.h"
 #include "dispatch/notify/notify_io.h"
 #include "io/http_client/http_client.h"
+#include "io/net/dns.h"
 #include "io/os/clock_io.h"
+#include "io/os/file_set.h"
 #include "io/os/fs_posix.h"
 #include "io/os/log_queue.h"
 #include "io/os/process_metrics.h"
@@ -230,6 +232,12 @@ int sender_process_main(struct app *app, const int *fds)
     if (app->options.sandbox)
         server_sandbox_enter_sender(&app->options);
     mem_share_heaps();
+
+    struct err err = { 0 };
+    if (!dns_start_standby(DNS_POOL_ALERTING, &err) || !file_set_start_standby(&err)) {
+        log_error("The sender process failed to start its threads", LOG_ERR(&err));
+        return 1;
+    }
     log_queue_start();
 
     struct sender_process sender = { .app = app,

@@ -60,7 +60,8 @@ class Setup:
         self.receivers, self.directory = Receivers(), Path(scratch())
         self.set_token("first")
         authorization = {"credentials_file": str(self.directory / "token")}
-        webhooks = [{"url": self.receivers.url, "http_config": {"authorization": authorization}}]
+        url = self.receivers.url.replace("127.0.0.1", "localhost")
+        webhooks = [{"url": url, "http_config": {"authorization": authorization}}]
         route = {"receiver": "pager", "group_by": ["..."], "group_wait": "0s"}
         config = {
             "route": {**route, "routes": [{"receiver": "chat", "matchers": ["to=chat"]}]},
@@ -69,6 +70,7 @@ class Setup:
             ],
         }
         env = {"LD_PRELOAD": library, "FAULT_FILE": str(self.directory / "data/tocsin.lock")}
+        env["TASK_LIMIT_FILE"] = str(self.directory / "task-limit")
         self.server = Server(json.dumps(config), str(self.directory), extra=flags, env=env)
 
     def set_token(self, token):
@@ -195,6 +197,47 @@ def test_server_exits_without_sender_and_broker(library):
     os.kill(setup.children("tocsin-sender")[0], signal.SIGKILL)
 
     assert setup.server.p.wait(20) == 1
+
+
+def test_pages_need_no_new_thread_or_process(library):
+    setup = Setup(library)
+    (sender,) = setup.children("tocsin-sender")
+
+    def thread_names():
+        return [path.read_text() for path in Path(f"/proc/{sender}/task").glob("*/comm")]
+
+    wait_for("the sender's last thread", lambda: "log\n" in thread_names())
+
+    (setup.directory / "task-limit").touch()
+
+    assert setup.page("DiskFull")["token"] == "Bearer first"
+
+
+def test_suspects_are_delivered_without_a_further_process(library):
+    setup = Setup(library)
+    setup.page("crash", to="chat")
+    setup.wait_for_failures("signal", count=2)
+    setup.page("DiskFull")
+
+    (setup.directory / "task-limit").touch()
+
+    setup.page("NodeDown", to="chat")
+
+
+def test_inherited_processes_are_reaped():
+    def start_children():
+        for _ in range(5):
+            if os.fork() == 0:
+                os.execlp("sleep", "sleep", "60")
+
+    config = {"route": {"receiver": "none"}, "receivers": [{"name": "none"}]}
+    server = Server(json.dumps(config), preexec=start_children)
+    wait_for("the children", lambda: len(child_processes(server.pid, "sleep")) == 5)
+
+    for pid in child_processes(server.pid, "sleep"):
+        os.kill(pid, signal.SIGKILL)
+
+    wait_for("no zombie", lambda: not child_processes(server.pid, "sleep"))
 
 
 def test_hung_sender_ends_with_its_server(library):

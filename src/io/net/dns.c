@@ -11,7 +11,8 @@
  * A search cannot be interrupted, so names whose servers are silent can occupy every worker. Three
  * rules keep the other names of the pool working: the detour through the local pool, a lower limit
  * for questions that were slow last time, and the use of the previous answer while no worker is
- * free. A worker starts on demand and exits when it finds no work. */
+ * free. A worker starts on demand and exits when it finds no work. If none can be started, the
+ * standby thread of the pool takes its place. */
 #include "io/net/dns.h"
 
 #include "base/lock.h"
@@ -21,6 +22,7 @@
 #include "base/refcount.h"
 #include "io/net/dns_search_int.h"
 #include "io/os/clock_io.h"
+#include "io/os/cond.h"
 #include "io/os/fd_limit.h"
 #include "io/os/thread.h"
 
@@ -51,6 +53,7 @@ struct pool {
     struct question_list queue, slow_queue; /* The questions that wait for a worker. */
     struct question_list idle;              /* In the order in which their searches ended. */
     size_t workers, workers_max;
+    bool has_standby;
 };
 
 struct question {
@@ -99,9 +102,10 @@ static struct {
      * A completion is posted only under this lock, so the loop of a cancelled lookup is never
      * used. */
     struct mutex lock;
+    struct cond queued; /* Wakes the standby threads. */
     struct pool pools[DNS_POOLS];
     struct pool local; /* Has one worker, and no questions of its own. */
-} service = { .lock = MUTEX_INIT };
+} service = { .lock = MUTEX_INIT, .queued = COND_INIT };
 
 static struct result *result_new(enum err_code error)
 {
@@ -175,8 +179,9 @@ static void submit(struct pool *pool, struct question *question)
         thread_start(&worker, "dns", worker_main, question, &ignored)) {
         pthread_detach(worker.id);
         pool->workers++;
-    } else if (pool->workers > 0) {
+    } else if (pool->workers > 0 || pool->has_standby) {
         TAILQ_INSERT_TAIL(queue, question, link);
+        cond_broadcast(&service.queued);
     } else {
         end_search(question, result_new(ERR_LIMIT));
     }
@@ -237,6 +242,22 @@ static void worker_main(void *arg)
         }
         question = next_question(pool);
         mutex_unlock(&service.lock);
+    }
+}
+
+/* Acts as a worker whenever a question is queued although the pool has room for one. */
+static void standby_main(void *arg)
+{
+    struct pool *pool = arg;
+    for (;;) {
+        mutex_lock(&service.lock);
+        pool->workers++;
+        struct question *question = next_question(pool);
+        if (!question)
+            cond_wait(&service.queued, &service.lock);
+        mutex_unlock(&service.lock);
+        if (question)
+            worker_main(question);
     }
 }
 
@@ -473,6 +494,18 @@ struct dns *dns_new(struct loop *loop, enum dns_pool pool)
     pool_init_once(&service.local, 1);
     mutex_unlock(&service.lock);
     return dns;
+}
+
+bool dns_start_standby(enum dns_pool pool, struct err *err)
+{
+    struct thread standby;
+    if (!thread_start(&standby, "dns", standby_main, &service.pools[pool], err))
+        return false;
+    pthread_detach(standby.id);
+    mutex_lock(&service.lock);
+    service.pools[pool].has_standby = true;
+    mutex_unlock(&service.lock);
+    return true;
 }
 
 void dns_free(struct dns *dns)

@@ -67,4 +67,8 @@ void dns_cancel(struct dns_lookup *lookup);
  * or cannot be converted. May be called on any thread. */
 struct str dns_ascii_name(struct arena *arena, struct str host);
 
+/* Starts a permanent thread that serves a pool while no other thread can be created. Returns false
+ * and sets err if that fails. May be called on any thread. */
+MUST_CHECK bool dns_start_standby(enum dns_pool pool, struct err *err);
+
 #endif

@@ -5,7 +5,8 @@
  * Each entry of a set refers to a file, and waits for it until it is read or the set times out.
  *
  * - At most one read of a path is queued or running, and new entries join it.
- * - Workers start on demand and exit when they have been idle for WORKER_IDLE_MS.
+ * - Workers start on demand and exit when they have been idle for WORKER_IDLE_MS, except for a
+ *   standby.
  * - When a set stops waiting for a read that is older than FILE_SET_TIMEOUT_MS, it sends SIGURG to
  *   the worker. This interrupts a blocked open(2) or read(2), so the next set opens the path again
  *   and finds a file that has replaced the hanging one. A call that cannot be interrupted keeps its
@@ -162,10 +163,9 @@ static void finish_read(struct file *file)
     file_release(file);
 }
 
-/* Removes the first queued read. Returns NULL if none arrives within WORKER_IDLE_MS. */
-static struct file *wait_for_read(void)
+/* Removes the first queued read. Returns NULL if none arrives by the deadline. */
+static struct file *wait_for_read(mono_ms deadline)
 {
-    const mono_ms deadline = mono_add(clock_mono(), WORKER_IDLE_MS);
     while (pool.queued == 0)
         if (!cond_wait_until(&pool.work, &pool.lock, deadline))
             break;
@@ -184,9 +184,9 @@ static void on_interrupt(int signo)
     (void)signo;
 }
 
-static void worker_main(void *arg)
+/* A worker whose argument is not NULL never exits. */
+static void worker_main(void *standby)
 {
-    (void)arg;
     sigset_t interrupt;
     sigemptyset(&interrupt);
     sigaddset(&interrupt, SIGURG);
@@ -195,7 +195,7 @@ static void worker_main(void *arg)
 
     mutex_lock(&pool.lock);
     struct file *file;
-    while ((file = wait_for_read())) {
+    while ((file = wait_for_read(standby ? MONO_NEVER : mono_add(clock_mono(), WORKER_IDLE_MS)))) {
         file->worker = pthread_self();
         file->running = true;
         pool.busy++;
@@ -226,6 +226,19 @@ static void ensure_worker(void)
         return;
     pthread_detach(worker.id);
     pool.workers++;
+}
+
+bool file_set_start_standby(struct err *err)
+{
+    struct thread worker;
+    mutex_lock(&pool.lock);
+    const bool ok = thread_start(&worker, "file-read", worker_main, &pool, err);
+    if (ok) {
+        pthread_detach(worker.id);
+        pool.workers++;
+    }
+    mutex_unlock(&pool.lock);
+    return ok;
 }
 
 /* Returns the pending read of a source, and queues one if there is none. */

@@ -42,4 +42,8 @@ MUST_CHECK bool file_set_get(const struct file_set *set, struct str path, struct
  * Accepts NULL. */
 void file_set_free(struct file_set *set);
 
+/* Starts a permanent worker, so that files can be read while no thread can be created. Returns
+ * false and sets err if that fails. May be called on any thread. */
+MUST_CHECK bool file_set_start_standby(struct err *err);
+
 #endif

@@ -3,6 +3,7 @@
 #include "io/os/signals.h"
 
 #include "base/mem.h"
+#include "io/os/orphans.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -10,7 +11,11 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+enum { REAP_RETRY_MS = 100 };
+
 struct signals {
+    struct loop *loop;
+    struct loop_timer reap_timer;
     int fd;
     struct loop_poll *poll;
     void (*caught)(void *arg, int signo);
@@ -24,6 +29,7 @@ static void fill_handled_set(sigset_t *set)
     sigaddset(set, SIGINT);
     sigaddset(set, SIGTERM);
     sigaddset(set, SIGQUIT);
+    sigaddset(set, SIGCHLD);
 }
 
 void signals_block(void)
@@ -33,12 +39,23 @@ void signals_block(void)
     pthread_sigmask(SIG_BLOCK, &set, NULL);
 }
 
+static void reap(void *arg)
+{
+    struct signals *signals = arg;
+    if (!orphans_reap())
+        loop_timer_in(signals->loop, &signals->reap_timer, REAP_RETRY_MS);
+}
+
 static void on_ready(void *arg, unsigned events)
 {
     struct signals *signals = arg;
     struct signalfd_siginfo info;
     (void)events;
-    if (read(signals->fd, &info, sizeof info) == sizeof info)
+    if (read(signals->fd, &info, sizeof info) != sizeof info)
+        return;
+    if (info.ssi_signo == SIGCHLD)
+        reap(signals);
+    else
         signals->caught(signals->arg, (int)info.ssi_signo);
 }
 
@@ -54,6 +71,8 @@ struct signals *signals_new(struct loop *loop, void (*caught)(void *arg, int sig
     }
 
     struct signals *signals = MEM_NEW(struct signals);
+    signals->loop = loop;
+    signals->reap_timer = (struct loop_timer){ .fire = reap, .arg = signals };
     signals->fd = fd;
     signals->caught = caught;
     signals->arg = arg;
@@ -66,6 +85,7 @@ void signals_free(struct signals *signals)
 {
     if (!signals)
         return;
+    loop_timer_stop(signals->loop, &signals->reap_timer);
     loop_poll_free(signals->poll);
     close(signals->fd);
     mem_free(signals);

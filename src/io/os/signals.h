@@ -1,5 +1,5 @@
-/* Delivers SIGHUP, SIGINT, SIGTERM and SIGQUIT to a callback on an event loop. Except for
- * signals_block(), call these functions on the loop's thread. */
+/* Delivers SIGHUP, SIGINT, SIGTERM and SIGQUIT to a callback on an event loop, and reaps orphans
+ * after SIGCHLD. Except for signals_block(), call these functions on the loop's thread. */
 #ifndef TOCSIN_IO_OS_SIGNALS_H
 #define TOCSIN_IO_OS_SIGNALS_H
 
@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 
-/* Blocks the four signals. Call it in main() before any thread starts, so that all threads inherit
+/* Blocks these signals. Call it in main() before any thread starts, so that all threads inherit
  * the mask. */
 void signals_block(void);
 struct signals;

@@ -217,9 +217,12 @@ void broker_stop(void)
         return;
     close_sockets(broker.sockets);
 
-    /* The broker has no state to save, and it may be blocked in open(). */
-    kill(broker.pid, SIGKILL);
-    waitpid(broker.pid, NULL, 0);
+    /* The broker has no state to save, and it may be blocked in open(). If it has been reaped, its
+     * process ID may belong to another process. */
+    if (waitpid(broker.pid, NULL, WNOHANG) == 0) {
+        kill(broker.pid, SIGKILL);
+        waitpid(broker.pid, NULL, 0);
+    }
     broker.pid = 0;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "io/os/orphans.h"
 #include "io/os/process_metrics.h"
 #include "io/sandbox/broker.h"
 #include "io/sandbox/fd_passing.h"
@@ -36,6 +37,7 @@ struct child_process {
     struct channel *channel;
     uint64_t memory_bytes; /* This child's part of metrics_bytes or senders_bytes. */
 
+    struct process_claim claim;
     bool is_exiting;
     int64_t exiting_ms;
     struct loop_timer reap_timer;
@@ -61,6 +63,7 @@ pid_t child_pid(struct child_process *child)
     if (!child->pid && fd_passing_receive(child->fds[CHILD_CONNECTIONS], &pid, sizeof pid,
                                           &child->statm_fd, 1) == sizeof pid) {
         child->pid = pid;
+        child->claim.pid = pid;
         if (child->options.kind == CHILD_KIND_METRICS)
             log_info("Started the metrics process", LOG_INT("pid", pid));
     }
@@ -130,6 +133,7 @@ struct child_activity child_measure_activity(struct child_process *child)
 
 static void child_free(struct child_process *child)
 {
+    orphans_remove_claim(&child->claim);
     channel_free(child->channel);
     const int fds[] = { child->fds[CHILD_CHANNEL], child->fds[CHILD_CONNECTIONS], child->statm_fd };
     for (size_t i = 0; i < ARRAY_LEN(fds); i++)
@@ -244,6 +248,7 @@ struct child_process *child_start(const struct child_options *options, struct er
                                      .fds = { -1, -1 },
                                      .statm_fd = -1,
                                      .reap_timer = { .fire = reap, .arg = child } };
+    orphans_add_claim(&child->claim);
     if (!request_child(child, err)) {
         child_free(child);
         return NULL;
