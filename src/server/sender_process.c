@@ -7,12 +7,15 @@
  * process shuts down. */
 #include "server/app_int.h"
 
+#include "alert/schema_table.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
 #include "dispatch/notify/notify_io.h"
 #include "io/http_client/http_client.h"
+#include "io/net/dns.h"
 #include "io/os/clock_io.h"
+#include "io/os/file_set.h"
 #include "io/os/fs_posix.h"
 #include "io/os/log_queue.h"
 #include "io/os/process_metrics.h"
@@ -34,7 +37,10 @@ struct sender_process {
     struct metric_registry *registry;
     struct compiled_config *configs[SENDER_CONFIGS];
     struct map64 alerts; /* By ID. Each has one reference. */
+    struct alert_schema_table schemas;
     struct arena scratch;
+    struct loop_call flush_call;
+    bool is_flush_due;
     mono_ms sent_at;    /* The time of the last message. */
     struct buf message; /* The payload for the next call of send_message(). */
 };
@@ -59,7 +65,7 @@ static void send_metrics(struct sender_process *sender)
     send_message(sender, SENDER_METRICS);
 }
 
-/* Keeps a series of slow renderings from looking like a hang. */
+/* Keeps long work that advances from looking like a hang. */
 static void report_progress(void *arg)
 {
     struct sender_process *sender = arg;
@@ -67,11 +73,34 @@ static void report_progress(void *arg)
         send_metrics(sender);
 }
 
-static void send_started(void *arg, uint64_t attempt)
+static void flush_progress(void *arg)
 {
     struct sender_process *sender = arg;
-    sender_id_write(&sender->message, attempt);
-    send_message(sender, SENDER_STARTED);
+    sender->is_flush_due = false;
+    channel_flush(sender->channel);
+}
+
+/* The message is written at the end of the loop iteration, or with an earlier one. */
+static void queue_progress(struct sender_process *sender, uint64_t attempt, enum task_stage stage,
+                           uint32_t cpu_us)
+{
+    sender_progress_write(&sender->message, attempt, (struct sender_progress){ stage, cpu_us });
+    channel_queue(sender->channel, SENDER_PROGRESS, buf_view(&sender->message));
+    buf_reset(&sender->message);
+    if (!sender->is_flush_due)
+        loop_at_iteration_end(sender->loop, &sender->flush_call);
+    sender->is_flush_due = true;
+    report_progress(sender);
+}
+
+static void send_started(void *arg, uint64_t attempt)
+{
+    queue_progress(arg, attempt, TASK_CONNECTED, /*cpu_us=*/0);
+}
+
+static void send_step(void *arg, uint64_t attempt, struct notify_step step)
+{
+    queue_progress(arg, attempt, step.is_deferred ? TASK_DEFERRED : TASK_RENDERED, step.cpu_us);
 }
 
 static void send_result(void *arg, struct notify_result *result)
@@ -142,6 +171,10 @@ static void begin_attempt(struct sender_process *sender, struct sender_request r
                                             .integration = &receiver->v[request.integration],
                                             .deadline = request.deadline,
                                             .number = request.number };
+
+    /* If the attempt crashes the process, the pool must know that it had begun. */
+    queue_progress(sender, request.id, TASK_BEGUN, /*cpu_us=*/0);
+    channel_flush(sender->channel);
     notify_io_attempt(sender->io, &attempt, report);
 }
 
@@ -161,8 +194,9 @@ static void receive(void *arg, uint8_t type, struct str payload)
         break;
     case SENDER_ALERT:
         (void)map64_put(&sender->alerts, sender_id_read(payload),
-                        sender_alert_read(&sender->scratch, payload));
+                        sender_alert_read(&sender->schemas, &sender->scratch, payload));
         arena_reset(&sender->scratch);
+        report_progress(sender);
         break;
     case SENDER_FORGET:
         alert_release(map64_remove(&sender->alerts, sender_id_read(payload)));
@@ -178,6 +212,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
         break;
     case SENDER_PING:
         /* Memory that finished attempts have freed must not look like a leak. */
+        alert_schema_table_deinit(&sender->schemas);
         malloc_trim(0);
         send_metrics(sender);
         break;
@@ -197,6 +232,12 @@ int sender_process_main(struct app *app, const int *fds)
     if (app->options.sandbox)
         server_sandbox_enter_sender(&app->options);
     mem_share_heaps();
+
+    struct err err = { 0 };
+    if (!dns_start_standby(DNS_POOL_ALERTING, &err) || !file_set_start_standby(&err)) {
+        log_error("The sender process failed to start its threads", LOG_ERR(&err));
+        return 1;
+    }
     log_queue_start();
 
     struct sender_process sender = { .app = app,
@@ -212,10 +253,12 @@ int sender_process_main(struct app *app, const int *fds)
                                               STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
                                           .render_only = options_is_shadow(&app->options),
                                           .env = env_of,
-                                          .stepped = report_progress,
+                                          .rendering = report_progress,
+                                          .stepped = send_step,
                                           .started = send_started,
                                           .result = send_result,
                                           .arg = &sender };
+    sender.flush_call = (struct loop_call){ .run = flush_progress, .arg = &sender };
     arena_init(&sender.scratch, ARENA_NO_LIMIT);
     sender.channel = channel_new(&channel);
     sender.io = notify_io_new(sender.loop, &io);
@@ -231,6 +274,7 @@ int sender_process_main(struct app *app, const int *fds)
     for (size_t cursor = 0; (alert = map64_next(&sender.alerts, &cursor)) != NULL;)
         alert_release(alert);
     map64_deinit(&sender.alerts);
+    alert_schema_table_deinit(&sender.schemas);
     arena_deinit(&sender.scratch);
     for (size_t i = 0; i < SENDER_CONFIGS; i++)
         compiled_config_release(sender.configs[i]);

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "io/os/orphans.h"
 #include "io/os/process_metrics.h"
 #include "io/sandbox/broker.h"
 #include "io/sandbox/fd_passing.h"
@@ -11,11 +12,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #define REAP_POLL_MS 5
@@ -34,6 +37,7 @@ struct child_process {
     struct channel *channel;
     uint64_t memory_bytes; /* This child's part of metrics_bytes or senders_bytes. */
 
+    struct process_claim claim;
     bool is_exiting;
     int64_t exiting_ms;
     struct loop_timer reap_timer;
@@ -59,6 +63,7 @@ pid_t child_pid(struct child_process *child)
     if (!child->pid && fd_passing_receive(child->fds[CHILD_CONNECTIONS], &pid, sizeof pid,
                                           &child->statm_fd, 1) == sizeof pid) {
         child->pid = pid;
+        child->claim.pid = pid;
         if (child->options.kind == CHILD_KIND_METRICS)
             log_info("Started the metrics process", LOG_INT("pid", pid));
     }
@@ -91,10 +96,44 @@ uint64_t children_memory_bytes(void)
     return atomic_load(&metrics_bytes) + atomic_load(&senders_bytes);
 }
 
+/* ---- activity ---- */
+
+/* Returns the state in /proc/PID/stat, which starts with "PID (NAME) STATE", or 0. */
+static char read_state(pid_t pid)
+{
+    char path[32], text[64] = "";
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)pid);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    const ssize_t length = read(fd, text, sizeof text - 1);
+    close(fd);
+
+    /* If /proc belongs to another PID namespace, the file describes some other program. */
+    const char *name_end = strstr(text, ") ");
+    if (length <= 0 || !name_end || !strstr(text, "(tocsin-"))
+        return 0;
+    return name_end[2];
+}
+
+struct child_activity child_measure_activity(struct child_process *child)
+{
+    if (!child_pid(child))
+        return (struct child_activity){ 0 };
+
+    clockid_t clock;
+    struct timespec used = { 0 };
+    if (clock_getcpuclockid(child->pid, &clock) == 0)
+        (void)clock_gettime(clock, &used);
+    return (struct child_activity){ .cpu_ns = (int64_t)used.tv_sec * 1000000000 + used.tv_nsec,
+                                    .state = read_state(child->pid) };
+}
+
 /* ---- the end of a process ---- */
 
 static void child_free(struct child_process *child)
 {
+    orphans_remove_claim(&child->claim);
     channel_free(child->channel);
     const int fds[] = { child->fds[CHILD_CHANNEL], child->fds[CHILD_CONNECTIONS], child->statm_fd };
     for (size_t i = 0; i < ARRAY_LEN(fds); i++)
@@ -209,6 +248,7 @@ struct child_process *child_start(const struct child_options *options, struct er
                                      .fds = { -1, -1 },
                                      .statm_fd = -1,
                                      .reap_timer = { .fire = reap, .arg = child } };
+    orphans_add_claim(&child->claim);
     if (!request_child(child, err)) {
         child_free(child);
         return NULL;

@@ -2,6 +2,7 @@
  * and its last constant is one more than the highest number. */
 #include "server/sender/protocol.h"
 
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
 
@@ -9,6 +10,7 @@
 
 enum { FIELD_ID = 1 };
 enum { CONFIG_FILES = 2, CONFIG_FIELDS };
+enum { PROGRESS_STAGE = 2, PROGRESS_CPU, PROGRESS_FIELDS };
 enum { TIME_SECONDS = 1, TIME_NANOSECONDS, TIME_FIELDS };
 enum { LABELS_NAME = 1, LABELS_VALUE }; /* The two fields alternate. */
 enum { PAIR_KEY = 1, PAIR_VALUE, PAIR_FIELDS };
@@ -211,7 +213,8 @@ void sender_alert_write(struct buf *out, struct arena *scratch, const struct ale
     pb_write_s64(out, ALERT_ENDS_OFFSET, alert->ends_offset_s);
 }
 
-struct alert *sender_alert_read(struct arena *scratch, struct str message)
+struct alert *sender_alert_read(struct alert_schema_table *schemas, struct arena *scratch,
+                                struct str message)
 {
     struct pb_field fields[ALERT_FIELDS];
     (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
@@ -223,7 +226,7 @@ struct alert *sender_alert_read(struct arena *scratch, struct str message)
         .starts_offset_s = (int32_t)pb_s64(&fields[ALERT_STARTS_OFFSET]),
         .ends_offset_s = (int32_t)pb_s64(&fields[ALERT_ENDS_OFFSET]),
     };
-    return alert_new(/*schemas=*/NULL, &spec);
+    return alert_new(schemas, &spec);
 }
 
 static void write_alerts(struct buf *out, const struct notification *notification)
@@ -356,6 +359,22 @@ struct sender_request sender_request_read(struct str message, const struct map64
 }
 
 /* ---- results ---- */
+
+void sender_progress_write(struct buf *out, uint64_t id, struct sender_progress progress)
+{
+    sender_id_write(out, id);
+    pb_write_u64(out, PROGRESS_STAGE, progress.stage);
+    pb_write_u64(out, PROGRESS_CPU, progress.cpu_us);
+}
+
+struct sender_progress sender_progress_read(struct str message)
+{
+    struct pb_field fields[PROGRESS_FIELDS];
+    (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
+    const uint64_t stage = min_u64(pb_u64(&fields[PROGRESS_STAGE]), TASK_CONNECTED);
+    return (struct sender_progress){ (enum task_stage)stage,
+                                     (uint32_t)pb_u64(&fields[PROGRESS_CPU]) };
+}
 
 void sender_result_write(struct buf *out, const struct notify_result *result)
 {
