@@ -1,0 +1,284 @@
+/* The files of the alert history. The directory is the only list of them, and it is read again
+ * whenever a file is completed or deleted. */
+#include "alert/history/files.h"
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/minmax.h"
+#include "base/num.h"
+#include "base/wire/varint.h"
+
+/* A segment holds this fraction of the size limit and of the retention. */
+enum { SEGMENTS = 32 };
+
+enum { SEGMENT_BYTES_MIN = 4096 };
+enum { READ_BYTES = 512 << 10 }; /* Larger than any event. */
+
+/* The positions of the files without a number. `history.old` comes from a backup or from an
+ * earlier version, and may have any size. */
+static const uint64_t NUMBER_IMPORTED = UINT64_MAX - 1, NUMBER_CURRENT = UINT64_MAX;
+
+struct segment {
+    struct str path;
+    uint64_t number, bytes;
+    wall_ms written_at; /* INT64_MAX if the name has no time. */
+};
+
+struct segment_list {
+    struct segment *v; /* Ordered oldest first. */
+    size_t n, capacity;
+    uint64_t bytes, next_number;
+    struct arena arena;
+};
+
+static bool parse_name(struct str name, struct segment *segment)
+{
+    const struct str prefix = STR("history.");
+    *segment = (struct segment){ .number = NUMBER_CURRENT, .written_at = INT64_MAX };
+    if (!str_starts(name, prefix))
+        return str_eq(name, STR("history"));
+
+    struct str rest = str_from(name, prefix.n), number;
+    if (str_eq(rest, STR("old"))) {
+        segment->number = NUMBER_IMPORTED;
+        return true;
+    }
+    return str_split(&rest, '-', &number) && rest.n &&
+           num_parse_u64(number, 10, &segment->number) && segment->number < NUMBER_IMPORTED &&
+           num_parse_i64(rest, 10, &segment->written_at);
+}
+
+bool history_is_file_name(struct str name)
+{
+    return parse_name(name, &(struct segment){ 0 });
+}
+
+static int by_number(const void *a, const void *b)
+{
+    const struct segment *x = a, *y = b;
+    return mem_compare_u64(&x->number, &y->number);
+}
+
+/* Lists the files, or none if dir cannot be read. The caller frees list->arena. */
+static void list_segments(struct fs *fs, struct str dir, struct segment_list *list)
+{
+    struct buf names = { 0 };
+    struct err ignored;
+    *list = (struct segment_list){ 0 };
+    arena_init(&list->arena, ARENA_NO_LIMIT);
+
+    const bool is_listed = fs->list(fs, dir, &names, &ignored);
+    for (struct str rest = buf_view(&names), name; is_listed && str_split(&rest, '\0', &name);) {
+        struct segment segment;
+        struct fs_stat status;
+        if (!parse_name(name, &segment))
+            continue;
+        segment.path = arena_printf(&list->arena, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
+        if (!fs->stat(fs, segment.path, &status, &ignored))
+            continue;
+
+        segment.bytes = status.size_bytes;
+        list->bytes += segment.bytes;
+        if (segment.number < NUMBER_IMPORTED)
+            list->next_number = max_u64(list->next_number, segment.number + 1);
+        ARENA_RESERVE(&list->arena, list->v, list->capacity, list->n + 1);
+        list->v[list->n++] = segment;
+    }
+    mem_sort(list->v, list->n, sizeof *list->v, by_number);
+    buf_deinit(&names);
+}
+
+/* ---- Deleting ---- */
+
+static void remove_segment(struct fs *fs, struct segment_list *list, size_t index)
+{
+    struct err err = { 0 };
+    if (fs->remove(fs, list->v[index].path, &err) || err.code == ERR_NOT_FOUND)
+        list->bytes -= list->v[index].bytes;
+}
+
+void history_files_shrink(struct fs *fs, struct str dir, uint64_t bytes_max)
+{
+    struct segment_list list;
+    list_segments(fs, dir, &list);
+    for (size_t i = 0; i < list.n && list.bytes > bytes_max; i++)
+        remove_segment(fs, &list, i);
+    arena_deinit(&list.arena);
+}
+
+static uint64_t segment_bytes_max(const struct history_files *files)
+{
+    return max_u64(min_u64(files->bytes_max, files->volume_bytes) / SEGMENTS, SEGMENT_BYTES_MIN);
+}
+
+/* Applies the limits to the completed segments, and leaves room for the current one to grow. */
+static void apply_limits(struct history_files *files, wall_ms now)
+{
+    const uint64_t full_bytes = segment_bytes_max(files);
+    struct segment_list list;
+    list_segments(files->fs, files->dir, &list);
+    if (list.n && list.v[list.n - 1].number == NUMBER_CURRENT)
+        list.bytes -= list.v[--list.n].bytes;
+    list.bytes += full_bytes;
+
+    bool is_oldest = true;
+    for (size_t i = 0; i < list.n; i++) {
+        /* An imported file may hold the whole history. It counts as one ordinary segment, and thus
+         * stays until newer events have replaced it. */
+        const uint64_t excess_bytes = list.v[i].bytes - min_u64(list.v[i].bytes, full_bytes);
+        const bool is_over_limit =
+            list.bytes - excess_bytes > files->bytes_max || list.bytes > files->volume_bytes;
+        if ((is_oldest && is_over_limit) || list.v[i].written_at < now - files->retention_ms)
+            remove_segment(files->fs, &list, i);
+        else
+            is_oldest = false;
+    }
+    arena_deinit(&list.arena);
+}
+
+/* ---- Writing ---- */
+
+/* Gives a file the next number. It is not an error if the file has been deleted. */
+static bool complete_segment(struct history_files *files, const char *name, struct err *err)
+{
+    struct segment_list list;
+    list_segments(files->fs, files->dir, &list);
+    const struct str from = arena_printf(&list.arena, "%.*s/%s", STR_ARG(files->dir), name);
+    const struct str to =
+        arena_printf(&list.arena, "%.*s/history.%llu-%lld", STR_ARG(files->dir),
+                     (unsigned long long)list.next_number, (long long)files->written_at);
+    const bool ok = files->fs->rename(files->fs, from, to, err) || err->code == ERR_NOT_FOUND;
+    arena_deinit(&list.arena);
+    return ok;
+}
+
+static bool rotate(struct history_files *files, wall_ms now, struct err *err)
+{
+    const bool ok = complete_segment(files, "history", err);
+    if (ok)
+        files->valid_bytes = 0;
+    apply_limits(files, now);
+    return ok;
+}
+
+/* Returns true if the current file has events of an earlier part of the retention. */
+static bool period_has_ended(const struct history_files *files, wall_ms now)
+{
+    const int64_t period_ms = files->retention_ms / SEGMENTS + 1;
+    return files->valid_bytes && now / period_ms != files->written_at / period_ms;
+}
+
+static bool write_events(struct history_files *files, struct str events, struct err *err)
+{
+    struct fs *fs = files->fs;
+    struct fs_file *file;
+    struct buf path = { 0 };
+    buf_printf(&path, "%.*s/history", STR_ARG(files->dir));
+    bool ok = fs->open(fs, buf_view(&path), FS_WRITE | FS_CREATE, &file, err);
+    buf_deinit(&path);
+    if (!ok)
+        return false;
+
+    /* A shorter file has been deleted meanwhile. A longer one has a torn tail, which would hide
+     * later events. */
+    uint64_t size;
+    ok = fs->size(fs, file, &size, err);
+    if (ok && size < files->valid_bytes)
+        files->valid_bytes = 0;
+    if (ok && size > files->valid_bytes)
+        ok = fs->truncate(fs, file, files->valid_bytes, err);
+
+    ok = ok && fs->write(fs, file, files->valid_bytes, events.p, events.n, err);
+    if (ok)
+        files->valid_bytes += events.n;
+    fs->close(fs, file);
+    return ok;
+}
+
+/* Returns the length of the first events that fit into the current file. An empty file takes at
+ * least one. */
+static size_t fitting_bytes(const struct history_files *files, struct str events)
+{
+    const uint64_t full_bytes = segment_bytes_max(files);
+    size_t length = 0;
+    for (struct str rest = events, event; uvarint_take_str(&rest, &event);) {
+        const size_t end = events.n - rest.n;
+        if (files->valid_bytes + length > 0 && files->valid_bytes + end > full_bytes)
+            return length;
+        length = end;
+    }
+    return events.n;
+}
+
+bool history_files_append(struct history_files *files, wall_ms now, struct str events,
+                          struct err *err)
+{
+    if (files->volume_bytes < SEGMENT_BYTES_MIN)
+        return true;
+
+    while (events.n) {
+        const size_t length = fitting_bytes(files, events);
+        if (length == 0 || period_has_ended(files, now)) {
+            if (!rotate(files, now, err))
+                return false;
+            continue;
+        }
+        if (!write_events(files, str_sub(events, 0, length), err))
+            return false;
+        files->written_at = now;
+        events = str_from(events, length);
+    }
+    return true;
+}
+
+void history_files_expire(struct history_files *files, wall_ms now)
+{
+    if (period_has_ended(files, now))
+        rotate(files, now, &(struct err){ 0 });
+    else
+        apply_limits(files, now);
+}
+
+/* ---- Loading ---- */
+
+/* Loads a file and returns the length of its valid prefix. */
+static size_t load_segment(struct fs *fs, struct str path, struct history *history)
+{
+    size_t valid_bytes = 0;
+    struct fs_file *file;
+    struct err err = { 0 };
+    bool ok = fs->open(fs, path, FS_READ, &file, &err);
+    if (ok) {
+        /* Each read starts with the event that the previous one cut off. */
+        char *chunk = mem_alloc_array(READ_BYTES, 1);
+        size_t read_bytes, restored_bytes;
+        do {
+            ok = fs->read(fs, file, valid_bytes, chunk, READ_BYTES, &read_bytes, &err);
+            restored_bytes = ok ? history_restore(history, str_of(chunk, read_bytes)) : 0;
+            valid_bytes += restored_bytes;
+        } while (restored_bytes > 0);
+        mem_free(chunk);
+        fs->close(fs, file);
+    }
+
+    if (!ok)
+        log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
+    return valid_bytes;
+}
+
+void history_files_load(struct history_files *files, wall_ms now, struct history *history)
+{
+    struct segment_list list;
+    apply_limits(files, now);
+    list_segments(files->fs, files->dir, &list);
+
+    for (size_t i = 0; i < list.n; i++) {
+        const size_t valid_bytes = load_segment(files->fs, list.v[i].path, history);
+        files->written_at = min_i64(history_extent(history).newest, now);
+        if (list.v[i].number == NUMBER_CURRENT)
+            files->valid_bytes = valid_bytes;
+        else if (list.v[i].number == NUMBER_IMPORTED && valid_bytes)
+            complete_segment(files, "history.old", &(struct err){ 0 });
+    }
+    arena_deinit(&list.arena);
+}

@@ -1,0 +1,167 @@
+/* Tests the files of the alert history. The expectations are the documented meanings of
+ * --history.retention and --history.max-size. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "alert/history/files.h"
+#include "lib/memfs.h"
+
+enum { BYTES_MAX = 1 << 20, TEXT_BYTES = 1000, EVENTS_MAX = BYTES_MAX / TEXT_BYTES };
+enum { HOUR_MS = 3600000, RETENTION_HOURS = 168 };
+
+static struct memfs *disk;
+static struct history_files files;
+static wall_ms now;
+
+static bool count_event(void *count, const struct history_event *event)
+{
+    (void)event;
+    ++*(size_t *)count;
+    return true;
+}
+
+/* Loads the files as a new process would, and returns the number of events. */
+static size_t restart(void)
+{
+    files = (struct history_files){ .fs = memfs_fs(disk),
+                                    .dir = STR("data"),
+                                    .retention_ms = RETENTION_HOURS * HOUR_MS,
+                                    .bytes_max = BYTES_MAX,
+                                    .volume_bytes = UINT64_MAX };
+    struct history *history = history_new(0);
+    history_files_load(&files, now, history);
+
+    size_t count = 0;
+    struct history_view *view = history_view(history);
+    history_view_visit(view, count_event, &count);
+    history_view_free(view);
+    history_free(history);
+    return count;
+}
+
+static struct buf encode_events(size_t count)
+{
+    static const char text[TEXT_BYTES];
+    const struct history_event event = { .kind = HISTORY_JOINED,
+                                         .at = now,
+                                         .text = str_of(text, sizeof text) };
+    struct buf events = { 0 };
+    for (size_t i = 0; i < count; i++)
+        history_write(&events, &event);
+    return events;
+}
+
+static bool append_events(size_t count)
+{
+    struct buf events = encode_events(count);
+    const bool ok = history_files_append(&files, now, buf_view(&events), &(struct err){ 0 });
+    buf_deinit(&events);
+    return ok;
+}
+
+static void put_file(struct str path, size_t events_count)
+{
+    struct buf events = encode_events(events_count);
+    memfs_put(disk, path, buf_view(&events));
+    buf_deinit(&events);
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    disk = memfs_new();
+    now = 1767225600000;
+    put_file(STR("data/history"), 0);
+    restart();
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    memfs_free(disk);
+    return 0;
+}
+
+static void full_history_keeps_its_limit_and_survives_restarts(void **state)
+{
+    (void)state;
+    append_events(2 * EVENTS_MAX);
+    for (int i = 0; i < 10; i++) {
+        append_events(EVENTS_MAX / 9);
+        assert_true(memfs_bytes(disk) <= BYTES_MAX);
+        assert_true(restart() > EVENTS_MAX * 9 / 10);
+    }
+}
+
+static void small_volume_limits_the_files(void **state)
+{
+    (void)state;
+    files.volume_bytes = 0;
+    append_events(1);
+    assert_int_equal(memfs_bytes(disk), 0);
+
+    files.volume_bytes = BYTES_MAX / 4;
+    memfs_set_faults(disk, &(struct memfs_faults){ .capacity_bytes = files.volume_bytes });
+    assert_true(append_events(EVENTS_MAX));
+    assert_true(restart() > EVENTS_MAX / 5);
+}
+
+static void retention_applies_to_a_quiet_history(void **state)
+{
+    (void)state;
+    for (int hour = 0; hour < 3 * RETENTION_HOURS; hour++) {
+        now += HOUR_MS;
+        append_events(1);
+    }
+    assert_in_range(restart(), RETENTION_HOURS, RETENTION_HOURS * 11 / 10);
+
+    now += (RETENTION_HOURS + 1) * HOUR_MS;
+    history_files_expire(&files, now);
+    assert_int_equal(memfs_bytes(disk), 0);
+}
+
+static void large_old_files_stay_until_they_are_replaced(void **state)
+{
+    (void)state;
+    put_file(STR("data/history.old"), EVENTS_MAX / 2);
+    put_file(STR("data/history"), EVENTS_MAX / 2);
+    assert_int_equal(restart(), EVENTS_MAX);
+
+    append_events(100);
+    assert_true(restart() >= EVENTS_MAX);
+
+    append_events(EVENTS_MAX);
+    assert_true(memfs_bytes(disk) <= BYTES_MAX);
+}
+
+static void appending_continues_after_deletion_or_a_torn_write(void **state)
+{
+    (void)state;
+    append_events(100);
+    history_files_shrink(files.fs, files.dir, 0);
+    append_events(1);
+
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1, .fail_write_keep = 2500 });
+    assert_false(append_events(3));
+    append_events(1);
+
+    assert_int_equal(restart(), 2);
+}
+
+#define TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(full_history_keeps_its_limit_and_survives_restarts),
+        TEST(small_volume_limits_the_files),
+        TEST(retention_applies_to_a_quiet_history),
+        TEST(large_old_files_stay_until_they_are_replaced),
+        TEST(appending_continues_after_deletion_or_a_torn_write),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
