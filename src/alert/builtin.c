@@ -195,6 +195,10 @@ static struct builtin_conditions main_process_conditions(const struct builtin_al
     if (inputs->storage_nearly_full)
         conditions.text[BUILTIN_DISK_NEARLY_FULL] =
             STR("The file system of --storage.path is nearly full.");
+    else if (inputs->alerts_exceed_volume)
+        conditions.text[BUILTIN_DISK_NEARLY_FULL] =
+            STR("The file system of --storage.path has no room for the alerts. They are kept in "
+                "memory until they fit again.");
     if (inputs->storage_not_writable)
         conditions.text[BUILTIN_STORAGE_NOT_WRITABLE] =
             STR("The server cannot write to --storage.path. Silences and acknowledgements are kept "

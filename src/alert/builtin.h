@@ -73,7 +73,7 @@ struct builtin_inputs {
     struct str sender_failure; /* Describes one since the last evaluation, or is empty. */
     uint64_t alerts_rejected;  /* The number since the server started. */
     bool safe_mode;
-    bool storage_nearly_full, storage_not_writable;
+    bool storage_nearly_full, storage_not_writable, alerts_exceed_volume;
     struct builtin_failing_receivers failing;
 
     struct str config_error; /* The components that rejected their configuration, and why. */

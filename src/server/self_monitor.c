@@ -83,6 +83,7 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
         inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts);
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
+        inputs.alerts_exceed_volume = alertmanager_alerts_exceed_volume(monitor->options.alerts);
         inputs.storage_not_writable = alertmanager_is_memory_only(monitor->options.alerts);
         inputs.failing = alertmanager_failing_receivers(monitor->options.alerts);
     }

@@ -75,9 +75,11 @@ def true_reason(port, name, words, host=""):
 
 
 def on_disk(s, text):
-    path = pathlib.Path(s.storage, "history")
-    wait_for(f"{text} to be on the disk", lambda: path.exists() and text in path.read_bytes(), 20)
-    return path
+    def find():
+        paths = pathlib.Path(s.storage).glob("history*")
+        return next((path for path in paths if text in path.read_bytes()), None)
+
+    return wait_for(f"{text} to be on the disk", find, 20)
 
 
 def events(port, query):

@@ -12,7 +12,7 @@
  *   is a crash during the disk fault that caused the rejection, because nothing can be written
  *   then.
  * - alerts: Acknowledged alerts survive a process crash. A power failure loses at most the last
- *   second.
+ *   second. On a small volume, that does not apply while the engine reports that they do not fit.
  * - recovery: After the disk recovers, a silence is accepted and the engine reports no fault.
  * - notifications: Restarts and reloads cause no duplicates, and every change is sent in time.
  *
@@ -107,6 +107,8 @@ struct sim {
     int64_t fault_ends_ms; /* 0 while the disk is healthy. */
     int64_t healthy_since_ms;
     bool has_disk_faults;
+    uint64_t volume_bytes;   /* The size of a small volume, or 0 if it is not measured. */
+    uint64_t capacity_bytes; /* What a fault leaves of it, or 0. */
 
     /* The requests of the clients, and the state that the responses have promised. */
     struct call calls[CALLS_MAX];
@@ -644,6 +646,7 @@ static void break_disk(struct sim *sim)
     switch (rng_below(&sim->rng, 4)) {
     case 0:
         faults.capacity_bytes = memfs_bytes(sim->disk) + 1 + rng_below(&sim->rng, 300);
+        sim->capacity_bytes = faults.capacity_bytes;
         break;
     case 1:
         faults.fail_write_at = 1 + rng_below(&sim->rng, 5);
@@ -668,6 +671,7 @@ static void repair_disk(struct sim *sim)
     memfs_set_faults(sim->disk, NULL);
     sim->next_sync_duration_ms = 0;
     sim->fault_ends_ms = 0;
+    sim->capacity_bytes = 0;
     sim->healthy_since_ms = sim->now_ms;
 }
 
@@ -687,6 +691,24 @@ static void configure(struct sim *sim)
 
 /* Starts the engine with random options, and checks the state that it restores. power_cut is true
  * if the previous process ended with a power failure. */
+static struct sim current_sim;
+
+static bool measure_free(struct str dir, uint64_t *free_bytes)
+{
+    (void)dir;
+    const struct sim *sim = &current_sim;
+    const uint64_t size = sim->capacity_bytes ? sim->capacity_bytes : sim->volume_bytes;
+    const uint64_t used = memfs_bytes(sim->disk);
+    *free_bytes = size > used ? size - used : 0;
+    return true;
+}
+
+static bool alerts_exceed_volume(struct sim *sim)
+{
+    return sim->volume_bytes &&
+           gauge_get(&alert_engine_stats(sim->engine)->alerts_memory_only) != 0;
+}
+
 static void start_process(struct sim *sim, bool power_cut)
 {
     struct alert_engine_options options = {
@@ -695,6 +717,7 @@ static void start_process(struct sim *sim, bool power_cut)
         .maintenance_ms = 50 + (int64_t)rng_below(&sim->rng, one_in(sim, 2) ? 400 : 20000),
         .alerts_gc_ms = 1800000,
         .clustered = true,
+        .measure_free = sim->volume_bytes ? measure_free : NULL,
         .reserve_bytes = one_in(sim, 2) ? 2000 : 0,
         .failure_buffer_bytes_max = one_in(sim, 2) ? 500 : 0
     };
@@ -747,6 +770,9 @@ static void kill_process(struct sim *sim, bool power_cut)
     }
     alert_engine_reject_pending(sim->engine);
     perform_effects(sim);
+    if (alerts_exceed_volume(sim))
+        for (size_t i = 0; i < ALERTS; i++)
+            sim->alerts[i].last_acknowledged = sim->alerts[i].last_synced = 0;
     sim->jobs_count = sim->attempts_count = 0;
     alert_engine_free(sim->engine);
     sim->engine = NULL;
@@ -814,6 +840,8 @@ static void restart_process(struct sim *sim)
 /* Checks that the engine has recovered. The alerts that it held in memory then count as written. */
 static void check_recovered(struct sim *sim)
 {
+    if (alerts_exceed_volume(sim))
+        return;
     if (alert_engine_disk_error(sim->engine).n)
         fail(sim, "the disk has recovered, but the engine still reports an error",
              alert_engine_disk_error(sim->engine));
@@ -828,13 +856,14 @@ static void check_recovered(struct sim *sim)
 
 static bool simulate(uint64_t seed, bool verbose)
 {
-    static struct sim storage; /* Too large for the stack. */
-    struct sim *sim = &storage;
+    struct sim *sim = &current_sim;
     memset(sim, 0, sizeof *sim);
     sim->seed = seed;
     sim->verbose = verbose;
     rng_seed(&sim->rng, seed);
     sim->has_disk_faults = one_in(sim, 2);
+    if (sim->has_disk_faults && seed % 3 == 0)
+        sim->volume_bytes = 30000 + rng_below(&sim->rng, 200000);
     sim->disk = memfs_new();
     memfs_on_sync(sim->disk, on_sync, sim);
     for (size_t i = 0; i < ALERTS; i++) {

@@ -145,7 +145,7 @@ static void write_succeeded(struct alert_engine *engine, struct engine_time now)
                LOG_INT("waiting_bytes", journal_buffered_bytes(engine->journal)));
 
     /* A snapshot in progress may have started before the failure, so another one is needed (D3). */
-    engine->snapshot.repeat = true;
+    engine->snapshot.is_requested = true;
     engine_snapshot_start(engine);
 }
 
@@ -186,10 +186,15 @@ void alert_engine_job_done(struct alert_engine *engine, struct engine_time now,
     end_stall(engine, now, since,
               job->kind == ENGINE_JOB_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
 
+    if (job->measures)
+        engine_space_set_usage(engine, &job->usage);
+    else if (job->kind == ENGINE_JOB_WRITE && job->ok)
+        engine->space.journal_bytes += job->batch.bytes.n;
+
     if (job->kind == ENGINE_JOB_WRITE) {
         batch_done(engine, now, job);
     } else if (job->kind == ENGINE_JOB_SNAPSHOT) {
-        engine_snapshot_done(engine, now, job);
+        engine_snapshot_job_done(engine, now, job);
     } else if (!job->ok) {
         /* ENGINE_JOB_SYNC has failed. It has no size, so one byte suffices for the test writes. */
         engine->writer.unsynced = true;

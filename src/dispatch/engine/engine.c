@@ -18,6 +18,16 @@ const struct metric_desc alert_engine_metrics[] = {
     METRIC(GAUGE, struct alert_engine_stats, memory_only, "tocsin_storage_memory_only",
            "1 if --storage.path has not been writable since the start, so that silences are kept "
            "only in memory."),
+    METRIC(GAUGE, struct alert_engine_stats, alerts_memory_only,
+           "tocsin_storage_alerts_memory_only",
+           "1 while alerts are kept only in memory because the file system of --storage.path has "
+           "no room for them."),
+    METRIC(GAUGE, struct alert_engine_stats, alerts_limit_bytes,
+           "tocsin_storage_alerts_limit_bytes",
+           "Size of the largest snapshot of alerts for which --storage.path has room."),
+    METRIC(GAUGE, struct alert_engine_stats, history_limit_bytes,
+           "tocsin_storage_history_limit_bytes",
+           "Space in --storage.path that is left for the alert history."),
     METRIC(COUNTER, struct alert_engine_stats, failures, "tocsin_journal_failures_total",
            "Failed writes of the journal or of a snapshot."),
     METRIC_VEC(GAUGE, struct alert_engine_stats, heartbeat_received,
@@ -149,6 +159,8 @@ void alert_engine_step(struct alert_engine *engine, struct engine_time now)
     if (is_due(engine->heartbeats.step_at, now))
         engine_heartbeats_step(engine, now);
     collect_alerts(engine, now);
+    if (is_due(engine_space_deadline(engine), now))
+        engine_space_step(engine, now);
     if (is_due(engine->snapshot.next_at, now)) {
         engine->snapshot.next_at = mono_add(now.mono, engine->options.maintenance_ms);
         engine_snapshot_start(engine);
@@ -162,7 +174,8 @@ mono_ms alert_engine_deadline(const struct alert_engine *engine)
         return (mono_ms){ 0 };
     mono_ms earliest = mono_min(engine->snapshot.next_at, engine->gc.regular_at);
     earliest = mono_min(earliest, mono_min(budget_deadline(engine), engine_scan_deadline(engine)));
-    earliest = mono_min(earliest, engine->heartbeats.step_at);
+    earliest =
+        mono_min(earliest, mono_min(engine->heartbeats.step_at, engine_space_deadline(engine)));
     return mono_min(mono_min(earliest, dispatch_deadline(engine->dispatch)),
                     mono_min(engine_disk_deadline(engine), engine_snapshot_deadline(engine)));
 }
@@ -196,6 +209,10 @@ struct alert_engine *alert_engine_new(const struct alert_engine_options *options
     engine->silence_requests.blocked.last = &engine->silence_requests.blocked.first;
     engine->merge_queue_last = &engine->merge_queue;
 
+    for (size_t i = 0; i < ENGINE_JOB_KINDS; i++)
+        engine->disk.jobs[i].volume = &engine->volume;
+    engine_space_set_usage(engine, &(struct volume_usage){ .free_bytes = VOLUME_UNLIMITED });
+
     engine->snapshot.next_at = mono_add(now, options->maintenance_ms);
     engine->gc.regular_at = mono_add(now, options->alerts_gc_ms);
     engine->writer.sync_at = engine->disk.stall_check_at = MONO_NEVER;
@@ -213,6 +230,8 @@ void alert_engine_free(struct alert_engine *engine)
     metric_stats_deinit(alert_engine_metrics, alert_engine_metrics_count, &engine->stats);
 
     journal_close(engine->journal);
+    if (engine->disk.jobs[ENGINE_JOB_SNAPSHOT].temp)
+        engine_job_discard_pieces(&engine->disk.jobs[ENGINE_JOB_SNAPSHOT]);
     if (engine->lock)
         engine->fs->close(engine->fs, engine->lock);
     if (engine->dir_lock)
@@ -245,9 +264,12 @@ void alert_engine_free(struct alert_engine *engine)
 
 void alert_engine_stop(struct alert_engine *engine, struct engine_time now)
 {
-    if (engine->state == ENGINE_RUNNING)
-        engine->state = ENGINE_STOPPING;
-    engine_snapshot_start(engine); /* If a snapshot is in progress, it serves as the final one. */
+    if (engine->state != ENGINE_RUNNING)
+        return;
+    engine->state = ENGINE_STOPPING;
+
+    /* A snapshot in progress may lack recent silences, and Alertmanager reads no journal. */
+    engine->snapshot.is_requested = true;
     engine_snapshot_step(engine, now);
 }
 
@@ -282,7 +304,8 @@ void alert_engine_check(const struct alert_engine *engine)
     ASSERT(disk->failing || !disk->is_memory_only);
     ASSERT(!is_stalled || mono_before(engine_oldest_job_time(engine), MONO_NEVER));
     ASSERT(disk->latency != DISK_TIMED_OUT || engine->writer.waiting.n == 0);
-    ASSERT(disk->outstanding[ENGINE_JOB_SNAPSHOT] == (engine->snapshot.phase == SNAP_WRITING));
+    ASSERT(disk->outstanding[ENGINE_JOB_SNAPSHOT] || engine->snapshot.phase != SNAP_WRITING);
+    ASSERT(!disk->outstanding[ENGINE_JOB_SNAPSHOT] || engine->snapshot.phase >= SNAP_ALERTS);
     ASSERT(engine->state != ENGINE_STOPPING || engine->snapshot.phase != SNAP_IDLE);
     dispatch_check(engine->dispatch);
 }
@@ -300,6 +323,8 @@ void alert_engine_update_gauges(struct alert_engine *engine, struct engine_time 
 
 struct str alert_engine_disk_error(const struct alert_engine *engine)
 {
+    if (engine->disk.error.n == 0 && engine->space.storage != ALERTS_STORED)
+        return STR("keeps alerts only in memory, because its volume has no room for them");
     return buf_view(&engine->disk.error);
 }
 

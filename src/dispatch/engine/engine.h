@@ -10,7 +10,10 @@
  * If the write fails, they stay in memory until the disk recovers. On a
  * full disk, silences are written to the journal's reserve for as long as that has room.
  *
- * The exception is a directory that is not writable at startup. Alertmanager runs with one, so
+ * Alerts are stored only while the volume has room for them (volume.h). Otherwise they are kept in
+ * memory, as in Alertmanager, until they fit again.
+ *
+ * Another exception is a directory that is not writable at startup. Alertmanager runs with one, so
  * silences then apply immediately, like alerts, until the first write succeeds.
  *
  * Every request gets a response within ENGINE_REQUEST_TIMEOUT_MS, even if the disk is stalled.
@@ -30,6 +33,7 @@
 #include "base/log.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/engine/journal/journal.h"
+#include "dispatch/engine/volume.h"
 #include "dispatch/nflog/nflog.h"
 #include "model/replica.h"
 #include "silence/silence.h"
@@ -68,6 +72,9 @@ struct alert_engine_options {
 
     /* The disk space that is set aside so that silences can be changed on a full disk, or 0. */
     size_t reserve_bytes;
+
+    /* See struct volume. It is called in alert_engine_open() and on the disk thread. */
+    bool (*measure_free)(struct str dir, uint64_t *free_bytes);
 
     bool discards_stored_alerts; /* Restore only the silences and the notification log. */
     bool clustered;              /* Whether changes are broadcast to peers. */
@@ -122,17 +129,35 @@ struct engine_file {
     struct silence_view *silences;
 };
 
+/* Says what a snapshot job does with its piece of the file `alerts`. */
+enum engine_piece {
+    ENGINE_PIECE_MORE,      /* It is appended, and another job follows. */
+    ENGINE_PIECE_LAST,      /* It completes the file. */
+    ENGINE_PIECE_ONLY_SUMS, /* It is a whole file without alerts. Earlier pieces are discarded. */
+};
+
 /* A unit of disk I/O. The engine owns one job of each kind and lends it to the disk thread. */
 struct engine_job {
     enum engine_job_kind kind;
-    struct fs *fs;
+    const struct volume *volume;
     struct journal *journal;
     struct journal_batch batch; /* The records that ENGINE_JOB_WRITE appends. */
     bool sync;
 
-    /* ENGINE_JOB_SNAPSHOT replaces these files one by one and then removes old journal segments. */
+    /* A job with `measures` ends with volume_measure_and_trim(), and clears it if that fails. */
+    bool measures;
+    uint64_t next_state_bytes;
+    struct volume_usage usage;
+
+    /* A snapshot replaces these files one by one and then removes old journal segments. It takes
+     * one ENGINE_JOB_SNAPSHOT for each piece of the alerts, and ends when all files are done. */
     struct engine_file files[ENGINE_FILES];
     size_t files_done;
+    enum engine_piece piece;
+    struct str temp_path; /* The file that collects the pieces. */
+    struct fs_file *temp;
+    uint64_t temp_bytes;
+    bool is_out_of_space; /* The stored alerts were deleted because the disk was full. */
     uint64_t drop_before; /* The snapshot covers the journal segments below this number. */
     double seconds;       /* The time spent writing the snapshot files. */
     bool ok;
@@ -190,6 +215,7 @@ struct engine_output {
 
 struct alert_engine_stats {
     struct gauge stalled_seconds, memory_only;
+    struct gauge alerts_memory_only, alerts_limit_bytes, history_limit_bytes;
     struct counter failures;
     struct metric_vec *heartbeat_received, *heartbeat_missed;
 };
@@ -292,8 +318,8 @@ void alert_engine_check(const struct alert_engine *engine);
 
 /* ---- Accessors ---- */
 
-/* Returns a description of the current disk failure, or an empty string if the disk is healthy. The
- * string is valid until the next event. */
+/* Returns a description of the current disk failure or lack of space, or an empty string if all
+ * state is being stored. The string is valid until the next event. */
 struct str alert_engine_disk_error(const struct alert_engine *engine);
 
 /* Updates the gauges that depend on the time or require a scan of the stores. */

@@ -1,5 +1,5 @@
 /* The private state of the alert engine, and the functions that its source files share. Everything
- * except disk_job.c runs on the alert thread. A file calls only those below it in this list.
+ * except the last two runs on the alert thread. A file calls only those below it in this list.
  *
  *      engine.c          events, garbage collection of alerts and the lifecycle
  *      restore.c         the storage directory at startup
@@ -11,8 +11,10 @@
  *      alerts.c          alerts from senders, rule groups and peers
  *      dispatcher.c      steps of the dispatcher
  *      journal_writer.c  journal batches and test writes
+ *      space.c           whether the alerts fit the volume
  *      effects.c         the engine's output
- *      disk_job.c        the work of the disk thread */
+ *      disk_job.c        the work of the disk thread
+ *      volume.c          the budget of the volume */
 #ifndef TOCSIN_DISPATCH_ENGINE_ENGINE_INT_H
 #define TOCSIN_DISPATCH_ENGINE_ENGINE_INT_H
 
@@ -59,6 +61,7 @@ enum snapshot_phase {
     SNAP_SILENCES,
     SNAP_NFLOG,
     SNAP_ALERTS,
+    SNAP_TOMBSTONES,
     SNAP_TIMERS,
     SNAP_WRITING
 };
@@ -121,6 +124,20 @@ struct engine_disk {
     struct buf error;        /* Not empty exactly while the disk is failing or stalled. */
 };
 
+enum alert_storage { ALERTS_STORED, ALERTS_IN_MEMORY, ALERTS_RETURNING };
+
+/* The use of the volume (space.c). */
+struct engine_space {
+    enum alert_storage storage;
+    struct volume_budget budget;
+    uint64_t alerts_bytes, journal_bytes; /* The sizes of the files. */
+    uint64_t needed_bytes; /* The part of alerts_bytes for which engine_alert_is_needed() held. */
+    uint64_t state_bytes;  /* The silences and the notification log, as last encoded. */
+    mono_ms measure_at;    /* The first disk job from then on measures the volume. */
+    mono_ms review_at;     /* The next estimate of the size of the alerts. */
+    uint32_t estimates;
+};
+
 /* Serializes the requests that change the same silence (silences.c). */
 struct engine_silence_requests {
     struct map uncommitted;             /* Maps a silence ID to the request that is changing it. */
@@ -131,14 +148,17 @@ struct engine_silence_requests {
 struct engine_snapshot {
     enum snapshot_phase phase;
     mono_ms next_at;
-    bool repeat;            /* Another snapshot must start when the current one ends. */
+    bool is_requested;      /* A snapshot is needed that has not rotated the journal yet. */
+    bool has_failed;        /* The outcome of the last snapshot. */
     uint64_t settle_ticket; /* The last journal record before the rotation. */
     /* The position within the phase. Each phase uses one of these. */
     uint64_t record_cursor;
     uint32_t alert_cursor;
     size_t cursor;
-    size_t silences_bytes; /* The size and the checksum of the silences file. */
-    uint32_t silences_sum;
+    size_t silences_bytes, nflog_bytes;
+    struct alert_sums sums;
+    uint32_t alerts_sum;                   /* The checksum of the pieces so far. */
+    uint64_t needed_bytes, optional_bytes; /* The encoded alerts, by engine_alert_is_needed(). */
     struct stopwatch phase_watch;
     double phase_seconds[SNAP_WRITING];
 };
@@ -165,6 +185,8 @@ struct alert_engine {
     struct journal *journal;
     struct engine_writer writer;
     struct engine_disk disk;
+    struct volume volume;
+    struct engine_space space;
     struct engine_saving saving;
     struct engine_silence_requests silence_requests;
     struct engine_snapshot snapshot;
@@ -192,6 +214,37 @@ void engine_emit_record(struct alert_engine *engine, enum engine_effect_kind kin
 
 /* Completes a request. */
 void engine_respond(struct alert_engine *engine, struct engine_request *request, bool ok);
+
+/* ---- disk_job.c ---- */
+
+/* Closes and removes the unfinished alerts file of a snapshot job, if there is one. */
+void engine_job_discard_pieces(struct engine_job *job);
+
+/* ---- space.c ---- */
+
+/* Computes the budget from a new measurement. */
+void engine_space_set_usage(struct alert_engine *engine, const struct volume_usage *usage);
+
+/* Stops storing alerts until they fit again. */
+void engine_space_exhausted(struct alert_engine *engine);
+
+/* Returns true if a record about alerts may be journaled. Calls engine_space_exhausted() if it does
+ * not fit. */
+bool engine_space_admit_record(struct alert_engine *engine, size_t bytes);
+
+/* Returns false for a resolved alert that no group holds. Garbage collection could free it at any
+ * time, so a snapshot may omit it. */
+bool engine_alert_is_needed(const struct alert_slot *slot, struct wire_time now);
+
+/* Returns the space that a snapshot may spend on such alerts and on tombstones. */
+uint64_t engine_space_optional_bytes_max(const struct alert_engine *engine);
+
+/* Reports a successful snapshot, and the size of the needed alerts in it. */
+void engine_space_snapshot_written(struct alert_engine *engine, uint64_t needed_bytes);
+
+/* Requests a snapshot if that frees space or stores the alerts again. Call it only when due. */
+void engine_space_step(struct alert_engine *engine, struct engine_time now);
+mono_ms engine_space_deadline(const struct alert_engine *engine);
 
 /* ---- dispatcher.c ---- */
 
@@ -239,8 +292,8 @@ void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_
 void engine_request_list_push(struct engine_request_list *list, struct engine_request *request);
 struct engine_request *engine_request_list_pop(struct engine_request_list *list);
 
-/* Buffers the record of a change that has already been applied. If the buffer is full, the record
- * is dropped and a later snapshot covers it. */
+/* Buffers the record of a change that has already been applied. If the buffer is full, or the
+ * volume has no room for alerts, the record is dropped and a later snapshot covers it. */
 void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record);
 
 /* Encodes an ALERT_RECORD_SAVED record. The result points into the engine's scratch buffer. */
@@ -293,8 +346,10 @@ void engine_merge_queue_free(struct alert_engine *engine);
 /* Starts a snapshot unless one is in progress. */
 void engine_snapshot_start(struct alert_engine *engine);
 void engine_snapshot_step(struct alert_engine *engine, struct engine_time now);
-void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
-                          struct engine_job *job);
+
+/* Continues with the next piece, or ends the snapshot. */
+void engine_snapshot_job_done(struct alert_engine *engine, struct engine_time now,
+                              struct engine_job *job);
 mono_ms engine_snapshot_deadline(const struct alert_engine *engine);
 
 #endif

@@ -18,7 +18,8 @@
 #include "base/dropped.h"
 #include "base/minmax.h"
 
-static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000;
+static const int64_t SAVED_INTERVAL_MS = 15000, PROBE_INTERVAL_MS = 10000,
+                     MEASURE_INTERVAL_MS = 1000;
 
 /* A batch waits for more silence requests only if the previous one completed this many. */
 static const size_t GATHER_MIN = 4;
@@ -66,6 +67,11 @@ void engine_await_write(struct alert_engine *engine, struct engine_request *requ
 
 void engine_journal_append(struct alert_engine *engine, enum journal_type type, struct str record)
 {
+    const bool is_about_alerts =
+        type == JOURNAL_ALERT || type == JOURNAL_ALERTS || type == JOURNAL_SOURCES;
+    if (is_about_alerts && !engine_space_admit_record(engine, record.n))
+        return;
+
     struct err err = { 0 };
     size_t limit = engine->options.failure_buffer_bytes_max
                        ? engine->options.failure_buffer_bytes_max
@@ -96,10 +102,15 @@ void engine_post_job(struct alert_engine *engine, struct engine_time now, enum e
     ASSERT(!engine->disk.outstanding[kind]); /* D2 */
     engine->disk.outstanding[kind] = true;
     engine->disk.posted_at[kind] = now.mono;
-    engine->disk.jobs[kind].kind = kind;
-    engine->disk.jobs[kind].fs = engine->fs;
-    engine->disk.jobs[kind].journal = engine->journal;
-    engine_add_effect(engine, ENGINE_EFFECT_DISK_JOB)->job = &engine->disk.jobs[kind];
+
+    struct engine_job *job = &engine->disk.jobs[kind];
+    job->kind = kind;
+    job->journal = engine->journal;
+    job->next_state_bytes = engine->space.state_bytes;
+    job->measures = !mono_before(now.mono, engine->space.measure_at);
+    if (job->measures)
+        engine->space.measure_at = mono_add(now.mono, MEASURE_INTERVAL_MS);
+    engine_add_effect(engine, ENGINE_EFFECT_DISK_JOB)->job = job;
 }
 
 static void write_batch(struct alert_engine *engine, struct engine_time now)
@@ -131,12 +142,19 @@ static bool should_delay_batch(const struct alert_engine *engine, struct engine_
     return expects_more && mono_before(now.mono, engine->writer.gather_until);
 }
 
+/* Returns true if data is unsynced. While alerts are not journaled, a sync job runs in any case,
+ * because its measurement finds space that has become free. */
+static bool needs_sync_job(const struct alert_engine *engine)
+{
+    return engine->writer.unsynced || engine->space.storage == ALERTS_IN_MEMORY;
+}
+
 /* Schedules the next sync, test write or ALERT_RECORD_SAVED record. An idle node without alerts
  * needs no wakeup. */
 static void arm_sync(struct alert_engine *engine, struct engine_time now)
 {
     mono_ms at = MONO_NEVER, soon = mono_add(now.mono, ENGINE_SYNC_INTERVAL_MS);
-    if (engine->writer.unsynced || engine->disk.failing)
+    if (needs_sync_job(engine) || engine->disk.failing)
         at = soon;
     else if (alert_store_count(engine->alerts))
         at = mono_max(soon, mono_add(engine->writer.saved_at, SAVED_INTERVAL_MS));
@@ -242,12 +260,13 @@ void engine_disk_step(struct alert_engine *engine, struct engine_time now)
     if (alert_store_count(engine->alerts) &&
         !mono_before(now.mono, mono_add(engine->writer.saved_at, SAVED_INTERVAL_MS))) {
         engine->writer.saved_at = now.mono;
-        engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
+        if (engine->space.storage == ALERTS_STORED) /* See invariant V2 in space.c. */
+            engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
     }
 
     if (engine->disk.failing && !engine->disk.outstanding[ENGINE_JOB_WRITE])
         start_test_write(engine, now, engine->disk.test_write_bytes);
-    if (engine->writer.unsynced && !engine->disk.failing &&
+    if (needs_sync_job(engine) && !engine->disk.failing &&
         !engine->disk.outstanding[ENGINE_JOB_SYNC]) {
         engine->writer.unsynced = false;
         engine_post_job(engine, now, ENGINE_JOB_SYNC);

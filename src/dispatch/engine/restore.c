@@ -432,18 +432,46 @@ static bool lock_directory(struct alert_engine *engine, struct str dir, struct s
     return true;
 }
 
+/* Frees the space of an interrupted snapshot and of excess history, and sets the budget. */
+static void open_volume(struct alert_engine *engine, struct str dir)
+{
+    struct engine_job *job = &engine->disk.jobs[ENGINE_JOB_SNAPSHOT];
+    engine->volume = (struct volume){ .fs = engine->fs,
+                                      .dir = arena_str(&engine->paths, dir),
+                                      .reserve_bytes = engine->options.reserve_bytes,
+                                      .measure_free = engine->options.measure_free };
+    job->temp_path = arena_printf(&engine->paths, "%.*s/alerts.tmp", STR_ARG(dir));
+    engine_job_discard_pieces(job);
+
+    struct volume_usage usage;
+    if (!volume_measure_and_trim(&engine->volume, /*next_state_bytes=*/0, &usage))
+        return;
+    engine_space_set_usage(engine, &usage);
+    engine->space.needed_bytes = usage.alerts_bytes;
+}
+
+/* Writes the buffered records on the calling thread. */
+static bool write_buffered(struct alert_engine *engine, bool sync, struct err *err)
+{
+    struct journal_batch batch;
+    bool ok = true;
+    while (ok && journal_next_batch(engine->journal, &batch)) {
+        ok = journal_write(engine->journal, &batch, sync, err);
+        if (ok)
+            engine->space.journal_bytes += batch.bytes.n;
+        journal_done(engine->journal, &batch);
+    }
+    return ok;
+}
+
 /* Writes the first records. If that fails, the engine starts with a failing disk. */
 static void begin_journal(struct alert_engine *engine, struct engine_time now)
 {
-    struct journal_batch batch;
     struct err write_err = { 0 };
     engine_journal_append(engine, JOURNAL_ALERT, engine_saved_record(engine, now));
-    bool has_batch = journal_next_batch(engine->journal, &batch);
-    ASSERT(has_batch); /* No other batch is outstanding, and no failure has occurred yet. */
-    bool ok = journal_write(engine->journal, &batch, /*sync=*/true, &write_err);
-    journal_done(engine->journal, &batch);
-
-    if (ok)
+    if (engine->space.storage != ALERTS_STORED)
+        engine_journal_append(engine, JOURNAL_TEST_WRITE, STR_EMPTY);
+    if (write_buffered(engine, /*sync=*/true, &write_err))
         return;
 
     /* A full disk has the reserve for silences. */
@@ -489,6 +517,8 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     if (!ok)
         return false;
 
+    open_volume(engine, dir);
+
     /* A snapshot removes the discarded alerts from the disk. */
     if (engine->options.discards_stored_alerts)
         engine->snapshot.next_at = now.mono;
@@ -499,9 +529,11 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
 
     /* Journal the alerts that the downtime has made uncertain before begin_journal() records the
      * current time. After another crash, the downtime could no longer be derived from that time. */
-    do
+    engine_scan_alerts(engine, now);
+    for (bool is_writable = true; engine->saving.scan_cursor;) {
+        is_writable = is_writable && write_buffered(engine, /*sync=*/false, &(struct err){ 0 });
         engine_scan_alerts(engine, now);
-    while (engine->saving.scan_cursor);
+    }
     begin_journal(engine, now);
     return true;
 }

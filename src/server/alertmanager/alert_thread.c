@@ -489,6 +489,11 @@ bool alert_thread_disk_is_nearly_full(struct alert_thread *thread)
     return gauge_get(&thread->disk_stats.nearly_full) != 0;
 }
 
+bool alert_thread_alerts_exceed_volume(struct alert_thread *thread)
+{
+    return gauge_get(&alert_engine_stats(thread->engine)->alerts_memory_only) != 0;
+}
+
 bool alert_thread_is_memory_only(struct alert_thread *thread)
 {
     return gauge_get(&alert_engine_stats(thread->engine)->memory_only) != 0;
@@ -577,6 +582,7 @@ static struct replica *create_replica(struct alert_thread *thread,
         .alerts_gc_ms = flags->alerting.alerts_gc_interval_ns / ns_per_ms,
         .failure_buffer_bytes_max = alert_queue_bytes_max(thread->process),
         .reserve_bytes = RESERVE_BYTES,
+        .measure_free = disk_measure_free,
         .discards_stored_alerts = crashes->sets_alerts_aside,
         .clustered = thread->gossip != NULL,
         .shard = (uint16_t)flags->cluster.shard,
@@ -694,6 +700,7 @@ static bool start(struct alert_thread *thread, struct err *err)
         .dir = dir,
         .retention_ms = process->options->alerting.history_retention_ms,
         .bytes_max = (size_t)process->options->alerting.history_max_bytes,
+        .volume_bytes = &alert_engine_stats(thread->engine)->history_limit_bytes,
         .shares_alerts = process->options->cluster.share_alerts,
     };
     if (process->alerts_bytes_max)

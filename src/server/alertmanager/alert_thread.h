@@ -62,6 +62,9 @@ bool alert_thread_is_ready(struct alert_thread *thread);
 /* Returns the result of the last check of the storage directory. See struct disk_stats. */
 bool alert_thread_disk_is_nearly_full(struct alert_thread *thread);
 
+/* Returns true while alerts are kept only in memory for lack of disk space. */
+bool alert_thread_alerts_exceed_volume(struct alert_thread *thread);
+
 /* Returns true if the storage directory has not been writable since the start. */
 bool alert_thread_is_memory_only(struct alert_thread *thread);
 

@@ -253,6 +253,11 @@ bool alertmanager_is_memory_only(struct alertmanager *am)
     return alert_thread_is_memory_only(am->alerts);
 }
 
+bool alertmanager_alerts_exceed_volume(struct alertmanager *am)
+{
+    return alert_thread_alerts_exceed_volume(am->alerts);
+}
+
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am)
 {
     return alert_thread_disk_is_nearly_full(am->alerts);

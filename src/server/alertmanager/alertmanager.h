@@ -64,6 +64,10 @@ bool alertmanager_is_in_safe_mode(struct alertmanager *am);
  * every few seconds. It never blocks and may be called on any thread. */
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am);
 
+/* Returns true while alerts are kept only in memory for lack of disk space. May be called on any
+ * thread. */
+bool alertmanager_alerts_exceed_volume(struct alertmanager *am);
+
 /* Returns true if --storage.path has not been writable since the start. May be called on any
  * thread. */
 bool alertmanager_is_memory_only(struct alertmanager *am);

@@ -2,6 +2,7 @@
  * space. It is not synced, because the page cache survives the crash of a process. */
 #include "server/alertmanager/crash_loop.h"
 
+#include "alert/history/files.h"
 #include "base/arena.h"
 #include "base/bytes.h"
 #include "base/log.h"
@@ -74,7 +75,7 @@ static void set_files_aside(struct fs *fs, struct arena *arena, struct str dir)
               fs->mkdir(fs, kept, &err);
 
     for (struct str rest = buf_view(&names), name; str_split(&rest, '\0', &name);) {
-        const bool is_history = str_eq(name, STR("history")) || str_eq(name, STR("history.old"));
+        const bool is_history = history_is_file_name(name);
         if (!is_history && !str_eq(name, STR("alerts")) && !str_starts(name, STR("journal.")))
             continue;
 

@@ -31,6 +31,14 @@ struct disk_thread {
     struct loop_timer measure_timer;
 };
 
+bool disk_measure_free(struct str dir, uint64_t *free_bytes)
+{
+    struct disk_space space;
+    const bool ok = disk_space_measure(dir, &space) && space.total_bytes > 0;
+    *free_bytes = space.available_bytes;
+    return ok;
+}
+
 static void measure_space(void *arg)
 {
     struct disk_thread *disk = arg;

@@ -26,6 +26,10 @@ struct disk_stats {
 extern const struct metric_desc disk_metrics[];
 extern const size_t disk_metrics_count;
 
+/* Sets the bytes that are available in dir, for struct volume. Returns false if the file system
+ * reports no size. It may be called on any thread. */
+bool disk_measure_free(struct str dir, uint64_t *free_bytes);
+
 struct disk_thread;
 
 /* Starts the thread, which keeps *stats up to date for dir until it is stopped. `done` is called on

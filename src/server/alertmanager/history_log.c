@@ -3,6 +3,7 @@
 #include "server/alertmanager/history_log.h"
 
 #include "alert/history/catch_up.h"
+#include "alert/history/files.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
@@ -11,13 +12,15 @@
 #include "io/os/mailbox.h"
 #include "silence/ack.h"
 
-#define READ_BYTES      ((size_t)512 << 10) /* Larger than any event. */
 #define INBOX_MAX       64
 #define ANNOTATIONS_MAX 512 /* The most bytes of annotations that a change event shows. */
 
 /* The pause between two pages of missed events, which leaves the thread and the network to
  * alerting. */
 #define PAGE_PAUSE_MS 5
+
+/* How often the retention is applied to the files if no events arrive. */
+#define EXPIRE_INTERVAL_MS (15 * 60 * 1000)
 
 /* A batch of this size is broadcast without waiting for HISTORY_DELAY_MS. */
 #define SHARED_BYTES_MAX ((size_t)256 << 10)
@@ -49,38 +52,25 @@ struct history_log {
     history_send_fn *send;
     void *send_arg;
 
-    struct fs *fs; /* The remaining fields belong to the writer thread. */
-    struct buf path, old_path;
-    struct fs_file *file;
-
-    /* The length of the complete events in the file. A torn tail is truncated, because it would
-     * hide later events. */
-    uint64_t size;
-    uint64_t size_max;
+    struct history_files files; /* The remaining fields belong to the writer thread. */
+    const struct gauge *volume_bytes;
+    struct loop_timer expire_timer;
     bool failing;
 };
 
-/* ---- the file ---- */
+/* ---- the files ---- */
 
-/* Appends events to the file, and first rotates it if it would grow too large. */
-static bool append(struct history_log *log, struct str bytes, struct err *err)
+static void update_volume_bytes(struct history_log *log)
 {
-    struct str path = buf_view(&log->path);
-    if (log->file && log->size + bytes.n > log->size_max) {
-        log->fs->close(log->fs, log->file);
-        log->file = NULL;
-        if (!log->fs->rename(log->fs, path, buf_view(&log->old_path), err))
-            return false;
-        log->size = 0;
-    }
+    log->files.volume_bytes = (uint64_t)gauge_get(log->volume_bytes);
+}
 
-    if (!log->file && !(log->fs->open(log->fs, path, FS_WRITE | FS_CREATE, &log->file, err) &&
-                        log->fs->truncate(log->fs, log->file, log->size, err)))
-        return false;
-    if (!log->fs->write(log->fs, log->file, log->size, bytes.p, bytes.n, err))
-        return false;
-    log->size += bytes.n;
-    return true;
+static void expire_files(void *arg)
+{
+    struct history_log *log = arg;
+    update_volume_bytes(log);
+    history_files_expire(&log->files, clock_wall_ms());
+    loop_timer_in(log->loop, &log->expire_timer, EXPIRE_INTERVAL_MS);
 }
 
 static void write_message(void *arg, struct mailbox_message *m)
@@ -88,37 +78,13 @@ static void write_message(void *arg, struct mailbox_message *m)
     struct history_log *log = arg;
     struct history_message *message = container_of(m, struct history_message, envelope);
     struct err err = { 0 };
-    bool ok = append(log, buf_view(&message->bytes), &err);
+    update_volume_bytes(log);
+    bool ok = history_files_append(&log->files, clock_wall_ms(), buf_view(&message->bytes), &err);
     if (!ok && !log->failing)
         log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
     log->failing = !ok;
     buf_deinit(&message->bytes);
     mem_free(message);
-}
-
-/* Loads a history file and returns the length of its valid prefix. */
-static size_t restore(struct history_log *log, struct str path)
-{
-    size_t valid_bytes = 0;
-    struct fs_file *file;
-    struct err err = { 0 };
-    bool ok = log->fs->open(log->fs, path, FS_READ, &file, &err);
-    if (ok) {
-        /* Each read starts with the event that the previous one cut off. */
-        char *chunk = mem_alloc_array(READ_BYTES, 1);
-        size_t read_bytes, restored_bytes;
-        do {
-            ok = log->fs->read(log->fs, file, valid_bytes, chunk, READ_BYTES, &read_bytes, &err);
-            restored_bytes = ok ? history_restore(log->history, str_of(chunk, read_bytes)) : 0;
-            valid_bytes += restored_bytes;
-        } while (restored_bytes > 0);
-        mem_free(chunk);
-        log->fs->close(log->fs, file);
-    }
-
-    if (!ok && err.code != ERR_NOT_FOUND)
-        log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
-    return valid_bytes;
 }
 
 /* ---- events ---- */
@@ -476,22 +442,25 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs,
     log->retention_ms = options->retention_ms;
     log->shares_alerts = options->shares_alerts;
     log->history = history_new(options->bytes_max);
-    log->size_max = options->bytes_max / 2;
     log->owner = owner;
-    log->fs = fs;
+    log->loop = loop_new("history");
+    log->files = (struct history_files){ .fs = fs,
+                                         .dir = options->dir,
+                                         .retention_ms = options->retention_ms,
+                                         .bytes_max = history_extent(log->history).bytes_max };
+    log->volume_bytes = options->volume_bytes;
+    log->expire_timer = (struct loop_timer){ .fire = expire_files, .arg = log };
     log->timer = (struct loop_timer){ .fire = flush_events, .arg = log };
     log->request_timer = (struct loop_timer){ .fire = request_page, .arg = log };
     arena_init(&log->arena, ARENA_NO_LIMIT);
-    buf_printf(&log->path, "%.*s/history", STR_ARG(options->dir));
-    buf_printf(&log->old_path, "%.*s/history.old", STR_ARG(options->dir));
 
     if (log->retention_ms) {
-        restore(log, buf_view(&log->old_path));
-        log->size = restore(log, buf_view(&log->path));
+        update_volume_bytes(log);
+        history_files_load(&log->files, clock_wall_ms(), log->history);
+        expire_files(log);
     }
     log->catch_up = history_catch_up_new(log->history, clock_wall_ms(), log->retention_ms);
 
-    log->loop = loop_new("history");
     log->inbox = mailbox_new(log->loop, "history", INBOX_MAX, write_message, log);
     if (loop_thread_start(&log->thread, "history", log->loop, err))
         return log;
@@ -510,8 +479,6 @@ void history_log_stop(struct history_log *log)
 
     mailbox_free(log->inbox);
     loop_free(log->loop);
-    if (log->file)
-        log->fs->close(log->fs, log->file);
 
     history_catch_up_free(log->catch_up);
     history_free(log->history);
@@ -520,7 +487,5 @@ void history_log_stop(struct history_log *log)
     buf_deinit(&log->shared);
     buf_deinit(&log->receiver);
     buf_deinit(&log->list);
-    buf_deinit(&log->path);
-    buf_deinit(&log->old_path);
     mem_free(log);
 }

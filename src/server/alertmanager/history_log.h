@@ -1,8 +1,7 @@
 /* Records the alert thread's events in the alert history (alert/history/history.h), shares them
  * with peers, and persists them.
  *
- * Events are appended to `<storage.path>/history`. When that file reaches half of the in-memory
- * limit, it is renamed to `history.old`. A separate thread writes shortly after each event, so a
+ * A separate thread writes the files (alert/history/files.h) shortly after each event, so a
  * stalled disk blocks nothing and a crash loses about HISTORY_DELAY_MS of events.
  *
  * Except for history_log_start() and history_log_stop(), the functions must be called on the alert
@@ -28,10 +27,13 @@
 
 struct history_log;
 struct history_log_options {
-    struct str dir;
+    struct str dir;       /* Must stay valid until history_log_stop(). */
     int64_t retention_ms; /* 0 disables the history. */
-    size_t bytes_max;     /* The limit in memory, and of both files together. */
+    size_t bytes_max;     /* The limit in memory, and of all files together. */
     bool shares_alerts;   /* --cluster.share-alerts */
+
+    /* The room that the volume has for the files. The writer thread reads it. */
+    const struct gauge *volume_bytes;
 };
 
 /* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a

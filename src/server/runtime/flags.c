@@ -110,7 +110,7 @@ static const struct flag flags[] = {
       "How long the alert history keeps an event. 0 disables the history."),
     F(BYTES, alerting.history_max_bytes, "history.max-size", "64MiB",
       "Size at which the alert history drops its oldest events, from 1MiB to 1GiB. It applies to "
-      "memory and to disk. A low memory limit reduces it."),
+      "memory and to disk. A low memory limit reduces it, and a small volume keeps less."),
     F(I64, alerting.silences_max, "silences.max-silences", "0",
       "Reject a new silence while this many are stored. Expired silences count until they are "
       "removed. 0 or less disables the limit."),

@@ -229,6 +229,16 @@ static void two_full_disks_are_one_alert_of_bounded_size(void **state)
     assert_only_alert("TocsinDiskNearlyFull", "--storage.path is nearly full. xxx");
 }
 
+static void alerts_that_exceed_the_volume_are_reported(void **state)
+{
+    (void)state;
+    fixture.inputs.alerts_exceed_volume = true;
+
+    run_for_s(1);
+
+    assert_only_alert("TocsinDiskNearlyFull", "has no room for the alerts");
+}
+
 static void failed_send_is_retried_at_once(void **state)
 {
     (void)state;
@@ -413,6 +423,7 @@ int main(void)
         TEST(crash_loop_and_long_restart_are_one_alert),
         TEST(condition_lasts_while_metrics_process_is_not_ready),
         TEST(two_full_disks_are_one_alert_of_bounded_size),
+        TEST(alerts_that_exceed_the_volume_are_reported),
         TEST(failed_send_is_retried_at_once),
         TEST(clock_set_back_changes_no_duration),
         TEST(store_admits_builtin_alerts_beyond_its_limits),

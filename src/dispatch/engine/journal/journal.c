@@ -95,6 +95,11 @@ static bool segment_of_name(struct str name, uint64_t *segment)
     return num_parse_u64(digits, 10, segment) && *segment < UINT64_MAX;
 }
 
+bool journal_is_segment_name(struct str name)
+{
+    return segment_of_name(name, &(uint64_t){ 0 });
+}
+
 struct segments {
     uint64_t *numbers; /* ascending */
     size_t count;

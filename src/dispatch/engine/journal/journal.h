@@ -83,6 +83,9 @@ MUST_CHECK bool journal_open(struct journal **journal, struct fs *fs, struct str
  * outstanding. */
 void journal_close(struct journal *journal);
 
+/* Returns true if a file of this name is a segment. It may be called on any thread. */
+bool journal_is_segment_name(struct str name);
+
 /* Owner thread */
 
 /* Buffers a record. If ticket is not NULL, it receives the record's sequence number. Fails with

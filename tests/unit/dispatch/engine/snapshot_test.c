@@ -236,15 +236,19 @@ static void snapshot_started_before_recovery_is_repeated(void **state)
                    "at 5000 ms: snapshot write\n");
 }
 
-static void snapshot_is_not_repeated_during_shutdown(void **state)
+/* After a rollback, Alertmanager reads only the snapshot. */
+static void shutdown_during_a_snapshot_saves_later_silences(void **state)
 {
     (void)state;
-    start_snapshot_just_before_recovery();
+    start_engine_with_snapshot_interval_ms(5000);
+    stall_disk_for_ms(5000);
+    const struct api_call *call = request_new_silence();
 
     alert_engine_stop(fixture->engine, now());
     run_for_ms(1000);
 
-    EXPECT_EFFECTS("at 5000 ms: log INFO: Journal writes have recovered waiting_bytes=0\n");
+    assert_true(call->request.ok && alert_engine_is_done(fixture->engine));
+    assert_true(str_contains(file_contents("data/silences"), returned_id(call)));
 }
 
 static size_t steps_for_snapshot_of_alerts(size_t count)
@@ -286,7 +290,7 @@ static void snapshot_failure_on_failing_disk_is_not_logged_again(void **state)
 static void engine_freed_during_snapshot_loses_nothing(void **state)
 {
     (void)state;
-    enum { STEPS_OF_A_SNAPSHOT = 7 };
+    enum { STEPS_OF_A_SNAPSHOT = 8 };
     for (int steps = 0; steps < STEPS_OF_A_SNAPSHOT; steps++) {
         reset_fixture();
         start_engine_with_snapshot_interval_ms(5000);
@@ -365,7 +369,7 @@ int main(void)
         ENGINE_TEST(slow_snapshot_is_tolerated_and_not_overlapped),
         ENGINE_TEST(failed_snapshot_keeps_journal_and_retries_in_a_minute),
         ENGINE_TEST(snapshot_started_before_recovery_is_repeated),
-        ENGINE_TEST(snapshot_is_not_repeated_during_shutdown),
+        ENGINE_TEST(shutdown_during_a_snapshot_saves_later_silences),
         ENGINE_TEST(snapshot_step_encodes_at_most_2000_alerts),
         ENGINE_TEST(snapshot_failure_on_failing_disk_is_not_logged_again),
         ENGINE_TEST(engine_freed_during_snapshot_loses_nothing),
