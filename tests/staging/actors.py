@@ -10,13 +10,13 @@ import traceback
 ACTORS = []
 
 
-def actor(every, mode=None):
+def actor(every, mode=None, needs_metrics=False):
     """Registers a function to be called repeatedly, with a mean pause of `every` seconds. With
-    `mode`, it runs only in that mode.
+    `mode`, it runs only in that mode. With `needs_metrics`, it runs only if the replicas scrape.
     """
 
     def register(function):
-        ACTORS.append((function, every, mode))
+        ACTORS.append((function, every, mode, needs_metrics))
         return function
 
     return register
@@ -35,8 +35,8 @@ def start(deployment):
     """Starts the actors and returns their threads, which end after deployment.ending is set."""
     threads = [
         threading.Thread(target=repeat, args=(deployment, function, every), daemon=True)
-        for function, every, mode in ACTORS
-        if mode in (None, deployment.mode)
+        for function, every, mode, needs_metrics in ACTORS
+        if mode in (None, deployment.mode) and (deployment.has_metrics or not needs_metrics)
     ]
     for thread in threads:
         thread.start()

@@ -28,17 +28,27 @@ USERS = {
     "tenant": {"roles": ["read", "silence"], "scope": {"team": "batch"}},
 }
 
-# The retention periods are short, so that every path that frees memory runs many times.
 FLAGS = [
     "--alerts.ack-max-age=2m",
     "--alerts.builtin-keep-firing-for=10s",
-    "--alerts.gc-interval=15s",
     f"--cluster.peer-timeout={PEER_TIMEOUT_S}s",
     "--cluster.settle-timeout=5s",
+    "--enable-feature=event-recorder",
+    "--web.enable-admin-api",
+    "--web.enable-lifecycle",
+    "--web.external-url=http://alerts.example.com",
+]
+
+# The retention periods are short, so that every path that frees memory runs many times. In pod
+# mode, the limits must hold with the defaults.
+RETENTION_FLAGS = [
+    "--alerts.gc-interval=15s",
     "--data.maintenance-interval=20s",
     "--data.retention=40s",
-    "--enable-feature=event-recorder,concurrent-rule-eval",
     "--history.retention=1m",
+]
+METRICS_FLAGS = [
+    "--enable-feature=concurrent-rule-eval",
     "--query.replica-label=replica",
     "--rules.alert.missing-data-grace=5s",
     "--rules.alert.resend-delay=5s",
@@ -46,10 +56,7 @@ FLAGS = [
     "--storage.tsdb.min-block-duration=20s",
     "--storage.tsdb.max-block-duration=1m",
     "--storage.tsdb.retention.time=2m",
-    "--web.enable-admin-api",
-    "--web.enable-lifecycle",
     "--web.enable-otlp-receiver",
-    "--web.external-url=http://alerts.example.com",
 ]
 VALGRIND = [
     "valgrind",
@@ -62,8 +69,9 @@ VALGRIND = [
 
 
 class Deployment:
-    def __init__(self, seed, mode, judge):
-        self.seed, self.mode, self.judge = seed, mode, judge
+    def __init__(self, seed, mode, judge, cleanup):
+        self.seed, self.mode, self.judge, self.cleanup = seed, mode, judge, cleanup
+        self.has_metrics = mode != "pod"
         self.directory, self.ending = scratch(), threading.Event()
 
         authority = Authority("staging")
@@ -116,20 +124,26 @@ class Deployment:
             TOCSIN,
             *FLAGS,
             f"--config.file={self.directory}/alertmanager.yml",
-            f"--config.file={self.directory}/{replica.name}.yml",
             f"--config.extensions-file={self.directory}/extensions.yml",
             f"--web.access-file={self.directory}/access.yml",
             f"--cluster.secret-key-file={self.directory}/gossip.key",
             f"--storage.path={replica.data}/alerts",
-            f"--storage.tsdb.path={replica.data}/tsdb",
-            f"--objstore.config={self.metrics.bucket.config}",
-            f"--ruler.path={replica.data}/rules",
             f"--web.listen-address=127.0.0.1:{replica.port}",
-            f"--grpc-address=127.0.0.1:{replica.grpc_port}",
             f"--cluster.listen-address=127.0.0.1:{replica.gossip_port}",
             f"--cluster.peer-name={replica.name}",
             *(f"--cluster.peer=127.0.0.1:{peer.gossip_port}" for peer in self.replicas),
         ]
+        if self.has_metrics:
+            argv += [
+                *METRICS_FLAGS,
+                f"--config.file={self.directory}/{replica.name}.yml",
+                f"--storage.tsdb.path={replica.data}/tsdb",
+                f"--objstore.config={self.metrics.bucket.config}",
+                f"--ruler.path={replica.data}/rules",
+                f"--grpc-address=127.0.0.1:{replica.grpc_port}",
+            ]
+        if self.mode != "pod":
+            argv += RETENTION_FLAGS
         if self.mode == "valgrind":
             return VALGRIND + argv, {}
         if self.mode == "overload":
@@ -171,7 +185,7 @@ class Deployment:
     def start(self):
         rng = self.random("configuration")
         self.write_credentials()
-        self.write("extensions.yml", receivers.extensions(rng))
+        self.write("extensions.yml", receivers.extensions(self, rng))
         self.configure(rng)
         ports = [self.start_prometheus(name) for name in ("prometheus-0", "prometheus-1")]
         for replica in self.replicas:

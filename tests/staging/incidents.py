@@ -14,7 +14,6 @@ from actors import actor
 from harness import alert
 from receivers import HEALTHY_ROUTES, UNRELIABLE_ROUTES
 
-SOURCES = ("pair", "rules", "client")
 MISSED_AFTER_S = 60
 
 
@@ -88,7 +87,8 @@ class Incidents:
 
 @actor(every=2)
 def begin_incident(deployment, rng):
-    deployment.incidents.begin(rng.choice(SOURCES), next(deployment.incidents.routes))
+    sources = ("pair", "rules", "client") if deployment.has_metrics else ("pair", "client")
+    deployment.incidents.begin(rng.choice(sources), next(deployment.incidents.routes))
 
 
 @actor(every=0.5)

@@ -25,6 +25,7 @@ LOG_FAILURES = {
     "memory error": r"ERROR: \w+Sanitizer: [\w-]+|runtime error: .*|(?<=ValgrindError\n).*",
     "crash": r"killed by SIG(?:SEGV|BUS|ABRT|ILL|FPE|SYS)",
     "child process": r'(?:Sender|The metrics) process failed(?:.*? err="[a-zA-Z ]*)?',
+    "volume": r"no space left on device",
     # Only a suspension or a reload excuses a failed attempt.
     "healthy receiver": r"receiver=healthy-\w+(?=.* err=)(?!.*(?:deadline|canceled|timeout))",
 }
@@ -35,10 +36,13 @@ FAILURE_COUNTERS = rb"(?m)^(tocsin_(?:sender|metrics_process)_failures_total\S*)
 GROWTH_FACTOR, STEADY_RUN_S = 1.1, 1800
 GROWTH_MARGINS = {"MiB": 4, "descriptors": 20}
 
-# These apply in overload mode. Upstream may need 13 s for a page: a scrape, an evaluation,
+# These modes judge delays instead of growth.
+LIMITED_MODES = ("overload", "pod")
+MEMORY_LIMIT_MIB = 256  # In overload mode.
+
+# Upstream may need 13 s for a page: a scrape, an evaluation,
 # group_wait, the `after` of a step and two peer timeouts. A suspension adds up to 2.5 s, and tocsin
 # may be 5 s later than upstream.
-MEMORY_LIMIT_MIB = 256
 PAGE_DEADLINE_S = 13 + 2.5 + 5
 
 
@@ -118,12 +122,12 @@ class Judge:
             return
         self.count("pages", incident.source)
         self.page_delays.append(incident.paged_after_s)
-        if self.mode == "overload" and incident.paged_after_s > PAGE_DEADLINE_S:
+        if self.mode in LIMITED_MODES and incident.paged_after_s > PAGE_DEADLINE_S:
             self.fail("late page", f"from {incident.source}", incident)
 
     def check_growth(self, seconds):
         size = len(self.usage) // 4
-        if size == 0 or self.mode == "overload":
+        if size == 0 or self.mode in LIMITED_MODES:
             return
         factor = GROWTH_FACTOR if seconds >= STEADY_RUN_S else 2
         for unit, margin in GROWTH_MARGINS.items():

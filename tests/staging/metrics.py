@@ -215,7 +215,7 @@ def panel_path(rng, step_s):
     return "/api/v1/query_range?" + urlencode(query)
 
 
-@actor(every=2)
+@actor(every=2, needs_metrics=True)
 def refresh_panel(deployment, rng):
     rng.choice(deployment.replicas).call("reader", "GET", panel_path(rng, 15), timeout=3)
 
@@ -235,6 +235,6 @@ def push_gauge(replica, value):
     replica.call("sender", "POST", "/api/v1/otlp/v1/metrics", body)
 
 
-@actor(every=2)
+@actor(every=2, needs_metrics=True)
 def push_otlp(deployment, rng):
     push_gauge(rng.choice(deployment.replicas), rng.random())

@@ -7,6 +7,7 @@ import contextlib
 import shutil
 import signal
 import time
+from pathlib import Path
 
 import receivers
 
@@ -41,7 +42,7 @@ def reload_invalid_file(deployment, rng):
 
 @operation(weight=1)
 def edit_extensions(deployment, rng):
-    deployment.write("extensions.yml", receivers.extensions(rng))
+    deployment.write("extensions.yml", receivers.extensions(deployment, rng))
 
 
 @operation(weight=4)
@@ -83,7 +84,8 @@ def kill(deployment, rng):
 def replace(deployment, rng):
     if replica := deployment.choose_restartable(rng):
         replica.stop()
-        shutil.rmtree(replica.data)
+        for directory in Path(replica.data).iterdir():
+            shutil.rmtree(directory)
         replica.start()
 
 

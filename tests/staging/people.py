@@ -11,12 +11,14 @@ from harness import silence
 from receivers import MANAGER_AFTER_S, UNRELIABLE_ROUTES
 
 TEAM = "filter=team%3Dapps"
-PAGES = [
-    "/metrics",
+METRICS_PAGES = [
     "/federate?match[]=up",
     "/api/v1/query?query=topk(5,rate(requests_total[1m]))",
     *(f"/api/v1/{page}" for page in "alerts label/path/values rules targets".split()),
     *(f"/api/v1/status/{page}" for page in "config flags queries tsdb".split()),
+]
+ALERTING_PAGES = [
+    "/metrics",
     *(f"/api/v2/{page}" for page in "alerts alerts/groups receivers silences status".split()),
     *(f"/api/v2/tocsin/{page}" for page in "cluster events flags heartbeats integrations".split()),
     *(f"/api/v2/tocsin/{page}?{TEAM}" for page in "incident match noise routes why".split()),
@@ -24,9 +26,13 @@ PAGES = [
 ]
 
 
+def choose_page(deployment, rng):
+    return rng.choice(ALERTING_PAGES + METRICS_PAGES if deployment.has_metrics else ALERTING_PAGES)
+
+
 @actor(every=0.5)
 def browse(deployment, rng):
-    rng.choice(deployment.replicas).call("reader", "GET", rng.choice(PAGES))
+    rng.choice(deployment.replicas).call("reader", "GET", choose_page(deployment, rng))
 
 
 @actor(every=2)
@@ -39,7 +45,7 @@ def search(deployment, rng):
 @actor(every=1)
 def abandon_request(deployment, rng):
     replica = rng.choice(deployment.replicas)
-    read = replica.request_head("reader", "GET", rng.choice(PAGES))
+    read = replica.request_head("reader", "GET", choose_page(deployment, rng))
     write = replica.request_head("oncall", "POST", "/api/v2/silences", length=100) + b'{"id":'
     sent, patience_s = rng.choice([read, read, read[:30], write]), rng.uniform(0, 0.02)
     with contextlib.suppress(OSError), replica.connect() as connection:
@@ -117,13 +123,13 @@ def try_receiver(deployment, rng):
     replica.call("admin", "POST", "/api/v2/tocsin/receivers/test", body, timeout=2)
 
 
-@actor(every=20)
+@actor(every=20, needs_metrics=True)
 def manage_rule_group(deployment, rng):
     group = {"name": "managed", "rules": [{"record": "budget", "expr": f"vector({rng.random()})"}]}
     rng.choice(deployment.replicas).call("admin", "POST", "/config/v1/rules/apps", group)
 
 
-@actor(every=30)
+@actor(every=30, needs_metrics=True)
 def backtest(deployment, rng):
     query = urlencode({"start": int(time.time()) - 30, "all_rules": "true"})
     rng.choice(deployment.replicas).call("admin", "POST", f"/api/v1/backtests?{query}")
@@ -131,5 +137,7 @@ def backtest(deployment, rng):
 
 @actor(every=30)
 def back_up(deployment, rng):
-    path = rng.choice(["/api/v2/tocsin/backup", "/api/v1/admin/backup"])
+    path = "/api/v2/tocsin/backup"
+    if deployment.has_metrics:
+        path = rng.choice([path, "/api/v1/admin/backup"])
     rng.choice(deployment.replicas).call("admin", "POST", path)

@@ -147,6 +147,7 @@ class Receivers:
             {"matchers": ["team=batch"], "receiver": "null"},
             {"matchers": ["severity=critical"], "receiver": "team", "continue": True},
             {"matchers": ["severity=info"], "receiver": "team", "mute_time_intervals": ["night"]},
+            {"matchers": ["route=storm"], "group_interval": "30s", "repeat_interval": "1h"},
             *({"matchers": [f"route={r['name']}"], "receiver": r["name"]} for r in receivers),
         ]
         inhibitions = [
@@ -175,9 +176,9 @@ class Receivers:
         }
 
 
-def extensions(rng):
+def extensions(deployment, rng):
     """Returns the extensions file."""
-    return {
+    settings = {
         "global": {"message_style": rng.choice(["actionable", "alertmanager"])},
         "receivers": [
             {"name": "falls-back", "fallback": {"receiver": "healthy-slack", "after": "2s"}},
@@ -197,5 +198,7 @@ def extensions(rng):
             {"name": "prometheus", "matchers": ["alertname=Watchdog"], "timeout": "30s"},
             {"name": "cron", "timeout": "10s"},
         ],
-        "scrape_configs": [{"job_name": "pods", "series_limit": rng.choice([80, 5000])}],
     }
+    if deployment.has_metrics:
+        settings["scrape_configs"] = [{"job_name": "pods", "series_limit": rng.choice([80, 5000])}]
+    return settings

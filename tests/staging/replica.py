@@ -10,6 +10,7 @@ import socket
 from pathlib import Path
 
 from harness import Process, call, free_port, wait_for
+from pod import Pod
 
 PATIENCE_S = 180  # For a start or a shutdown, which are slow under Valgrind.
 
@@ -37,10 +38,11 @@ class Replica:
         self.port, self.gossip_port, self.grpc_port = free_port(), free_port(), free_port()
         self.data = f"{deployment.directory}/{name}"
         self.process = None
+        self.pod = Pod(self.data, deployment.cleanup) if deployment.mode == "pod" else None
 
     def start(self):
         argv, env = self.deployment.command(self)
-        self.process = Process(argv, self.name, env)
+        self.process = Process(argv, self.name, env, preexec=self.pod and self.pod.enter)
         self.judge.follow_log(self.name, self.process.log)
         wait_for(
             f"{self.name} is ready",

@@ -5,6 +5,7 @@ docs/developers/internals/testing.md describes the test.
 """
 
 import argparse
+import contextlib
 import os
 import random
 import signal
@@ -31,6 +32,7 @@ def parse_options():
     modes = {
         "valgrind": "run one replica under Valgrind, and judge only memory errors",
         "overload": "add abusive clients and a memory limit, and judge delays too",
+        "pod": "run alerting alone with 100 MiB, a tenth of a core and 50 MiB of disk, amid storms",
     }
     group = parser.add_mutually_exclusive_group()
     for mode, text in modes.items():
@@ -54,7 +56,8 @@ def run(deployment, seconds):
     while deployment.incidents.open:
         deployment.incidents.advance()
         time.sleep(0.5)
-    deployment.metrics.check_recovery()
+    if deployment.has_metrics:
+        deployment.metrics.check_recovery()
     for replica in deployment.replicas:
         replica.stop()
 
@@ -66,11 +69,12 @@ def main():
     threading.excepthook = lambda _: judge.fail("harness", "a service", traceback.format_exc())
     print(f"Seed {options.seed}, {options.seconds} s, {options.mode} mode", flush=True)
 
-    deployment = Deployment(options.seed, options.mode, judge)
-    try:
-        run(deployment, options.seconds)
-    except AssertionError:
-        judge.fail("harness", "the run could not continue", traceback.format_exc())
+    with contextlib.ExitStack() as cleanup:
+        deployment = Deployment(options.seed, options.mode, judge, cleanup)
+        try:
+            run(deployment, options.seconds)
+        except AssertionError:
+            judge.fail("harness", "the run could not continue", traceback.format_exc())
     judge.check_logs()
     passed = judge.conclude(options.seconds)
 
