@@ -185,11 +185,6 @@ static struct source *source_of(const struct alert_slot *slot)
     return marker.is_marker ? NULL : marker.word;
 }
 
-bool inhibitor_holds_slot(const struct alert_slot *slot)
-{
-    return source_of(slot) != NULL;
-}
-
 /* Creates a source from the first n links in the scratch array. */
 static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot *slot, size_t n)
 {

@@ -87,7 +87,4 @@ size_t inhibitor_bytes(const struct inhibitor *inhibitor);
  * INHIBIT_GC_INTERVAL_MS. */
 void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now);
 
-/* Returns true if one of the slot's references belongs to an inhibitor. */
-bool inhibitor_holds_slot(const struct alert_slot *slot);
-
 #endif

@@ -14,8 +14,6 @@
  *   complete. */
 #include "dispatch/engine/engine_int.h"
 
-#include "alert/inhibit/inhibit.h"
-
 /* The interval of estimates, and the pause after one that has requested a snapshot. The pause
  * bounds the cost of wrong estimates. */
 static const int64_t REVIEW_INTERVAL_MS = 5000, REVIEW_PAUSE_MS = 30000;
@@ -78,8 +76,7 @@ bool engine_space_admit_record(struct alert_engine *engine, size_t bytes)
 
 bool engine_alert_is_needed(const struct alert_slot *slot, struct wire_time now)
 {
-    const uint32_t inhibitor_refs = inhibitor_holds_slot(slot) ? 1 : 0;
-    return slot->refs > inhibitor_refs || alert_slot_state(slot, now) != ALERT_RESOLVED;
+    return slot->refs > 0 || alert_slot_state(slot, now) != ALERT_RESOLVED;
 }
 
 uint64_t engine_space_optional_bytes_max(const struct alert_engine *engine)
