@@ -16,6 +16,7 @@
 #include "io/os/fs_posix.h"
 #include "io/os/log_queue.h"
 #include "io/os/process_metrics.h"
+#include "io/os/zones.h"
 #include "model/expfmt/write.h"
 #include "server/alertmanager/compiled_config.h"
 #include "server/child/child.h"
@@ -96,6 +97,8 @@ static void load_config(struct sender_process *sender, struct sender_config sour
     struct compiled_config **compiled = &sender->configs[source.id % SENDER_CONFIGS];
     compiled_config_release(*compiled);
     *compiled = NULL;
+    notify_io_drop_caches(sender->io);
+    zones_clear();
 
     struct file_snapshot *files = file_snapshot_new(fs_posix());
     file_snapshot_decode(files, source.files);

@@ -257,9 +257,28 @@ static void finish_cancelled(struct active_attempt *attempt)
 
 /* ---- one request ---- */
 
+/* Returns the milliseconds until the deadline, at least 1, or 0 if there is no deadline. */
+static int64_t time_left_ms(struct active_attempt *attempt)
+{
+    if (attempt->spec.deadline.ms == INT64_MAX)
+        return 0;
+    return max_i64(attempt->spec.deadline.ms - clock_mono().ms, 1);
+}
+
 static void http_done(void *arg, const struct http_result *result)
 {
     struct active_attempt *attempt = arg;
+
+    /* Status 401 is a permanent error, so a revoked token would cost this notification. */
+    struct http_call *call = &attempt->state->http;
+    if (result->token_was_stale && !call->follows_stale_token && !attempt->state->withdrawn) {
+        call->follows_stale_token = true;
+        if (!attempt->state->uses_request_timeout)
+            call->timeout_ms = time_left_ms(attempt);
+        http_client_send(attempt->io->http, call);
+        return;
+    }
+
     struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
     attempt->state->in_call = false;
     *response = (struct send_response){ .arrived = result->arrived && result->err.code == ERR_NONE,
@@ -304,14 +323,6 @@ static void smtp_done(void *arg, const struct smtp_result *result)
                                         .smtp_retry = result->retry,
                                         .err = result->err };
     step_attempt(attempt, response);
-}
-
-/* Returns the milliseconds until the deadline, at least 1, or 0 if there is no deadline. */
-static int64_t time_left_ms(struct active_attempt *attempt)
-{
-    if (attempt->spec.deadline.ms == INT64_MAX)
-        return 0;
-    return max_i64(attempt->spec.deadline.ms - clock_mono().ms, 1);
 }
 
 /* Called when a request gets a connection slot. */
@@ -667,6 +678,12 @@ void notify_io_withdraw(struct notify_io *io, uint64_t id)
         attempt->state->withdrawn = true;
     else
         notify_io_cancel(io, id);
+}
+
+void notify_io_drop_caches(struct notify_io *io)
+{
+    http_client_reset(io->http);
+    send_cache_drop(io->cache, /*prefix=*/STR(""));
 }
 
 struct http_client *notify_io_client(struct notify_io *io)

@@ -39,6 +39,10 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
 void notify_io_free(struct notify_io *io);
 struct http_client;
 
+/* Makes later attempts obtain new tokens, cloud credentials and connections, as they do after a
+ * reload of Alertmanager. Must not be called from a callback of io. */
+void notify_io_drop_caches(struct notify_io *io);
+
 /* Returns the HTTP client, which io owns, so that its metrics can be exported. */
 struct http_client *notify_io_client(struct notify_io *io);
 

@@ -663,9 +663,9 @@ void send_cache_put(struct send_cache *cache, struct str key, struct str value,
     entry->order = ++cache->order;
 }
 
-void send_cache_drop(struct send_cache *cache, struct str key)
+void send_cache_drop(struct send_cache *cache, struct str prefix)
 {
-    struct cached *entry = cache ? find_cached(cache, key) : NULL;
-    if (entry)
-        entry->order = 0;
+    for (size_t i = 0; cache && i < SEND_CACHE_MAX; i++)
+        if (str_starts(buf_view(&cache->v[i].key), prefix))
+            cache->v[i].order = 0;
 }

@@ -228,6 +228,8 @@ struct str send_cache_get(struct send_cache *cache, struct str key, struct wire_
                           int64_t max_age_ms);
 void send_cache_put(struct send_cache *cache, struct str key, struct str value,
                     struct wire_time now);
-void send_cache_drop(struct send_cache *cache, struct str key);
+
+/* Removes the entries whose key starts with prefix. */
+void send_cache_drop(struct send_cache *cache, struct str prefix);
 
 #endif

@@ -186,6 +186,7 @@ static bool load_cached_credentials(struct aws_credentials *chain, const struct 
         wire_time_to_ms(env->now) >= until_ms - REFRESH_BEFORE_MS)
         return false;
     chain->value = keys;
+    chain->used_cache = true;
     return true;
 }
 
@@ -229,7 +230,7 @@ static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
     /* The key covers all parameters of the request, except for a generated session name. */
     struct str form = assume_role_form(env->arena, config, config->session_name);
     chain->cache_key =
-        arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s", STR_ARG(chain->region),
+        arena_printf(env->arena, AWS_CACHE_PREFIX "role\n%.*s\n%.*s\n%.*s", STR_ARG(chain->region),
                      STR_ARG(form), STR_ARG(chain->value.access_key));
     if (load_cached_credentials(chain, env))
         return AUTH_DONE;
@@ -256,7 +257,7 @@ static enum auth_step request_web_identity(struct aws_credentials *chain,
     if (role.n == 0)
         return fail_chain(err, "role ARN is not set");
 
-    chain->cache_key = arena_printf(env->arena, "aws web identity\n%.*s\n%.*s\n%.*s",
+    chain->cache_key = arena_printf(env->arena, AWS_CACHE_PREFIX "web identity\n%.*s\n%.*s\n%.*s",
                                     STR_ARG(chain->region), STR_ARG(role), STR_ARG(path));
     if (load_cached_credentials(chain, env))
         return finish_or_assume_role(chain, env, next, err);
@@ -409,7 +410,7 @@ static enum auth_step request_container(struct aws_credentials *chain, const str
     struct err why = { 0 };
     struct str token = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
     struct str path = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    chain->cache_key = arena_printf(env->arena, "aws container\n%.*s", STR_ARG(url));
+    chain->cache_key = arena_printf(env->arena, AWS_CACHE_PREFIX "container\n%.*s", STR_ARG(url));
     if (load_cached_credentials(chain, env))
         return finish_or_assume_role(chain, env, next, err);
     if (!http_url_parse(env->arena, url, &parsed, &why))
@@ -468,7 +469,8 @@ static enum auth_step request_metadata(struct aws_credentials *chain, const stru
     if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
         return fail_chain(err, "no valid credential sources found");
     chain->metadata_url = metadata_url(env);
-    chain->cache_key = arena_printf(env->arena, "aws instance\n%.*s", STR_ARG(chain->metadata_url));
+    chain->cache_key =
+        arena_printf(env->arena, AWS_CACHE_PREFIX "instance\n%.*s", STR_ARG(chain->metadata_url));
     if (load_cached_credentials(chain, env))
         return finish_or_assume_role(chain, env, next, err);
 

@@ -17,6 +17,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#define AWS_CACHE_PREFIX "aws " /* Starts each key that the chain passes to auth_env.remember. */
+
 /* Variations of the chain for object storage. A zeroed struct selects the behaviour of the SDK. */
 struct aws_chain_options {
     struct str sts_endpoint; /* Takes precedence over the environment. */
@@ -33,6 +35,7 @@ struct aws_credentials {
     /* Used only for STS, and not for local credential sources. */
     const struct http_client_config *http;
     struct str region;
+    bool used_cache;      /* Temporary credentials came from the cache. */
     bool found_no_source; /* After AUTH_FAILED: no source exists, as opposed to one that failed. */
 
     /* The remaining fields are private. */

@@ -103,7 +103,9 @@ bool credential_fetcher_ready(struct credential_fetcher *fetcher,
                               const struct credential_source *source,
                               struct credential_waiter *waiter)
 {
-    const enum credential_state state = credential_provider_state(fetcher->provider, clock_mono());
+    const enum credential_state state =
+        waiter->needs_renewal ? CREDENTIALS_MISSING
+                              : credential_provider_state(fetcher->provider, clock_mono());
 
     if (state != CREDENTIALS_FRESH && !fetcher->in_flight) {
         const struct credential_system system = credential_system_now(fetcher->fs);

@@ -22,6 +22,9 @@ struct credential_waiter {
     void *arg;
     uint64_t owner; /* The http_call.owner for an exchange that this request starts. */
 
+    /* The request waits for a renewal even if the credentials are valid. Others keep using them. */
+    bool needs_renewal;
+
     /* The remaining fields are private. */
     struct credential_fetcher *fetcher; /* NULL unless the request is waiting. */
     uint64_t exchange;

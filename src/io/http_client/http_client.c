@@ -152,6 +152,15 @@ struct http_client_stats *http_client_stats(struct http_client *client)
     return &client->stats;
 }
 
+void http_client_reset(struct http_client *client)
+{
+    client->resets++;
+    http_tokens_drop_idle(client);
+    http_pool_release(client->plain_pool);
+    http_pools_close_idle(client);
+    client->plain_pool = http_pool_get(client, &(struct pool_settings){ 0 }, &(struct err){ 0 });
+}
+
 /* ---- Slots and queues ---- */
 
 /* Turns the ring until the host is last. */
@@ -665,6 +674,11 @@ static void deliver_result(struct http_call_state *state)
         .head_status = failed ? (int)state->response.head_status : 0,
         .cause = cause,
     };
+    if (status == 401 && state->credentials.authorization.n > 0 && !state->request.cross_host) {
+        http_token_reject(state);
+        result.token_was_stale = state->credentials.token_was_cached;
+    }
+
     size_t capacity = 0;
     for (const struct curl_slist *secret = state->credentials.secrets;
          secret && call->lists_credentials; secret = secret->next) {

@@ -64,6 +64,10 @@ struct http_client *http_client_new(struct loop *loop, const struct http_client_
 void http_client_free(struct http_client *client);
 struct http_client_stats *http_client_stats(struct http_client *client);
 
+/* Makes later calls use new OAuth tokens, connections and TLS sessions, as those of a new client
+ * would. Calls in progress continue. Must not be called from a callback of the client. */
+void http_client_reset(struct http_client *client);
+
 struct http_result {
     bool arrived; /* A response was received, and status is set. */
     int status;
@@ -81,7 +85,8 @@ struct http_result {
 
     struct str url; /* The last URL requested, after redirects. */
     bool timed_out;
-    struct err err; /* Set if no response arrived or its body was incomplete. */
+    bool token_was_stale; /* An OAuth token from the cache got status 401. */
+    struct err err;       /* Set if no response arrived or its body was incomplete. */
 
     /* The status of a response that failed in its body or had an oversized header. 0 if the headers
      * were incomplete. */
@@ -126,7 +131,8 @@ struct http_call {
     /* Secrets in the body or headers. Like credentials, they are masked if an error response quotes
      * them. */
     struct str secrets[2];
-    bool lists_credentials; /* Fill in http_result.credentials. */
+    bool follows_stale_token; /* The call repeats one that ended with token_was_stale. */
+    bool lists_credentials;   /* Fill in http_result.credentials. */
 
     /* Errors show the URL as <redacted>, and its path and query are masked in the response body. */
     bool secret_url;

@@ -54,6 +54,9 @@ void http_pool_count_dial(struct connection_pool *pool, int change);
 /* Drops a user. The pool is never freed by this call. */
 void http_pool_release(struct connection_pool *pool);
 
+/* Frees the pools that have no users. libcurl must not be running. */
+void http_pools_close_idle(struct http_client *client);
+
 /* Frees all pools, which must have no users. */
 void http_pools_free(struct http_client *client);
 
@@ -92,6 +95,9 @@ struct call_credentials {
     struct file_set *files; /* The files that the configuration names, or NULL. */
     struct token *token;    /* The token that the call is waiting for in CALL_TOKEN. */
     struct credential_waiter token_waiter;
+    struct str token_key;
+    bool token_was_cached;
+    uint64_t certificates_hash; /* Of the client certificates, or 0 if one is unreadable. */
     struct str authorization;   /* The Authorization header from OAuth. */
     struct curl_slist *secrets; /* Secrets that were sent in headers. The list is in the arena. */
 };
@@ -202,11 +208,12 @@ struct http_client {
 
     struct map pools;                         /* key -> struct connection_pool */
     TAILQ_HEAD(, connection_pool) idle_pools; /* The least recently used pool is first. */
-    struct connection_pool
-        *plain_pool; /* The pool without TLS, which lives as long as the client. */
-    struct tls_trust *system_authorities; /* NULL until a call needs them. */
-    struct map tokens;                    /* key -> struct token */
+    struct connection_pool *plain_pool;       /* The pool without TLS, which is always open. */
+    struct tls_trust *system_authorities;     /* NULL until a call needs them. */
+    struct map tokens;                        /* key -> struct token */
     struct dns *dns;
+
+    uint64_t resets; /* Counts http_client_reset(). It is part of the keys of pools and tokens. */
 };
 
 /* Reports socket events or CURL_SOCKET_TIMEOUT to libcurl, and completes the finished calls. */
@@ -271,6 +278,12 @@ enum token_result { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };
  * when the result is known. */
 enum token_result http_token_get(struct http_call_state *state, struct err *err);
 void http_token_remove_waiter(struct http_call_state *state);
+
+/* Records that the call got status 401 for its token. */
+void http_token_reject(const struct http_call_state *state);
+
+/* Frees the tokens that have no exchange in progress. */
+void http_tokens_drop_idle(struct http_client *client);
 void http_tokens_free(struct http_client *client);
 
 /* Continues a call that was waiting for a token. err is NULL on success. */

@@ -126,6 +126,7 @@ struct connection_pool *http_pool_get(struct http_client *client,
     const struct http_tls_config *config = settings->tls;
     struct buf *key = &client->key;
     buf_reset(key);
+    buf_be64(key, client->resets);
     write_key_field(key, settings->tunnel);
     if (config) {
         buf_printf(key, "%d %d %d %d", config->insecure_skip_verify, config->min_version,
@@ -172,10 +173,15 @@ void http_pool_release(struct connection_pool *pool)
     loop_timer_in(pool->client->loop, &pool->idle_timer, POOL_IDLE_MS);
 }
 
-void http_pools_free(struct http_client *client)
+void http_pools_close_idle(struct http_client *client)
 {
     while (!TAILQ_EMPTY(&client->idle_pools))
         close_pool(TAILQ_FIRST(&client->idle_pools));
+}
+
+void http_pools_free(struct http_client *client)
+{
+    http_pools_close_idle(client);
     ASSERT(client->pools.count == 0);
     map_deinit(&client->pools);
 }

@@ -69,6 +69,7 @@ static struct sources list_sources(const struct http_client_config *config)
     if (oauth) {
         add_source(&sources, oauth->client_secret, oauth->client_secret_file);
         add_source(&sources, oauth->client_certificate_key, oauth->client_certificate_key_file);
+        add_source(&sources, oauth->tls_config.cert, oauth->tls_config.cert_file);
     }
     if (config->authorization)
         add_source(&sources, config->authorization->credentials,

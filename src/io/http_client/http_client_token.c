@@ -4,17 +4,25 @@
  * - O1: The cache key is a digest of all inputs to the token request, including the secret. A
  *   changed secret therefore gets a new token.
  * - O2: An exchange uses a copy of the TLS and proxy settings, because the configuration may be
- *   reloaded while it runs. */
+ *   reloaded while it runs.
+ * - O3: A token can be bound to a client certificate (RFC 8705). A call that finds another
+ *   certificate in the file therefore waits for a new token.
+ * - O4: After status 401, the next call waits for a new token. Unless it repeats the rejected call,
+ *   that happens once in RENEWAL_INTERVAL_MS, so that a scrape target that rejects every token
+ *   cannot use up the provider's quota. Other calls use the old token until there is a new one. */
 #include "base/mem.h"
 #include "io/auth/oauth.h"
 #include "io/http_client/http_client_int.h"
 #include "io/os/clock_io.h"
 
-enum { TOKENS_MAX = 1024 };
+enum { TOKENS_MAX = 1024, RENEWAL_INTERVAL_MS = 60 * 60 * 1000 };
 
 struct token {
     struct buf key;
     struct credential_fetcher *fetcher;
+    uint64_t certificates_hash; /* O3 */
+    bool is_rejected;           /* O4 */
+    mono_ms next_renewal;       /* O4 */
 
     /* The TLS and proxy settings of the oauth2 block. The arena holds their strings. */
     struct http_client_config config;
@@ -76,14 +84,22 @@ static void token_free(struct http_client *client, struct token *token)
     mem_free(token);
 }
 
-void http_tokens_free(struct http_client *client)
+void http_tokens_drop_idle(struct http_client *client)
 {
     struct token *token;
     size_t cursor = 0;
     while ((token = map_next(&client->tokens, &cursor))) {
+        if (credential_fetcher_is_busy(token->fetcher))
+            continue;
         token_free(client, token);
         cursor = 0; /* A removal invalidates the cursor. */
     }
+}
+
+void http_tokens_free(struct http_client *client)
+{
+    http_tokens_drop_idle(client);
+    ASSERT(client->tokens.count == 0); /* The client has ended all calls. */
     map_deinit(&client->tokens);
 }
 
@@ -118,19 +134,56 @@ static struct token *find_or_add_token(struct http_client *client, struct str ke
 
 /* ---- Calls ---- */
 
-static void authorize(struct http_call_state *state)
+static struct str authorization_of(const struct token *token)
 {
-    const struct credential_provider *provider =
-        credential_fetcher_provider(state->credentials.token->fetcher);
-    state->credentials.authorization =
-        arena_str(&state->arena, credential_provider_value(provider)->authorization);
+    return credential_provider_value(credential_fetcher_provider(token->fetcher))->authorization;
 }
 
 static void on_token_ready(void *arg, const struct err *err)
 {
-    if (!err)
-        authorize(arg);
-    http_call_token_done(arg, err);
+    struct http_call_state *state = arg;
+    struct token *token = state->credentials.token;
+    if (!err) {
+        token->is_rejected = false;
+        token->certificates_hash = state->credentials.certificates_hash;
+        state->credentials.authorization = arena_str(&state->arena, authorization_of(token));
+    }
+    http_call_token_done(state, err);
+}
+
+/* Sets the cache key of the call's token and the hash of its certificates. */
+static void identify_token(struct http_call_state *state, struct str secret)
+{
+    const struct http_client_config *config = state->call->config;
+    const struct http_tls_config *const tls[] = { &config->tls_config,
+                                                  &config->oauth2->tls_config };
+    struct buf key = { 0 };
+    buf_be64(&key, state->client->resets);
+    buf_str(&key, oauth_cache_key(&state->arena, config->oauth2, secret));
+
+    uint64_t hash = 0;
+    bool is_readable = true;
+    for (size_t i = 0; i < ARRAY_LEN(tls); i++) {
+        struct str pem;
+        buf_be64(&key, str_hash(tls[i]->cert.n ? tls[i]->cert : tls[i]->cert_file, /*seed=*/0));
+        is_readable &= http_call_read_credential(state, tls[i]->cert, tls[i]->cert_file, &pem,
+                                                 &(struct err){ 0 });
+        hash = str_hash(pem, hash);
+    }
+    state->credentials.token_key = arena_str_take(&state->arena, &key);
+    state->credentials.certificates_hash = is_readable ? hash : 0;
+}
+
+/* Returns whether the call must wait for a new token, whatever the lifetime of the current one. */
+static bool claim_renewal(const struct http_call_state *state, struct token *token)
+{
+    if (token->is_rejected &&
+        (state->call->follows_stale_token || !mono_before(clock_mono(), token->next_renewal))) {
+        token->next_renewal = mono_add(clock_mono(), RENEWAL_INTERVAL_MS);
+        return true;
+    }
+    const uint64_t hash = state->credentials.certificates_hash;
+    return hash != 0 && hash != token->certificates_hash;
 }
 
 enum token_result http_token_get(struct http_call_state *state, struct err *err)
@@ -156,11 +209,14 @@ enum token_result http_token_get(struct http_call_state *state, struct err *err)
         return TOKEN_FAIL;
     }
 
-    struct token *token =
-        find_or_add_token(state->client, oauth_cache_key(&state->arena, oauth, secret));
+    identify_token(state, secret);
+    struct token *token = find_or_add_token(state->client, state->credentials.token_key);
     state->credentials.token = token;
+    const bool needs_renewal = claim_renewal(state, token);
+
     /* An exchange is about to start, and it may outlive the call's configuration (O2). */
-    if (token_state(token) != CREDENTIALS_FRESH && !credential_fetcher_is_busy(token->fetcher))
+    if ((needs_renewal || token_state(token) != CREDENTIALS_FRESH) &&
+        !credential_fetcher_is_busy(token->fetcher))
         copy_settings(token, oauth);
 
     const struct credential_source source = { .oauth2 = oauth,
@@ -168,11 +224,20 @@ enum token_result http_token_get(struct http_call_state *state, struct err *err)
                                               .http = &token->config };
     state->credentials.token_waiter = (struct credential_waiter){ .ready = on_token_ready,
                                                                   .arg = state,
-                                                                  .owner = state->call->owner };
+                                                                  .owner = state->call->owner,
+                                                                  .needs_renewal = needs_renewal };
     if (!credential_fetcher_ready(token->fetcher, &source, &state->credentials.token_waiter))
         return TOKEN_WAIT;
-    authorize(state);
+    state->credentials.authorization = arena_str(&state->arena, authorization_of(token));
+    state->credentials.token_was_cached = true;
     return TOKEN_READY;
+}
+
+void http_token_reject(const struct http_call_state *state)
+{
+    struct token *token = map_get(&state->client->tokens, state->credentials.token_key);
+    if (token && str_eq(authorization_of(token), state->credentials.authorization))
+        token->is_rejected = true;
 }
 
 void http_token_remove_waiter(struct http_call_state *state)

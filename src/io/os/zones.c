@@ -1,16 +1,17 @@
-/* Implements the time zone cache as a map protected by a leaf lock. Entries are never removed.
+/* Implements the time zone cache as a map protected by a leaf lock.
  * Failed lookups are not cached, so a template cannot fill the map with invalid names. */
 #include "io/os/zones.h"
 
+#include "base/arena.h"
 #include "base/lock.h"
 #include "base/map.h"
-#include "base/mem.h"
 #include "io/os/fs_posix.h"
 
 #include <stdlib.h>
 
 static struct mutex zones_lock = MUTEX_INIT;
 static struct map zones;
+static struct arena names; /* Holds the keys of the map. */
 
 static struct zone *load_zone(struct str name)
 {
@@ -28,8 +29,10 @@ struct zone *zones_get(struct str name)
     struct zone *zone = map_get(&zones, name);
     if (!zone && zones.count < ZONES_MAX) {
         zone = load_zone(name);
+        if (zones.count == 0)
+            arena_init(&names, ARENA_NO_LIMIT);
         if (zone)
-            map_put(&zones, str_of(mem_dup(name.p, name.n), name.n), zone);
+            map_put(&zones, arena_str(&names, name), zone);
     }
     mutex_unlock(&zones_lock);
     return zone;
@@ -39,4 +42,15 @@ struct zone *zones_hook(void *arg, struct str name)
 {
     (void)arg;
     return zones_get(name);
+}
+
+void zones_clear(void)
+{
+    mutex_lock(&zones_lock);
+    struct zone *zone;
+    for (size_t cursor = 0; (zone = map_next(&zones, &cursor)) != NULL;)
+        zone_release(zone);
+    map_deinit(&zones);
+    arena_deinit(&names);
+    mutex_unlock(&zones_lock);
 }

@@ -1,4 +1,4 @@
-/* A process-wide cache of time zones. Each zone is loaded once and never freed, so templates can
+/* A process-wide cache of time zones. A zone stays loaded until zones_clear(), so templates can
  * borrow it. As in Go, "Local" is the zone named by TZ, or else /etc/localtime.
  *
  * These functions may be called on any thread. */
@@ -16,5 +16,9 @@ struct zone *zones_get(struct str name);
 
 /* Wraps zones_get() for use as a template hook. arg is ignored. */
 struct zone *zones_hook(void *arg, struct str name);
+
+/* Empties the cache, so that an updated time zone database is read. No thread may be using a zone
+ * that it has not retained. */
+void zones_clear(void);
 
 #endif

@@ -231,6 +231,14 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
     const struct auth_env env = aws_env_of(attempt);
     struct auth_request request;
     struct err err = { 0 };
+
+    /* Alertmanager obtains keys for each attempt, so it never uses a revoked session. */
+    if (res && (res->status == 401 || res->status == 403) &&
+        ((struct sns_state *)attempt->memory)->credentials.used_cache) {
+        send_cache_drop(attempt->cache, STR(AWS_CACHE_PREFIX));
+        (void)check_response(res, why);
+        return SEND_RETRY;
+    }
     if (res && attempt->state == STATE_PUBLISH)
         return check_response(res, why);
     if (!res && prepare(attempt, &env, why) != SEND_DONE)
