@@ -273,6 +273,14 @@ static void set_tls(struct setup *setup, struct kafka_producer *producer,
         setup->ok = err_set(setup->err, ERR_INVALID, "kafka: librdkafka was built without TLS");
 }
 
+bool kafka_producer_is_outdated(struct kafka_producer *producer, const struct http_tls_config *tls)
+{
+    struct tls_client *loaded = tls ? tls_client_reload(producer->tls, tls, fs_posix()) : NULL;
+    const bool is_outdated = loaded != NULL;
+    tls_client_release(loaded);
+    return is_outdated;
+}
+
 /* ---- Lifecycle ---- */
 
 static void producer_free(struct kafka_producer *producer)

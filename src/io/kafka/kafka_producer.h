@@ -34,6 +34,10 @@ struct kafka_producer;
 MUST_CHECK struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *options,
                                                       struct err *err);
 
+/* Returns whether the TLS files have changed and are valid. The producer cannot use them, so the
+ * caller should replace it. tls is the option that it was opened with. This function blocks. */
+bool kafka_producer_is_outdated(struct kafka_producer *producer, const struct http_tls_config *tls);
+
 /* Queues a copy of the message. Returns false if the queue is full. */
 bool kafka_producer_send(struct kafka_producer *producer, struct str key, struct str value);
 

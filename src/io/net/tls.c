@@ -8,78 +8,9 @@
 #include "base/mem.h"
 #include "io/net/tls_backend.h"
 #include "io/net/tls_pem.h"
-#include "io/os/clock_io.h"
 
 #include <gnutls/x509.h>
 #include <string.h>
-
-/* ---- Files ---- */
-
-static const int64_t READ_EVERY_MS = 1000;
-
-/* Appends the file's content to out and records its state in file. */
-static bool watched_file_read(struct watched_file *file, struct fs *fs, struct str path,
-                              struct buf *out, struct err *err)
-{
-    struct fs_stat st;
-    size_t start = out->n;
-    int64_t now = clock_mono().ms;
-    if (!fs_read_file(fs, path, WATCHED_FILE_BYTES_MAX, out, err) || !fs->stat(fs, path, &st, err))
-        return false;
-    file->fs = fs;
-    file->path = str_of(mem_dup(path.p, path.n), path.n);
-    file->size_bytes = st.size_bytes;
-    file->mtime_ms = st.mtime_ms;
-    file->read_at_ms = now;
-    hash_sha256(str_from(buf_view(out), start), file->digest);
-    return true;
-}
-
-/* Returns whether the content differs from that at the time of loading, or cannot be read. */
-static bool watched_file_changed(struct watched_file *file)
-{
-    struct fs_stat st;
-    struct err ignored;
-    if (file->path.n == 0)
-        return false;
-    if (!file->fs->stat(file->fs, file->path, &st, &ignored))
-        return true;
-
-    int64_t now = clock_mono().ms;
-    if (st.size_bytes == file->size_bytes && st.mtime_ms == file->mtime_ms &&
-        now - atomic_load(&file->read_at_ms) < READ_EVERY_MS)
-        return false;
-
-    atomic_store(&file->read_at_ms, now);
-    struct buf content = { 0 };
-    uint8_t digest[SHA256_BYTES];
-    bool same = fs_read_file(file->fs, file->path, WATCHED_FILE_BYTES_MAX, &content, &ignored);
-    if (same) {
-        hash_sha256(buf_view(&content), digest);
-        same = memcmp(digest, file->digest, sizeof digest) == 0;
-    }
-
-    tls_wipe(&content);
-    return !same;
-}
-
-static void watched_file_deinit(struct watched_file *file)
-{
-    mem_free((void *)(uintptr_t)file->path.p);
-    *file = (struct watched_file){ 0 };
-}
-
-/* Appends inline_text to out if it is set, and otherwise the content of the file, if there is one.
- */
-static bool load_pem(struct str inline_text, struct str path, struct fs *fs,
-                     struct watched_file *file, struct buf *out, struct err *err)
-{
-    if (inline_text.n) {
-        buf_str(out, inline_text);
-        return true;
-    }
-    return path.n == 0 || watched_file_read(file, fs, path, out, err);
-}
 
 /* ---- Versions, ciphers, curves ---- */
 
@@ -301,10 +232,10 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
     ASSERT(rc == 0);
 
     bool ok =
-        load_pem(spec->client_ca, spec->client_ca_file, fs, &server->files[TLS_FILE_CA], &ca,
-                 err) &&
-        load_pem(spec->cert, spec->cert_file, fs, &server->files[TLS_FILE_CERT], &cert, err) &&
-        load_pem(spec->key, spec->key_file, fs, &server->files[TLS_FILE_KEY], &key, err) &&
+        tls_file_read(spec->client_ca, spec->client_ca_file, fs, &server->files[TLS_FILE_CA], &ca,
+                      err) &&
+        tls_file_read(spec->cert, spec->cert_file, fs, &server->files[TLS_FILE_CERT], &cert, err) &&
+        tls_file_read(spec->key, spec->key_file, fs, &server->files[TLS_FILE_KEY], &key, err) &&
         set_pair(server->cred, &cert, &key, err) &&
         (ca.n == 0 || set_client_authorities(server, buf_view(&ca), err)) &&
         make_priority(&server->priority, spec, err);
@@ -340,16 +271,12 @@ void tls_server_release(struct tls_server *server)
     tls_trust_release(server->client_authorities);
     if (server->priority)
         gnutls_priority_deinit(server->priority);
-    for (size_t i = 0; i < TLS_FILES; i++)
-        watched_file_deinit(&server->files[i]);
+    tls_files_deinit(server->files);
     arena_deinit(&server->arena);
     mem_free(server);
 }
 
 bool tls_server_changed(struct tls_server *server)
 {
-    for (size_t i = 0; i < TLS_FILES; i++)
-        if (watched_file_changed(&server->files[i]))
-            return true;
-    return false;
+    return tls_files_changed(server->files);
 }

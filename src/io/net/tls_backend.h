@@ -4,31 +4,16 @@
 
 #include "base/arena.h"
 #include "base/crypto/hash.h"
-#include "base/fs.h"
 #include "base/refcount.h"
 #include "io/net/handshake_meter.h"
 #include "io/net/tls.h"
+#include "io/net/tls_files.h"
 #include "io/net/tls_verify.h"
 
 #include <gnutls/abstract.h>
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
-#include <stdatomic.h>
 #include <stdbool.h>
-
-/* The state of a file when it was read. Changes are detected by size and modification time, and by
- * content once per second, because deployment tools can set the modification time. */
-struct watched_file {
-    struct str path; /* The owned path, or empty if no file is watched. */
-    struct fs *fs;
-    uint64_t size_bytes;
-    int64_t mtime_ms;
-    _Atomic int64_t read_at_ms; /* monotonic */
-    uint8_t digest[SHA256_BYTES];
-};
-#define WATCHED_FILE_BYTES_MAX (1024 * 1024)
-
-enum { TLS_FILE_CA, TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILES };
 
 struct tls_server {
     struct refcount refs;

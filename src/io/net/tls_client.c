@@ -10,9 +10,11 @@
  * of a handshake. The resumption test of tests/e2e/tls_test.py checks that. */
 #include "io/net/tls_client.h"
 
+#include "base/log.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/refcount.h"
+#include "io/net/tls_files.h"
 #include "io/net/tls_pem.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -102,8 +104,6 @@ const struct file_source tls_system_authorities = { STR_INIT("the system's CA ce
 
 /* ---- Contexts ---- */
 
-enum { SOURCE_CA, SOURCE_CERT, SOURCE_KEY };
-
 struct tls_client {
     struct refcount refs;
     struct tls_trust *trust; /* NULL trusts nothing. */
@@ -111,6 +111,9 @@ struct tls_client {
     struct buf server_name; /* If not empty, it overrides the name of each connection. */
     bool insecure;
     int min_version, max_version; /* OpenSSL's constants */
+
+    struct watched_file files[TLS_FILES]; /* Set by tls_client_load(). */
+    bool has_logged_reload_error;
 };
 
 static bool has_authorities(const struct http_tls_config *config)
@@ -126,10 +129,11 @@ bool tls_client_needs_system_authorities(const struct http_tls_config *config)
 void tls_client_sources(const struct http_tls_config *config,
                         struct file_source sources[TLS_CLIENT_SOURCES])
 {
-    sources[SOURCE_CA] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
-    sources[SOURCE_CERT] =
+    sources[TLS_FILE_CA] =
+        (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
+    sources[TLS_FILE_CERT] =
         (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
-    sources[SOURCE_KEY] =
+    sources[TLS_FILE_KEY] =
         (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
 }
 
@@ -197,31 +201,47 @@ struct tls_client *tls_client_new(const struct http_tls_config *config,
 struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
                                    struct err *err)
 {
-    const struct str given[TLS_CLIENT_SOURCES] = { config->ca, config->cert, config->key };
-    struct file_source sources[TLS_CLIENT_SOURCES];
-    struct buf pem[TLS_CLIENT_SOURCES] = { 0 };
-    tls_client_sources(config, sources);
-
+    const struct str given[TLS_FILES] = { config->ca, config->cert, config->key };
+    const struct str paths[TLS_FILES] = { config->ca_file, config->cert_file, config->key_file };
+    struct watched_file files[TLS_FILES] = { 0 };
+    struct buf pem[TLS_FILES] = { 0 };
     bool ok = true;
-    for (size_t i = 0; ok && i < TLS_CLIENT_SOURCES; i++) {
-        buf_str(&pem[i], given[i]);
-        ok = sources[i].path.n == 0 ||
-             fs_read_file(fs, sources[i].path, FILE_SET_BYTES_MAX, &pem[i], err);
-    }
+    for (size_t i = 0; ok && i < TLS_FILES; i++)
+        ok = tls_file_read(given[i], paths[i], fs, &files[i], &pem[i], err);
 
     struct tls_trust *system = NULL;
     if (ok && tls_client_needs_system_authorities(config)) {
-        read_system_authorities(&pem[SOURCE_CA]);
-        system = tls_trust_new(buf_view(&pem[SOURCE_CA]));
+        read_system_authorities(&pem[TLS_FILE_CA]);
+        system = tls_trust_new(buf_view(&pem[TLS_FILE_CA]));
     }
 
-    const struct tls_client_texts texts = { buf_view(&pem[SOURCE_CA]), buf_view(&pem[SOURCE_CERT]),
-                                            buf_view(&pem[SOURCE_KEY]) };
+    const struct tls_client_texts texts = { buf_view(&pem[TLS_FILE_CA]),
+                                            buf_view(&pem[TLS_FILE_CERT]),
+                                            buf_view(&pem[TLS_FILE_KEY]) };
     struct tls_client *client = ok ? tls_client_new(config, &texts, system, err) : NULL;
     tls_trust_release(system);
-    for (size_t i = 0; i < TLS_CLIENT_SOURCES; i++)
+    for (size_t i = 0; i < TLS_FILES; i++)
         tls_wipe(&pem[i]);
+    if (client)
+        memcpy(client->files, files, sizeof files);
+    else
+        tls_files_deinit(files);
     return client;
+}
+
+struct tls_client *tls_client_reload(struct tls_client *client,
+                                     const struct http_tls_config *config, struct fs *fs)
+{
+    if (!tls_files_changed(client->files))
+        return NULL;
+
+    struct err err = { 0 };
+    struct tls_client *loaded = tls_client_load(config, fs, &err);
+    if (!loaded && !client->has_logged_reload_error)
+        log_error("Failed to reload the changed TLS files of a client, keeping the previous ones",
+                  LOG_ERR(&err));
+    client->has_logged_reload_error = !loaded;
+    return loaded;
 }
 
 bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
@@ -254,6 +274,7 @@ void tls_client_release(struct tls_client *client)
         return;
     tls_trust_release(client->trust);
     tls_key_pair_deinit(&client->key_pair);
+    tls_files_deinit(client->files);
     buf_deinit(&client->server_name);
     mem_free(client);
 }

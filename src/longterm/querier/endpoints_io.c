@@ -259,18 +259,18 @@ static bool is_same_tls(const struct http_tls_config *a, const struct http_tls_c
            a->insecure_skip_verify == b->insecure_skip_verify && a->min_version == b->min_version;
 }
 
-/* Returns a new reference to a context in configured that has these settings, or NULL. */
+/* Returns a context in configured that has these settings, or NULL. */
 static struct tls_client *find_tls(const struct configured *configured,
                                    const struct http_tls_config *config)
 {
     for (size_t i = 0; i < configured->specs.n; i++)
         if (configured->tls[i] && is_same_tls(&configured->specs.v[i].tls.config, config))
-            return tls_client_retain(configured->tls[i]);
+            return configured->tls[i];
     return NULL;
 }
 
 /* Sets the TLS contexts of `fresh`. The gRPC client reuses a connection only with the same
- * context, so unchanged settings keep theirs. */
+ * context, so unchanged settings and files keep theirs. */
 static bool load_tls(const struct endpoints *set, struct configured *fresh, struct err *err)
 {
     fresh->tls = arena_alloc_array(&fresh->arena, fresh->specs.n, sizeof(struct tls_client *));
@@ -279,11 +279,16 @@ static bool load_tls(const struct endpoints *set, struct configured *fresh, stru
         if (!spec->tls.enabled)
             continue;
 
-        struct tls_client *tls = find_tls(&set->configured, &spec->tls.config);
-        if (!tls)
-            tls = find_tls(fresh, &spec->tls.config);
-        if (!tls)
-            tls = tls_client_load(&spec->tls.config, set->options.files.fs, err);
+        const struct http_tls_config *config = &spec->tls.config;
+        struct fs *fs = set->options.files.fs;
+        struct tls_client *known = find_tls(fresh, config);
+        if (!known)
+            known = find_tls(&set->configured, config);
+
+        struct tls_client *tls =
+            known ? tls_client_reload(known, config, fs) : tls_client_load(config, fs, err);
+        if (!tls && known)
+            tls = tls_client_retain(known);
         if (!tls)
             return err_wrap(err, "TLS settings of %.*s", STR_ARG(spec->address));
         fresh->tls[i] = tls;

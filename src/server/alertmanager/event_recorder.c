@@ -61,6 +61,7 @@ struct output {
 
     /* If file, webhook and kafka are all NULL, the output is standard output. */
     struct kafka_producer *kafka;
+    struct kafka_producer_options kafka_options;
     bool is_protobuf;
 
     /* The posts of a webhook, by state (R2). */
@@ -313,6 +314,21 @@ static void kafka_failed(void *arg, struct str category, struct str why)
              LOG_STR("err", why));
 }
 
+/* Gives the output a new producer. If that fails, it logs the error and keeps any previous one. */
+static void open_producer(struct output *output)
+{
+    struct err err = { 0 };
+    struct kafka_producer *producer = kafka_producer_open(&output->kafka_options, &err);
+    if (!producer) {
+        log_error("Failed to create kafka event recorder output",
+                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
+                  LOG_ERR(&err));
+        return;
+    }
+    kafka_producer_close(output->kafka, DRAIN_MS);
+    output->kafka = producer;
+}
+
 /* Sends an event with the host name as its key, so that a host's events stay ordered in one
  * partition. Sets *bytes to the size of the message, and returns false if it cannot be encoded. */
 static bool produce(struct output *output, struct str json, size_t *bytes)
@@ -368,6 +384,8 @@ static void write_lines(struct output *output, struct str lines)
     struct str json;
     bool ok = true;
     const bool one_by_one = output->webhook || output->kafka;
+    if (output->kafka && kafka_producer_is_outdated(output->kafka, output->kafka_options.tls))
+        open_producer(output);
 
     for (struct str rest = lines; !one_by_one && events_next(&rest, &type, &json);) {
         buf_str(&text, json);
@@ -440,8 +458,7 @@ static void add_kafka(struct event_recorder *recorder, const struct config *conf
                       const struct event_kafka_output *kafka, size_t index)
 {
     struct output *output = add_output(recorder, config, "kafka", kafka->id.name, index);
-    struct err err = { 0 };
-    const struct kafka_producer_options options = {
+    output->kafka_options = (struct kafka_producer_options){
         .brokers = kafka->brokers,
         .topic = kafka->topic,
         .client_id = kafka->client_id,
@@ -454,14 +471,8 @@ static void add_kafka(struct event_recorder *recorder, const struct config *conf
     };
 
     output->is_protobuf = str_eq(kafka->format, STR("protobuf"));
-    output->kafka = kafka_producer_open(&options, &err);
-    if (output->kafka)
-        return;
-
-    log_error("Failed to create kafka event recorder output",
-              LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
-              LOG_ERR(&err));
-    output->closed = true;
+    open_producer(output);
+    output->closed = !output->kafka;
     close_if_done(recorder);
 }
 
