@@ -82,7 +82,8 @@ static const struct flag flags[] = {
     F(PROM_DURATION, info_timeout_ms, "endpoint.info-timeout", "5s",
       "Deadline for the health check that fetches an endpoint's labels and time range."),
     F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m",
-      "How long an unhealthy endpoint causes warnings in queries that allow partial responses."),
+      "How long a lost endpoint without a healthy replica fails the queries that forbid partial "
+      "responses."),
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms",
       "Treat an endpoint as failed when it sends no data for this long during a query. With 0, "
       "only --query.timeout applies."),
@@ -711,11 +712,12 @@ static bool start_endpoints(void *arg, struct err *err)
                                 .timeout_ms = options->timeout_ms,
                                 .idle_timeout_ms = options->response_timeout_ms,
                                 .selector_labels = role->selector_labels,
+                                .replica_labels =
+                                    role_split_lists(role->context.arena, &options->replica_labels),
                                 .exemplars_abort = !options->exemplar_partial,
                                 .by_interval = !str_eq(options->dedup_func, STR("penalty")) };
     role->defaults =
-        (struct query_defaults){ .replica_labels = role_split_lists(role->context.arena,
-                                                                    &options->replica_labels),
+        (struct query_defaults){ .replica_labels = role->view.replica_labels,
                                  .partial = options->partial,
                                  .auto_downsampling = options->auto_downsampling,
                                  .instant_resolution_ms = options->instant_resolution_ms };

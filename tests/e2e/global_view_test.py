@@ -103,20 +103,33 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
         assert process.stop() == 0, process.output()
 
 
-def test_querier_does_not_wait_again_for_timed_out_store():
-    store = gateway()
-    querier = role("query", f"--endpoint=127.0.0.1:{store.grpc}", "--store.unhealthy-timeout=3s")
-    wait_for(
-        "the store to be known",
-        lambda: get_json(querier.port, "/api/v1/stores")["data"].get("store"),
-    )
-    store.kill()
-    wait_for(
-        "it to be given up",
-        lambda: get_json(querier.port, "/api/v1/stores")["data"].get("unknown"),
-        deadline=40,
-    )
-    assert "warnings" not in send_request(querier, "m", START)
+def test_lost_endpoint_warns_and_fails_strict_queries_for_a_while():
+    def store_of(name):
+        config = {"type": "FILESYSTEM", "config": {"directory": make_bucket(2, servers=(name,))}}
+        return role("store", f"--objstore.config={json.dumps(config)}", f"--data-dir={scratch()}")
+
+    def strict_status(querier, query="m"):
+        parameters = {"query": query, "time": START, "partial_response": "false"}
+        return call(querier.port, "GET", "/api/v1/query?" + urllib.parse.urlencode(parameters))[0]
+
+    def errors(querier):
+        stores = get_json(querier.port, "/api/v1/stores")["data"]["store"]
+        return sorted(bool(store["lastError"]) for store in stores)
+
+    lost, healthy = store_of("a"), store_of("b")
+    flags = [f"--endpoint=127.0.0.1:{store.grpc}" for store in (lost, healthy)]
+    default = role("query", *flags)
+    timed_out = role("query", *flags, "--store.unhealthy-timeout=1s")
+    replicated = role("query", *flags, "--query.replica-label=server")
+    queriers = default, timed_out, replicated
+    wait_for("both stores", lambda: all(errors(q) == [False, False] for q in queriers), 40, 0.2)
+
+    lost.kill()
+    wait_for("the loss", lambda: all(errors(q) == [False, True] for q in queriers), 40, 0.2)
+    for querier in queriers:
+        assert str(lost.grpc) in send_request(querier, "m", START)["warnings"][0]
+    assert [strict_status(querier) for querier in queriers] == [422, 200, 200]
+    assert strict_status(default, 'm{server="b"}') == 200
 
 
 def gateway(*more):

@@ -104,7 +104,6 @@ static void record_probe(struct arena *arena, struct endpoint *endpoint,
         endpoint->targets = (struct str_list){ healthy, healthy_count };
 
     endpoint->last_probe = clock_wall_ms();
-    endpoint->first_probe = before ? before->first_probe : endpoint->last_probe;
     if (healthy_count) {
         endpoint->last_success = endpoint->last_probe;
         endpoint->known = true;
@@ -219,17 +218,10 @@ static bool probe_all(struct endpoints *set)
                 &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
         all_respond &= endpoint->error.n == 0;
         /* An address from the `find` callback may not be a store at all, so it is not awaited. */
-        endpoint->awaited =
-            !endpoint->known && !set->options.find &&
-            endpoint->last_probe - endpoint->first_probe < set->options.unhealthy_ms;
-
-        /* An endpoint that has been down for too long no longer causes warnings. It stays in the
-         * list, because it would otherwise be awaited again as a new endpoint. */
-        if (!endpoint->strict && endpoint->error.n &&
-            endpoint->last_probe - endpoint->last_success >= set->options.unhealthy_ms)
-            endpoint->known = false;
-        if (!endpoint->known)
-            endpoint->info = (struct store_info){ 0 };
+        endpoint->awaited = !endpoint->known && !set->options.find;
+        endpoint->recently_lost =
+            endpoint->known && endpoint->error.n &&
+            endpoint->last_probe - endpoint->last_success < set->options.unhealthy_ms;
     }
 
     for (size_t i = 0; i < total_calls; i++)

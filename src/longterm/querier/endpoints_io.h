@@ -3,8 +3,8 @@
  * seconds.
  *
  * An endpoint is not queried while its last Info request has failed, unless it is strict. Its
- * labels and time range are remembered for unhealthy_ms, so that queries can warn that it is
- * missing. The same period applies to a new endpoint that has not responded yet.
+ * labels and time range are remembered while it is configured, so that queries can report that it
+ * is missing.
  *
  * A group is one endpoint with several addresses that serve the same data. Each address is
  * probed, and the group is healthy if any of them is.
@@ -61,11 +61,11 @@ struct endpoint {
     struct str authority;   /* See struct grpc_request. */
     struct tls_client *tls; /* NULL disables TLS. The snapshot holds a reference. */
     bool strict, known;     /* If `known` is set, the endpoint has responded and `info` is valid. */
-    bool awaited; /* The endpoint is not known and was added less than unhealthy_ms ago. */
+    bool awaited;           /* The endpoint is configured and has never responded. */
+    bool recently_lost;     /* The last probe failed, less than unhealthy_ms after a success. */
 
     /* The times of the last probe and the last success; 0 means never. */
     wall_ms last_probe, last_success;
-    wall_ms first_probe;      /* The time of the first probe. */
     struct str error;         /* The error of the last probe, or empty. */
     struct store_info info;   /* It has only the label sets that the selector keeps. */
     struct matchers selected; /* The result of selector_filter_spans(). */

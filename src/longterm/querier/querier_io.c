@@ -95,7 +95,7 @@ static bool matches_store_filter(const struct view_options *options, struct str 
 }
 
 /* Returns whether the endpoint may have matching series in [mint, maxt]. An endpoint that has
- * not announced its data is included if it is strict or new, so that its failure is reported. */
+ * not announced its data is included if it is strict or awaited, to report its failure. */
 static bool should_query(const struct view_querier *querier, const struct endpoint *endpoint,
                          const struct matchers *matchers, int64_t mint, int64_t maxt)
 {
@@ -112,6 +112,44 @@ static bool should_query(const struct view_querier *querier, const struct endpoi
                                                                     endpoint->info.spans[i].labels);
     return may_match && endpoint->info.has_store && mint <= endpoint->info.maxt &&
            maxt >= endpoint->info.mint;
+}
+
+/* Returns whether a healthy endpoint has data with these external labels, apart from the replica
+ * labels, up to maxt. The start is not compared, because replicas rarely agree on it. */
+static bool has_replica(const struct view_querier *querier, struct labels external, int64_t maxt)
+{
+    struct str_list ignored = querier->storage->options.replica_labels;
+    if (ignored.n == 0)
+        ignored = querier->storage->view->replica_labels;
+
+    struct arena scratch;
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    external = labels_without(&scratch, external, ignored);
+    bool found = false;
+    for (size_t i = 0; !found && i < querier->endpoints->n; i++) {
+        const struct endpoint *other = &querier->endpoints->v[i];
+        if (other->error.n || !other->info.has_store || other->info.maxt < maxt)
+            continue;
+        for (size_t k = 0; !found && k < other->info.spans_count; k++)
+            found =
+                labels_eq(external, labels_without(&scratch, other->info.spans[k].labels, ignored));
+    }
+    arena_deinit(&scratch);
+    return found;
+}
+
+/* Returns whether an unhealthy endpoint fails a request that forbids partial responses. It does so
+ * only for a while, because a failing rule cannot alert on the data of the other endpoints. */
+static bool is_required(const struct view_querier *querier, const struct endpoint *lost,
+                        const struct store_request *request)
+{
+    for (size_t i = 0; lost->recently_lost && i < lost->info.spans_count; i++) {
+        const struct labels external = lost->info.spans[i].labels;
+        if (matchers_allow_external(&request->matchers, external) &&
+            !has_replica(querier, external, min_i64(request->maxt, lost->info.maxt)))
+            return true;
+    }
+    return lost->strict;
 }
 
 /* ---- sending requests ---- */
@@ -185,9 +223,10 @@ static bool prepare_calls(struct view_querier *querier, enum store_method method
             continue;
 
         /* fanout_call() reports the health check's error for an unhealthy endpoint. Without partial
-         * responses there must not even be a warning, because a Thanos querier above this one would
-         * turn it into an error. */
-        if (endpoint->error.n && !endpoint->strict && !querier->storage->options.partial)
+         * responses, one that is not required must not even cause a warning, because a Thanos
+         * querier above this one would turn it into an error. */
+        if (endpoint->error.n && !querier->storage->options.partial &&
+            !is_required(querier, endpoint, request))
             continue;
         out->endpoints[out->n] = endpoint;
         out->calls[out->n++] =

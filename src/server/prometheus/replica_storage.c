@@ -10,12 +10,9 @@
 #include "model/storage/merge.h"
 #include "server/prometheus/store_api.h"
 
-#define PERIODS_MAX     64
-#define FILE_BYTES_MAX  65536
-#define INFO_TIMEOUT_MS 5000
-
-/* This is long, because the cluster membership already removes departed replicas. */
-#define UNHEALTHY_MS     (24 * 3600 * 1000)
+#define PERIODS_MAX      64
+#define FILE_BYTES_MAX   65536
+#define INFO_TIMEOUT_MS  5000
 #define QUERY_TIMEOUT_MS 5000
 
 struct period { /* Unix milliseconds, both ends inclusive. */
@@ -239,7 +236,6 @@ bool replica_storage_start(const struct replica_storage_options *options,
     const struct endpoints_options endpoints_options = { .find = find_replicas,
                                                          .find_arg = replicas,
                                                          .info_timeout_ms = INFO_TIMEOUT_MS,
-                                                         .unhealthy_ms = UNHEALTHY_MS,
                                                          .client = grpc_client_new() };
     replicas->view =
         (struct view){ .client = endpoints_options.client, .timeout_ms = QUERY_TIMEOUT_MS };
