@@ -20,6 +20,7 @@
 #ifndef TOCSIN_LONGTERM_BLOCK_BUCKETBLOCKS_H
 #define TOCSIN_LONGTERM_BLOCK_BUCKETBLOCKS_H
 
+#include "base/map.h"
 #include "longterm/block/thanos_meta.h"
 #include "longterm/objstore/bucket.h"
 #include "model/relabel.h"
@@ -90,12 +91,22 @@ struct bucket_block {
     bool replaced; /* The block is marked for deletion because other blocks contain its samples. */
     struct arena texts; /* Holds the strings and lists of `thanos`. */
     struct buf why;
+    bool is_foreign; /* Private to the sync, which removes the block from the list. */
 };
 struct bucket_blocks { /* All blocks of a bucket, sorted by ULID. */
     struct bucket_block **v;
     size_t n;
+
+    /* If not empty, only the blocks of the server with these external labels are listed. They are
+     * borrowed, and must be set before the first sync. */
+    struct labels owner;
+    struct map64 foreign; /* The hashed ULIDs of the other blocks, which are not read again. */
 };
 void bucket_blocks_deinit(struct bucket_blocks *all);
+
+/* Returns whether every label of a block is an external label of a server. A subset suffices,
+ * because merged blocks of an HA pair lack the replica label. */
+bool block_belongs_to(struct labels block, struct labels external);
 
 /* Calls one(job, i) for each i < n, possibly in parallel, and waits for all calls to return. */
 typedef void bucket_parallel(void *arg, size_t n, void (*one)(void *job, size_t i), void *job);

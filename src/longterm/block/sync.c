@@ -63,22 +63,34 @@ static bool on_object(void *arg, const struct bucket_object *object, struct err 
 struct pending_read {
     struct bucket *bucket;
     struct bucket_block *block;
+    struct labels owner;
     int mark; /* An enum block_mark, or READ_META. */
     struct err err;
 };
 struct read_list {
     struct pending_read *v;
     size_t n, capacity;
+    struct labels owner; /* See struct bucket_blocks. */
 };
 
 static void queue_read(struct read_list *reads, struct bucket *bucket, struct bucket_block *block,
                        int mark)
 {
     MEM_RESERVE(reads->v, reads->capacity, reads->n + 1);
-    reads->v[reads->n++] = (struct pending_read){ .bucket = bucket, .block = block, .mark = mark };
+    reads->v[reads->n++] = (struct pending_read){
+        .bucket = bucket, .block = block, .owner = reads->owner, .mark = mark
+    };
 }
 
-static void decode_meta(struct bucket_block *block, struct str json)
+bool block_belongs_to(struct labels block, struct labels external)
+{
+    for (size_t i = 0; i < block.n; i++)
+        if (!str_eq(labels_get(external, block.v[i].name), block.v[i].value))
+            return false;
+    return true;
+}
+
+static void decode_meta(struct bucket_block *block, struct str json, struct labels owner)
 {
     ASSERT(block->state == BLOCK_UNREAD); /* S1 */
     struct err err = { 0 };
@@ -88,6 +100,14 @@ static void decode_meta(struct bucket_block *block, struct str json)
 
     if (ok && !ulid_eq(&block->meta.ulid, &block->ulid))
         ok = err_set(&err, ERR_INVALID, "it is that of block %s", block->meta.ulid.text);
+
+    /* The metadata is freed at once, because the first sync reads that of all servers. */
+    block->is_foreign = ok && owner.n > 0 && !block_belongs_to(block->thanos.labels, owner);
+    if (block->is_foreign) {
+        block_meta_deinit(&block->meta);
+        arena_deinit(&block->texts);
+        return;
+    }
 
     /* Redundant blocks are detected by their sources, so a block without any becomes its own
      * source. */
@@ -144,7 +164,7 @@ static void read_one(void *job, size_t i)
     if (bucket_get(pending->bucket, PATH("%s/%s", pending->block->ulid.text, file), /*offset=*/0,
                    limit, &json, &pending->err)) {
         if (pending->mark == READ_META)
-            decode_meta(pending->block, buf_view(&json));
+            decode_meta(pending->block, buf_view(&json), pending->owner);
         else
             decode_mark(pending->block, pending->mark, buf_view(&json));
     } else if (pending->err.code == ERR_NOT_FOUND) { /* The object was removed after the listing. */
@@ -188,6 +208,7 @@ void bucket_blocks_deinit(struct bucket_blocks *all)
     for (size_t i = 0; i < all->n; i++)
         free_block(all->v[i]);
     mem_free(all->v);
+    map64_deinit(&all->foreign);
     *all = (struct bucket_blocks){ 0 };
 }
 
@@ -216,14 +237,41 @@ static void update_block(struct bucket_block *block, const struct listed_block *
     }
 }
 
+static uint64_t hash_ulid(const struct ulid *ulid)
+{
+    return str_hash(ulid_str(ulid), /*seed=*/0);
+}
+
+/* Moves the blocks of other servers from the list to the set, whose values are unused. */
+static void remove_foreign(struct bucket_blocks *all)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < all->n; i++) {
+        if (all->v[i]->is_foreign) {
+            map64_put(&all->foreign, hash_ulid(&all->v[i]->ulid), all);
+            free_block(all->v[i]);
+        } else {
+            all->v[kept++] = all->v[i];
+        }
+    }
+    all->n = kept;
+}
+
 /* Merges the listing into the block list. Both are sorted by ULID. */
 static void merge_listing(struct bucket_blocks *all, const struct listing *listing,
                           struct bucket *bucket, struct read_list *metas, struct read_list *marks)
 {
-    struct bucket_blocks next = { .v = mem_alloc_array(listing->n, sizeof *next.v) };
+    struct bucket_blocks next = { .v = mem_alloc_array(listing->n, sizeof *next.v),
+                                  .owner = all->owner };
     size_t old = 0;
 
     for (size_t i = 0; i < listing->n; i++) {
+        const uint64_t hash = hash_ulid(&listing->v[i].ulid);
+        if (map64_get(&all->foreign, hash)) {
+            map64_put(&next.foreign, hash, all);
+            continue;
+        }
+
         while (old < all->n && ulid_cmp(&all->v[old]->ulid, &listing->v[i].ulid) < 0)
             free_block(all->v[old++]);
         struct bucket_block *block;
@@ -241,6 +289,7 @@ static void merge_listing(struct bucket_blocks *all, const struct listing *listi
     while (old < all->n)
         free_block(all->v[old++]);
     mem_free(all->v);
+    map64_deinit(&all->foreign);
     *all = next;
 }
 
@@ -248,7 +297,7 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *bucket, bucket
                         void *parallel_arg, struct err *err)
 {
     struct listing listing = { 0 };
-    struct read_list metas = { 0 }, marks = { 0 };
+    struct read_list metas = { .owner = all->owner }, marks = { 0 };
 
     bool ok = bucket_list(bucket, STR_EMPTY, /*recursive=*/true, on_object, &listing, err) ||
               err_wrap(err, "list blocks");
@@ -258,6 +307,7 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *bucket, bucket
         merge_listing(all, &listing, bucket, &metas, &marks);
         ok = read_all(&metas, parallel, parallel_arg, err) &&
              read_all(&marks, parallel, parallel_arg, err);
+        remove_foreign(all);
     }
 
     mem_free(listing.v);

@@ -40,7 +40,7 @@ struct block_entry { /* A block, shared by all views that contain it. */
 struct label_set {
     struct labels labels;
     struct known_block *blocks;
-    size_t blocks_count;
+    size_t blocks_count, blocks_capacity;
 };
 struct view {
     struct refcount refs;
@@ -48,6 +48,7 @@ struct view {
     struct block_filter filter; /* The filter as of the sync. */
     struct block_entry **blocks;
     size_t blocks_count;
+    struct map blocks_by_ulid;
     struct label_set *sets;
     size_t sets_count;
 };
@@ -71,6 +72,7 @@ struct bucket_store {
     struct bucket_store_options options;
     struct buf dir;
     struct bucket_blocks all; /* Used only by the sync. */
+    struct arena owner_arena; /* Holds all.owner. */
     struct mutex lock;        /* Protects `view` and `retired`. Rank: 30. */
     struct view *view;
     struct block_entry *retired;
@@ -156,10 +158,7 @@ static void free_retired(struct bucket_store *store)
 
 static struct block_entry *find_entry(const struct view *view, const struct ulid *ulid)
 {
-    for (size_t i = 0; view && i < view->blocks_count; i++)
-        if (ulid_eq(&view->blocks[i]->ulid, ulid))
-            return view->blocks[i];
-    return NULL;
+    return view ? map_get(&view->blocks_by_ulid, ulid_str(ulid)) : NULL;
 }
 
 static struct block_entry *retain_entry(struct bucket_store *store, const struct view *old,
@@ -268,6 +267,7 @@ static void release_view(struct view *view)
         return;
     for (size_t i = 0; i < view->blocks_count; i++)
         release_entry(view->blocks[i]);
+    map_deinit(&view->blocks_by_ulid);
     arena_deinit(&view->arena);
     mem_free(view);
 }
@@ -343,19 +343,20 @@ static struct view *build_view(struct bucket_store *store, const struct view *ol
         while (set < view->sets + view->sets_count && !labels_eq(set->labels, groups.v[g].labels))
             set++;
         if (set == view->sets + view->sets_count) {
-            *set = (struct label_set){ .labels = labels_copy(&view->arena, groups.v[g].labels),
-                                       .blocks = arena_alloc_array(&view->arena, n,
-                                                                   sizeof *set->blocks) };
+            set->labels = labels_copy(&view->arena, groups.v[g].labels);
             view->sets_count++;
         }
         for (size_t i = 0; i < groups.v[g].n; i++) {
             const struct bucket_block *block = groups.v[g].v[i];
             if (block_group_covers(&groups.v[g], block))
                 continue;
+            ARENA_RESERVE(&view->arena, set->blocks, set->blocks_capacity, set->blocks_count + 1);
             set->blocks[set->blocks_count++] =
                 (struct known_block){ block->meta.mint, block->meta.maxt,
                                       block->thanos.resolution_ms, view->blocks_count };
-            view->blocks[view->blocks_count++] = retain_entry(store, old, &block->ulid);
+            struct block_entry *entry = retain_entry(store, old, &block->ulid);
+            view->blocks[view->blocks_count++] = entry;
+            map_put(&view->blocks_by_ulid, ulid_str(&entry->ulid), entry);
         }
     }
 
@@ -391,6 +392,16 @@ static void clean_cache_dir(struct bucket_store *store, const struct view *view)
         remove_below(store, &ulid, stays ? "/" NAME_CHUNKS : "");
     }
     buf_deinit(&names);
+}
+
+bool bucket_store_set_owner(struct bucket_store *store, struct labels external)
+{
+    if (labels_eq(external, store->all.owner))
+        return false;
+    bucket_blocks_deinit(&store->all);
+    arena_reset(&store->owner_arena);
+    store->all.owner = labels_copy(&store->owner_arena, external);
+    return true;
 }
 
 bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err)
@@ -589,6 +600,7 @@ struct bucket_store *bucket_store_new(const struct bucket_store_options *options
     store->options = *options;
     buf_str(&store->dir, options->dir);
     store->options.dir = buf_view(&store->dir);
+    arena_init(&store->owner_arena, ARENA_NO_LIMIT);
     mutex_init(&store->lock);
     metric_stats_init(descs, ARRAY_LEN(descs), &store->stats);
     if (options->registry)
@@ -606,6 +618,7 @@ void bucket_store_free(struct bucket_store *store)
     bucket_blocks_deinit(&store->all);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &store->stats);
     buf_deinit(&store->dir);
+    arena_deinit(&store->owner_arena);
     mutex_deinit(&store->lock);
     mem_free(store);
 }

@@ -33,6 +33,10 @@ struct bucket_store *bucket_store_new(const struct bucket_store_options *options
 /* Frees the store, which may be NULL. No request may be in progress. */
 void bucket_store_free(struct bucket_store *store);
 
+/* Restricts later syncs to the blocks of the server with these external labels, which are copied.
+ * Returns whether they have changed. Must not be called during a sync. */
+bool bucket_store_set_owner(struct bucket_store *store, struct labels external);
+
 /* Updates the set of served blocks from the bucket. On failure, the previous set stays in use. */
 MUST_CHECK bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err);
 

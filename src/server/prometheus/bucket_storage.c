@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "longterm/block/thanos_meta.h"
+#include "longterm/block/bucketblocks.h"
 #include "longterm/querier/dedup.h"
 #include "model/storage/merge.h"
 
@@ -189,16 +189,6 @@ static struct bucket_querier *querier_of(struct querier *querier)
     return container_of(querier, struct bucket_querier, base);
 }
 
-/* Returns whether every label of a block is an external label of this server. A subset suffices,
- * because merged blocks of an HA pair lack the replica label. */
-static bool is_own_block(struct labels block, struct labels external)
-{
-    for (size_t i = 0; i < block.n; i++)
-        if (!str_eq(labels_get(external, block.v[i].name), block.v[i].value))
-            return false;
-    return true;
-}
-
 /* Opens this server's blocks in the range of the querier, which closes them later. */
 static bool open_blocks(struct bucket_querier *querier, enum store_method kind,
                         int64_t resolution_ms, struct store_part **parts, size_t *parts_count,
@@ -213,19 +203,11 @@ static bool open_blocks(struct bucket_querier *querier, enum store_method kind,
     size_t opened_count = 0;
     *parts_count = 0;
 
-    /* The matchers avoid opening other servers' blocks, of which there may be very many. */
-    request.matchers.v =
-        arena_alloc_array(querier->base.arena, querier->external.n, sizeof *request.matchers.v);
-    for (size_t i = 0; i < querier->external.n; i++)
-        request.matchers.v[request.matchers.n++] =
-            (struct matcher){ .op = MATCH_EQ,
-                              .name = querier->external.v[i].name,
-                              .value = querier->external.v[i].value };
-
+    /* After the external labels have changed, the store has other blocks until its next sync. */
     bool ok = querier->storage->bucket.open(querier->storage->bucket.arg, querier->base.arena,
                                             &request, parts, &opened_count, &warnings, err);
     for (size_t i = 0; i < opened_count; i++) {
-        if (!ok || !is_own_block((*parts)[i].external, querier->external)) {
+        if (!ok || !block_belongs_to((*parts)[i].external, querier->external)) {
             querier_close((*parts)[i].querier);
             continue;
         }

@@ -71,6 +71,9 @@ static int64_t run_round(struct uploader *uploader)
     arena_init(&a, ARENA_NO_LIMIT);
     const bool has_labels = uploader->options.external_labels(uploader->options.arg, &a, &external);
     const bool uploaded = has_labels && upload_block(uploader, external);
+    if (has_labels && uploader->options.store &&
+        bucket_store_set_owner(uploader->options.store, external))
+        uploader->next_sync = clock_mono();
     arena_deinit(&a);
 
     if (!has_labels)

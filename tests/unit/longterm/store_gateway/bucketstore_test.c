@@ -1,4 +1,4 @@
-/* Tests the size limit of the store gateway's cache directory. */
+/* Tests the size limit of the store gateway's cache directory, and the choice of its blocks. */
 #include "longterm/store_gateway/bucketstore.h"
 
 #include "lib/block_fixture.h"
@@ -81,9 +81,66 @@ static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **s
     memfs_free(disk);
 }
 
+/* Syncs the store, and returns how many blocks a request without matchers opens. */
+static size_t count_served(struct bucket_store *store)
+{
+    struct arena arena;
+    struct err err;
+    struct store_part *parts;
+    size_t count;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_true(bucket_store_sync(store, 2 * BLOCKS * WIDTH_MS, &err));
+    assert_true(bucket_store_source(store).open(store, &arena,
+                                                &(struct store_request){ .maxt = INT32_MAX },
+                                                &parts, &count, &(struct strs){ 0 }, &err));
+    for (size_t i = 0; i < count; i++)
+        querier_close(parts[i].querier);
+    arena_deinit(&arena);
+    return count;
+}
+
+static void store_with_an_owner_holds_only_its_blocks(void **state)
+{
+    static const struct label a[] = { { STR_INIT("cluster"), STR_INIT("a") },
+                                      { STR_INIT("replica"), STR_INIT("1") } };
+    static const struct label b = { STR_INIT("cluster"), STR_INIT("b") };
+    const struct labels replica = { a, 2 }, merged = { a, 1 }, other = { &b, 1 };
+    const struct labels blocks[] = { replica, other, merged };
+    struct memfs *disk = memfs_new();
+    struct fs *fs = memfs_fs(disk);
+    struct bucket *bucket = bucket_in_dir(fs, STR("bucket"));
+    struct rng rng;
+    struct err err;
+    (void)state;
+    rng_seed(&rng, 1);
+    for (size_t i = 0; i < ARRAY_LEN(blocks); i++) {
+        const struct ulid ulid = ulid_new(0, &rng);
+        const struct given_block block = {
+            .labels = blocks[i], .maxt = WIDTH_MS, .step_ms = 100, .series = 1
+        };
+        assert_true(give_block(bucket, fs, &ulid, &block, &err));
+    }
+
+    struct bucket_store *store = bucket_store_new(&(struct bucket_store_options){
+        .bucket = bucket, .fs = fs, .dir = STR("kept"), .filter.maxt = INT64_MAX });
+    assert_int_equal(count_served(store), 3);
+    assert_true(bucket_store_set_owner(store, replica));
+    assert_int_equal(count_served(store), 2);
+    assert_false(bucket_store_set_owner(store, replica));
+    assert_int_equal(count_served(store), 2);
+    assert_true(bucket_store_set_owner(store, other));
+    assert_int_equal(count_served(store), 1);
+
+    bucket_store_free(store);
+    bucket_free(bucket);
+    memfs_free(disk);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(
-        store_gateway_cache_stays_bounded_across_syncs_and_restarts) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(store_gateway_cache_stays_bounded_across_syncs_and_restarts),
+        cmocka_unit_test(store_with_an_owner_holds_only_its_blocks),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
