@@ -435,9 +435,39 @@ static enum bind_result read_tree(struct binding *binding, const struct bind *fi
 
 /* ---- Scalars with hooks ---- */
 
-static enum bind_result read_scalar(struct binding *binding, const struct bind_scalar *scalar,
+/* Returns whether text has the form user:password@host, with or without a scheme. */
+static bool has_password(struct str text)
+{
+    const size_t at = str_rfind_byte(text, '@');
+    return at != STR_NPOS && str_find_byte(text, ':') < at;
+}
+
+/* Replaces the quotations in a parser's error about a secret value, except for a URL's scheme. */
+static void hide_quotations(struct err *err, struct str value)
+{
+    const size_t scheme_bytes = str_find(value, STR("://"));
+    struct buf out = { 0 };
+    struct str rest = err_text(err);
+    for (size_t start; (start = str_find_byte(rest, '"')) != STR_NPOS;) {
+        size_t end = start + 1;
+        while (end < rest.n && rest.p[end] != '"')
+            end += rest.p[end] == '\\' ? 2 : 1;
+
+        const struct str quoted = str_sub(rest, start + 1, end - start - 1);
+        const bool is_scheme = quoted.n == scheme_bytes && str_starts(value, quoted);
+        buf_str(&out, str_sub(rest, 0, start + 1));
+        buf_str(&out, is_scheme || quoted.n == 0 ? quoted : STR(BIND_SECRET_TEXT));
+        buf_byte(&out, '"');
+        rest = str_from(rest, end + 1);
+    }
+    err_set(err, ERR_INVALID, "%.*s%.*s", STR_ARG(buf_view(&out)), STR_ARG(rest));
+    buf_deinit(&out);
+}
+
+static enum bind_result read_scalar(struct binding *binding, const struct bind *field,
                                     const struct yaml_node *node, void *out)
 {
+    const struct bind_scalar *scalar = field->scalar;
     if (bind_is_null(node)) {
         memset(out, 0, scalar->size);
         return BIND_OK;
@@ -450,6 +480,8 @@ static enum bind_result read_scalar(struct binding *binding, const struct bind_s
     struct err err = { 0 };
     if (scalar->parse(binding, node->text, out, &err))
         return BIND_OK;
+    if (field->secret || has_password(node->text))
+        hide_quotations(&err, node->text);
     if (scalar->expected)
         return bind_fail(binding, node, "%s; expected %s", err.text, scalar->expected);
     return bind_fail(binding, node, "%s", err.text);
@@ -465,8 +497,8 @@ static enum bind_result read_scalars(struct binding *binding, const struct bind 
     size_t count = 0;
     for (size_t i = 0; i < node->n; i++) {
         enter(binding, &(struct bind_step){ .index = i });
-        if (read_scalar(binding, field->scalar, node->items[i],
-                        elements + count * field->scalar->size) == BIND_OK)
+        if (read_scalar(binding, field, node->items[i], elements + count * field->scalar->size) ==
+            BIND_OK)
             count++;
         leave(binding);
     }
@@ -616,7 +648,7 @@ static enum bind_result read_field(struct binding *binding, const struct bind *f
     case BIND_KIND_STR_LISTS:
         return read_str_lists(binding, node, destination);
     case BIND_KIND_SCALAR:
-        return read_scalar(binding, field->scalar, node, destination);
+        return read_scalar(binding, field, node, destination);
     case BIND_KIND_SCALARS:
         return read_scalars(binding, field, node, object);
     case BIND_KIND_TREE:

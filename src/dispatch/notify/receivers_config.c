@@ -29,8 +29,12 @@ static bool smarthost_read(struct binding *b, struct str text, void *out, struct
     if (text.n == 0)
         return true;
 
+    /* Further colons can set off a password, as in user:password@host:25. */
+    const bool has_many_colons = str_find_byte(text, ':') != str_rfind_byte(text, ':');
+    const bool is_ipv6 = text.p[0] == '[' || text.p[0] == ':';
+    const struct str shown = has_many_colons && !is_ipv6 ? STR(BIND_SECRET_TEXT) : text;
     if (!host_port_split(text, &h->host, &h->port, &why))
-        return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(text), why);
+        return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(shown), why);
     return h->port.n ||
            err_set(err, ERR_INVALID, "address %s: port cannot be empty", bind_quote(text).text);
 }
@@ -83,7 +87,7 @@ static const struct bind defaults_fields[] = {
            .always = true),
     GLOBAL(BIND_TRISTATE, smtp_force_implicit_tls,
            "Whether to use implicit TLS. By default it is used on port 465."),
-    GLOBAL(BIND_SCALAR, slack_api_url, "Slack webhook.", &http_secret_url_scalar),
+    GLOBAL(BIND_SCALAR, slack_api_url, "Slack webhook.", &http_secret_url_scalar, .secret = true),
     GLOBAL(BIND_STR, slack_api_url_file, "File that contains the Slack webhook URL."),
     GLOBAL(BIND_SECRET, slack_app_token, "Token of a Slack app."),
     GLOBAL(BIND_STR, slack_app_token_file, "File that contains the Slack app token."),
@@ -116,7 +120,8 @@ static const struct bind defaults_fields[] = {
     GLOBAL(BIND_STR, rocketchat_token_file, "File that contains the Rocket.Chat token."),
     GLOBAL(BIND_SECRET, rocketchat_token_id, "User identifier of Rocket.Chat."),
     GLOBAL(BIND_STR, rocketchat_token_id_file, "File that contains the Rocket.Chat user ID."),
-    GLOBAL(BIND_SCALAR, mattermost_webhook_url, "Mattermost webhook.", &http_secret_url_scalar),
+    GLOBAL(BIND_SCALAR, mattermost_webhook_url, "Mattermost webhook.", &http_secret_url_scalar,
+           .secret = true),
     GLOBAL(BIND_STR, mattermost_webhook_url_file, "File that contains the Mattermost webhook URL."),
     RECEIVER_MESSAGE_STYLE(struct receiver_defaults,
                            "Style of the default messages; `alertmanager` if absent."),

@@ -73,6 +73,31 @@ static struct str field_of(const struct send_attempt *attempt, struct str text)
     return STR_EMPTY;
 }
 
+/* Returns whether a template is the value of a secret field or the content of a secret file. */
+static bool is_secret(const struct send_attempt *attempt, struct str text)
+{
+    const struct bind_type *type = &attempt->type->bind;
+    for (const struct bind *field = type->fields; field < type->fields + type->fields_count;
+         field++)
+        if (field->secret && str_eq(string_field(attempt, field), text))
+            return true;
+    for (size_t i = 0; i < attempt->files_count; i++)
+        if (str_eq(str_trim(attempt->files[i].text), str_trim(text)))
+            return true;
+    return false;
+}
+
+/* Reduces the error of a secret template to its position, as in "template: :1:9". The rest can
+ * quote the source or a value that was computed from it. */
+static void hide_template_error(struct err *err)
+{
+    const struct str text = err_text(err), prefix = STR("template: ");
+    const size_t end = str_find(str_from(text, prefix.n), STR(": "));
+    const bool has_position = str_starts(text, prefix) && end != STR_NPOS;
+    const struct str position = has_position ? str_sub(text, 0, prefix.n + end) : STR("template");
+    err_set(err, err->code, "%.*s: the secret value cannot be rendered", STR_ARG(position));
+}
+
 /* Renders a template. If it exceeds a limit, retries with fewer alerts, because a large alert storm
  * must still be notified. The result is still longer than most services accept. */
 static struct str render_template(struct send_render *render, struct str text, bool html)
@@ -94,6 +119,8 @@ static struct str render_template(struct send_render *render, struct str text, b
     for (;;) {
         render->failed = !(html ? template_render_html : template_render_text)(
             render->attempt->renderer, &run, text, &b, &render->err);
+        if (render->failed && is_secret(render->attempt, text))
+            hide_template_error(&render->err);
         if (!render->failed || render->err.code != ERR_LIMIT ||
             !quarter_alerts(render->attempt->arena, &data))
             break;

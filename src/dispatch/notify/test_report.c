@@ -19,7 +19,6 @@
 #include "base/mem.h"
 #include "base/url/url.h"
 #include "dispatch/notify/send.h"
-#include "io/http/config_types.h"
 #include "io/http/secret_fragments.h"
 #include "io/smtp/smtp.h"
 
@@ -69,11 +68,6 @@ static void add_field(struct test_report *report, const struct send_attempt *att
     report->fields[report->fields_count++] = (struct str_pair){ name, value };
 }
 
-static bool is_secret_field(const struct bind *field)
-{
-    return field->secret || field->scalar == &http_secret_url_scalar;
-}
-
 static void visit_object(struct test_report *report, const struct send_attempt *attempt,
                          struct str prefix, const struct bind_type *type, const char *object);
 
@@ -84,7 +78,7 @@ static void visit_field(struct test_report *report, const struct send_attempt *a
 {
     struct arena *arena = report->arena;
     const void *value = object + field->offset;
-    const bool is_secret = is_secret_field(field);
+    const bool is_secret = field->secret;
     struct str name = arena_printf(arena, "%.*s%s", STR_ARG(prefix), field->key ? field->key : "");
 
     if ((field->kind == BIND_KIND_STR || field->kind == BIND_KIND_SCALAR) && is_secret) {
@@ -146,7 +140,7 @@ static void use_placeholders(struct send_attempt *attempt)
 
         const struct str key = str_c(field->key);
         struct str *value = (struct str *)(void *)(config + field->offset);
-        if (is_secret_field(field) && value->n > 0)
+        if (field->secret && value->n > 0)
             *value = placeholder_for(key);
         for (size_t i = 0; str_ends(key, STR("_file")) && i < attempt->files_count; i++)
             if (str_eq(attempt->files[i].path, *value))

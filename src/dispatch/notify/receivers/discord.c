@@ -19,7 +19,7 @@ static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct discord_config, "true"),
     RECEIVER_HTTP_CONFIG(struct discord_config),
     BIND_SCALAR(struct discord_config, webhook_url, "webhook_url", "Webhook.",
-                &http_secret_url_scalar),
+                &http_secret_url_scalar, .secret = true),
     BIND_STR(struct discord_config, webhook_url_file, "webhook_url_file",
              "File that contains the webhook URL."),
     BIND_STR(struct discord_config, content, "content", "Text above the embed.", .templated = true),

@@ -95,7 +95,8 @@ static const struct bind_type priority_bind =
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct mattermost_config, "true"),
     RECEIVER_HTTP_CONFIG(struct mattermost_config),
-    FIELD(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .inherit = true),
+    FIELD(BIND_SCALAR, webhook_url, "Webhook.", &http_secret_url_scalar, .secret = true,
+          .inherit = true),
     FIELD(BIND_STR, webhook_url_file, "File that contains the webhook URL.", .inherit = true),
     FIELD(BIND_STR, channel, "Channel.", .templated = true),
     FIELD(BIND_STR, username, "Name of the sender.", .templated = true,

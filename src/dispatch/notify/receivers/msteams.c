@@ -16,7 +16,7 @@ static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct msteams_config, "true"),
     RECEIVER_HTTP_CONFIG(struct msteams_config),
     BIND_SCALAR(struct msteams_config, webhook_url, "webhook_url", "Connector.",
-                &http_secret_url_scalar),
+                &http_secret_url_scalar, .secret = true),
     BIND_STR(struct msteams_config, webhook_url_file, "webhook_url_file",
              "File that contains the connector URL."),
     BIND_STR(struct msteams_config, title, "title", "Title.", .templated = true,

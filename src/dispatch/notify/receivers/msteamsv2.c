@@ -16,7 +16,7 @@ static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct msteamsv2_config, "true"),
     RECEIVER_HTTP_CONFIG(struct msteamsv2_config),
     BIND_SCALAR(struct msteamsv2_config, webhook_url, "webhook_url", "Workflow.",
-                &http_secret_url_scalar),
+                &http_secret_url_scalar, .secret = true),
     BIND_STR(struct msteamsv2_config, webhook_url_file, "webhook_url_file",
              "File that contains the workflow URL."),
     BIND_STR(struct msteamsv2_config, title, "title", "Title.", .templated = true,

@@ -105,7 +105,8 @@ static const struct bind_type action_bind =
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct slack_config, "false"),
     RECEIVER_HTTP_CONFIG(struct slack_config),
-    FIELD(BIND_SCALAR, api_url, "Incoming webhook.", &http_secret_url_scalar, .inherit = true),
+    FIELD(BIND_SCALAR, api_url, "Incoming webhook.", &http_secret_url_scalar, .secret = true,
+          .inherit = true),
     FIELD(BIND_STR, api_url_file, "File that contains the webhook URL.", .inherit = true),
     FIELD(BIND_SECRET, app_token, "Token of a Slack app.", .inherit = true),
     FIELD(BIND_STR, app_token_file, "File that contains the app token.", .inherit = true),
