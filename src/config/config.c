@@ -472,6 +472,7 @@ static void config_free(struct config *config)
     bind_cleanups_run(config->cleanups);
     for (struct config_file *f = config->files; f; f = f->next)
         yaml_doc_deinit(&f->doc);
+    zone_release(config->local_zone);
     map_deinit(&config->receivers_by_name);
     map_deinit(&config->intervals_by_name);
     for (size_t i = 0; i < config->sources_count; i++)
@@ -794,6 +795,7 @@ bool config_load_files(const struct config_input *inputs, size_t count,
         .inputs = inputs, .sources = config->sources, .count = count, .binding = &binding
     };
     load(config, options, &cursor);
+    config->local_zone = zone_retain(options->local_zone);
     config->cleanups = binding.cleanups;
     if (bind_errors_check(&binding.errors, err)) {
         *out = config;

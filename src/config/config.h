@@ -117,6 +117,7 @@ struct config {
     enum config_scope excluded;
 
     enum matcher_mode matcher_mode;
+    struct zone *local_zone; /* A reference to the zone of config_options. */
     struct config_extensions extensions;
 
     bool has_alertmanager; /* Whether the Alertmanager component runs. */

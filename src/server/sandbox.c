@@ -79,9 +79,22 @@ static void add_environment_files(struct buf *paths)
     }
 }
 
+/* Returns whether a file is directly in one of the directories of SSL_CERT_DIR. */
+static bool is_in_ca_directory(struct str path)
+{
+    const struct str parent = str_sub(path, 0, str_rfind_byte(path, '/'));
+    for (struct str rest = env_get("SSL_CERT_DIR"), dir; str_split(&rest, ':', &dir);)
+        if (dir.n > 0 && str_eq(dir, parent))
+            return true;
+    return false;
+}
+
 /* Decides whether the broker may open a path. Runs in the broker process. */
 static bool may_open(void *arg, enum broker_access access, struct str path)
 {
+    if (access == BROKER_READ && is_in_ca_directory(path))
+        return true;
+
     struct allowed_files *allowed = arg;
     const struct buf *paths = &allowed->paths[access];
     struct config *config;

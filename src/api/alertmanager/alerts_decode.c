@@ -168,6 +168,13 @@ static struct labels copy_pairs(struct arena *arena, struct labels labels)
     return (struct labels){ copy, labels.n };
 }
 
+static int32_t local_offset_s(const struct alerts_decode_options *options, struct wire_time time)
+{
+    struct zone_offset local;
+    zone_at(options->local_zone, time.s, &local);
+    return local.offset_s;
+}
+
 /* Applies the default times to a decoded alert, validates it, and appends it or its error to the
  * result. */
 static void add_alert(struct decoder *decoder, const struct posted_alert *posted)
@@ -188,11 +195,12 @@ static void add_alert(struct decoder *decoder, const struct posted_alert *posted
         spec.source = alert_source_of_sender(spec.generator_url, options->address, spec.starts_at);
     if (!posted->has_starts) {
         spec.starts_at = posted->has_ends ? posted->ends_at : options->now;
-        spec.starts_offset_s = posted->has_ends ? posted->ends_offset_s : 0;
+        spec.starts_offset_s =
+            posted->has_ends ? posted->ends_offset_s : local_offset_s(options, options->now);
     }
     if (!posted->has_ends) {
         spec.ends_at = wire_time_add_ms(options->now, options->resolve_timeout_ms);
-        spec.ends_offset_s = 0;
+        spec.ends_offset_s = local_offset_s(options, spec.ends_at);
         spec.timeout = true;
     }
 

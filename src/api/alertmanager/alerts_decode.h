@@ -14,6 +14,7 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/str.h"
+#include "model/timezone.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -30,7 +31,8 @@ struct decoded_alerts {
 
 struct alerts_decode_options {
     struct wire_time now;
-    struct str address; /* The sender's IP address, without the port. */
+    const struct zone *local_zone; /* The zone of the default times. NULL means UTC. */
+    struct str address;            /* The sender's IP address, without the port. */
     int64_t resolve_timeout_ms;
     bool classic_names; /* Set by the classic-mode feature flag. */
 

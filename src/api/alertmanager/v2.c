@@ -137,6 +137,7 @@ static void post_alerts(struct api_call *call)
     struct api_rejection rejection = { 0 };
     const struct alerts_decode_options options = {
         .now = call->now,
+        .local_zone = call->config ? call->config->local_zone : NULL,
         .address = str_sub(call->req->peer, 0, str_rfind_byte(call->req->peer, ':')),
         .resolve_timeout_ms =
             call->config ? call->config->global.resolve_timeout_ms : RESOLVE_TIMEOUT_DEFAULT_MS,

@@ -101,6 +101,7 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
     /* Looks up a time zone, as template_hooks.zone does, with a NULL arg. If NULL, only UTC exists.
      */
     struct zone *(*zone)(void *arg, struct str name);
+    const struct zone *local_zone; /* Lives as long as the configuration. NULL means UTC. */
 };
 
 /* The number of files that one attempt can read. */

@@ -7,6 +7,7 @@
 
 #include "base/json/tree.h"
 #include "dispatch/notify/message.h"
+#include "model/timezone.h"
 
 #define ALERTS_MAX 100000 /* Limit for JSON input. */
 #define LABELS_MAX 10000
@@ -214,14 +215,29 @@ static void alert_kv_annotations(const void *self, struct tval *out)
     *out = kv_value(alert_of(self)->annotations);
 }
 
+/* An alert stores only offsets. A time with the local offset gets the local zone, so that a time
+ * that the server has set prints an abbreviation such as JST. */
+static struct tval time_value(const struct render_alert *alert, struct wire_time time,
+                              int32_t offset_s)
+{
+    struct tval value = tval_at_time(time, offset_s);
+    struct zone_offset local;
+    zone_at(alert->local_zone, time.s, &local);
+    if (offset_s != 0 && offset_s == local.offset_s) {
+        value.v.time.location = TVAL_LOCATION_ZONE;
+        value.v.time.zone = alert->local_zone;
+    }
+    return value;
+}
+
 static void alert_starts_at(const void *self, struct tval *out)
 {
-    *out = tval_at_time(alert_of(self)->starts_at, alert_of(self)->starts_offset_s);
+    *out = time_value(alert_of(self), alert_of(self)->starts_at, alert_of(self)->starts_offset_s);
 }
 
 static void alert_ends_at(const void *self, struct tval *out)
 {
-    *out = tval_at_time(alert_of(self)->ends_at, alert_of(self)->ends_offset_s);
+    *out = time_value(alert_of(self), alert_of(self)->ends_at, alert_of(self)->ends_offset_s);
 }
 
 static void alert_generator_url(const void *self, struct tval *out)
@@ -528,7 +544,7 @@ static void alert_from(struct arena *arena, const struct notification_alert *not
 }
 
 void render_data_from(struct arena *arena, const struct notification *notification,
-                      size_t alerts_max, struct render_data *out)
+                      size_t alerts_max, const struct zone *local_zone, struct render_data *out)
 {
     size_t count = alerts_max > 0 && alerts_max < notification->alerts_count
                        ? alerts_max
@@ -540,6 +556,7 @@ void render_data_from(struct arena *arena, const struct notification *notificati
 
     for (size_t i = 0; i < count; i++) {
         alert_from(arena, &notification->alerts[i], &v[i]);
+        v[i].local_zone = local_zone;
         pointers[i] = &v[i];
         firing |= !notification->alerts[i].resolved;
     }
@@ -571,7 +588,8 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *are
         return non_nil(raw);
 
     struct render_data data;
-    render_data_from(arena, notification, /*alerts_max=*/0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, zone ? zone(NULL, STR("Local")) : NULL,
+                     &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
     struct template_hooks hooks = { .zone = zone, .route_labels = raw };
     struct template_run run = {

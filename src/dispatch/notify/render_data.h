@@ -23,6 +23,7 @@ struct render_alert {
     struct labels labels, annotations;
     struct wire_time starts_at, ends_at;
     int32_t starts_offset_s, ends_offset_s;
+    const struct zone *local_zone; /* Applies to the times that have its offset. May be NULL. */
     struct str generator_url, fingerprint;
     bool is_change; /* See struct notification_alert. */
 };
@@ -48,9 +49,9 @@ struct render_links render_data_links(struct arena *arena, const struct render_d
 
 /* Builds the data for the first alerts_max alerts of the notification, or all if it is 0. Common
  * labels are computed over those alerts. Route labels are not rendered; see
- * render_route_labels(). */
+ * render_route_labels(). local_zone is borrowed and may be NULL. */
 void render_data_from(struct arena *arena, const struct notification *notification,
-                      size_t alerts_max, struct render_data *out);
+                      size_t alerts_max, const struct zone *local_zone, struct render_data *out);
 
 /* Returns the route labels of the notification, rendered with its data and allocated in the arena.
  * A label that fails is omitted and reported to `failed`, which may be NULL. `zone` is as in

@@ -17,7 +17,8 @@
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
     *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
-    render_data_from(attempt->arena, attempt->notification, alerts_max, &render->data);
+    render_data_from(attempt->arena, attempt->notification, alerts_max, attempt->env->local_zone,
+                     &render->data);
     render->data.route_labels = attempt->route_labels;
 
     /* A NULL array would be written as JSON null instead of {}. */
@@ -184,7 +185,8 @@ const struct message *send_styled_message(struct send_render *render)
     /* An acknowledgement must also cover the alerts that max_alerts leaves out. */
     struct render_data data = render->data;
     if (data.alerts_count < attempt->notification->alerts_count)
-        render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0, &data);
+        render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0,
+                         attempt->env->local_zone, &data);
     attempt->message = message_build(attempt->arena, &data);
     return attempt->message;
 }

@@ -190,7 +190,8 @@ struct compiled_config *compiled_config_new(struct config *config,
                                    .read_file = read_secret,
                                    .read_file_arg = options->fs,
                                    .environment = env_get,
-                                   .zone = zones_hook };
+                                   .zone = zones_hook,
+                                   .local_zone = config->local_zone };
         ok = build_routes(compiled, err) &&
              (options->routing_only || load_receivers(compiled, options, err));
     }

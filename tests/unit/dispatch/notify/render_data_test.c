@@ -16,7 +16,7 @@ static int setup(void **state)
 {
     (void)state;
     configure(RECEIVER_WEBHOOK, "url: http://x");
-    render_data_from(arena, notification, /*alerts_max=*/0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, /*local_zone=*/NULL, &data);
     return 0;
 }
 
@@ -65,7 +65,7 @@ static void notification_template_data_prints_as_in_go(void **state)
 {
     (void)state;
     notification->receiver = STR("team-a.b (x)");
-    render_data_from(arena, notification, /*alerts_max=*/0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, /*local_zone=*/NULL, &data);
 
     assert_str(render("{{ .Receiver }} {{ .Status }} {{ .NotificationReason }}"),
                "team-a\\.b \\(x\\) firing first notification");
@@ -82,7 +82,7 @@ static void notification_template_data_prints_as_in_go(void **state)
     assert_str(render("{{ (index .Alerts 0).EndsAt }}"), "0001-01-01 00:00:00 +0000 UTC");
     assert_str(render("{{ len .RouteLabels }}"), "0");
 
-    render_data_from(arena, notification, /*alerts_max=*/1, &data);
+    render_data_from(arena, notification, /*alerts_max=*/1, /*local_zone=*/NULL, &data);
 
     /* The labels are common to the alerts that are included. */
     assert_str(render("{{ len .Alerts }} {{ .CommonLabels.instance }}"), "1 a");
@@ -94,7 +94,7 @@ static void one_template_expression_handles_several_value_types(void **state)
 {
     (void)state;
     resolve_alerts();
-    render_data_from(arena, notification, /*alerts_max=*/0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, /*local_zone=*/NULL, &data);
 
     assert_str(render("{{ define \"s\" }}{{ .Status }}{{ end }}"
                       "{{ template \"s\" .CommonLabels }}"
@@ -173,7 +173,7 @@ static void template_data_has_end_time_of_resolved_alerts(void **state)
 {
     (void)state;
     resolve_alerts();
-    render_data_from(arena, notification, /*alerts_max=*/0, &data);
+    render_data_from(arena, notification, /*alerts_max=*/0, /*local_zone=*/NULL, &data);
 
     assert_str(render("{{ .Status }} {{ (index .Alerts 0).EndsAt.Unix }}"), "resolved 1700000500");
 }
@@ -401,7 +401,7 @@ static void template_data_of_empty_group_has_empty_sets_not_nil(void **state)
 {
     (void)state;
     const struct notification none = { .receiver = STR("$\0^") };
-    render_data_from(arena, &none, /*alerts_max=*/5, &data);
+    render_data_from(arena, &none, /*alerts_max=*/5, /*local_zone=*/NULL, &data);
 
     assert_str(render("{{ toJson . }}"),
                "{\"receiver\":\"\\\\$\\u0000\\\\^\",\"status\":\"resolved\","
