@@ -66,10 +66,12 @@ static void allow_files(struct allowed_files *allowed, const struct config *conf
 /* Adds the credentials and CA certificates that a sender finds through the environment. */
 static void add_environment_files(struct buf *paths)
 {
-    static const char *const variables[] = { "AWS_CONFIG_FILE",
+    static const char *const variables[] = { "AWS_CA_BUNDLE",
+                                             "AWS_CONFIG_FILE",
                                              "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
                                              "AWS_SHARED_CREDENTIALS_FILE",
-                                             "AWS_WEB_IDENTITY_TOKEN_FILE", "SSL_CERT_FILE" };
+                                             "AWS_WEB_IDENTITY_TOKEN_FILE",
+                                             "SSL_CERT_FILE" };
     static const char *const home_files[] = { ".aws/config", ".aws/credentials" };
     for (size_t i = 0; i < ARRAY_LEN(variables); i++)
         add_path(paths, env_get(variables[i]));

@@ -51,6 +51,11 @@ os.environ["PATH"] = os.pathsep.join(
     [os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"]
 )
 os.environ["PATH"] += os.pathsep + os.path.join(ROOT, "build", "ntfy", "bin")
+
+# The AWS settings of the machine would change the endpoints and CAs that the servers use.
+for _name in [name for name in os.environ if name.startswith("AWS_")]:
+    del os.environ[_name]
+
 PEER_PROGRAMS = (
     "prometheus",
     "promtool",

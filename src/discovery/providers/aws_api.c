@@ -65,7 +65,8 @@ static struct aws_refresh *new_refresh_state(struct refresh *refresh)
     if (config->request_concurrency > 0) /* Not all providers have the setting. */
         refresh->concurrency = (size_t)config->request_concurrency;
 
-    aws->config = (struct sigv4_config){ .access_key = config->access_key,
+    aws->config = (struct sigv4_config){ .region = config->region,
+                                         .access_key = config->access_key,
                                          .secret_key = config->secret_key,
                                          .profile = config->profile,
                                          .role_arn = config->role_arn,
@@ -79,6 +80,7 @@ static struct aws_refresh *new_refresh_state(struct refresh *refresh)
                                   .remember = remember };
     aws->credentials =
         (struct aws_credentials){ .config = &aws->config, .http = &config->common.http };
+    aws_credentials_init(&aws->credentials, &aws->env);
     return aws;
 }
 
@@ -88,8 +90,7 @@ static struct aws_refresh *new_refresh_state(struct refresh *refresh)
 static enum refresh_next find_region(struct refresh *refresh, struct aws_refresh *aws,
                                      struct err *err)
 {
-    const struct aws_config *config = refresh->config;
-    struct str region = aws_region(&aws->env, config->region);
+    struct str region = aws->credentials.region;
     if (region.n == 0)
         region = refresh_cache_get(refresh, STR("region"));
     if (region.n == 0 && refresh->round == 2 && refresh->completed[0]->response.status == 200) {
@@ -123,22 +124,6 @@ static enum refresh_next find_region(struct refresh *refresh, struct aws_refresh
     return REFRESH_PENDING;
 }
 
-/* Returns the configured endpoint, or else the one in the environment, or else the region's
- * default. */
-static struct str find_endpoint(struct refresh *refresh, const struct aws_refresh *aws,
-                                const char *service, struct str configured)
-{
-    char name[32];
-    size_t n = 0;
-    for (; n < sizeof name - 1 && service[n]; n++)
-        name[n] = ascii_upper(service[n]);
-    name[n] = '\0';
-
-    struct str url = configured.n ? configured : aws_endpoint(&aws->env, name);
-    return aws_url(refresh->arena,
-                   url.n ? url : aws_service_url(&aws->env, service, aws->credentials.region));
-}
-
 enum refresh_next aws_authenticate(struct refresh *refresh, const char *service, struct err *err)
 {
     const struct aws_config *config = refresh->config;
@@ -162,7 +147,7 @@ enum refresh_next aws_authenticate(struct refresh *refresh, const char *service,
             return next;
         aws->service = service;
         refresh->targets.source = aws->credentials.region;
-        aws->endpoint = find_endpoint(refresh, aws, service, config->endpoint);
+        aws->endpoint = aws_service_url(&aws->credentials, &aws->env, service, config->endpoint);
         step = aws_credentials_start(&aws->credentials, &aws->env, &request, err);
     }
 
@@ -202,8 +187,9 @@ static bool sign_and_send(struct refresh *refresh, const char *service,
 static struct str url_of(struct refresh *refresh, const char *service)
 {
     const struct aws_refresh *aws = refresh->context;
-    return strcmp(service, aws->service) == 0 ? aws->endpoint
-                                              : find_endpoint(refresh, aws, service, STR_EMPTY);
+    return strcmp(service, aws->service) == 0
+               ? aws->endpoint
+               : aws_service_url(&aws->credentials, &aws->env, service, STR_EMPTY);
 }
 
 bool aws_list_json(struct refresh *refresh, const struct list_query *query, struct str next,

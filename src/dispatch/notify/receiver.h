@@ -105,7 +105,7 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
 };
 
 /* The number of files that one attempt can read. */
-#define SEND_FILES_MAX 4
+#define SEND_FILES_MAX 5
 
 /* A file that the driver has read for an attempt. */
 struct send_file {

@@ -7,7 +7,8 @@
  * 5. The container endpoint, with one GET.
  * 6. EC2 instance metadata, with requests for a token, the role and its keys.
  *
- * If a role is configured, the credentials found then sign one AssumeRole request.
+ * The credentials found then assume each role in turn: those of the profile and its source
+ * profiles, from the last to the first, and finally the configured one.
  *
  * Only valid credentials are cached, so the chain restarts after a failure. Requests to the
  * container and EC2 endpoints use no proxy or configured authorization. A container URL receives a
@@ -53,39 +54,69 @@ static enum auth_step fail_chain(struct err *err, const char *fmt, ...)
     return AUTH_FAILED;
 }
 
-struct str aws_environment(const struct auth_env *env, const char *name)
+static struct str aws_environment(const struct auth_env *env, const char *name)
 {
     return env->environment(env->arg, name);
 }
 
-static bool environment_is_true(const struct auth_env *env, const char *name)
-{
-    return str_eq_nocase(aws_environment(env, name), STR("true"));
-}
-
-struct str aws_endpoint(const struct auth_env *env, const char *service)
+/* Returns the environment variable for a setting, such as AWS_REGION for "region". */
+static struct str setting_variable(const struct auth_env *env, const char *key)
 {
     char name[64];
-    if (environment_is_true(env, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
-        return STR_EMPTY;
-    snprintf(name, sizeof name, "AWS_ENDPOINT_URL_%s", service);
-    struct str endpoint = aws_environment(env, name);
-    return endpoint.n > 0 ? endpoint : aws_environment(env, "AWS_ENDPOINT_URL");
+    snprintf(name, sizeof name, "AWS_%s", key);
+    for (char *letter = name; *letter; letter++)
+        *letter = ascii_upper(*letter);
+    return aws_environment(env, name);
 }
 
-struct str aws_region(const struct auth_env *env, struct str configured)
+/* Returns a setting from the environment, or else from the profile. */
+static struct str setting(const struct aws_credentials *chain, const struct auth_env *env,
+                          const char *key)
 {
-    struct str region = configured.n ? configured : aws_environment(env, "AWS_REGION");
-    return region.n ? region : aws_environment(env, "AWS_DEFAULT_REGION");
+    const struct str value = setting_variable(env, key);
+    return value.n > 0 ? value : aws_profile_get(&chain->profile, key);
 }
 
-struct str aws_service_url(const struct auth_env *env, const char *service, struct str region)
+static bool is_true(struct str value)
 {
-    return arena_printf(env->arena, "https://%s.%.*s.amazonaws.com%s/", service, STR_ARG(region),
-                        str_starts(region, STR("cn-")) ? ".cn" : "");
+    return str_eq_nocase(value, STR("true"));
 }
 
-struct str aws_url(struct arena *arena, struct str endpoint)
+/* ---- Endpoints ---- */
+
+/* The domains of the AWS partitions. The last entry matches every region. */
+static const struct partition {
+    const char *region_prefix, *domain, *dual_stack_domain;
+} partitions[] = {
+    { "cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn" },
+    { "eusc-", "amazonaws.eu", "api.amazonwebservices.eu" },
+    { "us-iso-", "c2s.ic.gov", "api.aws.ic.gov" },
+    { "us-isob-", "sc2s.sgov.gov", "api.aws.scloud" },
+    { "eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk" },
+    { "us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov" },
+    { "", "amazonaws.com", "api.aws" },
+};
+
+static struct str regional_url(const struct aws_credentials *chain, const struct auth_env *env,
+                               const char *service)
+{
+    const struct partition *partition = partitions;
+    while (!str_starts(chain->region, str_c(partition->region_prefix)))
+        partition++;
+    const bool is_dual_stack = is_true(setting(chain, env, "use_dualstack_endpoint"));
+    bool has_fips_name = is_true(setting(chain, env, "use_fips_endpoint")) ||
+                         (chain->config->use_fips_sts_endpoint && strcmp(service, "sts") == 0);
+
+    /* In GovCloud, the ordinary IPv4 endpoints comply with FIPS, except for that of ECS. */
+    if (str_starts(chain->region, STR("us-gov-")) && !is_dual_stack && strcmp(service, "ecs") != 0)
+        has_fips_name = false;
+    return arena_printf(env->arena, "https://%s%s.%.*s.%s/", service, has_fips_name ? "-fips" : "",
+                        STR_ARG(chain->region),
+                        is_dual_stack ? partition->dual_stack_domain : partition->domain);
+}
+
+/* Returns endpoint with the path "/" added if it has none. An invalid URL is returned unchanged. */
+static struct str with_path(struct arena *arena, struct str endpoint)
 {
     struct http_url url;
     struct err ignored = { 0 };
@@ -95,6 +126,18 @@ struct str aws_url(struct arena *arena, struct str endpoint)
     url.path = STR("/");
     http_url_write(&text, &url);
     return arena_str_take(arena, &text);
+}
+
+struct str aws_service_url(const struct aws_credentials *chain, const struct auth_env *env,
+                           const char *service, struct str configured)
+{
+    struct str url = configured;
+    if (url.n == 0 && !is_true(setting(chain, env, "ignore_configured_endpoint_urls"))) {
+        url = setting_variable(env, arena_printf(env->arena, "endpoint_url_%s", service).p);
+        if (url.n == 0)
+            url = setting(chain, env, "endpoint_url");
+    }
+    return url.n > 0 ? with_path(env->arena, url) : regional_url(chain, env, service);
 }
 
 /* ---- requests ---- */
@@ -138,12 +181,7 @@ static struct str join_url(struct arena *arena, struct str base, struct str path
 
 static struct str sts_url(const struct aws_credentials *chain, const struct auth_env *env)
 {
-    struct str endpoint =
-        chain->options.sts_endpoint.n ? chain->options.sts_endpoint : aws_endpoint(env, "STS");
-    if (endpoint.n > 0)
-        return aws_url(env->arena, endpoint);
-    return aws_service_url(env, chain->config->use_fips_sts_endpoint ? "sts-fips" : "sts",
-                           chain->region);
+    return aws_service_url(chain, env, "sts", chain->options.sts_endpoint);
 }
 
 struct str aws_element(struct str xml, const char *name)
@@ -217,15 +255,15 @@ static struct str assume_role_form(struct arena *arena, const struct sigv4_confi
 }
 
 /* Continues once a source has provided credentials: they are the result, or they sign the
- * AssumeRole request. */
+ * next AssumeRole request. */
 static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
                                             const struct auth_env *env, struct auth_request *next,
                                             struct err *err)
 {
-    const struct sigv4_config *config = chain->config;
     chain->found_no_source = false;
-    if (config->role_arn.n == 0)
+    if (chain->roles_count == 0)
         return AUTH_DONE;
+    const struct sigv4_config *config = chain->roles[--chain->roles_count];
 
     /* The key covers all parameters of the request, except for a generated session name. */
     struct str form = assume_role_form(env->arena, config, config->session_name);
@@ -233,7 +271,7 @@ static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
         arena_printf(env->arena, AWS_CACHE_PREFIX "role\n%.*s\n%.*s\n%.*s", STR_ARG(chain->region),
                      STR_ARG(form), STR_ARG(chain->value.access_key));
     if (load_cached_credentials(chain, env))
-        return AUTH_DONE;
+        return finish_or_assume_role(chain, env, next, err);
 
     chain->state = STATE_ROLE;
     if (config->session_name.n == 0)
@@ -311,83 +349,71 @@ static struct str config_path(const struct auth_env *env)
     return path.n > 0 ? path : arena_printf(env->arena, "%.*s/.aws/config", STR_ARG(home));
 }
 
-struct profile {
-    struct sigv4_credentials keys;
-    bool has_role;
-    struct str other_source; /* The name of a setting that selects a source other than keys. */
-};
-
-/* Returns whether a section name denotes the profile. In the configuration file, the word "profile"
- * precedes the name, which is optional for the default profile. */
-static bool names_profile(struct str section, struct str name, bool in_config_file)
+/* Returns the keys of a profile. They all come from the same file. */
+static struct sigv4_credentials profile_keys(struct aws_profile profile)
 {
-    if (!in_config_file || str_eq(section, STR("default")))
-        return str_eq(section, name);
-    return str_starts(section, STR("profile ")) &&
-           str_eq(str_trim(str_from(section, strlen("profile "))), name);
+    const struct aws_profile first = { .name = profile.name,
+                                       .credentials_text = profile.credentials_text };
+    if (aws_profile_get(&first, "aws_secret_access_key").n > 0)
+        profile = first;
+    else
+        profile.credentials_text = STR_EMPTY;
+    return (struct sigv4_credentials){ aws_profile_get(&profile, "aws_access_key_id"),
+                                       aws_profile_get(&profile, "aws_secret_access_key"),
+                                       aws_profile_get(&profile, "aws_session_token") };
 }
 
-/* Adds the settings of one profile in an INI file to *out. A file that cannot be read has none. */
-static void read_profile(const struct auth_env *env, struct str name, bool in_config_file,
-                         struct profile *out)
+/* Fails if the profile has one of the settings, whose list ends with NULL. */
+static bool reject_settings(const struct aws_profile *profile, const char *const *keys,
+                            struct err *err)
 {
-    static const char *const other_sources[] = { "credential_process", "sso_session",
-                                                 "sso_start_url", NULL };
-    struct sigv4_credentials keys = { 0 };
-    struct str text, line;
-    bool inside = false;
-    if (!env->read_file(env->arg, in_config_file ? config_path(env) : credentials_path(env), &text,
-                        &(struct err){ 0 }))
-        return;
+    for (; *keys; keys++)
+        if (aws_profile_get(profile, *keys).n > 0)
+            return err_set(err, ERR_INVALID, "the AWS profile %.*s uses %s, which is not supported",
+                           STR_ARG(profile->name), *keys);
+    return true;
+}
 
-    while (str_split(&text, '\n', &line)) {
-        line = str_trim(line);
-        size_t eq = str_find_byte(line, '=');
-        if (line.n > 1 && line.p[0] == '[' && line.p[line.n - 1] == ']')
-            inside = names_profile(str_trim(str_sub(line, 1, line.n - 2)), name, in_config_file);
-        if (!inside || eq == STR_NPOS || line.p[0] == '#' || line.p[0] == ';')
-            continue;
+/* Follows the profile and its source profiles. Adds their roles to the chain, and sets chain->value
+ * to the keys of the last one, which may be none. Fails if that selects an identity in an
+ * unsupported way, because continuing with the chain would use a different identity. */
+static bool follow_profiles(struct aws_credentials *chain, const struct auth_env *env,
+                            struct err *err)
+{
+    static const char *const unsupported[] = {
+        "credential_process", "login_session",           "sso_session",
+        "sso_start_url",      "web_identity_token_file", NULL
+    };
+    struct aws_profile profile = chain->profile;
+    chain->value = profile_keys(profile);
 
-        struct str key = str_trim(str_sub(line, 0, eq)), value = str_trim(str_from(line, eq + 1));
-        if (str_eq_nocase(key, STR("aws_access_key_id")))
-            keys.access_key = value;
-        else if (str_eq_nocase(key, STR("aws_secret_access_key")))
-            keys.secret_key = value;
-        else if (str_eq_nocase(key, STR("aws_session_token")))
-            keys.session_token = value;
-        else if (str_eq_nocase(key, STR("role_arn")))
-            out->has_role = true;
-        else if (str_is_one_of(key, other_sources))
-            out->other_source = key;
+    while (!chain->options.skips_config_file && aws_profile_get(&profile, "role_arn").n > 0) {
+        if (chain->roles_count == AWS_ROLES_MAX)
+            return err_set(err, ERR_LIMIT, "the AWS profile %.*s leads to more than %d roles",
+                           STR_ARG(chain->profile.name), AWS_ROLES_MAX);
+        struct sigv4_config *role = ARENA_NEW(env->arena, struct sigv4_config);
+        role->role_arn = aws_profile_get(&profile, "role_arn");
+        role->external_id = aws_profile_get(&profile, "external_id");
+        role->session_name = aws_profile_get(&profile, "role_session_name");
+        chain->roles[chain->roles_count++] = role;
+
+        /* A source profile prefers its own keys to a further source. */
+        const struct str source = aws_profile_get(&profile, "source_profile");
+        const bool is_source =
+            !str_eq(profile.name, chain->profile.name) || str_eq(source, profile.name);
+        if (source.n == 0 || (is_source && has_keys(chain->value)))
+            break;
+        profile.name = source;
+        chain->value = profile_keys(profile);
     }
-    /* Keys from the credentials file, which is read first, take precedence. */
-    if (!has_keys(out->keys))
-        out->keys = keys;
-}
 
-/* Sets chain->value to the keys of a profile, which may be none. Fails if the profile selects an
- * identity in an unsupported way, because continuing with the chain would use a different
- * identity. */
-static bool load_profile(struct aws_credentials *chain, const struct auth_env *env, struct str name,
-                         struct err *err)
-{
-    struct profile profile = { 0 };
-    read_profile(env, name, /*in_config_file=*/false, &profile);
-    if (!chain->options.skips_config_file)
-        read_profile(env, name, /*in_config_file=*/true, &profile);
-    chain->value = profile.keys;
-
-    /* The SDK assumes a profile's role even if the profile has keys, but uses the other sources
-     * only if it has none. With skips_config_file, the role is ignored. */
-    struct str unsupported = STR_EMPTY;
-    if (profile.has_role && !chain->options.skips_config_file)
-        unsupported = STR("role_arn");
-    else if (!has_keys(profile.keys))
-        unsupported = profile.other_source;
-    if (unsupported.n > 0)
-        fail_chain(err, "the AWS profile %.*s uses %.*s, which is not supported", STR_ARG(name),
-                   STR_ARG(unsupported));
-    return unsupported.n == 0;
+    if (has_keys(chain->value))
+        return true;
+    const struct str source = aws_profile_get(&profile, "credential_source");
+    if (str_eq(source, STR("Environment")))
+        chain->value = environment_keys(env);
+    chain->skips_container = str_eq(source, STR("Ec2InstanceMetadata"));
+    return reject_settings(&profile, unsupported, err);
 }
 
 /* ---- container ---- */
@@ -438,13 +464,12 @@ static enum auth_step request_container(struct aws_credentials *chain, const str
 
 /* ---- EC2 ---- */
 
-static struct str metadata_url(const struct auth_env *env)
+static struct str metadata_url(const struct aws_credentials *chain, const struct auth_env *env)
 {
-    struct str url = aws_environment(env, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    struct str url = setting(chain, env, "ec2_metadata_service_endpoint");
     if (url.n > 0)
         return url;
-    return str_eq_nocase(aws_environment(env, "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
-                         STR("IPv6"))
+    return str_eq_nocase(setting(chain, env, "ec2_metadata_service_endpoint_mode"), STR("IPv6"))
                ? STR("http://[fd00:ec2::254]")
                : STR("http://169.254.169.254");
 }
@@ -466,9 +491,9 @@ static enum auth_step request_metadata(struct aws_credentials *chain, const stru
                                        struct auth_request *next, struct err *err)
 {
     chain->found_no_source = true; /* This holds until the metadata service names a role. */
-    if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
+    if (is_true(aws_environment(env, "AWS_EC2_METADATA_DISABLED")))
         return fail_chain(err, "no valid credential sources found");
-    chain->metadata_url = metadata_url(env);
+    chain->metadata_url = metadata_url(chain, env);
     chain->cache_key =
         arena_printf(env->arena, AWS_CACHE_PREFIX "instance\n%.*s", STR_ARG(chain->metadata_url));
     if (load_cached_credentials(chain, env))
@@ -493,7 +518,7 @@ static enum auth_step read_metadata_token(struct aws_credentials *chain, const s
     bool may_be_imds_v1 = !response->arrived || response->status == 403 ||
                           response->status == 404 || response->status == 405;
     if (!has_token &&
-        (!may_be_imds_v1 || environment_is_true(env, "AWS_EC2_METADATA_V1_DISABLED"))) {
+        (!may_be_imds_v1 || is_true(setting(chain, env, "ec2_metadata_v1_disabled")))) {
         if (response->arrived)
             return fail_chain(err, "no EC2 IMDS token: status %d", response->status);
         return fail_chain(err, "no EC2 IMDS token: %s", response->err.text);
@@ -585,8 +610,7 @@ enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struc
     if (is_from_sts && !read_sts_keys(chain, env, response))
         return fail_chain(err, "no credentials in the response");
     if (is_from_sts)
-        return chain->state == STATE_ROLE ? AUTH_DONE
-                                          : finish_or_assume_role(chain, env, next, err);
+        return finish_or_assume_role(chain, env, next, err);
 
     return chain->state == STATE_METADATA_ROLE ? read_metadata_role(chain, env, response, next, err)
                                                : read_json_keys(chain, env, response, next, err);
@@ -594,57 +618,135 @@ enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struc
 
 /* ---- the chain ---- */
 
-void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
-                           struct str paths[AWS_CREDENTIALS_FILES])
+/* Returns the path of the web identity token, if that is the source of the credentials. */
+static struct str web_identity_path(const struct sigv4_config *config, const struct auth_env *env)
 {
-    /* These cases follow the order in which aws_credentials_start() tries the sources. */
-    paths[0] = STR_EMPTY;
-    paths[1] = STR_EMPTY;
-    paths[2] = STR_EMPTY;
-    if (config->access_key.n > 0 && config->secret_key.n > 0)
-        return;
+    if (config->access_key.n > 0 || config->profile.n > 0 || has_keys(environment_keys(env)))
+        return STR_EMPTY;
+    return aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
+}
 
-    if (config->access_key.n == 0 && config->profile.n == 0) {
-        if (has_keys(environment_keys(env)))
-            return;
-        paths[0] = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        if (paths[0].n > 0)
-            return;
-    }
+static bool has_authorities(const struct http_client_config *http)
+{
+    return http->tls_config.ca.n > 0 || http->tls_config.ca_file.n > 0;
+}
+
+void aws_credentials_files(const struct sigv4_config *config, const struct http_client_config *http,
+                           const struct auth_env *env, struct str paths[AWS_CREDENTIALS_FILES])
+{
+    struct str token = web_identity_path(config, env);
+    if (token.n == 0 && config->access_key.n == 0)
+        token = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    const struct str bundle = aws_environment(env, "AWS_CA_BUNDLE");
 
     paths[0] = credentials_path(env);
-    paths[1] = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    paths[2] = config_path(env);
+    paths[1] = config_path(env);
+    paths[2] = token;
+    paths[3] = bundle.n > 0 && has_authorities(http) ? bundle : STR_EMPTY;
+    paths[4] = bundle.n > 0 ? http->tls_config.ca_file : STR_EMPTY;
+}
+
+/* Returns the content of a file, or an empty string if it cannot be read. */
+static struct str read_optional(const struct auth_env *env, struct str path)
+{
+    struct str text;
+    return env->read_file(env->arg, path, &text, &(struct err){ 0 }) ? text : STR_EMPTY;
+}
+
+void aws_credentials_init(struct aws_credentials *chain, const struct auth_env *env)
+{
+    struct aws_profile *profile = &chain->profile;
+    *profile =
+        (struct aws_profile){ .name = chain->config->profile,
+                              .credentials_text = read_optional(env, credentials_path(env)) };
+    if (!chain->options.skips_config_file)
+        profile->config_text = read_optional(env, config_path(env));
+    if (profile->name.n == 0)
+        profile->name = environment_either(env, "AWS_PROFILE", "AWS_DEFAULT_PROFILE");
+    if (profile->name.n == 0)
+        profile->name = STR("default");
+
+    const struct str regions[] = { chain->config->region,
+                                   environment_either(env, "AWS_REGION", "AWS_DEFAULT_REGION"),
+                                   aws_profile_get(profile, "region"), chain->options.region };
+    chain->region = STR_EMPTY;
+    for (size_t i = 0; i < ARRAY_LEN(regions) && chain->region.n == 0; i++)
+        chain->region = regions[i];
+}
+
+/* Makes chain->http trust AWS_CA_BUNDLE in addition to the configured CAs, but not the system's. */
+static bool add_ca_bundle(struct aws_credentials *chain, const struct auth_env *env,
+                          struct err *err)
+{
+    const struct str path = aws_environment(env, "AWS_CA_BUNDLE");
+    if (path.n == 0 || !chain->http || chain->options.skips_config_file)
+        return true;
+
+    struct http_client_config *http = ARENA_NEW(env->arena, struct http_client_config);
+    *http = *chain->http;
+    chain->http = http;
+    struct http_tls_config *tls = &http->tls_config;
+    if (!has_authorities(http)) {
+        tls->ca_file = path;
+        return true;
+    }
+
+    struct str bundle;
+    if (!env->read_file(env->arg, path, &bundle, err) ||
+        (tls->ca_file.n > 0 && !env->read_file(env->arg, tls->ca_file, &tls->ca, err)))
+        return err_wrap(err, "unable to read CA cert");
+    tls->ca = arena_printf(env->arena, "%.*s\n%.*s", STR_ARG(tls->ca), STR_ARG(bundle));
+    tls->ca_file = STR_EMPTY;
+    return true;
+}
+
+/* Lists the roles to assume, and sets chain->value to the keys that need no request, if any. */
+static bool select_source(struct aws_credentials *chain, const struct auth_env *env,
+                          struct err *err)
+{
+    const struct sigv4_config *config = chain->config;
+    chain->roles_count = 0;
+    if (config->role_arn.n > 0)
+        chain->roles[chain->roles_count++] = config;
+
+    chain->value = (struct sigv4_credentials){ .access_key = config->access_key,
+                                               .secret_key = config->secret_key };
+    if (config->access_key.n == 0 && config->profile.n == 0)
+        chain->value = environment_keys(env);
+    return has_keys(chain->value) || web_identity_path(config, env).n > 0 ||
+           follow_profiles(chain, env, err);
+}
+
+bool aws_check_environment(const struct sigv4_config *config, const struct auth_env *env,
+                           struct err *err)
+{
+    static const char *const services[] = { "services", NULL }, *const bundle[] = { "ca_bundle",
+                                                                                    NULL };
+    struct aws_credentials chain = { .config = config };
+    aws_credentials_init(&chain, env);
+    return select_source(&chain, env, err) && reject_settings(&chain.profile, services, err) &&
+           (aws_environment(env, "AWS_CA_BUNDLE").n > 0 ||
+            reject_settings(&chain.profile, bundle, err));
 }
 
 enum auth_step aws_credentials_start(struct aws_credentials *chain, const struct auth_env *env,
                                      struct auth_request *next, struct err *err)
 {
-    const struct sigv4_config *config = chain->config;
-    struct str profile = config->profile;
     chain->state = STATE_START;
     chain->found_no_source = false;
-    chain->value = (struct sigv4_credentials){ .access_key = config->access_key,
-                                               .secret_key = config->secret_key };
-
-    if (chain->value.access_key.n == 0 && profile.n == 0) {
-        chain->value = environment_keys(env);
-        struct str token_path = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        if (!has_keys(chain->value) && token_path.n > 0)
-            return request_web_identity(chain, env, token_path, next, err);
-        profile = aws_environment(env, "AWS_PROFILE");
-    }
-
-    if (!has_keys(chain->value) &&
-        !load_profile(chain, env, profile.n > 0 ? profile : STR("default"), err))
-        return AUTH_FAILED;
+    if (!add_ca_bundle(chain, env, err) || !select_source(chain, env, err))
+        return fail_chain(err, "%s", err->text);
     if (has_keys(chain->value))
         return finish_or_assume_role(chain, env, next, err);
+
+    const struct str token_path = web_identity_path(chain->config, env);
+    if (token_path.n > 0)
+        return request_web_identity(chain, env, token_path, next, err);
 
     struct str relative = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     struct str full = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_FULL_URI");
     if (relative.n > 0)
         full = arena_printf(env->arena, CONTAINER_HOST "%.*s", STR_ARG(relative));
-    return full.n > 0 ? request_container(chain, env, full, next, err)
-                      : request_metadata(chain, env, next, err);
+    return full.n > 0 && !chain->skips_container ? request_container(chain, env, full, next, err)
+                                                 : request_metadata(chain, env, next, err);
 }

@@ -10,6 +10,7 @@
 #define TOCSIN_IO_AUTH_AWS_H
 
 #include "io/auth/auth.h"
+#include "io/auth/aws_profile.h"
 #include "io/auth/exchange.h"
 #include "io/auth/sigv4_config.h"
 
@@ -18,12 +19,13 @@
 #include <stdint.h>
 
 #define AWS_CACHE_PREFIX "aws " /* Starts each key that the chain passes to auth_env.remember. */
+#define AWS_ROLES_MAX    7      /* The number of roles that can be assumed one after another. */
 
 /* Variations of the chain for object storage. A zeroed struct selects the behaviour of the SDK. */
 struct aws_chain_options {
     struct str sts_endpoint; /* Takes precedence over the environment. */
     struct str region;       /* Used if neither the configuration nor the environment has one. */
-    bool skips_config_file;  /* ~/.aws/config and AWS_CONFIG_FILE are not read. */
+    bool skips_config_file;  /* ~/.aws/config, AWS_CONFIG_FILE and AWS_CA_BUNDLE are not read. */
     bool allows_anonymous;   /* The credential provider may report success without keys. */
 };
 
@@ -32,7 +34,7 @@ struct aws_credentials {
     const struct sigv4_config *config;
     struct aws_chain_options options;
 
-    /* Used only for STS, and not for local credential sources. */
+    /* For STS and the service, and not for local sources. The start adds AWS_CA_BUNDLE to it. */
     const struct http_client_config *http;
     struct str region;
     bool used_cache;      /* Temporary credentials came from the cache. */
@@ -40,38 +42,40 @@ struct aws_credentials {
 
     /* The remaining fields are private. */
     int state;
+    struct aws_profile profile;
+    const struct sigv4_config *roles[AWS_ROLES_MAX]; /* The last one is assumed next. */
+    size_t roles_count;
+    bool skips_container;
     struct str cache_key, metadata_url, metadata_token;
 };
 
-/* Sets paths to the files that aws_credentials_start() may read, so that the caller can read them
+/* Sets paths to the files that the chain may read, so that the caller can read them
  * in advance. Unused elements are empty. */
-enum { AWS_CREDENTIALS_FILES = 3 };
-void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
-                           struct str paths[AWS_CREDENTIALS_FILES]);
+enum { AWS_CREDENTIALS_FILES = 5 };
+void aws_credentials_files(const struct sigv4_config *config, const struct http_client_config *http,
+                           const struct auth_env *env, struct str paths[AWS_CREDENTIALS_FILES]);
 
-/* Start and continue the chain. Set config, options, http and region first. AUTH_SEND_REQUEST sets
- * *next, and a failure sets err. */
+/* Reads the profile, and sets region, which is empty if no source has one. Set config, options and
+ * http first. */
+void aws_credentials_init(struct aws_credentials *chain, const struct auth_env *env);
+
+/* Start and continue an initialized chain that has a region. AUTH_SEND_REQUEST sets *next, and a
+ * failure sets err. */
 enum auth_step aws_credentials_start(struct aws_credentials *chain, const struct auth_env *env,
                                      struct auth_request *next, struct err *err);
 enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struct auth_env *env,
                                       const struct auth_response *response,
                                       struct auth_request *next, struct err *err);
 
-/* Returns an environment variable, or an empty string if it is unset. */
-struct str aws_environment(const struct auth_env *env, const char *name);
+/* Fails if the profile that config would use has a setting that the AWS SDK follows and the chain
+ * does not. It needs neither the time nor the cache of env. */
+MUST_CHECK bool aws_check_environment(const struct sigv4_config *config, const struct auth_env *env,
+                                      struct err *err);
 
-/* Returns the configured region, or else that of the environment, or an empty string. */
-struct str aws_region(const struct auth_env *env, struct str configured);
-
-/* Returns AWS_ENDPOINT_URL_<service>, or else AWS_ENDPOINT_URL, or an empty string. */
-struct str aws_endpoint(const struct auth_env *env, const char *service);
-
-/* Returns a URL such as "https://ec2.eu-west-1.amazonaws.com/". Chinese regions use
- * amazonaws.com.cn. */
-struct str aws_service_url(const struct auth_env *env, const char *service, struct str region);
-
-/* Returns endpoint with the path "/" added if it has none. An invalid URL is returned unchanged. */
-struct str aws_url(struct arena *arena, struct str endpoint);
+/* Returns the URL of a service such as "sns" for an initialized chain: the configured one, or else
+ * that of the environment, the profile or the region. */
+struct str aws_service_url(const struct aws_credentials *chain, const struct auth_env *env,
+                           const char *service, struct str configured);
 
 /* Signs request, which must have room for SIGV4_HEADERS_MAX more headers. Fails if its URL is
  * invalid. */

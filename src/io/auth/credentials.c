@@ -18,8 +18,8 @@
  * request: the chain caches temporary keys until five minutes before they expire. */
 #define AWS_VALID_MS (2 * 60 * 1000)
 
-/* The chain has at most two entries in use: the source of its keys and an assumed role. */
-#define AWS_CACHE_ENTRIES 8
+/* The chain has an entry for the source of its keys, and one for each role. */
+#define AWS_CACHE_ENTRIES (1 + AWS_ROLES_MAX)
 
 enum exchange_kind { EXCHANGE_OAUTH2, EXCHANGE_AZURE, EXCHANGE_GOOGLE, EXCHANGE_AWS };
 
@@ -245,12 +245,10 @@ static enum auth_step start_aws(struct credential_provider *provider, const stru
                                 const struct credential_source *source, struct auth_request *next,
                                 struct err *err)
 {
-    const struct str region = aws_region(env, source->aws->region);
-    provider->aws =
-        (struct aws_credentials){ .config = source->aws,
-                                  .options = source->aws_options,
-                                  .http = source->http,
-                                  .region = region.n ? region : source->aws_options.region };
+    provider->aws = (struct aws_credentials){ .config = source->aws,
+                                              .options = source->aws_options,
+                                              .http = source->http };
+    aws_credentials_init(&provider->aws, env);
     if (provider->aws.region.n == 0) {
         err_set(err, ERR_INVALID, "region not configured in sigv4 or in default credentials chain");
         return AUTH_FAILED;

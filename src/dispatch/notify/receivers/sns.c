@@ -178,7 +178,7 @@ static void list_files(struct send_attempt *attempt)
     const struct sns_config *config = attempt->config;
     const struct auth_env env = aws_env_of(attempt);
     struct str paths[AWS_CREDENTIALS_FILES];
-    aws_credentials_files(&config->sigv4, &env, paths);
+    aws_credentials_files(&config->sigv4, config->common.http_config, &env, paths);
     for (size_t i = 0; i < AWS_CREDENTIALS_FILES; i++)
         send_add_file(attempt, paths[i]);
 }
@@ -193,9 +193,11 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
     attempt->memory = state;
     struct send_render render;
     send_render_init(&render, attempt, /*alerts_max=*/0);
-    struct str url = render_field(&render, "api_url", config->api_url),
-               region = aws_region(env, config->sigv4.region);
-    if (!render.failed && region.n == 0)
+    const struct str url = render_field(&render, "api_url", config->api_url);
+    state->credentials =
+        (struct aws_credentials){ .config = &config->sigv4, .http = config->common.http_config };
+    aws_credentials_init(&state->credentials, env);
+    if (!render.failed && state->credentials.region.n == 0)
         return send_retry(
             why, SEND_REASON_OTHER,
             "region not configured in sns.sigv4.region or in default credentials chain");
@@ -206,14 +208,7 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
     if (state->body.n == 0)
         return send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
 
-    if (url.n == 0)
-        url = aws_endpoint(env, "SNS");
-    if (url.n == 0)
-        url = aws_service_url(env, "sns", region);
-    state->endpoint = aws_url(attempt->arena, url);
-    state->credentials = (struct aws_credentials){ .config = &config->sigv4,
-                                                   .http = config->common.http_config,
-                                                   .region = region };
+    state->endpoint = aws_service_url(&state->credentials, env, "sns", url);
     attempt->state = STATE_CREDENTIALS;
     return SEND_DONE;
 }

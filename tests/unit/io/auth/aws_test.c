@@ -107,7 +107,7 @@ static void aws(void)
     }
     w.credentials.config = &w.config;
     w.credentials.http = &w.http;
-    w.credentials.region = aws_region(&w.fixture, w.config.region);
+    aws_credentials_init(&w.credentials, &w.fixture);
     print_step(aws_credentials_start(&w.credentials, &w.fixture, &q, &err), &q, &err);
 }
 

@@ -148,13 +148,16 @@ static void aws_profile_comes_from_credentials_file_or_config_file(void **state)
                   "[profile  p]\naws_access_key_id=p\naws_secret_access_key=s\n"
                   "[profile both]\naws_access_key_id=second\naws_secret_access_key=s\n"
                   "[bare]\naws_access_key_id=b\naws_secret_access_key=s\n"
-                  "[profile role]\nrole_arn=r\n[profile sso]\nsso_session=s\n"));
+                  "[profile role]\nrole_arn=r\nsource_profile=sso\n"
+                  "[profile loop]\nrole_arn=r\nsource_profile=loop\n"
+                  "[profile sso]\nsso_session=s\n"));
 
     assert_string_equal(aws_key(f, ""), "d");
     assert_string_equal(aws_key(f, "p"), "p");
     assert_string_equal(aws_key(f, "both"), "first");
     assert_non_null(strstr(aws_key(f, "bare"), "no valid credential sources"));
-    assert_non_null(strstr(aws_key(f, "role"), "uses role_arn"));
+    assert_non_null(strstr(aws_key(f, "role"), "profile sso uses sso_session"));
+    assert_non_null(strstr(aws_key(f, "loop"), "more than 7 roles"));
     assert_non_null(strstr(aws_key(f, "sso"), "uses sso_session"));
 }
 
