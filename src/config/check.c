@@ -176,11 +176,15 @@ void config_check_files(const struct config *config, const struct config_check_o
         .reviews = CONFIG_REVIEW_STRUCTURE | CONFIG_REVIEW_RENDERING,
         .fs = options->fs,
         .zone = options->zone,
+        .environment = options->environment,
     };
     if (options->rollback)
         review.reviews |= CONFIG_REVIEW_ROLLBACK;
     config_lint(config, options->fs, options->report, options->arg);
     config_review(config, &review, options->report, options->arg);
+    review.reviews = CONFIG_REVIEW_ENVIRONMENT;
+    if (options->environment)
+        config_review(config, &review, options->report, options->arg);
 
     follow_files(config, config->templates, CONFIG_REFERENCE_TEMPLATES, options);
     follow_files(config, config->prometheus.rule_files, CONFIG_REFERENCE_RULES, options);

@@ -20,6 +20,8 @@ struct config_check_options {
     /* Looks up a time zone for a template, and must ignore `arg`. May be NULL. */
     struct zone *(*zone)(void *arg, struct str name);
 
+    struct str (*environment)(const char *name); /* If NULL, the environment is not checked. */
+
     config_finding_fn *report;
 
     /* Receives each rule file and template file that the configuration refers to. May be NULL. */

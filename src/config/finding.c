@@ -12,6 +12,7 @@ static const char *const names[FINDING_KINDS] = {
     [FINDING_UNDEFINED_TEMPLATE] = "undefined-template",
     [FINDING_FAILING_TEMPLATE] = "failing-template",
     [FINDING_FAILING_TEST] = "failing-test",
+    [FINDING_UNSUPPORTED_ENVIRONMENT] = "unsupported-environment",
     [FINDING_BLOCKS_ROLLBACK] = "blocks-rollback",
     [FINDING_REJECTED_VALUE] = "rejected-value",
     [FINDING_MISSING_FILES] = "missing-files",

@@ -21,6 +21,7 @@ enum finding_kind {
     FINDING_UNDEFINED_TEMPLATE,
     FINDING_FAILING_TEMPLATE,
     FINDING_FAILING_TEST,
+    FINDING_UNSUPPORTED_ENVIRONMENT,
     FINDING_BLOCKS_ROLLBACK,
 
     /* Warnings: the file works, but probably not as intended. */

@@ -179,12 +179,12 @@ static bool lacks_template_files(const struct config *config, struct fs *fs)
 /* ---- Walking the tree ---- */
 
 /* Returns the table entry for `key`, searching inlined tables too, or NULL. */
-static const struct bind *find_entry(const struct bind_type *type, struct str key)
+const struct bind *lint_find_entry(const struct bind_type *type, struct str key)
 {
     for (const struct bind *entry = type->fields; entry < type->fields + type->fields_count;
          entry++) {
         const struct bind *inlined =
-            entry->kind == BIND_KIND_INLINE ? find_entry(entry->type, key) : NULL;
+            entry->kind == BIND_KIND_INLINE ? lint_find_entry(entry->type, key) : NULL;
         if (inlined)
             return inlined;
         if (str_eq(str_c(entry->key), key))
@@ -195,7 +195,7 @@ static const struct bind *find_entry(const struct bind_type *type, struct str ke
 
 static bool is_section(const struct bind *entry, const char *name)
 {
-    return entry == find_entry(&config_bind, str_c(name));
+    return entry == lint_find_entry(&config_bind, str_c(name));
 }
 
 /* Checks one string of the field that `entry` describes, for config_lint(). A pattern may match
@@ -236,8 +236,9 @@ static void review_key(const struct linter *linter, const struct bind_type *pare
                        const struct bind *entry, const struct yaml_node *key)
 {
     const char *remedy = NULL;
-    if ((parent == &config_bind && !find_entry(&alertmanager_config_bind, key->text)) ||
-        (parent == &global_config_bind && !find_entry(&alertmanager_global_config_bind, key->text)))
+    if ((parent == &config_bind && !lint_find_entry(&alertmanager_config_bind, key->text)) ||
+        (parent == &global_config_bind &&
+         !lint_find_entry(&alertmanager_global_config_bind, key->text)))
         remedy = "move it to a prometheus.yml, and pass that as a second --config.file";
     else if (config_is_alerting_extension(entry))
         remedy = "move it to the file of --config.extensions-file, or remove it";
@@ -261,7 +262,8 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
     for (const struct yaml_pair *pair = node->pairs; pair < node->pairs + node->n; pair++) {
         /* A field without a table, such as a map of strings, has free keys. Its own entry then
          * describes all values. */
-        const struct bind *child = entry->type ? find_entry(entry->type, pair->key->text) : entry;
+        const struct bind *child =
+            entry->type ? lint_find_entry(entry->type, pair->key->text) : entry;
         if (!child || map_get(&last, pair->key->text) != pair)
             continue;
 
@@ -278,6 +280,10 @@ static void walk_mapping(struct linter *linter, const struct bind *entry,
 /* Visits the strings below `node`, which is the value of `entry` or a part of that value. */
 static void walk(struct linter *linter, const struct bind *entry, const struct yaml_node *node)
 {
+    if (node->kind == YAML_MAPPING && linter->reviews == CONFIG_REVIEW_ENVIRONMENT &&
+        !lint_environment(linter, entry, node))
+        return;
+
     if (node->kind == YAML_STRING && !linter->reviews)
         check_string(linter, entry, node);
     else if (node->kind == YAML_STRING && (linter->reviews & CONFIG_REVIEW_STRUCTURE))
@@ -341,6 +347,7 @@ void config_review(const struct config *config, const struct config_review_optio
     struct linter linter = { .config = config,
                              .reviews = options->reviews,
                              .fs = options->fs,
+                             .environment = options->environment,
                              .report = report,
                              .arg = arg };
     linter.lacks_template_files =

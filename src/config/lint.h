@@ -31,6 +31,9 @@ enum config_review {
     CONFIG_REVIEW_RENDERING = 2,
     /* Keys, template fields and templates that tocsin has and Alertmanager lacks. */
     CONFIG_REVIEW_ROLLBACK = 4,
+    /* Sections that depend on an unsupported setting of the environment. It needs fs, and cannot
+ * be combined with other reviews. */
+    CONFIG_REVIEW_ENVIRONMENT = 8,
 };
 
 struct template_set;
@@ -44,11 +47,17 @@ struct config_review_options {
 
     /* Looks up a time zone for a template, and must ignore `arg`. May be NULL. */
     struct zone *(*zone)(void *arg, struct str name);
+
+    struct str (*environment)(const char *name); /* For CONFIG_REVIEW_ENVIRONMENT. */
 };
 
 /* Calls `report` for each finding of the selected reviews. Those of config_lint() are not repeated.
  * The configuration must have loaded without an error. May be called on any thread. */
 void config_review(const struct config *config, const struct config_review_options *options,
                    config_finding_fn *report, void *arg);
+
+/* Returns the name of an environment variable that upstream follows and tocsin ignores, or NULL if
+ * index is beyond the last one. May be called on any thread. */
+const char *config_ignored_variable(size_t index);
 
 #endif

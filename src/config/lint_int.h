@@ -1,4 +1,4 @@
-/* The state that lint.c shares with the checks in lint_routes.c and lint_templates.c. */
+/* The state that lint.c shares with the checks in the other lint_*.c files. */
 #ifndef TOCSIN_CONFIG_LINT_INT_H
 #define TOCSIN_CONFIG_LINT_INT_H
 
@@ -9,6 +9,7 @@ struct linter {
     unsigned reviews; /* A set of enum config_review. It is 0 for config_lint(). */
     const struct config_source *source;
     struct fs *fs;
+    struct str (*environment)(const char *name);
     struct buf field; /* The path from the root of the document to the current node. */
     config_finding_fn *report;
     void *arg;
@@ -32,6 +33,14 @@ void lint_report_as(const struct linter *linter, enum finding_kind kind, uint32_
 
 /* Reports a warning that needs no name of its own, as FINDING_QUESTIONABLE_SETTING. */
 #define lint_report(linter, ...) lint_report_as(linter, FINDING_QUESTIONABLE_SETTING, __VA_ARGS__)
+
+/* Returns the descriptor of a key, or NULL if the type has none. */
+const struct bind *lint_find_entry(const struct bind_type *type, struct str key);
+
+/* Checks the environment for a mapping that `entry` describes. Returns whether the mappings inside
+ * it must be checked too. */
+bool lint_environment(const struct linter *linter, const struct bind *entry,
+                      const struct yaml_node *mapping);
 
 /* Checks the routes, the use of receivers and the inhibition rules. There must be a route. */
 void lint_routes(struct linter *linter);

@@ -22,8 +22,10 @@
 #include "base/minmax.h"
 #include "base/regex/regex.h"
 #include "base/url/url.h"
+#include "config/lint.h"
 #include "io/http_server/http_server.h"
 #include "io/os/clock_io.h"
+#include "io/os/env.h"
 #include "io/os/fd_limit.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
@@ -813,6 +815,10 @@ static bool prepare(struct app *app, const struct config *config, struct err *er
     log_info("Starting tocsin", LOG_CSTR("version", TOCSIN_VERSION),
              LOG_CSTR("components", components));
     data_dirs_log(&app->options, config);
+    for (size_t i = 0; config_ignored_variable(i); i++)
+        if (env_get(config_ignored_variable(i)).n > 0)
+            log_warn("Environment variable has no effect",
+                     LOG_CSTR("name", config_ignored_variable(i)));
 
     const struct memory_limit limit = memory_limit_find(
         app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());

@@ -166,8 +166,14 @@ bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
 
     if (app->options.sandbox)
         server_broker_reload(*config);
-    if (!app->options.config_check) /* The check reports the findings as errors. */
-        config_lint(*config, fs_posix(), warn_of_finding, NULL);
+    if (app->options.config_check) /* The check reports the findings as errors. */
+        return true;
+
+    const struct config_review_options review = { .reviews = CONFIG_REVIEW_ENVIRONMENT,
+                                                  .fs = fs_posix(),
+                                                  .environment = env_get };
+    config_lint(*config, fs_posix(), warn_of_finding, NULL);
+    config_review(*config, &review, warn_of_finding, NULL);
     return true;
 }
 

@@ -8,6 +8,7 @@
 #include "base/url/ip.h"
 #include "config/check.h"
 #include "gossip/gossip.h"
+#include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/writable.h"
 #include "io/os/zones.h"
@@ -238,6 +239,7 @@ static bool check_files(const struct config *config, const struct options *flags
         .promql_features = prometheus_promql_features(features),
         .lookback_ms = flags->query.lookback_delta_ms,
         .zone = zones_hook,
+        .environment = env_get,
         .report = print_finding,
         .arg = &errors,
     };

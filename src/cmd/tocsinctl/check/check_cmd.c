@@ -17,6 +17,7 @@
 #include "config/lint.h"
 #include "io/http/web_config.h"
 #include "io/net/web_tls.h"
+#include "io/os/env.h"
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 
@@ -445,6 +446,7 @@ static bool check_init(struct check *check, struct ctl *ctl)
         .lookback_ms = ctl->flags.promtool.lookback_ns / CTL_NS_PER_MS,
         .rollback = ctl->flags.check.rollback,
         .zone = zones_hook,
+        .environment = env_get,
         .report = add_finding,
         .visit = add_reference,
         .arg = check,
