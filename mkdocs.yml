@@ -93,6 +93,7 @@ nav:
     - developers/internals/isolation.md
     - developers/internals/admission.md
     - developers/internals/connections.md
+    - developers/internals/caches.md
     - developers/internals/queries.md
     - developers/internals/head-snapshot.md
     - developers/internals/failure-modes.md

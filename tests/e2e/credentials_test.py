@@ -1,0 +1,206 @@
+"""Tests that tokens, certificates and connections do not go stale, and that errors hide secrets. The
+tests with the argument `program` also run against the Alertmanager of --alertmanager=PATH.
+"""
+
+import ssl
+
+from alertmanager_parity_test import DEADLINE, pytest_generate_tests  # noqa: F401
+from global_view_test import role
+from harness import *
+from local_servers import text_of, write
+from tls_lib import CA, NAMES, Factory
+
+SECRET = "hunter2hunter2"
+
+
+def config(receiver, **sections):
+    route = {"receiver": "team", "group_by": ["..."], "group_wait": "0s", "group_interval": "1h"}
+    return json.dumps({"route": route, "receivers": [{"name": "team", **receiver}], **sections})
+
+
+class Service(HttpServer):
+    """Issues numbered tokens at /token. Other paths accept those from `first_valid` on."""
+
+    class Handler(HttpHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_POST(self):
+            service, body = self.server, self.read_body()
+            if self.path == "/token":
+                service.issued += 1
+                token = json.dumps({"access_token": str(service.issued), "expires_in": 86400})
+                return self.respond(200, token.encode(), Content_Type="application/json")
+
+            token = int(self.headers["Authorization"].split()[1])
+            if token < service.first_valid:
+                service.rejected += 1
+                return self.respond(401)
+            name = json.loads(body)["groupLabels"]["alertname"]
+            service.tokens[name], service.ports[name] = token, self.client_address[1]
+            self.respond(200)
+
+        do_GET = do_POST
+
+    def __init__(self):
+        self.issued, self.rejected, self.first_valid, self.tokens, self.ports = 0, 0, 0, {}, {}
+        super().__init__(self.Handler)
+        self.oauth2 = {"client_id": "c", "client_secret": "s", "token_url": self.url + "/token"}
+
+    def start(self, program, **tls):
+        http = {"oauth2": {**self.oauth2, "tls_config": tls}, "tls_config": tls}
+        return Server(
+            config({"webhook_configs": [{"url": self.url, "http_config": http}]}), binary=program
+        )
+
+    def page(self, server, name):
+        """Fires an alert, and returns the token with which it was delivered."""
+        post_alerts(server.port, alert(name))
+        wait_for(name, lambda: name in self.ports, DEADLINE)
+        return self.tokens[name]
+
+
+class Certificates:
+    """A CA, and a client certificate whose files can be replaced."""
+
+    def __init__(self):
+        self.factory = Factory(scratch())
+        self.ca = self.factory.issue("root", None, CA)
+        self.client = self.factory.issue("old", self.ca, NAMES)
+        self.tls = {
+            "ca_file": self.ca.path,
+            "cert_file": self.client.path,
+            "key_file": self.client.key,
+        }
+
+    def renew(self):
+        new = self.factory.issue("new", self.ca, NAMES)
+        write(self.client.path, text_of(new.path))
+        write(self.client.key, text_of(new.key))
+
+
+def test_reload_replaces_the_token_and_the_connection(program):
+    service = Service()
+    server = service.start(program)
+    assert [service.page(server, name) for name in "AB"] == [1, 1]
+    old_ports = set(service.ports.values())
+    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert service.page(server, "C") == 2
+    assert service.ports["C"] not in old_ports
+
+
+def test_new_client_certificate_replaces_the_token(program):
+    service, certificates = Service(), Certificates()
+    server = service.start(program, **certificates.tls)
+    assert service.page(server, "A") == 1
+    certificates.renew()
+    assert [service.page(server, name) for name in "BC"] == [2, 2]
+
+
+def test_revoked_token_costs_no_notification():
+    service = Service()
+    server = service.start(TOCSIN)
+    for token in 1, 2, 3:
+        service.first_valid = token
+        assert service.page(server, f"Page{token}") == token
+
+    # A receiver that rejects every token gets one more request.
+    service.first_valid, service.rejected = 100, 0
+    post_alerts(server.port, alert("Rejected"))
+    wait_for("the failure", lambda: "status code 401" in server.output(), DEADLINE)
+    assert (service.issued, service.rejected) == (4, 2)
+
+
+def test_target_that_rejects_all_tokens_causes_one_renewal():
+    service = Service()
+    service.first_valid = 100
+    job = {
+        "job_name": "j",
+        "scrape_interval": "500ms",
+        "oauth2": service.oauth2,
+        "static_configs": [{"targets": [service.address]}],
+    }
+    Server(json.dumps({"scrape_configs": [job]}), extra=[f"--storage.tsdb.path={scratch()}"])
+    wait_for("five scrapes", lambda: service.rejected >= 5, DEADLINE)
+    assert service.issued == 2
+
+
+def test_reload_reads_the_time_zone_again():
+    sink, zone = Sink(), scratch() + "/zone"
+    shutil.copy("/usr/share/zoneinfo/Asia/Tokyo", zone)
+    slack = {"api_url": sink.url, "text": '{{ (index .Alerts 0).StartsAt.Local.Format "MST" }}'}
+    server = Server(config({"slack_configs": [slack]}), env={"TZ": zone})
+    for name in "JST", "IST":
+        post_alerts(server.port, alert(name.lower()))
+        wait_for(name, lambda: any(name.encode() in c[3] for c in sink.calls), DEADLINE)
+        shutil.copy("/usr/share/zoneinfo/Asia/Kolkata", zone)
+        assert call(server.port, "POST", "/-/reload")[0] == 200
+
+
+@pytest.mark.parametrize("client", ["querier", "kafka"])
+def test_client_presents_its_renewed_certificate(client):
+    certificates, names = Certificates(), []
+
+    class Handler(HttpHandler):
+        def handle(self):
+            self.connection.do_handshake()
+            names.append(self.connection.getpeercert()["subject"][0][0][1])
+
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certificates.ca.path)
+    context.verify_mode, context.verify_flags = ssl.CERT_REQUIRED, ssl.VERIFY_DEFAULT
+    context.load_cert_chain(certificates.client.path, certificates.client.key)
+    peer = HttpServer(Handler, tls=context)
+    if client == "kafka":
+        output = {"brokers": [peer.address], "topic": "t", "tls_config": certificates.tls}
+        text = config({}, event_recorder={"kafka_outputs": [output]})
+        process = Server(text, extra=["--enable-feature=event-recorder"])
+    else:
+        flags = [
+            f"--grpc-client-tls-{key.removesuffix('_file')}={path}"
+            for key, path in certificates.tls.items()
+        ]
+        process = role("query", f"--endpoint={peer.address}", "--grpc-client-tls-secure", *flags)
+
+    def wait_with_events(what, condition):
+        if client == "kafka":
+            post_alerts(process.port, alert(what))
+        wait_for(what, condition, DEADLINE, every=0.1)
+
+    wait_with_events("the first certificate", lambda: "old" in names)
+    write(certificates.client.key, "incomplete")
+    wait_with_events("the error", lambda: "keeping the previous ones" in process.output())
+    certificates.renew()
+    wait_with_events("the second certificate", lambda: "new" in names)
+
+
+def test_failing_template_of_a_secret_is_not_quoted():
+    template = '{{ index "%s" 99 }}'
+    url = "http://127.0.0.1:1/" + template % SECRET
+    receiver = {
+        "pagerduty_configs": [{"routing_key": template % SECRET, "url": "http://127.0.0.1:1"}],
+        "webhook_configs": [{"url": url}, {"url_file": write(scratch() + "/url", url + "\n")}],
+        "discord_configs": [{"webhook_url": "http://127.0.0.1:1", "title": template % "public"}],
+    }
+    server = Server(config(receiver))
+    post_alerts(server.port, alert("A"))
+
+    def failures():
+        return get_json(server.port, "/api/v2/tocsin/events?failed=true")["events"]
+
+    wait_for("all failures", lambda: len(failures()) >= 4, DEADLINE)
+    for text in str(failures()), server.output():
+        assert SECRET not in text and "public" in text and "secret value cannot be" in text
+
+
+def test_invalid_secret_is_not_quoted():
+    server = Server(config({}))
+    for kind, key, value in [
+        ("slack", "api_url", f'https://h:"{SECRET}/{SECRET}'),
+        ("slack", "api_url", f"{SECRET}:x"),
+        ("webhook", "url", "http://h/{{ %s }}" % SECRET),
+        ("pagerduty", "url", f"http://user:{SECRET}/@h"),
+        ("email", "smarthost", f"user:{SECRET}@h:25"),
+    ]:
+        write(server.config_path, config({kind + "_configs": [{key: value}]}))
+        status, _, body = call(server.port, "POST", "/-/reload")
+        assert status == 500 and f"[0].{key}".encode() in body, body
+        assert SECRET not in body.decode() + server.output()
