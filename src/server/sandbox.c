@@ -66,10 +66,12 @@ static void allow_files(struct allowed_files *allowed, const struct config *conf
 /* Adds the credentials and CA certificates that a sender finds through the environment. */
 static void add_environment_files(struct buf *paths)
 {
-    static const char *const variables[] = { "AWS_CONFIG_FILE",
+    static const char *const variables[] = { "AWS_CA_BUNDLE",
+                                             "AWS_CONFIG_FILE",
                                              "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
                                              "AWS_SHARED_CREDENTIALS_FILE",
-                                             "AWS_WEB_IDENTITY_TOKEN_FILE", "SSL_CERT_FILE" };
+                                             "AWS_WEB_IDENTITY_TOKEN_FILE",
+                                             "SSL_CERT_FILE" };
     static const char *const home_files[] = { ".aws/config", ".aws/credentials" };
     for (size_t i = 0; i < ARRAY_LEN(variables); i++)
         add_path(paths, env_get(variables[i]));
@@ -79,9 +81,22 @@ static void add_environment_files(struct buf *paths)
     }
 }
 
+/* Returns whether a file is directly in one of the directories of SSL_CERT_DIR. */
+static bool is_in_ca_directory(struct str path)
+{
+    const struct str parent = str_sub(path, 0, str_rfind_byte(path, '/'));
+    for (struct str rest = env_get("SSL_CERT_DIR"), dir; str_split(&rest, ':', &dir);)
+        if (dir.n > 0 && str_eq(dir, parent))
+            return true;
+    return false;
+}
+
 /* Decides whether the broker may open a path. Runs in the broker process. */
 static bool may_open(void *arg, enum broker_access access, struct str path)
 {
+    if (access == BROKER_READ && is_in_ca_directory(path))
+        return true;
+
     struct allowed_files *allowed = arg;
     const struct buf *paths = &allowed->paths[access];
     struct config *config;

@@ -101,10 +101,11 @@ struct receiver_env { /* The environment that all attempts of a configuration sh
     /* Looks up a time zone, as template_hooks.zone does, with a NULL arg. If NULL, only UTC exists.
      */
     struct zone *(*zone)(void *arg, struct str name);
+    const struct zone *local_zone; /* Lives as long as the configuration. NULL means UTC. */
 };
 
 /* The number of files that one attempt can read. */
-#define SEND_FILES_MAX 4
+#define SEND_FILES_MAX 5
 
 /* A file that the driver has read for an attempt. */
 struct send_file {

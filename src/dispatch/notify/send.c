@@ -27,7 +27,8 @@ static bool report_rendering(void *arg, uint64_t steps, struct err *err)
 void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
     *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
-    render_data_from(attempt->arena, attempt->notification, alerts_max, &render->data);
+    render_data_from(attempt->arena, attempt->notification, alerts_max, attempt->env->local_zone,
+                     &render->data);
     render->data.route_labels = attempt->route_labels;
 
     /* A NULL array would be written as JSON null instead of {}. */
@@ -85,6 +86,31 @@ static struct str field_of(const struct send_attempt *attempt, struct str text)
     return STR_EMPTY;
 }
 
+/* Returns whether a template is the value of a secret field or the content of a secret file. */
+static bool is_secret(const struct send_attempt *attempt, struct str text)
+{
+    const struct bind_type *type = &attempt->type->bind;
+    for (const struct bind *field = type->fields; field < type->fields + type->fields_count;
+         field++)
+        if (field->secret && str_eq(string_field(attempt, field), text))
+            return true;
+    for (size_t i = 0; i < attempt->files_count; i++)
+        if (str_eq(str_trim(attempt->files[i].text), str_trim(text)))
+            return true;
+    return false;
+}
+
+/* Reduces the error of a secret template to its position, as in "template: :1:9". The rest can
+ * quote the source or a value that was computed from it. */
+static void hide_template_error(struct err *err)
+{
+    const struct str text = err_text(err), prefix = STR("template: ");
+    const size_t end = str_find(str_from(text, prefix.n), STR(": "));
+    const bool has_position = str_starts(text, prefix) && end != STR_NPOS;
+    const struct str position = has_position ? str_sub(text, 0, prefix.n + end) : STR("template");
+    err_set(err, err->code, "%.*s: the secret value cannot be rendered", STR_ARG(position));
+}
+
 /* Renders a template. If it exceeds a limit, retries with fewer alerts, because a large alert storm
  * must still be notified. The result is still longer than most services accept. */
 static struct str render_template(struct send_render *render, struct str text, bool html)
@@ -106,6 +132,8 @@ static struct str render_template(struct send_render *render, struct str text, b
     for (;;) {
         render->failed = !(html ? template_render_html : template_render_text)(
             render->attempt->renderer, &run, text, &b, &render->err);
+        if (render->failed && is_secret(render->attempt, text))
+            hide_template_error(&render->err);
         if (!render->failed || render->err.code != ERR_LIMIT ||
             !quarter_alerts(render->attempt->arena, &data))
             break;
@@ -169,7 +197,8 @@ const struct message *send_styled_message(struct send_render *render)
     /* An acknowledgement must also cover the alerts that max_alerts leaves out. */
     struct render_data data = render->data;
     if (data.alerts_count < attempt->notification->alerts_count)
-        render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0, &data);
+        render_data_from(attempt->arena, attempt->notification, /*alerts_max=*/0,
+                         attempt->env->local_zone, &data);
     attempt->message = message_build(attempt->arena, &data);
     return attempt->message;
 }
@@ -675,9 +704,9 @@ void send_cache_put(struct send_cache *cache, struct str key, struct str value,
     entry->order = ++cache->order;
 }
 
-void send_cache_drop(struct send_cache *cache, struct str key)
+void send_cache_drop(struct send_cache *cache, struct str prefix)
 {
-    struct cached *entry = cache ? find_cached(cache, key) : NULL;
-    if (entry)
-        entry->order = 0;
+    for (size_t i = 0; cache && i < SEND_CACHE_MAX; i++)
+        if (str_starts(buf_view(&cache->v[i].key), prefix))
+            cache->v[i].order = 0;
 }

@@ -104,7 +104,6 @@ static void record_probe(struct arena *arena, struct endpoint *endpoint,
         endpoint->targets = (struct str_list){ healthy, healthy_count };
 
     endpoint->last_probe = clock_wall_ms();
-    endpoint->first_probe = before ? before->first_probe : endpoint->last_probe;
     if (healthy_count) {
         endpoint->last_success = endpoint->last_probe;
         endpoint->known = true;
@@ -219,17 +218,10 @@ static bool probe_all(struct endpoints *set)
                 &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
         all_respond &= endpoint->error.n == 0;
         /* An address from the `find` callback may not be a store at all, so it is not awaited. */
-        endpoint->awaited =
-            !endpoint->known && !set->options.find &&
-            endpoint->last_probe - endpoint->first_probe < set->options.unhealthy_ms;
-
-        /* An endpoint that has been down for too long no longer causes warnings. It stays in the
-         * list, because it would otherwise be awaited again as a new endpoint. */
-        if (!endpoint->strict && endpoint->error.n &&
-            endpoint->last_probe - endpoint->last_success >= set->options.unhealthy_ms)
-            endpoint->known = false;
-        if (!endpoint->known)
-            endpoint->info = (struct store_info){ 0 };
+        endpoint->awaited = !endpoint->known && !set->options.find;
+        endpoint->recently_lost =
+            endpoint->known && endpoint->error.n &&
+            endpoint->last_probe - endpoint->last_success < set->options.unhealthy_ms;
     }
 
     for (size_t i = 0; i < total_calls; i++)
@@ -259,18 +251,18 @@ static bool is_same_tls(const struct http_tls_config *a, const struct http_tls_c
            a->insecure_skip_verify == b->insecure_skip_verify && a->min_version == b->min_version;
 }
 
-/* Returns a new reference to a context in configured that has these settings, or NULL. */
+/* Returns a context in configured that has these settings, or NULL. */
 static struct tls_client *find_tls(const struct configured *configured,
                                    const struct http_tls_config *config)
 {
     for (size_t i = 0; i < configured->specs.n; i++)
         if (configured->tls[i] && is_same_tls(&configured->specs.v[i].tls.config, config))
-            return tls_client_retain(configured->tls[i]);
+            return configured->tls[i];
     return NULL;
 }
 
 /* Sets the TLS contexts of `fresh`. The gRPC client reuses a connection only with the same
- * context, so unchanged settings keep theirs. */
+ * context, so unchanged settings and files keep theirs. */
 static bool load_tls(const struct endpoints *set, struct configured *fresh, struct err *err)
 {
     fresh->tls = arena_alloc_array(&fresh->arena, fresh->specs.n, sizeof(struct tls_client *));
@@ -279,11 +271,16 @@ static bool load_tls(const struct endpoints *set, struct configured *fresh, stru
         if (!spec->tls.enabled)
             continue;
 
-        struct tls_client *tls = find_tls(&set->configured, &spec->tls.config);
-        if (!tls)
-            tls = find_tls(fresh, &spec->tls.config);
-        if (!tls)
-            tls = tls_client_load(&spec->tls.config, set->options.files.fs, err);
+        const struct http_tls_config *config = &spec->tls.config;
+        struct fs *fs = set->options.files.fs;
+        struct tls_client *known = find_tls(fresh, config);
+        if (!known)
+            known = find_tls(&set->configured, config);
+
+        struct tls_client *tls =
+            known ? tls_client_reload(known, config, fs) : tls_client_load(config, fs, err);
+        if (!tls && known)
+            tls = tls_client_retain(known);
         if (!tls)
             return err_wrap(err, "TLS settings of %.*s", STR_ARG(spec->address));
         fresh->tls[i] = tls;
