@@ -287,7 +287,7 @@ OUTCOMES = [
     ("status/401", "", False, "authError"),
     ("status/403", "", False, "authError"),
     ("status/404", "", False, "clientError"),
-    ("status/429", "", True, "rateLimited"),
+    ("status/429", "", False, "rateLimited"),
     ("status/500", "", True, "serverError"),
     ("status/503", "", True, "serverError"),
     ("redirect/307", "", False, None),

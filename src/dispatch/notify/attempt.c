@@ -63,7 +63,7 @@ void notify_attempt_start(struct stage_call *call, struct delivery *delivery)
     notify_load_attempt_started(delivery);
 
     /* Peers expect the first attempt of the first replica, so that can wait for the next status. */
-    if (delivery->attempt.number > 1 || notifier->order.position > 0 || delivery->load->window)
+    if (delivery->attempt.number > 1 || notifier->order.position > 0)
         notify_turn_announce(notifier);
     if (delivery->attempt.number == 1 && notify_attempt_was_early(delivery))
         counter_add(&notifier->stats.takeovers, 1);

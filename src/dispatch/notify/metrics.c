@@ -32,9 +32,8 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
                "Integrations of the receivers in the active configuration."),                      \
         METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight",    \
                "Delivery attempts that have started and have no result yet."),                     \
-        METRIC(                                                                                    \
-            COUNTER, struct notify_stats, pauses, "tocsin_notification_pauses_total",              \
-            "Times that an integration was paused because its receiver reported a rate limit."),   \
+        METRIC(COUNTER, struct notify_stats, pauses, "tocsin_notification_pauses_total",           \
+               "Times that status 429 with Retry-After paused the retries of an integration."),    \
         METRIC(COUNTER, struct notify_stats, takeovers, "tocsin_notification_takeovers_total",     \
                "Deliveries attempted before the end of the peer wait, because the earlier "        \
                "replicas could not send."),                                                        \
@@ -113,6 +112,7 @@ void notifier_configure(struct notifier *notifier, const struct notify_receivers
 {
     bool named = notifier->options.receiver_names_in_metrics;
     notify_load_reset_all(notifier);
+    notify_wake_all(notifier);
 
     if (named) {
         metric_vec_clear(notifier->stats.notifications);

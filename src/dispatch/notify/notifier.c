@@ -400,7 +400,6 @@ static void delivery_finish(struct stage_call *call, struct delivery *delivery,
 {
     notify_delivery_set_state(delivery, outcome);
     timer_disarm(&call->notifier->delivery_timers, &delivery->timer);
-    notify_load_leave(delivery);
     work_remove(&call->notifier->deliveries, &delivery->work);
     delivery_closed(call, delivery->flush);
 }
@@ -443,10 +442,6 @@ static void delivery_cancel(struct stage_call *call, struct delivery *delivery)
             notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
                           STR("timed out waiting for a response"));
 
-        /* A rate limit can keep a delivery from making any attempt. */
-        if (reason == SEND_REASON_DEADLINE && delivery->last_error.n &&
-            delivery->attempt.number == 0)
-            observe_failure(delivery, last);
         notify_count_failed(call->notifier, delivery,
                             delivery->last_error.n ? delivery->error_reason : reason);
     } else {
@@ -819,11 +814,6 @@ void notifier_hold(struct notifier *notifier, mono_ms now, bool hold)
         notify_wake_all(notifier);
 }
 
-int64_t notify_backoff_ms(struct notifier *notifier, uint32_t earlier)
-{
-    return backoff_delay_ms(&RETRY_BACKOFF, earlier, notifier->rng);
-}
-
 /* Returns by how much taking turns has delayed the last attempt. */
 static int64_t turn_delay_ms(const struct delivery *delivery)
 {
@@ -847,7 +837,8 @@ static void schedule_retry(struct stage_call *call, struct delivery *delivery,
                            enum send_outcome outcome)
 {
     const mono_ms scheduled = notify_scheduled_time(delivery);
-    const int64_t backoff_ms = notify_backoff_ms(call->notifier, delivery->backoffs++);
+    const int64_t backoff_ms =
+        backoff_delay_ms(&RETRY_BACKOFF, delivery->backoffs++, call->notifier->rng);
     const mono_ms backoff_end = mono_add(call->now, backoff_ms);
 
     /* While attempts are slow, the waits for those of peers must not add up, so the retry keeps
@@ -864,14 +855,15 @@ static void schedule_retry(struct stage_call *call, struct delivery *delivery,
     }
 }
 
-void notify_set_error(struct stage_call *call, struct delivery *delivery, enum send_reason reason,
+/* Records why a delivery has to try again, and reports that unless the error is unchanged. */
+static void set_error(struct stage_call *call, struct delivery *delivery, enum send_reason reason,
                       struct str error)
 {
     if (!delivery->last_error.n || !str_eq(buf_view(&delivery->last_error), error)) {
         struct str text = error;
         const long long pause_s = (delivery->load->paused_until.ms - call->now.ms + 999) / 1000;
         if (reason == SEND_REASON_RATE_LIMITED && pause_s > 0)
-            text = arena_printf(&call->out->arena, "%.*s; this integration is paused for %llds",
+            text = arena_printf(&call->out->arena, "%.*s; retries are paused for %llds",
                                 STR_ARG(str_trim(error)), pause_s);
         notify_notice(call->out, NOTIFY_NOTICE_RETRY, delivery->flush, delivery, text);
     }
@@ -922,9 +914,7 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
                            const struct notify_result *result)
 {
     const struct notify_flush *flush = delivery->flush;
-    const bool was_withdrawn = delivery->attempt.paused && result->reason == SEND_REASON_CANCELED;
-    const bool is_paused = was_withdrawn || result->reason == SEND_REASON_RATE_LIMITED;
-    const bool is_permanent = result->outcome == SEND_FAIL && !is_paused;
+    const bool is_permanent = result->outcome == SEND_FAIL;
     if (result->reason != SEND_REASON_CANCELED) {
         delivery->flush->failure =
             (struct notification_failure){ delivery->integration->name, failure_cause(result) };
@@ -934,11 +924,12 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     if (is_permanent)
         notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
 
-    /* Reporting the failure lets a peer take over. A very slow failure is only noted locally, a
-     * rate limit is not reported, and a stalled attempt has been reported already. */
-    if (is_too_slow_for_handover(call, delivery, result))
+    /* Reporting the failure lets a peer take over. A rate limit or a very slow failure is only
+     * noted locally, and a stalled attempt has been reported already. */
+    if (result->reason == SEND_REASON_RATE_LIMITED ||
+        is_too_slow_for_handover(call, delivery, result))
         delivery->turn.has_failed = true;
-    else if (!is_paused && !delivery->attempt.stalled)
+    else if (!delivery->attempt.stalled)
         notify_turn_failed(call, delivery);
 
     /* An attempt before the end of the peer wait is additional, so even after a permanent error the
@@ -952,10 +943,8 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
         return;
     }
 
-    if (!is_paused)
-        schedule_retry(call, delivery, result->outcome);
-    if (!was_withdrawn)
-        notify_set_error(call, delivery, result->reason, result->error);
+    schedule_retry(call, delivery, result->outcome);
+    set_error(call, delivery, result->reason, result->error);
     notify_work_push(&call->notifier->deliveries, &delivery->work);
 }
 
@@ -996,10 +985,7 @@ void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wa
 
     notify_attempt_end(&call, delivery, result);
     gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
-
-    /* An attempt that was withdrawn because of a rate limit is left out of the metrics. */
-    if (!delivery->attempt.paused || result->reason != SEND_REASON_CANCELED)
-        notify_count_attempt(notifier, delivery, result);
+    notify_count_attempt(notifier, delivery, result);
 
     if (result->outcome == SEND_DONE) {
         delivery->data =
@@ -1117,7 +1103,6 @@ static void check_delivery(const struct notifier *notifier, const struct deliver
     ASSERT(is_sending || will_run == delivery_is_pending(delivery)); /* E1 */
     ASSERT(is_sending == (map64_get(&notifier->by_attempt, delivery->attempt.id) == delivery));
     ASSERT(!delivery_is_pending(delivery) || delivery->flush->state == FLUSH_DELIVERING); /* E4 */
-    ASSERT(!delivery->waits_in || delivery_is_pending(delivery));
 }
 
 void notifier_check(const struct notifier *notifier)

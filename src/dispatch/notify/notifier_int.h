@@ -92,12 +92,9 @@ struct delivery_attempt {
     uint32_t number; /* Counts the attempts of the delivery, starting at 1. */
     bool stalled;    /* See attempt.c. */
     bool superseded; /* Another delivery has sent, or will send, the same alerts. */
-    bool paused;     /* It was withdrawn because the integration is rate limited. */
     mono_ms started_at;
     struct wire_time started_wall;
 };
-
-TAILQ_HEAD(delivery_queue, delivery);
 
 /* The attempts of all groups to one integration. See load.c. */
 struct integration_load {
@@ -109,13 +106,7 @@ struct integration_load {
     bool has_queue;         /* Many attempts were open at once, and some still are. */
     mono_ms advances_until; /* The last success counts as progress until this time. */
 
-    size_t window;   /* The most open attempts while rate limited, and otherwise 0. */
-    uint32_t pauses; /* The pauses without Retry-After since the last success. */
-    mono_ms paused_until;
-    mono_ms started_at; /* The start of the latest attempt. */
-
-    /* The deliveries that wait for the rate limit. */
-    struct delivery_queue first_attempts, retries;
+    mono_ms paused_until; /* No retry starts before this time. */
 };
 
 /* How mute_action changes a delivery. A zeroed struct changes nothing. */
@@ -160,8 +151,6 @@ struct delivery {
     uint32_t backoffs;
 
     struct integration_load *load;
-    struct delivery_queue *waits_in; /* A queue of load, or NULL. */
-    TAILQ_ENTRY(delivery) waiting;
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
     bool needs_dedup;
@@ -382,13 +371,6 @@ void notify_wake_deliveries(struct notifier *notifier, uint64_t key_hash);
 /* Queues every unfinished flush and delivery that has no attempt in flight. */
 void notify_wake_all(struct notifier *notifier);
 
-/* Records why a delivery has to try again, and reports that unless the error is unchanged. */
-void notify_set_error(struct stage_call *call, struct delivery *delivery, enum send_reason reason,
-                      struct str error);
-
-/* Returns the length of a backoff that follows `earlier` others, with jitter. */
-int64_t notify_backoff_ms(struct notifier *notifier, uint32_t earlier);
-
 /* ---- Resolutions of muted alerts (mute_action.c) ---- */
 
 /* Returns true if the receiver is owed the resolution of an alert. The lists must be sorted. */
@@ -445,10 +427,6 @@ mono_ms notify_scheduled_time(const struct delivery *delivery);
 /* Returns when the delivery may make its next attempt. It is woken when that time changes. */
 mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery);
 
-/* Returns the first time from now on that is in this replica's share of the time of a rate-limited
- * integration. That is now for any other integration. */
-mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *delivery);
-
 /* ---- Attempts (attempt.c) ---- */
 
 /* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
@@ -481,12 +459,7 @@ void notify_load_reset_all(struct notifier *notifier);
 /* Returns true if the integration has a queue of attempts, of which one has succeeded recently. */
 bool notify_load_queue_advances(const struct integration_load *load, mono_ms now);
 
-/* Returns when the rate limit allows an attempt, or MONO_NEVER if the delivery will be woken. The
- * delivery keeps its place among those that wait until it starts an attempt or leaves. */
-mono_ms notify_load_wait(struct delivery *delivery, mono_ms now);
-void notify_load_leave(struct delivery *delivery);
-
-/* Count an attempt. A result with SEND_REASON_RATE_LIMITED pauses the integration. */
+/* Count an attempt. A result with retry_after_ms pauses the retries of the integration. */
 void notify_load_attempt_started(struct delivery *delivery);
 void notify_load_attempt_ended(struct stage_call *call, const struct delivery *delivery,
                                const struct notify_result *result);

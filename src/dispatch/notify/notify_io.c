@@ -573,12 +573,14 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         return;
     }
 
-    /* A rate limit is temporary for every integration. */
+    /* A rate limit with Retry-After is temporary for every integration. Otherwise the integration
+     * decides, because blind retries could use up a quota that it shares with other receivers. */
     if (has_failed && response && response->status == 429) {
-        outcome = SEND_RETRY;
         why.reason = SEND_REASON_RATE_LIMITED;
         if (why.retry_after_ms == 0)
             why.retry_after_ms = read_retry_after_ms(response, state->send.now);
+        if (why.retry_after_ms > 0)
+            outcome = SEND_RETRY;
     }
     finish_attempt(attempt, outcome, &why);
 }

@@ -34,7 +34,6 @@ enum sender_state {
     SENDER_SENDING = 1,
     SENDER_FAILED = 2,
     SENDER_QUEUE = 3,
-    SENDER_LIMITED = 4,
     SENDER_UNLISTED = 5,
 };
 

@@ -824,29 +824,16 @@ static bool is_redundant(struct stage_call *call, struct delivery *delivery)
     return decide(call, delivery, &entry) == NOTIFY_REASON_NONE;
 }
 
-/* Waits for this replica's turn, which includes the backoff, and then for the rate limit. A
- * delivery that has nothing to send ends here without waiting. */
+/* Waits for this replica's turn, which includes the backoff and any pause. A delivery that has
+ * nothing to send ends here without waiting. */
 static enum stage_result stage_wait(struct stage_call *call, struct delivery *delivery)
 {
-    mono_ms attempt_at = notify_turn_time(call, delivery);
-    const bool has_turn = !mono_before(call->now, attempt_at);
-    if (has_turn)
-        attempt_at =
-            mono_max(notify_load_wait(delivery, call->now), notify_turn_share(call, delivery));
-    else
-        notify_load_leave(delivery);
-
+    const mono_ms attempt_at = notify_turn_time(call, delivery);
     if (!mono_before(call->now, attempt_at))
         return STAGE_PASS;
     if (delivery->needs_dedup && is_redundant(call, delivery))
         return STAGE_END;
 
-    /* Only the rate limit delays the delivery. Record that as the cause in case it times out. */
-    if (has_turn && delivery->last_error.n == 0) {
-        count_once(call, delivery);
-        notify_set_error(call, delivery, SEND_REASON_RATE_LIMITED,
-                         STR("the receiver has reported a rate limit"));
-    }
     timer_arm(&call->notifier->delivery_timers, &delivery->timer,
               mono_min(attempt_at, delivery->flush->deadline));
     return STAGE_WAIT;

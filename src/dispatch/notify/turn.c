@@ -1,5 +1,5 @@
 /* Decides when it is this replica's turn to attempt a delivery. The file keeps the last sender
- * status of each peer, broadcasts this replica's own, and applies rules 1 to 4 and 6 of
+ * status of each peer, broadcasts this replica's own, and applies rules 1 to 4 of
  * docs/developers/formats/sender-order.md. Rule 5 is in attempt.c.
  *
  * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would
@@ -12,9 +12,6 @@ enum {
     /* At 5% loss, all messages of one failover timeout are lost less than once in 100,000. */
     STATUSES_PER_TIMEOUT = 6,
     STATUS_GAP_MS_MIN = 10,
-
-    /* The replicas divide this period among them while an integration is rate limited. */
-    SHARE_PERIOD_MS = 1000,
 
     /* The items of a status that are set aside for integrations and for open attempts. Failures get
      * the rest. */
@@ -260,8 +257,6 @@ static void list_failures(struct stage_call *call, struct sender_status *status)
 /* Returns the enum sender_state of an integration, or 0 if there is nothing to report. */
 static uint8_t load_state(const struct stage_call *call, const struct integration_load *load)
 {
-    if (load->window && load->deliveries)
-        return SENDER_LIMITED;
     if (notify_load_queue_advances(load, call->now))
         return SENDER_QUEUE;
     return load->open > 0 && call->notifier->by_attempt.count > ATTEMPT_ITEMS_MAX ? SENDER_UNLISTED
@@ -449,11 +444,12 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
     const size_t turns = turns_to_wait(&call->notifier->order, delivery);
     const mono_ms turn_at =
         mono_add(delivery->flush->wait_from, notify_peer_wait_ms(call->notifier, turns));
-    const mono_ms due = turn->has_failed ? delivery->retry_at : turn_at;
+    mono_ms due = turn->has_failed ? delivery->retry_at : turn_at;
+    if (delivery->attempt.number > 0)
+        due = mono_max(due, delivery->load->paused_until);
 
     /* Rule 4: the delay beyond Alertmanager's schedule is bounded. */
-    mono_ms deadline = mono_max(due, notify_scheduled_time(delivery));
-    deadline = mono_add(mono_max(deadline, delivery->load->paused_until), TURN_DELAY_MS_MAX);
+    mono_ms deadline = mono_add(mono_max(due, notify_scheduled_time(delivery)), TURN_DELAY_MS_MAX);
     if (reports.has_queue)
         deadline = mono_add(deadline, options->peer_timeout_ms);
 
@@ -472,25 +468,4 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
         at = next_slot(call, delivery, mono_max(at, turn->handover_until));
     return mono_min(at, deadline);
-}
-
-mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *delivery)
-{
-    const struct sender_order *order = &call->notifier->order;
-    bool is_limited = false;
-    for (size_t i = 0; i < order->peers_count; i++)
-        is_limited |=
-            is_responsive(&order->peers[i]) &&
-            (delivery->load->window || reports_load(&order->peers[i], delivery, SENDER_LIMITED));
-    if (!is_limited)
-        return call->now;
-
-    /* Rule 6: each replica has an equal share of every period. It starts no attempt in the last
-     * third, so that its status reaches the next replica in time. */
-    const uint64_t share_ms = SHARE_PERIOD_MS / order->peers_count;
-    const uint64_t elapsed_ms =
-        ((uint64_t)wire_time_to_ms(call->wall) - order->position * share_ms) % SHARE_PERIOD_MS;
-    if (elapsed_ms < share_ms * 2 / 3)
-        return call->now;
-    return mono_add(call->now, SHARE_PERIOD_MS - (int64_t)elapsed_ms);
 }

@@ -868,7 +868,7 @@ static void fallback_takes_over_during_a_rate_limit(void **state)
     CONFIGURE(.group_wait = "30s", .group_interval = "1h",
               .primary.fallback = "{receiver: secondary, after: 2m}");
 
-    primary_receiver.outcome = SEND_FAIL;
+    primary_receiver.outcome = SEND_RETRY;
     primary_receiver.retry_after = "10m";
     FIRE("name=a");
     run_until("3m20s");

@@ -234,7 +234,7 @@ static void status_503_on_a_reused_connection_is_temporary(void **state)
     assert_string_equal(second->error, "unexpected status code 503: later");
 }
 
-static void status_429_is_temporary_and_has_its_retry_after(void **state)
+static void status_429_with_retry_after_is_temporary(void **state)
 {
     (void)state;
     configure(RECEIVER_WEBHOOK, "url: http://SERVER/hook");
@@ -567,7 +567,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(webhook_is_posted_and_status_200_is_a_success),
         TEST(status_503_on_a_reused_connection_is_temporary),
-        TEST(status_429_is_temporary_and_has_its_retry_after),
+        TEST(status_429_with_retry_after_is_temporary),
         TEST(truncated_2xx_from_a_webhook_is_a_success),
         TEST(truncated_2xx_from_slack_is_retried),
         TEST(receiver_success_with_oversized_header_is_accepted),

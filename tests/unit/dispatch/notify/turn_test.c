@@ -784,7 +784,7 @@ static void hanging_early_attempt_is_cancelled_for_the_scheduled_one(void **stat
     assert_int_equal(fixture.attempts_count, 2);
 }
 
-/* ---- Rule 6: share a rate limit ---- */
+/* ---- Rate limits ---- */
 
 /* A failure would make the next replica send at once, and hit the same rate limit. */
 static void rate_limit_is_not_reported_as_a_failure(void **state)
@@ -797,35 +797,7 @@ static void rate_limit_is_not_reported_as_a_failure(void **state)
                    .error = STR("status 429"));
     run_for_ms(STATUS_INTERVAL_MS);
 
-    assert_true(own_status_reports(SENDER_LIMITED));
-    assert_int_equal(fixture.last_status.items_count, 1);
-}
-
-/* The second of three members has the milliseconds 333 to 665 of every second, and starts attempts
- * in the first two thirds of them. */
-static void rate_limited_receiver_is_used_only_in_own_part_of_a_second(void **state)
-{
-    (void)state;
-    static const struct {
-        int64_t due_ms, attempt_ms;
-    } cases[] = {
-        { .due_ms = 332, .attempt_ms = 333 },
-        { .due_ms = 333, .attempt_ms = 333 },
-        { .due_ms = 554, .attempt_ms = 554 },
-        { .due_ms = 555, .attempt_ms = 1333 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        reset_fixture();
-        join_cluster(TOCSIN, THIS_REPLICA, TOCSIN);
-        set_peer_condition(FIRST_MEMBER, NOT_READY);
-        peer_reports(THIRD_MEMBER, SENDER_LIMITED);
-        const int64_t full_second_ms = 1000 - wire_time_to_ms(wall_now()) % 1000;
-        run_for_ms(full_second_ms + cases[i].due_ms);
-
-        FLUSH(fire("A"));
-
-        assert_int_equal(await_attempt_ms(0), full_second_ms + cases[i].attempt_ms);
-    }
+    assert_int_equal(fixture.last_status.items_count, 0);
 }
 
 int main(void)
@@ -871,7 +843,6 @@ int main(void)
         TEST(early_failures_do_not_lengthen_the_later_backoff),
         TEST(hanging_early_attempt_is_cancelled_for_the_scheduled_one),
         TEST(rate_limit_is_not_reported_as_a_failure),
-        TEST(rate_limited_receiver_is_used_only_in_own_part_of_a_second),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
