@@ -87,7 +87,8 @@ groups:
       summary: "{{ $value | humanizePercentage }} of the last day's incidents never reached {{ $labels.receiver }}."
       description: Use tocsinctl alert history --missed to list them.
 
-  # This counter rises only after the retries of a notification have ended.
+  # This counter rises only after the retries of a notification have ended. It also rises on a
+  # replica that keeps failing while a peer delivers for it.
   - alert: TocsinNotificationsAbandoned
     expr: >-
       sum by (job, instance, integration, reason) (

@@ -232,15 +232,24 @@ static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
 {
     for (size_t i = 0; i < failing->n; i++) {
         const struct builtin_failing_receiver *receiver = &failing->v[i];
-        if (!mono_before(now, receiver->until))
+        const bool is_undelivered = mono_before(now, receiver->until);
+        if (!is_undelivered && receiver->failing_integrations == 0)
             continue;
         const size_t index = receiver_index(alerts, receiver->name, conditions);
-        if (index < BUILTIN_ALERTS_MAX)
+        if (index == BUILTIN_ALERTS_MAX)
+            continue;
+
+        if (is_undelivered)
             conditions[index] = arena_printf(
                 arena,
                 "Notifications to the receiver %.*s have failed. Incidents that ended without "
                 "a notification: %llu.",
                 STR_ARG(receiver->name), (unsigned long long)receiver->missed_count);
+        else
+            conditions[index] = arena_printf(
+                arena,
+                "This replica cannot send to the receiver %.*s. A peer has delivered instead.",
+                STR_ARG(receiver->name));
     }
 }
 

@@ -46,6 +46,9 @@ struct builtin_failing_receiver {
     struct str name;
     mono_ms until;         /* The end of the warning. */
     uint64_t missed_count; /* The `failed` outcomes since the warning began. */
+
+    /* Its integrations to which only peers can send. The warning also lasts while there are any. */
+    size_t failing_integrations;
 };
 
 /* Further receivers get no alert while this many have one. */

@@ -84,6 +84,8 @@ struct api_node { /* The status of one replica. */
     bool safe_mode;              /* It shares no alerts because it crashed repeatedly. */
     uint64_t shard;              /* Its --cluster.shard. */
 
+    uint64_t failing_integrations; /* It cannot send to this many, although a peer can. */
+
     int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
     struct str problem; /* The reason why it would reject a new silence, or empty. */
     struct str phase;   /* "starting", "syncing" or "active", or empty if it is not reported. */

@@ -5,8 +5,8 @@
  * 2. Length-prefixed strings: name, address, version and the current problem.
  * 3. A byte that is written as 0 and ignored.
  * 4. The phase as a length-prefixed string.
- * 5. Varints: a reserved 0, the hash and the number of rules, reload_failed, the shard, safe_mode
- *    and the hash of the external labels on alerts.
+ * 5. Varints: a reserved 0, the hash and the number of rules, reload_failed, the shard, safe_mode,
+ *    the hash of the external labels on alerts, and failing_integrations.
  *
  * Parts 3 to 5 are optional, and anything after them is ignored. */
 #include "cluster/peer_status.h"
@@ -69,6 +69,7 @@ void peer_status_encode(struct buf *out, const struct replica_status *status, wa
     uvarint_write(out, status->shard);
     uvarint_write(out, status->safe_mode);
     uvarint_write(out, status->rules.labels_hash);
+    uvarint_write(out, status->failing_integrations);
 }
 
 static bool decode_text(struct str *rest, struct str *text)
@@ -80,10 +81,14 @@ static bool decode_text(struct str *rest, struct str *text)
 static void decode_optional_numbers(struct str rest, struct replica_status *status)
 {
     uint64_t reload_failed = 0, safe_mode = 0, reserved, value;
-    uint64_t *const fields[] = {
-        &reserved,      &status->rules.hash, &status->rules.count,      &reload_failed,
-        &status->shard, &safe_mode,          &status->rules.labels_hash
-    };
+    uint64_t *const fields[] = { &reserved,
+                                 &status->rules.hash,
+                                 &status->rules.count,
+                                 &reload_failed,
+                                 &status->shard,
+                                 &safe_mode,
+                                 &status->rules.labels_hash,
+                                 &status->failing_integrations };
     for (size_t i = 0; i < ARRAY_LEN(fields) && uvarint_take(&rest, &value); i++)
         *fields[i] = value;
     status->reload_failed = reload_failed != 0;

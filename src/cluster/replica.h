@@ -256,6 +256,8 @@ struct replica_status {
     bool safe_mode;     /* It shares no alerts because it crashed repeatedly. */
     uint64_t shard;     /* Its --cluster.shard. */
 
+    uint64_t failing_integrations; /* It cannot send to this many, although a peer can. */
+
     int64_t clock_ms;   /* How far its clock is ahead of the local clock. */
     struct str problem; /* The reason why it cannot store a new silence, or empty. */
     struct str phase;   /* See replica_phase_name(). It is empty if the peer does not report it. */

@@ -220,10 +220,13 @@ struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher);
 /* Returns a view of the unsettled incidents, which the caller frees. It copies no entries. */
 struct outcome_view *dispatch_outcome_view(const struct dispatch *dispatcher);
 
-/* If a warning about a receiver was raised or extended since the last call, stores the current
+/* If a warning about a receiver has changed since the last call, stores the current
  * warnings in *out and returns true. Their names are valid as long as the dispatcher. */
 bool dispatch_take_failing_receivers(struct dispatch *dispatcher,
                                      struct builtin_failing_receivers *out);
+
+/* Returns the number of integrations to which this replica cannot send although a peer can. */
+size_t dispatch_failing_integrations(const struct dispatch *dispatcher);
 
 /* ---- Restart ---- */
 

@@ -422,11 +422,31 @@ static void on_failed(void *arg, const struct notify_failed_attempt *attempt)
     }
 }
 
+static void on_health_changed(void *arg, struct str name, bool is_failing)
+{
+    struct dispatch *dispatcher = arg;
+    struct outcomes *record = &dispatcher->outcomes;
+    struct builtin_failing_receiver *receiver = map_get(&record->receivers, name);
+    if (!receiver)
+        return;
+
+    if (is_failing) {
+        receiver->failing_integrations++;
+        record->failing_integrations++;
+    } else {
+        receiver->failing_integrations--;
+        record->failing_integrations--;
+    }
+    record->warnings_changed = true;
+}
+
 struct notify_observer dispatch_outcomes_observer(struct dispatch *dispatcher)
 {
-    return (struct notify_observer){
-        .sent = on_sent, .merged = apply_stored_entry, .failed = on_failed, .arg = dispatcher
-    };
+    return (struct notify_observer){ .sent = on_sent,
+                                     .merged = apply_stored_entry,
+                                     .failed = on_failed,
+                                     .health_changed = on_health_changed,
+                                     .arg = dispatcher };
 }
 
 /* ---- Groups ---- */
@@ -746,8 +766,16 @@ bool dispatch_take_failing_receivers(struct dispatch *dispatcher,
 
     out->n = 0;
     const struct builtin_failing_receiver *receiver;
-    for (size_t cursor = 0; (receiver = map_next(&record->receivers, &cursor)) != NULL;)
-        if (mono_before(dispatcher->now, receiver->until) && out->n < BUILTIN_RECEIVERS_MAX)
+    for (size_t cursor = 0; (receiver = map_next(&record->receivers, &cursor)) != NULL;) {
+        const bool has_warning =
+            mono_before(dispatcher->now, receiver->until) || receiver->failing_integrations > 0;
+        if (has_warning && out->n < BUILTIN_RECEIVERS_MAX)
             out->v[out->n++] = *receiver;
+    }
     return true;
+}
+
+size_t dispatch_failing_integrations(const struct dispatch *dispatcher)
+{
+    return dispatcher->outcomes.failing_integrations;
 }

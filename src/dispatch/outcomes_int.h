@@ -79,8 +79,9 @@ struct outcomes {
     bool is_restoring; /* The first configuration is being loaded. */
 
     size_t peers_count;
-    wall_ms started_at;       /* The time of the first configuration. */
-    wall_ms unobserved_until; /* Until this time, a peer's notification may have been missed. */
+    wall_ms started_at;          /* The time of the first configuration. */
+    wall_ms unobserved_until;    /* Until this time, a peer's notification may have been missed. */
+    size_t failing_integrations; /* The sum over all receivers. */
     bool warnings_changed;
     struct buf text;
     struct arena scratch;

@@ -195,6 +195,10 @@ static bool write_problems(struct json_writer *w, const struct api_op *op,
             ? arena_printf(arena, "has not sent its status for %lld s",
                            (long long)(node->last_seen_age_ms / 1000))
             : STR_EMPTY,
+        has_status && node->failing_integrations
+            ? arena_printf(arena, "cannot send notifications to %llu of its integrations",
+                           (unsigned long long)node->failing_integrations)
+            : STR_EMPTY,
         has_status && node->safe_mode ? STR("is in safe mode after repeated crashes") : STR_EMPTY,
         has_status && node->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
         has_status && node->config != majority->config ? STR("has a different configuration")

@@ -134,6 +134,7 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
     notify_delivery_set_state(delivery,
                               result->outcome == SEND_DONE ? DELIVERY_RECORDING : DELIVERY_WAITING);
     notify_load_attempt_ended(call, delivery, result);
+    notify_health_attempt_ended(call, delivery, result);
     if (result->outcome == SEND_DONE) {
         notify_turn_clear_failure(call->notifier, delivery->key_hash);
         log_stall_change(call, delivery, NOTIFY_NOTICE_RESPONSIVE);

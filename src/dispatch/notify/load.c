@@ -39,10 +39,12 @@ void notify_load_reset_all(struct notifier *notifier)
     struct integration_load *load;
     for (size_t cursor = 0; (load = map64_next(&notifier->loads, &cursor)) != NULL;) {
         load->paused_until = (mono_ms){ 0 };
-        if (load->deliveries)
+        if (load->deliveries || timer_is_armed(&load->health.timer)) {
             map64_put(&kept, load->key, load);
-        else
+        } else {
+            notify_health_deinit(notifier, &load->health);
             mem_free(load);
+        }
     }
     map64_deinit(&notifier->loads);
     notifier->loads = kept;

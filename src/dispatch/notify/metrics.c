@@ -9,7 +9,7 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
     "Notifications that an integration was due to deliver. Retries of one notification count "     \
     "once."
 #define HELP_FAILED                                                                                \
-    "Notifications abandoned after a permanent error or after their retries ran out, by reason."
+    "Notifications that this replica could not send, by reason. A peer may have sent them."
 #define HELP_REQUESTS "Delivery attempts, including retries."
 #define HELP_REQ_FAIL "Delivery attempts that ended in an error."
 #define HELP_LATENCY  "Time that one delivery attempt took."
@@ -144,13 +144,18 @@ void notify_count_notification(struct notifier *notifier, const struct delivery 
     counter_add(metric_vec_counter(notifier->stats.notifications, label_values), 1);
 }
 
+void notify_count_failures(struct notifier *notifier, struct str integration, struct str receiver,
+                           enum send_reason reason, uint64_t count)
+{
+    counter_add(failure_counter(notifier, integration, receiver, reason), count);
+}
+
 void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,
                          enum send_reason reason)
 {
     ASSERT(delivery->counted); /* Failures must not exceed the total. */
-    counter_add(failure_counter(notifier, str_c(delivery->integration->name),
-                                delivery->flush->receiver->name, reason),
-                1);
+    notify_count_failures(notifier, str_c(delivery->integration->name),
+                          delivery->flush->receiver->name, reason, 1);
 }
 
 void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,

@@ -207,11 +207,14 @@ static void on_log_merge(void *arg, struct str key)
 
     /* A peer has notified, so the earlier failures of all replicas no longer count. */
     notify_turn_clear_failure(notifier, key_hash);
+    notify_health_entry_merged(notifier, key_hash);
 
     for (struct delivery *delivery = map64_get(&notifier->by_key, key_hash); delivery;
          delivery = delivery->next_with_key) {
         ASSERT(delivery->key_hash == key_hash);
         delivery->needs_dedup = true;
+        delivery->turn.has_peer_entry = delivery->attempt.number > 0;
+        delivery->turn.failed_before_entry |= delivery->turn.failed_peers;
         delivery->turn.failed_peers = 0;
         if (delivery->state == DELIVERY_SENDING)
             notify_work_push(&notifier->deliveries, &delivery->work);
@@ -318,7 +321,9 @@ void notifier_free(struct notifier *notifier)
 
     map64_deinit(&notifier->by_attempt);
     map64_deinit(&notifier->by_key);
+    timer_heap_deinit(&notifier->health_timers);
     notify_load_reset_all(notifier);
+    map64_deinit(&notifier->rejections);
     timer_heap_deinit(&notifier->stall_timers);
     timer_heap_deinit(&notifier->delivery_timers);
     timer_heap_deinit(&notifier->flush_timers);
@@ -399,6 +404,8 @@ static void delivery_finish(struct stage_call *call, struct delivery *delivery,
                             enum delivery_state outcome)
 {
     notify_delivery_set_state(delivery, outcome);
+    if (outcome == DELIVERY_SUCCEEDED)
+        notify_health_delivery_ended(call, delivery);
     timer_disarm(&call->notifier->delivery_timers, &delivery->timer);
     work_remove(&call->notifier->deliveries, &delivery->work);
     delivery_closed(call, delivery->flush);
@@ -831,6 +838,24 @@ static bool is_too_slow_for_handover(const struct stage_call *call, const struct
            turn_delay_ms(delivery) + duration_ms > TURN_DELAY_MS_MAX;
 }
 
+/* Returns true if the attempt is repeated at once, before a peer takes over. After a single error,
+ * this replica could not tell whether it is able to send (health.c). */
+static bool needs_confirmation(const struct stage_call *call, const struct delivery *delivery,
+                               const struct notify_result *result)
+{
+    const struct notifier *notifier = call->notifier;
+    if (result->outcome != SEND_RETRY || result->reason == SEND_REASON_RATE_LIMITED)
+        return false;
+    if (delivery->attempt.number > 1 || delivery->load->health.failures_in_a_row != 1)
+        return false;
+    if (notify_attempt_was_early(delivery) || delivery->turn.busy_peers)
+        return false;
+
+    const int64_t duration_ms = call->now.ms - delivery->attempt.started_at.ms;
+    return duration_ms < notifier->options.failover_timeout_ms &&
+           notify_turn_has_ready_peer(&notifier->order);
+}
+
 /* Sets the time of the attempt after a failed one. Attempts before the scheduled time are
  * additional: they neither postpone the scheduled attempt nor lengthen the backoff after it. */
 static void schedule_retry(struct stage_call *call, struct delivery *delivery,
@@ -885,6 +910,7 @@ static void fail_permanently(struct stage_call *call, struct delivery *delivery,
     notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
                   result->error);
     notify_count_failed(call->notifier, delivery, result->reason);
+    notify_health_rejected(call->notifier, delivery);
     if (delivery->notify_reason == NOTIFY_REASON_FIRST ||
         delivery->notify_reason == NOTIFY_REASON_NEW_ALERTS)
         delivery->flush->page_was_rejected = true;
@@ -915,6 +941,7 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
 {
     const struct notify_flush *flush = delivery->flush;
     const bool is_permanent = result->outcome == SEND_FAIL;
+    const bool repeats_at_once = needs_confirmation(call, delivery, result);
     if (result->reason != SEND_REASON_CANCELED) {
         delivery->flush->failure =
             (struct notification_failure){ delivery->integration->name, failure_cause(result) };
@@ -929,7 +956,7 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
     if (result->reason == SEND_REASON_RATE_LIMITED ||
         is_too_slow_for_handover(call, delivery, result))
         delivery->turn.has_failed = true;
-    else if (!delivery->attempt.stalled)
+    else if (!delivery->attempt.stalled && !repeats_at_once)
         notify_turn_failed(call, delivery);
 
     /* An attempt before the end of the peer wait is additional, so even after a permanent error the
@@ -943,7 +970,8 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
         return;
     }
 
-    schedule_retry(call, delivery, result->outcome);
+    if (!repeats_at_once)
+        schedule_retry(call, delivery, result->outcome);
     set_error(call, delivery, result->reason, result->error);
     notify_work_push(&call->notifier->deliveries, &delivery->work);
 }
@@ -1068,6 +1096,7 @@ void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall
     run_queue(&call, &notifier->deliveries);
     run_queue(&call, &notifier->flushes);
     run_queue(&call, &notifier->deliveries);
+    notify_health_step(&call);
     notify_turn_step(&call);
 }
 
@@ -1085,10 +1114,12 @@ mono_ms notifier_deadline(const struct notifier *notifier)
 {
     if (notifier->deliveries.first || notifier->flushes.first || notifier->costly.count > 0)
         return (mono_ms){ 0 };
-    const mono_ms status_at = mono_min(notifier->order.regular_at, notifier->order.extra_at);
-    return mono_min(
-        mono_min(status_at, timer_next(&notifier->stall_timers)),
-        mono_min(timer_next(&notifier->delivery_timers), timer_next(&notifier->flush_timers)));
+
+    mono_ms at = mono_min(notifier->order.regular_at, notifier->order.extra_at);
+    at = mono_min(at, timer_next(&notifier->stall_timers));
+    at = mono_min(at, timer_next(&notifier->delivery_timers));
+    at = mono_min(at, timer_next(&notifier->flush_timers));
+    return mono_min(at, timer_next(&notifier->health_timers));
 }
 
 /* ---- Invariants ---- */
@@ -1125,8 +1156,11 @@ void notifier_check(const struct notifier *notifier)
 
     size_t open_attempts = 0;
     const struct integration_load *load;
-    for (size_t cursor = 0; (load = map64_next(&notifier->loads, &cursor)) != NULL;)
+    for (size_t cursor = 0; (load = map64_next(&notifier->loads, &cursor)) != NULL;) {
         open_attempts += load->open;
+        ASSERT(timer_is_armed(&load->health.timer) == (load->health.state != HEALTH_OK));
+        ASSERT(load->health.uncounted == 0 || load->health.state == HEALTH_SUSPECT);
+    }
     ASSERT(open_attempts == notifier->by_attempt.count); /* E3 */
     notify_turn_check(&notifier->order);
 }

@@ -84,6 +84,10 @@ struct delivery_turn {
     uint32_t generation;               /* The generation to which those indexes refer. */
     mono_ms handover_until; /* After an attempt, the next replica may start one until then, or 0. */
     mono_ms entry_due_by;   /* A peer's log entry is expected until this time. */
+
+    /* A peer's log entry has arrived since the first attempt, and these peers had failed before. */
+    bool has_peer_entry;
+    unsigned failed_before_entry;
 };
 
 /* The current or last attempt of a delivery. */
@@ -94,6 +98,27 @@ struct delivery_attempt {
     bool superseded; /* Another delivery has sent, or will send, the same alerts. */
     mono_ms started_at;
     struct wire_time started_wall;
+};
+
+enum health_state { HEALTH_OK, HEALTH_SUSPECT, HEALTH_FAILING };
+
+/* Whether this replica can send to one integration. See health.c. */
+struct integration_health {
+    enum health_state state;
+    struct timer_entry timer;   /* Ends any state but HEALTH_OK. */
+    mono_ms succeeded_at;       /* The end of the last successful attempt. */
+    uint64_t failures_in_a_row; /* Failed attempts of any group. */
+    uint64_t uncounted;         /* The deliveries that peers took over during HEALTH_SUSPECT. */
+
+    /* The time and the metric labels of the last failed attempt. */
+    mono_ms failed_at;
+    const char *integration; /* A static string. */
+    struct buf receiver;
+    enum send_reason reason;
+
+    /* The key_hash and the deadline of the last delivery that ended with a permanent error. */
+    uint64_t rejected_key;
+    mono_ms rejected_deadline;
 };
 
 /* The attempts of all groups to one integration. See load.c. */
@@ -107,6 +132,7 @@ struct integration_load {
     mono_ms advances_until; /* The last success counts as progress until this time. */
 
     mono_ms paused_until; /* No retry starts before this time. */
+    struct integration_health health;
 };
 
 /* How mute_action changes a delivery. A zeroed struct changes nothing. */
@@ -275,12 +301,13 @@ struct notifier {
     struct costly_flushes costly;
 
     /* stall_timers holds the deliveries that have an attempt in flight. */
-    struct timer_heap delivery_timers, flush_timers, stall_timers;
+    struct timer_heap delivery_timers, flush_timers, stall_timers, health_timers;
     LIST_HEAD(, notify_flush) all_flushes;
     struct notify_flush *done, **done_last; /* The finished flushes, oldest first. */
     struct map64 by_attempt;                /* Attempt ID to struct delivery. */
     struct map64 by_key;                    /* key_hash to the first delivery with that key. */
     struct map64 loads;                     /* Its key to struct integration_load. */
+    struct map64 rejections;                /* Its rejected_key to struct integration_health. */
     uint64_t last_attempt;
     struct arena scratch; /* Reset before each step of a flush or delivery. */
     struct buf text;
@@ -427,6 +454,13 @@ mono_ms notify_scheduled_time(const struct delivery *delivery);
 /* Returns when the delivery may make its next attempt. It is woken when that time changes. */
 mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery);
 
+/* Returns true if a peer would take over as soon as this replica reported a failure. */
+bool notify_turn_has_ready_peer(const struct sender_order *order);
+
+/* Returns true if every peer that can have written the log entry for this delivery had reported a
+ * failure of it before. */
+bool notify_turn_all_peers_failed(const struct stage_call *call, const struct delivery *delivery);
+
 /* ---- Attempts (attempt.c) ---- */
 
 /* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
@@ -453,7 +487,7 @@ struct delivery *notify_concurrent_attempt(const struct delivery *delivery);
 void notify_load_attach(struct delivery *delivery);
 void notify_load_detach(struct delivery *delivery);
 
-/* Ends all pauses, and frees the records that no delivery uses. */
+/* Ends all pauses, and frees the records that have neither a delivery nor a health timer. */
 void notify_load_reset_all(struct notifier *notifier);
 
 /* Returns true if the integration has a queue of attempts, of which one has succeeded recently. */
@@ -464,7 +498,31 @@ void notify_load_attempt_started(struct delivery *delivery);
 void notify_load_attempt_ended(struct stage_call *call, const struct delivery *delivery,
                                const struct notify_result *result);
 
+/* ---- Failures that a peer covers (health.c) ---- */
+
+/* Notes the result of an attempt. */
+void notify_health_attempt_ended(struct stage_call *call, const struct delivery *delivery,
+                                 const struct notify_result *result);
+
+/* Notes that a delivery has ended without an error, possibly because a peer has sent it. */
+void notify_health_delivery_ended(struct stage_call *call, const struct delivery *delivery);
+
+/* The first function notes a delivery that ends with a permanent error, which the caller counts.
+ * The second checks whether a peer's log entry belongs to such a delivery. */
+void notify_health_rejected(struct notifier *notifier, const struct delivery *delivery);
+void notify_health_entry_merged(struct notifier *notifier, uint64_t key_hash);
+
+/* Ends the states whose timers have expired. */
+void notify_health_step(struct stage_call *call);
+
+/* Frees what the struct owns. Its timer must not be armed. */
+void notify_health_deinit(struct notifier *notifier, struct integration_health *health);
+
 /* ---- Metrics (metrics.c) ---- */
+
+/* Counts failed notifications whose deliveries no longer exist. */
+void notify_count_failures(struct notifier *notifier, struct str integration, struct str receiver,
+                           enum send_reason reason, uint64_t count);
 
 void notify_count_notification(struct notifier *notifier, const struct delivery *delivery);
 void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,

@@ -245,6 +245,9 @@ struct notify_observer {
     void (*sent)(void *arg, const struct nflog_entry *entry, size_t sent_count);
     void (*merged)(void *arg, struct str key); /* A peer's entry has entered the log. */
     void (*failed)(void *arg, const struct notify_failed_attempt *attempt);
+
+    /* This replica has begun or ceased to fail at an integration to which a peer can send. */
+    void (*health_changed)(void *arg, struct str receiver, bool is_failing);
     void *arg;
 };
 

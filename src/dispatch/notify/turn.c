@@ -469,3 +469,29 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
         at = next_slot(call, delivery, mono_max(at, turn->handover_until));
     return mono_min(at, deadline);
 }
+
+bool notify_turn_has_ready_peer(const struct sender_order *order)
+{
+    for (size_t i = 0; i < order->peers_count; i++)
+        if (order->peers[i].state == SENDER_PEER_READY)
+            return true;
+    return false;
+}
+
+bool notify_turn_all_peers_failed(const struct stage_call *call, const struct delivery *delivery)
+{
+    const struct sender_order *order = &call->notifier->order;
+    const int64_t waited_ms = call->now.ms - delivery->flush->wait_from.ms;
+    for (size_t i = 0; i < order->peers_count; i++) {
+        if (i == order->position || (delivery->turn.failed_before_entry >> i & 1))
+            continue;
+
+        /* An Alertmanager sends only after its peer wait, which may have begun a little earlier. */
+        const bool has_waited =
+            waited_ms + TURN_DELAY_MS_MAX >= notify_peer_wait_ms(call->notifier, i);
+        const enum sender_peer_state state = order->peers[i].state;
+        if (state == SENDER_PEER_READY || (state == SENDER_PEER_UNKNOWN && has_waited))
+            return false;
+    }
+    return delivery->turn.failed_before_entry != 0;
+}

@@ -242,6 +242,7 @@ static void get_nodes(struct alert_thread *thread, struct engine_time now, struc
                                       .rules_count = statuses[i].rules.count,
                                       .reload_failed = statuses[i].reload_failed,
                                       .safe_mode = statuses[i].safe_mode,
+                                      .failing_integrations = statuses[i].failing_integrations,
                                       .shard = statuses[i].shard,
                                       .clock_ms = statuses[i].clock_ms,
                                       .problem = statuses[i].problem,

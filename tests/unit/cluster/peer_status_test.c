@@ -323,7 +323,7 @@ static void unset_optional_fields_are_zero_bytes(void **state)
     const struct str message = encode_status(status, /*clock=*/0, PEER_STATUS_STAYING);
 
     assert_true(str_starts(message, REQUIRED_FIELDS));
-    assert_true(str_eq(str_from(message, REQUIRED_FIELDS.n), STR("\0\0\0\0\0\0\0\0\0")));
+    assert_true(str_eq(str_from(message, REQUIRED_FIELDS.n), STR("\0\0\0\0\0\0\0\0\0\0")));
 }
 
 static void truncated_status_is_accepted_only_with_the_required_fields(void **state)

@@ -78,6 +78,13 @@ static int64_t await_attempt_ms(size_t index)
     return elapsed_ms();
 }
 
+/* The first member repeats its attempt at once, and only then leaves the delivery to its peers. */
+static void first_two_attempts_fail(void)
+{
+    attempt_fails_temporarily(0, "status 503");
+    attempt_fails_temporarily(1, "status 503");
+}
+
 /* ---- The status message ---- */
 
 static void status_is_sent_six_times_a_second_if_a_peer_reads_it(void **state)
@@ -131,10 +138,11 @@ static void status_follows_attempts_failures_and_stalls(void **state)
     run_for_ms(STATUS_INTERVAL_MS + URGENT_STATUS_MS);
     assert_true(own_status_reports(SENDER_SENDING));
 
-    attempt_fails_temporarily(0, "status 503");
+    first_two_attempts_fail();
+    run_for_ms(URGENT_STATUS_MS);
     assert_true(own_status_reports(SENDER_FAILED));
 
-    await_attempt_ms(1);
+    await_attempt_ms(2);
     run_for_ms(URGENT_STATUS_MS);
     assert_true(own_status_reports(SENDER_SENDING));
 
@@ -142,7 +150,7 @@ static void status_follows_attempts_failures_and_stalls(void **state)
     assert_true(own_status_reports(SENDER_FAILED));
     assert_int_equal(fixture.last_status.items_count, 1);
 
-    attempt_succeeds(1);
+    attempt_succeeds(2);
     run_for_ms(STATUS_INTERVAL_MS);
     assert_int_equal(fixture.last_status.items_count, 0);
 }
@@ -577,6 +585,10 @@ static void attempt_of_a_peer_during_the_build_is_awaited(void **state)
  * at the same offset within that period. Returns the offset. */
 static int64_t measure_retry_slot_ms(void)
 {
+    /* The first failure is slow, so that it is not repeated at once. */
+    await_attempt_ms(0);
+    run_for_ms(FAILOVER_TIMEOUT_MS);
+
     int64_t slot_ms = 0;
     for (size_t attempt = 0; attempt < 3; attempt++) {
         const int64_t failed_ms = await_attempt_ms(attempt);
@@ -682,11 +694,11 @@ static void retry_waits_for_attempts_that_a_peer_cannot_list(void **state)
     (void)state;
     join_cluster(THIS_REPLICA, TOCSIN, TOCSIN);
     FLUSH(fire("A"));
-    attempt_fails_temporarily(0, "status 503");
+    first_two_attempts_fail();
 
     peer_reports(SECOND_MEMBER, SENDER_UNLISTED);
 
-    assert_in_range(await_attempt_ms(1), FIRST_BACKOFF_MIN_MS + EXTRA_DELAY_MAX_MS,
+    assert_in_range(await_attempt_ms(2), FIRST_BACKOFF_MIN_MS + EXTRA_DELAY_MAX_MS,
                     FIRST_BACKOFF_MAX_MS + EXTRA_DELAY_MAX_MS);
 }
 
@@ -800,6 +812,190 @@ static void rate_limit_is_not_reported_as_a_failure(void **state)
     assert_int_equal(fixture.last_status.items_count, 0);
 }
 
+/* ---- A replica that cannot send ---- */
+
+/* Alertmanager counts a failure when its flush times out, unless a retry has succeeded by then. */
+
+static bool is_reported_failing;
+
+static void on_health_changed(void *arg, struct str receiver, bool is_failing)
+{
+    (void)arg;
+    ASSERT_STR(receiver, "team");
+    is_reported_failing = is_failing;
+}
+
+/* Starts the first attempt as the first member, and returns its alert. */
+static struct alert_slot *attempt_as_first_member(enum member_kind second, enum member_kind third)
+{
+    is_reported_failing = false;
+    USE_OPTIONS(.peer_timeout_ms = PEER_TIMEOUT_MS, .observer.health_changed = on_health_changed);
+    join_cluster(THIS_REPLICA, second, third);
+    struct alert_slot *alert = fire("A");
+    FLUSH(alert);
+    return alert;
+}
+
+static void expect_no_failure_after_the_flush(void)
+{
+    run_for_ms(FLUSH_TIMEOUT_MS);
+    assert_int_equal(notifications_failed_total("serverError"), 0);
+    assert_false(is_reported_failing);
+}
+
+static void single_error_is_retried_before_a_peer_takes_over(void **state)
+{
+    (void)state;
+    attempt_as_first_member(TOCSIN, TOCSIN);
+
+    attempt_fails_temporarily(0, "status 503");
+    assert_int_equal(fixture.attempts_count, 2);
+    run_for_ms(URGENT_STATUS_MS);
+    assert_true(own_status_reports(SENDER_SENDING));
+
+    attempt_succeeds(1);
+    expect_no_failure_after_the_flush();
+}
+
+static void single_error_that_a_peer_covers_is_no_failure(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    run_for_ms(FAILOVER_TIMEOUT_MS);
+    attempt_fails_temporarily(0, "status 503");
+    assert_int_equal(fixture.attempts_count, 1); /* It was too slow to be repeated. */
+
+    peer_notifies(alert);
+
+    expect_no_failure_after_the_flush();
+}
+
+static void covered_failures_count_when_the_flush_would_time_out(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    first_two_attempts_fail();
+    peer_reports(SECOND_MEMBER, SENDER_FAILED);
+    peer_notifies(alert);
+    assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
+    notifier_configure(fixture.notifier, &fixture.receivers); /* A reload hides nothing. */
+
+    run_for_ms(FLUSH_TIMEOUT_MS - 1);
+    assert_int_equal(notifications_failed_total("serverError"), 0);
+    run_for_ms(1);
+    assert_int_equal(notifications_failed_total("serverError"), 1);
+    assert_true(is_reported_failing);
+
+    struct alert_slot *next = fire("B");
+    FLUSH(next);
+    attempt_fails_temporarily(2, "status 503");
+    peer_notifies(next);
+    assert_int_equal(notifications_failed_total("serverError"), 2);
+
+    run_for_ms(15 * MINUTE_MS);
+    assert_false(is_reported_failing);
+}
+
+static void own_success_in_time_cancels_a_covered_failure(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    first_two_attempts_fail();
+    peer_notifies(alert);
+
+    flush_group(1);
+    attempt_succeeds(2);
+
+    expect_no_failure_after_the_flush();
+}
+
+static void errors_among_own_successes_are_no_failure(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    flush_group(1);
+    run_for_ms(1);
+    attempt_succeeds(1);
+    attempt_fails_temporarily(0, "status 503");
+    attempt_fails_temporarily(2, "status 503");
+
+    peer_notifies(alert);
+
+    expect_no_failure_after_the_flush();
+}
+
+static void covered_rate_limit_is_no_failure(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    for (size_t attempt = 0; attempt < 3; attempt++) {
+        await_attempt_ms(attempt);
+        FINISH_ATTEMPT(attempt, .outcome = SEND_RETRY, .reason = SEND_REASON_RATE_LIMITED,
+                       .error = STR("status 429"));
+    }
+
+    peer_notifies(alert);
+
+    expect_no_failure_after_the_flush();
+}
+
+/* The Alertmanager has not had its turn, so the peer that failed has delivered. */
+static void short_outage_that_all_senders_see_is_no_failure(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, ALERTMANAGER);
+    first_two_attempts_fail();
+    peer_reports(SECOND_MEMBER, SENDER_FAILED);
+
+    peer_notifies(alert);
+
+    expect_no_failure_after_the_flush();
+}
+
+static void stalled_attempt_that_an_alertmanager_covers_counts(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(ALERTMANAGER, ALERTMANAGER);
+    run_for_ms(PEER_TIMEOUT_MS);
+
+    peer_notifies(alert);
+    attempt_ends_as_cancelled(0);
+    run_for_ms(FLUSH_TIMEOUT_MS);
+
+    assert_int_equal(notifications_failed_total("contextDeadlineExceeded"), 1);
+    assert_true(is_reported_failing);
+}
+
+static void covered_rejection_is_reported_until_a_success(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    attempt_fails_permanently(0, "status 404");
+
+    peer_notifies(alert);
+    run_for_ms(FLUSH_TIMEOUT_MS);
+    assert_int_equal(notifications_failed_total("clientError"), 1);
+    assert_true(is_reported_failing);
+
+    flush_group(1);
+    attempt_succeeds(1);
+    assert_false(is_reported_failing);
+}
+
+static void covered_builtin_alert_is_no_failure(void **state)
+{
+    (void)state;
+    join_cluster(THIS_REPLICA, TOCSIN, TOCSIN);
+    struct alert_slot *alert = fire("TocsinNotificationsFailing");
+    FLUSH(alert);
+    first_two_attempts_fail();
+
+    peer_notifies(alert);
+    run_for_ms(FLUSH_TIMEOUT_MS);
+
+    assert_int_equal(notifications_failed_total("serverError"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -843,6 +1039,16 @@ int main(void)
         TEST(early_failures_do_not_lengthen_the_later_backoff),
         TEST(hanging_early_attempt_is_cancelled_for_the_scheduled_one),
         TEST(rate_limit_is_not_reported_as_a_failure),
+        TEST(single_error_is_retried_before_a_peer_takes_over),
+        TEST(single_error_that_a_peer_covers_is_no_failure),
+        TEST(covered_failures_count_when_the_flush_would_time_out),
+        TEST(own_success_in_time_cancels_a_covered_failure),
+        TEST(errors_among_own_successes_are_no_failure),
+        TEST(covered_rate_limit_is_no_failure),
+        TEST(short_outage_that_all_senders_see_is_no_failure),
+        TEST(stalled_attempt_that_an_alertmanager_covers_counts),
+        TEST(covered_rejection_is_reported_until_a_success),
+        TEST(covered_builtin_alert_is_no_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
