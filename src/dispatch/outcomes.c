@@ -48,6 +48,9 @@ struct target {
     uint64_t alerts_max;
     bool send_resolved;
     uint64_t generation; /* That of the last configuration that had the integration. */
+
+    /* The series, which a receiver's targets of one type share. delay is NULL without series. */
+    struct str type;
     struct counter *counts[OUTCOME_KINDS];
     struct histogram *delay;
 
@@ -84,6 +87,7 @@ static struct target *add_target(struct outcomes *record, struct str key,
     struct target *target = ARENA_NEW(&record->arena, struct target);
     target->name = arena_str(&record->arena, format_name(record, names));
     target->derivation = arena_str(&record->arena, route_derivation_of_key(key));
+    target->type = arena_str(&record->arena, names->integration);
     target->id = outcome_target_of(target->name, target->derivation);
     map64_put(&record->targets, target->id, target);
 
@@ -93,15 +97,36 @@ static struct target *add_target(struct outcomes *record, struct str key,
         target->receiver->name = arena_str(&record->arena, names->name);
         map_put(&record->receivers, target->receiver->name, target->receiver);
     }
+    return target;
+}
 
-    /* The series exist from the start, so that increase() sees the first incident. */
-    target->delay = metric_vec_histogram(record->stats.delay,
-                                         (const struct str[]){ names->name, names->integration });
+/* The series exist from the start, so that increase() sees the first incident. */
+static void add_series(struct outcomes *record, struct target *target)
+{
+    struct str labels[] = { target->receiver->name, target->type, STR_EMPTY };
+    target->delay = metric_vec_histogram(record->stats.delay, labels);
     for (enum outcome_kind kind = 0; kind < OUTCOME_KINDS; kind++) {
-        const struct str labels[] = { names->name, names->integration, outcome_kind_name(kind) };
+        labels[2] = outcome_kind_name(kind);
         target->counts[kind] = metric_vec_counter(record->stats.incidents, labels);
     }
-    return target;
+}
+
+/* Removes the series of all targets except those whose histogram has its address in `used`. */
+static void remove_unused_series(struct outcomes *record, const struct map64 *used)
+{
+    struct target *target;
+    for (size_t cursor = 0; (target = map64_next(&record->targets, &cursor)) != NULL;) {
+        if (!target->delay || map64_get(used, (uintptr_t)target->delay))
+            continue;
+
+        struct str labels[] = { target->receiver->name, target->type, STR_EMPTY };
+        target->delay = NULL;
+        metric_vec_remove(record->stats.delay, labels);
+        for (enum outcome_kind kind = 0; kind < OUTCOME_KINDS; kind++) {
+            labels[2] = outcome_kind_name(kind);
+            metric_vec_remove(record->stats.incidents, labels);
+        }
+    }
 }
 
 static const struct notify_receiver *receiver_of(const struct dispatch *dispatcher,
@@ -185,14 +210,16 @@ static void record_outcome(struct dispatch *dispatcher, const struct outcome_ent
                                .integration = target->name,
                                .derivation = target->derivation };
     const enum outcome_kind kind = outcome_kind_of(outcome.reason);
-    counter_add(target->counts[kind], 1);
+    if (target->delay)
+        counter_add(target->counts[kind], 1);
 
     if (kind == OUTCOME_NOTIFIED)
         outcome.notified_at = entry->notified_at;
     if (kind == OUTCOME_NOTIFIED && entry->reported_at &&
         entry->reported_at <= entry->notified_at) {
         outcome.delay_ms = entry->notified_at - entry->reported_at;
-        histogram_observe(target->delay, (double)outcome.delay_ms / 1000);
+        if (target->delay)
+            histogram_observe(target->delay, (double)outcome.delay_ms / 1000);
     }
 
     if (kind == OUTCOME_FAILED)
@@ -685,6 +712,7 @@ void dispatch_outcomes_configure(struct dispatch *dispatcher, bool is_first)
     record->by_route =
         arena_alloc_array(&record->route_arena, routes_count, sizeof *record->by_route);
 
+    struct map64 used_series = { 0 };
     for (size_t r = 0; r < routes_count; r++) {
         const struct route *route = route_tree_at(dispatcher->config.routes, r);
         const struct notify_receiver *receiver = receiver_of(dispatcher, route);
@@ -699,8 +727,13 @@ void dispatch_outcomes_configure(struct dispatch *dispatcher, bool is_first)
             target->alerts_max = receiver->v[i].alerts_max;
             target->send_resolved = receiver->v[i].send_resolved;
             record->by_route[r][i] = target;
+            if (!target->delay)
+                add_series(record, target);
+            map64_put(&used_series, (uintptr_t)target->delay, target);
         }
     }
+    remove_unused_series(record, &used_series);
+    map64_deinit(&used_series);
 
     if (!is_first || !dispatcher->history)
         return;

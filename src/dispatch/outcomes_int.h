@@ -68,7 +68,8 @@ struct outcomes {
     mono_ms review_at[OUTCOME_SHARDS]; /* When each shard next has an entry to settle. */
     mono_ms next_review_at;
 
-    /* Targets and receivers are kept until the process ends, as their metrics are. */
+    /* Targets and receivers are kept until the process ends, because entries and warnings
+     * refer to them. Their metrics exist only while they are configured. */
     struct map64 targets;
     struct map receivers;
     struct arena arena;

@@ -91,3 +91,34 @@ def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
     assert warning["annotations"]["description"].endswith(": 1.")
     assert warning["generatorURL"].endswith("/#/history?kind=missed&receiver=down")
     assert "secret" not in json.dumps(warning)
+
+
+def test_reload_removes_only_the_series_of_removed_receivers():
+    sink = Sink()
+
+    def config(name, webhooks):
+        receiver = {"name": name, "webhook_configs": [{"url": sink.url}] * webhooks}
+        return json.dumps(
+            {"route": {"receiver": name, "group_wait": "0s"}, "receivers": [receiver]}
+        )
+
+    def reload(name):
+        with open(server.config_path, "w", encoding="ascii") as f:
+            f.write(config(name, webhooks=1))
+        assert call(server.port, "POST", "/-/reload")[0] == 200
+
+    def values(name):
+        return [n for series, n in samples(server.port).items() if f'receiver="{name}"' in series]
+
+    server = Server(config("old", webhooks=2))
+    post_alerts(server.port, alert("DiskFull"))
+    wait_for("both notifications", lambda: 2 in values("old"))
+
+    reload("old")  # The two webhooks shared their series.
+    assert 2 in values("old")
+
+    reload("new")
+    assert values("new") and not values("old")
+
+    reload("old")
+    assert values("old") and not values("new")
