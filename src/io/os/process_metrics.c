@@ -4,6 +4,7 @@
 
 #include "base/metric_global.h"
 #include "base/num.h"
+#include "io/os/clock_io.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -102,14 +103,53 @@ static double boot_time(void)
     return cached;
 }
 
-uint64_t process_memory_bytes(int statm_fd)
+struct process_meter process_meter_open(pid_t pid)
 {
-    enum { RESIDENT_PAGES = 1, FILE_PAGES = 2 };
-    char buffer[256];
-    const ssize_t n = pread(statm_fd, buffer, sizeof buffer, 0);
-    const struct str text = str_of(buffer, n > 0 ? (size_t)n : 0);
+    static const char *const names[] = { "statm", "smaps_rollup" };
+    struct process_meter meter = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        char path[64];
+        if (pid)
+            snprintf(path, sizeof path, "/proc/%d/%s", (int)pid, names[i]);
+        else
+            snprintf(path, sizeof path, "/proc/self/%s", names[i]);
+        meter.fds[i] = open(path, O_RDONLY | O_CLOEXEC);
+    }
+    return meter;
+}
+
+void process_meter_close(struct process_meter *meter)
+{
+    for (size_t i = 0; i < ARRAY_LEN(meter->fds); i++)
+        if (meter->fds[i] >= 0)
+            close(meter->fds[i]);
+}
+
+static struct str read_again(int fd, char buffer[TEXT_MAX])
+{
+    const ssize_t n = pread(fd, buffer, TEXT_MAX, 0);
+    return str_of(buffer, n > 0 ? (size_t)n : 0);
+}
+
+uint64_t process_meter_read(struct process_meter *meter)
+{
+    enum { RESIDENT_PAGES = 1, FILE_PAGES = 2, REFRESH_MS = 5000, REFRESH_BYTES_MAX = 256 << 20 };
+    char buffer[TEXT_MAX];
+    struct str text = read_again(meter->fds[0], buffer);
     const double pages = parse_field(text, RESIDENT_PAGES) - parse_field(text, FILE_PAGES);
-    return pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+    const double bytes = pages * (double)sysconf(_SC_PAGESIZE);
+
+    /* The kernel visits every page for smaps_rollup, and sharing matters only to a small process.
+     * Before Linux 5.3, there is no Pss_Anon, and shared pages count in full. */
+    const mono_ms now = clock_mono();
+    if (bytes < REFRESH_BYTES_MAX && !mono_before(now, meter->refresh_at)) {
+        meter->refresh_at = mono_add(now, REFRESH_MS);
+        text = read_again(meter->fds[1], buffer);
+        const double all_kib = parse_field(str_from(text, str_find(text, STR("Anonymous:"))), 1);
+        const double own_kib = parse_field(str_from(text, str_find(text, STR("Pss_Anon:"))), 1);
+        meter->others_bytes = own_kib > 0 ? (all_kib - own_kib) * 1024 : 0;
+    }
+    return bytes > meter->others_bytes ? (uint64_t)(bytes - meter->others_bytes) : 0;
 }
 
 /* Parses /proc/self/stat. Fields are counted from after the command name, so each index is the

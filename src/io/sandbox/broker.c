@@ -223,6 +223,11 @@ void broker_stop(void)
     broker.pid = 0;
 }
 
+int broker_pid(void)
+{
+    return broker.pid;
+}
+
 bool broker_has_exited(void)
 {
     struct pollfd hangup = { .fd = broker.sockets[SPAWNS] };

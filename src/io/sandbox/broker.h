@@ -41,6 +41,9 @@ void broker_stop(void);
  * process brings it back. May be called on any thread. */
 bool broker_has_exited(void);
 
+/* Returns the process ID of the broker that this process has started, or 0. */
+int broker_pid(void);
+
 /* Opens path, and creates it if necessary for BROKER_APPEND. The caller owns the descriptor.
  * Returns -1 and sets errno on failure; EACCES also means that the path is not allowed or no broker
  * is running. May be called on any thread, and also in a child. */

@@ -30,7 +30,8 @@ const struct str child_end_names[CHILD_ENDS] = {
 struct child_process {
     struct child_options options;
     pid_t pid;
-    int fds[BROKER_CHILD_FDS], statm_fd;
+    int fds[BROKER_CHILD_FDS];
+    struct process_meter meter;
     struct channel *channel;
     uint64_t memory_bytes; /* This child's part of metrics_bytes or senders_bytes. */
 
@@ -57,7 +58,7 @@ pid_t child_pid(struct child_process *child)
 {
     pid_t pid;
     if (!child->pid && fd_passing_receive(child->fds[CHILD_CONNECTIONS], &pid, sizeof pid,
-                                          &child->statm_fd, 1) == sizeof pid) {
+                                          child->meter.fds, 2) == sizeof pid) {
         child->pid = pid;
         if (child->options.kind == CHILD_KIND_METRICS)
             log_info("Started the metrics process", LOG_INT("pid", pid));
@@ -82,7 +83,7 @@ static void record_memory(struct child_process *child, uint64_t bytes)
 uint64_t child_measure_memory(struct child_process *child)
 {
     if (child_pid(child))
-        record_memory(child, process_memory_bytes(child->statm_fd));
+        record_memory(child, process_meter_read(&child->meter));
     return child->memory_bytes;
 }
 
@@ -96,10 +97,10 @@ uint64_t children_memory_bytes(void)
 static void child_free(struct child_process *child)
 {
     channel_free(child->channel);
-    const int fds[] = { child->fds[CHILD_CHANNEL], child->fds[CHILD_CONNECTIONS], child->statm_fd };
-    for (size_t i = 0; i < ARRAY_LEN(fds); i++)
-        if (fds[i] >= 0)
-            close(fds[i]);
+    process_meter_close(&child->meter);
+    for (size_t i = 0; i < ARRAY_LEN(child->fds); i++)
+        if (child->fds[i] >= 0)
+            close(child->fds[i]);
     mem_free(child);
 }
 
@@ -207,7 +208,7 @@ struct child_process *child_start(const struct child_options *options, struct er
     struct child_process *child = MEM_NEW(struct child_process);
     *child = (struct child_process){ .options = *options,
                                      .fds = { -1, -1 },
-                                     .statm_fd = -1,
+                                     .meter.fds = { -1, -1 },
                                      .reap_timer = { .fire = reap, .arg = child } };
     if (!request_child(child, err)) {
         child_free(child);
@@ -245,11 +246,13 @@ bool child_announce(enum child_kind kind, const int *fds)
     unsetenv("NOTIFY_SOCKET");
     unsetenv("WATCHDOG_USEC");
 
-    /* A sandboxed parent may be unable to open this file itself. */
+    /* A sandboxed parent may be unable to open these files itself. */
     const pid_t pid = getpid();
-    int statm = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    bool ok = fd_passing_send(fds[CHILD_CONNECTIONS], &pid, sizeof pid, &statm, statm >= 0 ? 1 : 0);
-    if (statm >= 0)
-        close(statm);
+    struct process_meter meter = process_meter_open(0);
+    size_t count = 0;
+    while (count < ARRAY_LEN(meter.fds) && meter.fds[count] >= 0)
+        count++;
+    bool ok = fd_passing_send(fds[CHILD_CONNECTIONS], &pid, sizeof pid, meter.fds, count);
+    process_meter_close(&meter);
     return ok;
 }

@@ -19,7 +19,7 @@ enum child_kind { CHILD_KIND_METRICS, CHILD_KIND_SENDER };
 enum child_socket {
     CHILD_CHANNEL, /* A stream of messages (channel.h). */
 
-    /* The child sends one packet with its process ID and a descriptor of its /proc/self/statm. The
+    /* The child sends one packet with its process ID and the descriptors of its process_meter. The
      * parent may then pass HTTP connections (io/http_server/http_forward.h). */
     CHILD_CONNECTIONS,
 };

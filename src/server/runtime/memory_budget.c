@@ -10,9 +10,8 @@
 #include "base/arena_pool.h"
 #include "base/num.h"
 #include "io/os/clock_io.h"
-#include "io/os/process_metrics.h"
+#include "io/sandbox/broker.h"
 
-#include <fcntl.h>
 #include <malloc.h>
 #include <unistd.h>
 
@@ -106,7 +105,8 @@ uint64_t memory_physical_bytes(void)
 
 static uint64_t measure(void *arg)
 {
-    return process_memory_bytes(((struct memory_budget *)arg)->statm_fd);
+    struct memory_budget *budget = arg;
+    return process_meter_read(&budget->own) + process_meter_read(&budget->broker);
 }
 
 static void trim(void *arg)
@@ -130,7 +130,9 @@ static void sleep_ms(void *arg, int64_t ms)
 
 void memory_budget_open(struct memory_budget *budget, uint64_t limit_bytes)
 {
-    budget->statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    budget->own = process_meter_open(0);
+    budget->broker = broker_pid() ? process_meter_open(broker_pid())
+                                  : (struct process_meter){ .fds = { -1, -1 } };
     budget->policy = memory_policy_new(
         limit_bytes, &(struct memory_probe){ budget, measure, trim, now, sleep_ms });
 }
@@ -138,8 +140,8 @@ void memory_budget_open(struct memory_budget *budget, uint64_t limit_bytes)
 void memory_budget_close(struct memory_budget *budget)
 {
     memory_policy_free(budget->policy);
-    if (budget->statm_fd >= 0)
-        close(budget->statm_fd);
+    process_meter_close(&budget->own);
+    process_meter_close(&budget->broker);
 }
 
 static const struct metric_desc metrics[] = {

@@ -9,6 +9,7 @@
 #include "base/fs.h"
 #include "base/memory_policy.h"
 #include "base/metric.h"
+#include "io/os/process_metrics.h"
 
 #include <stdint.h>
 
@@ -31,7 +32,7 @@ uint64_t memory_physical_bytes(void);
 /* The memory policy of this process, with what it needs for measuring. */
 struct memory_budget {
     struct memory_policy *policy;
-    int statm_fd;
+    struct process_meter own, broker;
     struct gauge limit_bytes, used_bytes;
 };
 

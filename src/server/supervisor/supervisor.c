@@ -14,9 +14,7 @@
 #include "base/minmax.h"
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
-#include "io/os/process_metrics.h"
 
-#include <fcntl.h>
 #include <malloc.h>
 #include <unistd.h>
 
@@ -360,13 +358,13 @@ static void check_memory(void *arg)
     const uint64_t stop_bytes = supervisor->options.memory_stop_bytes;
     struct child_process *process = supervisor->child.process;
     const uint64_t child_bytes = process ? child_measure_memory(process) : 0;
-    uint64_t used_bytes = children_memory_bytes() + process_memory_bytes(supervisor->own_statm_fd);
+    uint64_t used_bytes = children_memory_bytes() + process_meter_read(&supervisor->own_meter);
 
     /* The allocator may still hold what this process freed after a burst of requests. Every new
      * metrics process would be killed for that memory unless it is returned first. */
     if (used_bytes >= stop_bytes && child_bytes) {
         malloc_trim(0);
-        used_bytes = children_memory_bytes() + process_memory_bytes(supervisor->own_statm_fd);
+        used_bytes = children_memory_bytes() + process_meter_read(&supervisor->own_meter);
     }
     report_memory_use(supervisor, child_bytes);
     gauge_set(&supervisor->stats.memory_bytes, (double)child_bytes);
@@ -430,7 +428,7 @@ bool supervisor_start(const struct supervisor_options *options, struct superviso
     supervisor->options = *options;
     supervisor->loop = loop_new_timed("supervisor");
     supervisor->relay.forwarder = http_forwarder_new(supervisor->loop);
-    supervisor->own_statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    supervisor->own_meter = process_meter_open(0);
     supervisor->status.since = clock_mono();
     sem_init(&supervisor->main_request.resumed, 0, 0);
     mutex_init(&supervisor->status_lock);
@@ -513,8 +511,7 @@ void supervisor_free(struct supervisor *supervisor)
 
     http_forwarder_free(supervisor->relay.forwarder);
     loop_free(supervisor->loop);
-    if (supervisor->own_statm_fd >= 0)
-        close(supervisor->own_statm_fd);
+    process_meter_close(&supervisor->own_meter);
 
     struct buf *buffers[] = { &supervisor->last_failure, &supervisor->groups,
                               &supervisor->conditions };

@@ -11,6 +11,7 @@
 #include "base/lock.h"
 #include "io/http_server/http_forward.h"
 #include "io/os/loop_thread.h"
+#include "io/os/process_metrics.h"
 #include "server/child/child.h"
 #include "server/child/metrics_merge.h"
 #include "server/child/policy.h"
@@ -53,7 +54,7 @@ struct supervisor {
     struct supervisor_stats stats;
     enum supervisor_phase phase;
     struct child child;
-    int own_statm_fd;
+    struct process_meter own_meter;
     struct loop_timer tick_timer, memory_timer, restart_timer;
     struct loop_timer overdue_timer, settle_timer, drain_timer;
     uint64_t run;      /* Counts the exits and stalls; see alert_publication.run. */

@@ -19,6 +19,8 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 static void process_metrics_report_current_values(void **state)
 {
@@ -172,6 +174,33 @@ static void system_clocks_advance(void **state)
     assert_true(clock_wall_ms() / 1000 - clock_wall().s <= 1);
 }
 
+static uint64_t memory_of_process(pid_t pid)
+{
+    struct process_meter meter = process_meter_open(pid);
+    const uint64_t bytes = process_meter_read(&meter);
+    process_meter_close(&meter);
+    return bytes;
+}
+
+static void pages_shared_with_a_child_count_once(void **state)
+{
+    (void)state;
+    static volatile char pages[16 << 20];
+    for (size_t i = 0; i < sizeof pages; i += 4096)
+        pages[i] = 1;
+    const uint64_t alone_bytes = memory_of_process(0);
+
+    const pid_t child = fork();
+    assert_true(child >= 0);
+    while (child == 0)
+        pause();
+    const uint64_t together_bytes = memory_of_process(0) + memory_of_process(child);
+    kill(child, SIGKILL);
+    waitpid(child, NULL, 0);
+
+    assert_in_range(together_bytes, sizeof pages, alone_bytes + sizeof pages / 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -183,6 +212,7 @@ int main(void)
         cmocka_unit_test(local_interface_addresses_are_found),
         cmocka_unit_test(socket_addresses_are_parsed_and_formatted),
         cmocka_unit_test(system_clocks_advance),
+        cmocka_unit_test(pages_shared_with_a_child_count_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
