@@ -52,6 +52,9 @@ struct regex_cost regex_cost(struct str pattern);
  * client's pattern that is kept for a long time. */
 MUST_CHECK struct regex *regex_compile_compact(struct str text, unsigned flags, struct err *err);
 
+/* Estimates the peak memory of compiling an anchored pattern, in bytes, without compiling it. */
+size_t regex_compile_bytes(struct str text);
+
 /* Returns an estimate of the memory of re including its DFA cache, or 0 if re is NULL. */
 size_t regex_bytes(const struct regex *re);
 

@@ -470,6 +470,31 @@ struct regex *regex_compile_compact(struct str text, unsigned flags, struct err 
     return compile(text, flags, base_bytes + instructions * bytes_per_instruction, err);
 }
 
+size_t regex_compile_bytes(struct str text)
+{
+    /* These figures were measured with lists of names and with long runs of classes and groups. */
+    const size_t bytes_per_text_byte = 24, bytes_per_instruction = 160;
+    if (text.n > text_limit_bytes)
+        return 0;
+
+    struct arena arena;
+    struct simple_regex simple = {};
+    arena_init(&arena, ARENA_NO_LIMIT);
+    regex_simple_parse(&arena, text, &simple);
+    arena_deinit(&arena);
+    uint64_t instructions = simple.kind == SIMPLE_NONE ? regex_cost(text).instructions : 0;
+
+    /* A flag can turn each letter into a class of its cases. */
+    for (const char *flag : { "(?i", "(?m", "(?s", "(?U" }) {
+        if (str_contains(text, str_c(flag))) {
+            instructions *= 3;
+            break;
+        }
+    }
+    instructions = std::min(instructions, static_cast<uint64_t>(memory_limit(text.n, 0) / 12));
+    return text.n * bytes_per_text_byte + instructions * bytes_per_instruction;
+}
+
 size_t regex_bytes(const struct regex *re)
 {
     /* These figures were measured with lists of host names. Besides the program, RE2 keeps the
