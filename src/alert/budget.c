@@ -1,8 +1,7 @@
-/* Estimates the memory of alerts and admits new ones.
+/* Admits new alerts by measured memory.
  *
- * A charge estimates the peak cost of an alert, not its cost at rest. The text of an alert exists
- * in the store, in a sender process and in the body of a notification at the same time. The
- * headroom that the policy leaves for a large consumer covers brief copies, such as a snapshot.
+ * A charge is the size of an alert that shares no text with others. The policy counts it only until
+ * its next measurement. Afterwards, the charges tell which alerts have caused a shortage.
  *
  * Invariant: charged_bytes is the sum of all charges, and also the sum of each array of
  * counters. */
@@ -10,21 +9,23 @@
 
 #include "alert/builtin.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* Names and origins are hashed to this many counters. A collision makes two of them look alike. */
 enum { COUNTERS = 512 };
 
-/* The slot, index entries, caches, group membership and view entry of an alert, and its copy and
- * template data in a sender. */
-static const size_t ALERT_FIXED_BYTES = 1152;
+/* The slot, reports, caches and group membership of an alert, and the entries of a label. */
+static const size_t ALERT_FIXED_BYTES = 512, PAIR_FIXED_BYTES = 16;
 
-/* The index entry, schema entry, template data and JSON syntax of a label or an annotation. */
-static const size_t PAIR_FIXED_BYTES = 64;
+/* A sender holds a copy of the alerts that it renders, and the body of the notification. */
+static const size_t RENDERING_COPIES = 2;
 
-static const size_t TEXT_COPIES = 3;
+/* The policy leaves a quarter of a consumer's size free. An alert adds this multiple of its own
+ * size, so that a huge one leaves room for five copies on their way to the disk and the peers. */
+static const size_t OWN_SIZE_FACTOR = 4 * 5;
 
 /* The alerts may use this part of the limit even if something else has taken all memory. */
-static const size_t GUARANTEED_DIVISOR = 32;
+static const size_t GUARANTEED_DIVISOR = 64;
 
 struct alert_budget {
     struct memory_policy *memory;
@@ -32,9 +33,9 @@ struct alert_budget {
     alert_rank_fn *rank;
     void *rank_arg;
 
-    size_t charged_bytes, charges_count, overhead_bytes;
-    size_t reported_bytes; /* The peak that the policy knows. */
-    bool was_short;        /* The last alert had to be ranked. */
+    size_t charged_bytes, charges_count;
+    size_t reserve_bytes, rendering_bytes; /* The second is a part of the first. */
+    bool was_short;                        /* The last alert had to be ranked. */
     size_t by_name[COUNTERS], by_origin[COUNTERS];
 };
 
@@ -64,7 +65,7 @@ static size_t pairs_cost(struct labels pairs)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < pairs.n; i++)
-        bytes += PAIR_FIXED_BYTES + TEXT_COPIES * (pairs.v[i].name.n + pairs.v[i].value.n);
+        bytes += PAIR_FIXED_BYTES + pairs.v[i].name.n + pairs.v[i].value.n;
     return bytes;
 }
 
@@ -90,15 +91,15 @@ static uint16_t origin_counter(const struct alert_spec *spec)
 
 size_t alert_budget_used_bytes(const struct alert_budget *budget)
 {
-    return budget->charged_bytes + budget->overhead_bytes;
+    return budget->charged_bytes + budget->reserve_bytes;
 }
 
-static void report_peak(struct alert_budget *budget)
+static struct memory_usage usage_of(const struct alert_budget *budget)
 {
-    const size_t bytes = alert_budget_used_bytes(budget);
-    if (budget->memory && bytes != budget->reported_bytes)
-        memory_set_peak(budget->memory, bytes);
-    budget->reported_bytes = bytes;
+    if (budget->memory)
+        return memory_get_usage(budget->memory);
+    return (struct memory_usage){ .limit_bytes = budget->limit_bytes,
+                                  .used_bytes = alert_budget_used_bytes(budget) };
 }
 
 void alert_budget_release(struct alert_budget *budget, struct alert_charge *charge)
@@ -111,23 +112,29 @@ void alert_budget_release(struct alert_budget *budget, struct alert_charge *char
     budget->by_origin[charge->origin] -= charge->bytes;
     budget->charges_count--;
     *charge = (struct alert_charge){ 0 };
-    report_peak(budget);
 }
 
-void alert_budget_set_overhead(struct alert_budget *budget, size_t bytes)
+void alert_budget_reserve(struct alert_budget *budget, struct alert_reserve reserve)
 {
-    budget->overhead_bytes = bytes;
-    report_peak(budget);
+    /* A reload can merge groups into one that does not fit. Its reserve grows only as far as the
+     * group itself could have, or it would keep all other alerts out. */
+    size_t rendering_bytes = RENDERING_COPIES * reserve.largest_group_bytes;
+    if (rendering_bytes > budget->rendering_bytes) {
+        const uint64_t room_bytes = memory_room_bytes(MEMORY_LARGE_GROUP_ALERTS, usage_of(budget));
+        rendering_bytes = budget->rendering_bytes +
+                          min_u64(rendering_bytes - budget->rendering_bytes, room_bytes);
+    }
+
+    const size_t bytes = reserve.flush_bytes + rendering_bytes;
+    if (budget->memory && bytes != budget->reserve_bytes)
+        memory_set_peak(budget->memory, bytes);
+    budget->reserve_bytes = bytes;
+    budget->rendering_bytes = rendering_bytes;
 }
 
-static size_t average_charge_bytes(const struct alert_budget *budget)
+size_t alert_budget_average_bytes(const struct alert_budget *budget)
 {
     return budget->charges_count ? budget->charged_bytes / budget->charges_count : 0;
-}
-
-size_t alert_budget_copy_bytes(const struct alert_budget *budget)
-{
-    return average_charge_bytes(budget) / TEXT_COPIES;
 }
 
 bool alert_budget_is_tight(const struct alert_budget *budget)
@@ -144,10 +151,12 @@ static enum memory_class class_of(const struct alert_budget *budget, struct aler
 {
     if (rank.kind == ALERT_RANK_MUTED)
         return MEMORY_MUTED_ALERTS;
-    if (rank.kind == ALERT_RANK_NOTIFIED &&
-        rank.group_alerts * average_charge_bytes(budget) > budget->limit_bytes / 100)
-        return MEMORY_LARGE_GROUP_ALERTS;
-    return MEMORY_ALERTS;
+    if (rank.kind != ALERT_RANK_NOTIFIED || rank.group_alerts == 0)
+        return MEMORY_ALERTS;
+
+    const size_t peak_bytes = (1 + RENDERING_COPIES) * alert_budget_average_bytes(budget);
+    const bool is_large = rank.group_alerts * peak_bytes > budget->limit_bytes / 100;
+    return is_large ? MEMORY_LARGE_GROUP_ALERTS : MEMORY_SMALL;
 }
 
 /* Returns the size of an alert for the policy, as a multiple of the memory of all alerts. The
@@ -167,21 +176,29 @@ static double resemblance(const struct alert_budget *budget, struct alert_charge
     return (name + origin + routing) / 2;
 }
 
+static bool admit(struct alert_budget *budget, enum memory_class class, uint64_t size_bytes,
+                  size_t more_bytes)
+{
+    if (budget->memory)
+        return memory_admit(budget->memory, class, size_bytes, more_bytes) == MEMORY_GRANT;
+    return memory_decide(class, size_bytes, more_bytes, usage_of(budget)) == MEMORY_GRANT;
+}
+
 /* Returns true if the alert with this charge may take more_bytes of additional memory. */
 static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
                  struct alert_charge charge, size_t more_bytes)
 {
-    const size_t used_bytes = alert_budget_used_bytes(budget);
-    struct memory_usage usage = { .limit_bytes = budget->limit_bytes, .used_bytes = used_bytes };
-    if (budget->memory)
-        usage = memory_get_usage(budget->memory);
+    /* Alerts that share their text take much less than their charges. */
+    const struct memory_usage usage = usage_of(budget);
+    const uint64_t alerts_bytes = min_u64(alert_budget_used_bytes(budget), usage.used_bytes);
+    const uint64_t own_bytes = OWN_SIZE_FACTOR * more_bytes;
 
     /* Ranking is costly, so try the worst case first: the lowest class, and an alert that resembles
      * all others, for which resemblance() is 1.5. */
-    budget->was_short =
-        memory_decide(MEMORY_MUTED_ALERTS, used_bytes / 2 * 3, more_bytes, usage) != MEMORY_GRANT;
+    budget->was_short = memory_decide(MEMORY_MUTED_ALERTS, own_bytes + alerts_bytes / 2 * 3,
+                                      more_bytes, usage) != MEMORY_GRANT;
     if (!budget->was_short)
-        return true;
+        return admit(budget, MEMORY_ALERTS, own_bytes, more_bytes);
 
     const struct alert_rank rank =
         budget->rank ? budget->rank(budget->rank_arg, spec->labels) : (struct alert_rank){ 0 };
@@ -196,18 +213,14 @@ static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
     if (memory_decide(class, (uint64_t)(factor * (double)budget->charged_bytes), more_bytes,
                       guaranteed) == MEMORY_GRANT)
         return true;
-
-    const uint64_t size_bytes = (uint64_t)(factor * (double)used_bytes);
-    if (budget->memory)
-        return memory_check(budget->memory, class, size_bytes, more_bytes) == MEMORY_GRANT;
-    return memory_decide(class, size_bytes, more_bytes, usage) == MEMORY_GRANT;
+    return admit(budget, class, own_bytes + (uint64_t)(factor * (double)alerts_bytes), more_bytes);
 }
 
 bool alert_budget_charge(struct alert_budget *budget, const struct alert_spec *spec,
                          struct alert_charge *charge)
 {
     const size_t bytes = ALERT_FIXED_BYTES + pairs_cost(spec->labels) +
-                         pairs_cost(spec->annotations) + TEXT_COPIES * spec->generator_url.n;
+                         pairs_cost(spec->annotations) + spec->generator_url.n;
     if (bytes > UINT32_MAX)
         return false;
 
@@ -231,6 +244,5 @@ bool alert_budget_charge(struct alert_budget *budget, const struct alert_spec *s
     budget->by_name[next.name] += bytes;
     budget->by_origin[next.origin] += bytes;
     budget->charges_count++;
-    report_peak(budget);
     return true;
 }

@@ -1,10 +1,9 @@
 /* Applies the memory policy (base/memory_policy.h) to new alerts.
  *
- * The budget estimates the peak memory of the stored alerts and reports it to the policy. While
- * even the least important alert would fit, nothing else happens. Otherwise the owner ranks the
- * alert, which gives its class. Its size is the memory of the alerts that resemble it, so a flood
- * stops before an alert that differs from the flood in its name, its origin, its route or its
- * group.
+ * While even the least important alert would fit into the measured memory, all are admitted.
+ * Otherwise the owner ranks the alert, which gives its class. Its size is the memory of the alerts
+ * that resemble it, so a flood stops before an alert that differs from the flood in its name, its
+ * origin, its route or its group.
  *
  * Stored alerts are never evicted. The built-in alerts (builtin.h) are always admitted and hold no
  * charge.
@@ -61,16 +60,18 @@ MUST_CHECK bool alert_budget_charge(struct alert_budget *budget, const struct al
 /* Returns a charge to the budget and zeroes it. */
 void alert_budget_release(struct alert_budget *budget, struct alert_charge *charge);
 
-/* Sets the bytes of state that alerts have caused but that no charge covers, such as aggregation
- * groups and the notification log. That state is never discarded, so it reduces the room for new
- * alerts instead. */
-void alert_budget_set_overhead(struct alert_budget *budget, size_t bytes);
+/* What the stored alerts will need when they are notified. */
+struct alert_reserve {
+    size_t flush_bytes;         /* The peak of the groups and the notification log. */
+    size_t largest_group_bytes; /* The charges of the largest group that has an integration. */
+};
 
-/* Returns the sum of all charges and the overhead, in bytes. */
+/* Keeps room for the flushes, and for rendering the largest group once. */
+void alert_budget_reserve(struct alert_budget *budget, struct alert_reserve reserve);
+
+/* Return the sum of all charges and the reserve, and the average charge, in bytes. */
 size_t alert_budget_used_bytes(const struct alert_budget *budget);
-
-/* Returns the estimated bytes of one further encoded copy of an average alert. */
-size_t alert_budget_copy_bytes(const struct alert_budget *budget);
+size_t alert_budget_average_bytes(const struct alert_budget *budget);
 
 /* Returns true if the alerts contribute to a shortage. The owner should then free resolved
  * alerts promptly. */

@@ -36,8 +36,8 @@ static const int64_t BACKLOG_MS = 2000;
 /* Tombstones take at most an eighth of the budget, and at most this many bytes. */
 static const size_t TOMBSTONE_BYTES_MAX = 32 << 20;
 
-/* The peak cost of a tombstone's table entry, and of a marker of a resolved notification. */
-static const size_t TOMBSTONE_BYTES = 64, MARKER_BYTES = 64;
+/* The peak cost of a tombstone's table entry. */
+static const size_t TOMBSTONE_BYTES = 64;
 
 /* The last second of the year 9999 and the first of the year 0. */
 static const int64_t SECONDS_MAX = 253402300799, SECONDS_MIN = -62167219200;
@@ -87,9 +87,8 @@ struct alert_store {
                "tocsin_alert_tombstones_dropped_total",                                            \
                "Resolved alerts that were forgotten early for lack of memory. A peer that missed " \
                "the resolution can make such an alert fire again until it expires."),              \
-        METRIC(                                                                                    \
-            GAUGE, struct alert_stats, used_bytes, "tocsin_alerts_memory_used_bytes",              \
-            "Estimated peak memory of the stored alerts, their groups and the notification log.")
+        METRIC(GAUGE, struct alert_stats, used_bytes, "tocsin_alerts_memory_used_bytes",           \
+               "Size of the stored alerts if they shared no text, plus the room to notify them.")
 
 const struct metric_desc alert_metrics[] = {
     BUDGET_METRICS,
@@ -358,12 +357,11 @@ struct alert_budget *alert_store_budget(const struct alert_store *store)
     return store->budget;
 }
 
-void alert_store_set_overhead(struct alert_store *store, size_t bytes)
+void alert_store_reserve(struct alert_store *store, struct alert_reserve reserve)
 {
-    size_t markers = store->notified.young.count + store->notified.old.count;
-    alert_budget_set_overhead(store->budget,
-                              bytes + store->tombstone_bytes + markers * MARKER_BYTES);
-    gauge_set(&store->stats.used_bytes, (double)alert_budget_used_bytes(store->budget));
+    alert_budget_reserve(store->budget, reserve);
+    gauge_set(&store->stats.used_bytes,
+              (double)(alert_budget_used_bytes(store->budget) + store->tombstone_bytes));
 }
 
 uint64_t alert_store_stamp(struct alert_store *store)

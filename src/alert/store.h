@@ -102,8 +102,8 @@ struct alert_stats *alert_store_stats(struct alert_store *store);
 /* Returns the memory budget, which the store owns. */
 struct alert_budget *alert_store_budget(const struct alert_store *store);
 
-/* Sets the bytes that other modules hold because of alerts. See alert_budget_set_overhead(). */
-void alert_store_set_overhead(struct alert_store *store, size_t bytes);
+/* Calls alert_budget_reserve(), and updates the gauge of used memory. */
+void alert_store_reserve(struct alert_store *store, struct alert_reserve reserve);
 
 /* Returns a unique non-zero number, with which a module can tell generations of its cache entries
  * apart. */

@@ -104,9 +104,11 @@ static inline const struct api_route *api_call_route(const struct api_call *call
  * run ensures that no difference between two lookups of a path can bypass a role. */
 void api_call_dispatch(struct api_call *call);
 
-/* Counters behind alertmanager_alerts_received_total and alertmanager_alerts_invalid_total. */
+/* The counters for POST /api/v2/alerts. */
 struct api_stats {
     struct counter received_firing, received_resolved, invalid;
+    struct counter posts_rejected;
+    _Atomic int64_t rejection_logged_s; /* Unix time; see api_count_rejected_post(). */
 };
 extern const struct metric_desc api_metrics[];
 extern const size_t api_metrics_count;
@@ -124,9 +126,7 @@ struct api {
 
     /* Reported as versionInfo: the compatible upstream version and tocsin's revision. */
     struct str version, revision;
-    int64_t ack_max_age_ms; /* the lifetime of a new acknowledgement */
-    size_t
-        alerts_bytes_max; /* A third of it limits the decoded alerts of a request. 0: no limit. */
+    int64_t ack_max_age_ms;       /* the lifetime of a new acknowledgement */
     struct memory_policy *memory; /* It may be NULL. */
 
     /* Renders the route labels of a group from its current alerts, allocating in the arena. If the
@@ -235,6 +235,10 @@ bool api_respond_bad(struct api_call *call, struct str text);
 /* Responds with why as a JSON string and logs it under the message what. The log entry matters
  * because clients that send alerts rarely display the response. */
 void api_respond_failure(struct api_call *call, int status, const char *what, struct str why);
+
+/* Counts a post of alerts that was rejected as a whole for lack of memory or connections,
+ * and logs at most one in each second. It may be called on any thread. */
+void api_count_rejected_post(struct api *api, const struct api_call *call, struct str why);
 
 /* Responds with {"code":...,"message":...}. */
 void api_respond_rejection(struct api_call *call, const struct api_rejection *rejection);

@@ -77,6 +77,12 @@ uint64_t memory_threshold_bytes(enum memory_class class, uint64_t limit_bytes)
     return limit_bytes / 100 * threshold_percent[class];
 }
 
+uint64_t memory_room_bytes(enum memory_class class, struct memory_usage usage)
+{
+    const uint64_t threshold = memory_threshold_bytes(class, usage.limit_bytes);
+    return usage.limit_bytes ? subtract_or_zero(threshold, usage.used_bytes) : UINT64_MAX;
+}
+
 /* Returns the largest size that fits into free_bytes together with its headroom. */
 static uint64_t size_within(uint64_t free_bytes)
 {
@@ -120,10 +126,8 @@ static void measure(struct memory_policy *policy, mono_ms now)
 {
     policy->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
     policy->measured_bytes = policy->probe.measure(policy->probe.arg) + policy->senders_bytes;
-
-    /* State with a peak size is taken to occupy at least a quarter of that. */
-    const uint64_t highest_base = subtract_or_zero(policy->measured_bytes, policy->peak_bytes / 4);
-    policy->base_bytes = max_u64(min_u64(policy->base_bytes, highest_base), lowest_base(policy));
+    policy->base_bytes =
+        max_u64(min_u64(policy->base_bytes, policy->measured_bytes), lowest_base(policy));
 }
 
 /* Empties the caches, returns freed memory to the system and measures again. */
@@ -299,17 +303,6 @@ static enum memory_verdict decide(struct memory_policy *policy, struct growth *g
     return verdict == MEMORY_GRANT ? verdict : displace_clients(policy, now, growth, verdict);
 }
 
-/* Decides for a consumer that has no reservation. */
-static enum memory_verdict decide_unreserved(struct memory_policy *policy, enum memory_class class,
-                                             uint64_t size_bytes, uint64_t more_bytes)
-{
-    struct growth growth = { .class = class,
-                             .size_bytes = size_bytes,
-                             .more_bytes = more_bytes,
-                             .is_read = class == MEMORY_QUERIES };
-    return decide(policy, &growth);
-}
-
 /* ---- The account ---- */
 
 struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memory_probe *probe)
@@ -410,26 +403,44 @@ struct memory_usage memory_get_usage(struct memory_policy *policy)
     return usage;
 }
 
+/* Decides for a consumer that has no reservation. A grant adds counted_bytes to the use. */
+static enum memory_verdict decide_unreserved(struct memory_policy *policy, enum memory_class class,
+                                             uint64_t size_bytes, uint64_t more_bytes,
+                                             uint64_t counted_bytes)
+{
+    if (!policy)
+        return MEMORY_GRANT;
+
+    struct growth growth = { .class = class,
+                             .size_bytes = size_bytes,
+                             .more_bytes = more_bytes,
+                             .is_read = class == MEMORY_QUERIES };
+    mutex_lock(&policy->lock);
+    const enum memory_verdict verdict = decide(policy, &growth);
+    if (verdict == MEMORY_GRANT) {
+        policy->base_bytes += counted_bytes;
+        policy->measured_bytes += counted_bytes;
+    }
+    mutex_unlock(&policy->lock);
+    return verdict;
+}
+
 enum memory_verdict memory_check(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
-    mutex_lock(&policy->lock);
-    const enum memory_verdict verdict = decide_unreserved(policy, class, size_bytes, more_bytes);
-    mutex_unlock(&policy->lock);
-    return verdict;
+    return decide_unreserved(policy, class, size_bytes, more_bytes, /*counted_bytes=*/0);
 }
 
 enum memory_verdict memory_admit(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
-    mutex_lock(&policy->lock);
-    const enum memory_verdict verdict = decide_unreserved(policy, class, size_bytes, more_bytes);
-    if (verdict == MEMORY_GRANT) {
-        policy->base_bytes += more_bytes;
-        policy->measured_bytes += more_bytes;
-    }
-    mutex_unlock(&policy->lock);
-    return verdict;
+    return decide_unreserved(policy, class, size_bytes, more_bytes, more_bytes);
+}
+
+bool memory_allows_briefly(struct memory_policy *policy, uint64_t bytes)
+{
+    return !policy || is_small(policy, bytes) ||
+           memory_check(policy, MEMORY_SMALL, bytes, bytes) == MEMORY_GRANT;
 }
 
 void memory_count_rejection(struct memory_policy *policy, enum memory_class class)

@@ -33,7 +33,7 @@ enum memory_class {
     MEMORY_SCRAPES,
     MEMORY_RULES,
     MEMORY_WRITES,
-    MEMORY_SMALL, /* Any reservation of at most 1% of the limit. */
+    MEMORY_SMALL, /* Reservations of at most 1% of the limit, small silences and connections. */
     MEMORY_ALERTS,
     MEMORY_METRICS_PROCESS, /* The supervisor kills the process. The rest is for the kernel. */
     MEMORY_CLASSES
@@ -55,6 +55,9 @@ enum memory_verdict {
 
 /* Returns the use at which a class stops. */
 uint64_t memory_threshold_bytes(enum memory_class class, uint64_t limit_bytes);
+
+/* Returns the memory that is free below the threshold of a class, or UINT64_MAX without a limit. */
+uint64_t memory_room_bytes(enum memory_class class, struct memory_usage usage);
 
 /* Returns the size that one consumer of a class could reach in an otherwise empty server. */
 uint64_t memory_size_max(enum memory_class class, uint64_t limit_bytes);
@@ -109,21 +112,26 @@ void memory_set_other_demand(struct memory_policy *policy, struct memory_demand 
  * since memory_get_demand(). It is called once until then, under the policy's lock. */
 void memory_watch_demand(struct memory_policy *policy, void (*grown)(void *arg), void *arg);
 
-/* Sets the peak size of lasting state that is mostly smaller. It counts as used, like a
- * reservation, but no work waits for it. */
+/* Sets the room that is kept for work that cannot ask first, such as a notification. It counts as
+ * used, like a reservation, whether or not that work is in progress. */
 void memory_set_peak(struct memory_policy *policy, uint64_t bytes);
 
 /* Returns the use of the whole server. If policy is NULL, the result has no limit. */
 struct memory_usage memory_get_usage(struct memory_policy *policy);
 
 /* Applies memory_decide() to the current use. Before a refusal, it empties the caches and trims the
- * allocator, unless it has just done so, and sheds clients if that helps. It never waits. */
+ * allocator, unless it has just done so, and sheds clients if that helps. It never waits. If
+ * policy is NULL, everything is granted. */
 enum memory_verdict memory_check(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes);
 
 /* Like memory_check(), but a grant counts as used until the next measurement. */
 enum memory_verdict memory_admit(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes);
+
+/* Returns whether a request may allocate `bytes` at once, in the class MEMORY_SMALL. Up to 1% of
+ * the limit is always allowed, so that a full server can still be operated. policy may be NULL. */
+bool memory_allows_briefly(struct memory_policy *policy, uint64_t bytes);
 
 /* Records that work has failed for lack of memory. policy may be NULL. */
 void memory_count_rejection(struct memory_policy *policy, enum memory_class class);

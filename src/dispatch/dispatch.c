@@ -24,6 +24,7 @@
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "model/matcher_effort.h"
 #include "silence/ack.h"
@@ -164,28 +165,35 @@ static void free_next_config(struct dispatch *dispatcher)
     dispatcher->next = (struct next_config){ 0 };
 }
 
-/* Returns the estimated peak bytes of the groups. The charge of an alert covers one rendering. */
-static size_t groups_cost(const struct dispatch *dispatcher)
+static struct alert_reserve groups_reserve(const struct dispatch *dispatcher)
 {
-    size_t bytes = dispatcher->memory.bytes + dispatcher->unrouted_count * ALERT_GROUP_BYTES;
-    size_t alerts = alert_store_count(dispatcher->alerts);
-    if (dispatcher->memory.renderings > alerts)
-        bytes += (dispatcher->memory.renderings - alerts) *
-                 alert_budget_copy_bytes(alert_store_budget(dispatcher->alerts));
-
-    /* Until the groups are rebuilt, their previous cost stays reserved. */
-    return dispatcher->phase != PHASE_RUNNING && dispatcher->memory.previous_bytes > bytes
-               ? dispatcher->memory.previous_bytes
-               : bytes;
+    const struct group_memory *memory = &dispatcher->memory;
+    struct alert_reserve reserve = { memory->bytes + dispatcher->unrouted_count * ALERT_GROUP_BYTES,
+                                     0 };
+    if (memory->by_size.count)
+        reserve.largest_group_bytes = size_from_i64(-timer_next(&memory->by_size).ms);
+    if (dispatcher->phase == PHASE_RUNNING)
+        return reserve;
+    return (struct alert_reserve){ max_size(reserve.flush_bytes, memory->previous.flush_bytes),
+                                   max_size(reserve.largest_group_bytes,
+                                            memory->previous.largest_group_bytes) };
 }
 
 void dispatch_update_budget(struct dispatch *dispatcher)
 {
-    alert_store_set_overhead(
-        dispatcher->alerts,
-        groups_cost(dispatcher) + nflog_peak_bytes(dispatcher->log) +
-            dispatcher->outcomes.table.count * sizeof(struct outcome_entry) +
-            (dispatcher->inhibitor ? inhibitor_bytes(dispatcher->inhibitor) : 0));
+    /* While alerts are restored, only the number of their groups is known. */
+    struct alert_budget *budget = alert_store_budget(dispatcher->alerts);
+    if (dispatcher->phase == PHASE_IDLE) {
+        const size_t groups = dispatcher->timers_restored.count;
+        const size_t members = alert_store_count(dispatcher->alerts) / max_size(groups, 1);
+        dispatcher->memory.previous =
+            (struct alert_reserve){ groups * ALERT_GROUP_BYTES,
+                                    members * alert_budget_average_bytes(budget) };
+    }
+
+    struct alert_reserve reserve = groups_reserve(dispatcher);
+    reserve.flush_bytes += nflog_peak_bytes(dispatcher->log);
+    alert_store_reserve(dispatcher->alerts, reserve);
 }
 
 static void set_phase(struct dispatch *dispatcher, enum phase phase)
@@ -233,8 +241,9 @@ static void retire_flush(struct dispatch *dispatcher, struct group *group, struc
 static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
 {
     abandon_detached_flushes(dispatcher, out);
-    dispatcher->memory.previous_bytes = groups_cost(dispatcher);
-    dispatcher->memory.bytes = dispatcher->memory.renderings = 0;
+    dispatcher->memory.previous = groups_reserve(dispatcher);
+    dispatcher->memory.bytes = 0;
+    timer_heap_deinit(&dispatcher->memory.by_size);
 
     dispatcher->retired =
         mem_realloc_array(dispatcher->retired, dispatcher->retired_count + dispatcher->groups_count,
@@ -809,7 +818,6 @@ void dispatch_restore_timer(struct dispatch *dispatcher, const struct alert_time
                                              .failing_since = timer->failing_since };
         mem_free(map64_put(&dispatcher->timers_restored, id, restored));
     }
-    dispatcher->memory.previous_bytes = dispatcher->timers_restored.count * ALERT_GROUP_BYTES;
 }
 
 bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, struct wire_time wall,

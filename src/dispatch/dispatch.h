@@ -287,6 +287,9 @@ struct dispatch_view {
  * at 0. Returns true if more remains. */
 bool dispatch_prepare_view(struct dispatch *dispatcher, struct wire_time now, uint32_t *cursor);
 
+/* Estimates the memory that is missing for the next view, after dispatch_prepare_view(). */
+size_t dispatch_view_growth_bytes(const struct dispatch *dispatcher);
+
 /* Returns a view of the current state, including groups if requested, or NULL before the first
  * configuration. The previous view is reused if nothing has changed. The caller must release it. */
 struct dispatch_view *dispatch_view(struct dispatch *dispatcher, struct wire_time now, bool groups);

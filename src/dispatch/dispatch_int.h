@@ -40,6 +40,8 @@ struct group {
     uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
     struct group_identity *identity;
     struct members members;
+    int64_t members_bytes;      /* The sum of their charges (alert/budget.h). */
+    struct timer_entry by_size; /* See struct group_memory. */
     size_t index;               /* Index in dispatch.groups. */
     struct notify_flush *flush; /* The flush in progress, or NULL. */
     enum group_state state;
@@ -84,6 +86,7 @@ struct route_cache_entry {
         struct group *one; /* Used if set->n_all <= 1. */
         struct group **many;
     } u;
+    uint32_t bytes;       /* What the alert adds to the members_bytes of its groups. */
     uint32_t stamp;       /* The entry is stale unless this equals dispatch.stamp. */
     uint32_t groups : 31; /* Number of groups that are not NULL. */
     uint32_t is_many : 1;
@@ -122,9 +125,9 @@ enum { OLD_INHIBITORS_MAX = 4 };
 
 /* What the groups contribute to the memory budget of alerts. */
 struct group_memory {
-    size_t bytes;      /* The estimated peak, without the members. */
-    size_t renderings; /* Pairs of a member and an integration, each of which renders the alert. */
-    size_t previous_bytes; /* The cost before a reload or restart, until the groups are rebuilt. */
+    size_t bytes;                  /* The estimated peak, without the members. */
+    struct timer_heap by_size;     /* The groups with integrations. The key is -members_bytes. */
+    struct alert_reserve previous; /* It applies until the groups are rebuilt. */
 };
 
 /* The groups that wait for their flush to start. */

@@ -241,6 +241,13 @@ static size_t group_cost(const struct dispatch *dispatcher, const struct group *
     return (1 + integrations) * (ALERT_GROUP_BYTES / 2 + 4 * group->identity->key.n);
 }
 
+static void add_members_bytes(struct dispatch *dispatcher, struct group *group, int64_t bytes)
+{
+    group->members_bytes += bytes;
+    if (integrations_count(dispatcher, group))
+        timer_arm(&dispatcher->memory.by_size, &group->by_size, (mono_ms){ -group->members_bytes });
+}
+
 static struct group *group_new(struct dispatch *dispatcher, const struct route *route,
                                fingerprint fp, struct labels labels, const struct alert_slot *first)
 {
@@ -292,6 +299,7 @@ static void group_end(struct dispatch *dispatcher, struct group *group)
     dispatcher->groups[group->index] = last;
     last->index = group->index;
     dispatcher->memory.bytes -= group_cost(dispatcher, group);
+    timer_disarm(&dispatcher->memory.by_size, &group->by_size);
     group_free(group);
 }
 
@@ -404,6 +412,11 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         if (groups[i])
             dispatch_derived_alert_updated(dispatcher, groups[i], slot, starts_firing);
 
+    for (size_t i = 0; cached->bytes != slot->charge.bytes && i < cached->set->n_all; i++)
+        if (groups[i])
+            add_members_bytes(dispatcher, groups[i], (int64_t)slot->charge.bytes - cached->bytes);
+    cached->bytes = slot->charge.bytes;
+
     /* Join the missing groups. A re-sent alert is in all of them already. */
     for (size_t i = 0; i < cached->set->n_all && cached->groups != cached->set->n_all; i++) {
         if (groups[i])
@@ -426,7 +439,7 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         ASSERT(group->route == route && group->fp == fp); /* G1 */
 
         group_members_add(&group->members, slot);
-        dispatcher->memory.renderings += integrations_count(dispatcher, group);
+        add_members_bytes(dispatcher, group, cached->bytes);
 
         /* An alert that rejoins a flushed group during a reload or restart is not new to it. */
         group->gained |= !group->flushed || dispatcher->phase == PHASE_RUNNING;
@@ -484,7 +497,7 @@ static void remove_member(struct dispatch *dispatcher, struct group *group, stru
 
     bool was_in = group_members_remove(&group->members, slot);
     ASSERT(was_in); /* G2 */
-    dispatcher->memory.renderings -= integrations_count(dispatcher, group);
+    add_members_bytes(dispatcher, group, -(int64_t)cached->bytes);
     dispatcher->version++;
 
     const struct event_group event_group = event_group_of(group);

@@ -14,6 +14,7 @@
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/refcount.h"
 #include "model/matcher_effort.h"
 
@@ -48,7 +49,8 @@ struct view_builder {
     struct view_cache *cache;
     struct wire_time now, valid_until;
     struct str ids[SILENCER_IDS_MAX];
-    uint32_t *row_of; /* Slot index to row index; NULL if groups were not requested. */
+    struct map64 id_copies; /* Maps the address of a silence ID to its one copy in the view. */
+    uint32_t *row_of;       /* Slot index to row index; NULL if groups were not requested. */
     const struct dispatch_group_row **first_group_of; /* By route index, during set_groups(). */
 };
 
@@ -123,7 +125,17 @@ static void set_silences(struct view_builder *builder, struct dispatch_alert_row
     if (n == 0)
         return;
 
-    row->silenced_by = arena_strs(arena, builder->ids, n);
+    struct str *ids = arena_alloc_array(arena, n, sizeof *ids);
+    for (size_t i = 0; i < n; i++) {
+        const struct str id = builder->ids[i];
+        char *copy = map64_get(&builder->id_copies, (uintptr_t)id.p);
+        if (!copy) {
+            copy = memcpy(arena_alloc(arena, id.n), id.p, id.n);
+            map64_put(&builder->id_copies, (uintptr_t)id.p, copy);
+        }
+        ids[i] = str_of(copy, id.n);
+    }
+    row->silenced_by = ids;
 }
 
 static void set_row(struct view_builder *builder, size_t i, struct alert_slot *slot)
@@ -323,8 +335,9 @@ static void build_view(struct dispatch *dispatcher, struct view_cache *cache, st
     if (groups)
         set_groups(&builder);
     mem_free(builder.row_of);
+    map64_deinit(&builder.id_copies);
 
-    const size_t alert_bytes = alert_budget_copy_bytes(alert_store_budget(dispatcher->alerts));
+    const size_t alert_bytes = alert_budget_average_bytes(alert_store_budget(dispatcher->alerts));
     cache->view.pinned_bytes = cache->view.alerts_count * alert_bytes +
                                cache->view.groups_count * sizeof *cache->view.groups +
                                cache->view.arena.used_bytes;
@@ -345,6 +358,17 @@ static bool is_current(const struct dispatch *dispatcher, const struct view_cach
            cache->silences_version == silence_store_version(dispatcher->silences) &&
            cache->groups_version == dispatcher->version &&
            wire_time_cmp(now, cache->valid_until) < 0 && wire_time_cmp(now, cache->view.now) >= 0;
+}
+
+size_t dispatch_view_growth_bytes(const struct dispatch *dispatcher)
+{
+    const struct dispatch_view *latest = dispatcher->views.latest;
+    size_t bytes = alert_store_count(dispatcher->alerts) * sizeof *latest->alerts +
+                   silencer_matches_max(dispatcher->silencer) * sizeof(struct str);
+    if (latest && !refcount_is_shared(&latest->refs)) /* V3 */
+        bytes -= min_size(bytes,
+                          latest->alerts_count * sizeof *latest->alerts + latest->arena.used_bytes);
+    return bytes;
 }
 
 struct dispatch_view *dispatch_view(struct dispatch *dispatcher, struct wire_time now, bool groups)

@@ -227,6 +227,7 @@ static bool serve_monitor(void *arg, struct err *err)
     const struct self_monitor_options options = { .runtime = app->runtime,
                                                   .process = &app->process,
                                                   .alerts = app->alerts,
+                                                  .posts_rejected = &app->api.stats.posts_rejected,
                                                   .supervisor = app->supervisor,
                                                   .prometheus = app->prometheus };
     return !has_builtin_alerts(app) || self_monitor_start(&options, &app->monitor, err);
@@ -342,9 +343,7 @@ static bool bind_listeners(struct app *app, struct err *err)
         .listeners = listeners,
         .listeners_count = n,
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
-                    .body_bytes_max = app->http.body_bytes_max,
                     .header_bytes_max = (size_t)app->options.web.max_header_bytes,
-                    .buffers_bytes_max = app->http.buffers_bytes_max,
                     .connections_max = !app->has_alerts && app->options.web.max_connections > 0
                                            ? (unsigned)app->options.web.max_connections
                                            : 0 },
@@ -710,13 +709,7 @@ static void set_alerts_budget(struct app *app)
     uint64_t alerts_bytes = limit_bytes / 20 * 9; /* 45%, if no metrics process shares the limit. */
     if (app->has_prometheus)
         alerts_bytes = min_u64(limit_bytes / 8, combined_bytes_max);
-    app->api.alerts_bytes_max = alerts_bytes;
     app->process.alerts_bytes_max = alerts_bytes;
-
-    /* A body of alerts is copied into the journal and into a broadcast before it is freed. */
-    app->http.body_bytes_max = min_u64(limit_bytes / 16, HTTP_BODY_BYTES_MAX);
-    app->http.buffers_bytes_max = limit_bytes / 5;
-    app->process.silences_bytes_max = limit_bytes / 4;
 }
 
 /* Applies the flags that loading the configuration depends on. */

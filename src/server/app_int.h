@@ -42,9 +42,7 @@ struct app {
         struct web_access *access;
         struct http_server *server;
         size_t listeners_count;
-        size_t body_bytes_max;    /* The limit for one request body; 0: the default. */
-        size_t buffers_bytes_max; /* The limit for the buffers of connections; 0: none. */
-        bool routes_open;         /* web_open() has been called. */
+        bool routes_open; /* web_open() has been called. */
     } http;
     struct api api;
     struct web web;

@@ -80,7 +80,8 @@ static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
     if (monitor->options.alerts) {
         inputs.sender_failure = sender_pool_take_failure(
             alertmanager_senders(monitor->options.alerts), &monitor->arena);
-        inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts);
+        inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts) +
+                                 counter_get(monitor->options.posts_rejected);
         inputs.safe_mode = alertmanager_is_in_safe_mode(monitor->options.alerts);
         inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
         inputs.storage_not_writable = alertmanager_is_memory_only(monitor->options.alerts);

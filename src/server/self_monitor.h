@@ -14,6 +14,7 @@ struct self_monitor_options {
     struct runtime *runtime;
     const struct process *process;
     struct alertmanager *alerts;
+    const struct counter *posts_rejected; /* Each counts as one rejected alert. */
     struct supervisor *supervisor;
     struct prometheus *prometheus;
 };

@@ -127,14 +127,10 @@ extern const size_t silence_metrics_count;
 
 struct silence_options {
     int64_t retention_ms;
-    int64_t silences_max;   /* There is no limit if this is 0 or less. */
-    int64_t size_bytes_max; /* There is no limit if this is 0 or less. */
-    enum matcher_mode mode; /* Determines which label names are valid. */
-
-    /* Clients cannot grow the stored silences beyond this much memory, and one author cannot use
-     * all of it. Stripped silences may use half as much again. There is no limit if this is 0. */
-    size_t memory_bytes_max;
-    struct memory_policy *memory; /* If it is not NULL, it must admit a large silence. */
+    int64_t silences_max;         /* There is no limit if this is 0 or less. */
+    int64_t size_bytes_max;       /* There is no limit if this is 0 or less. */
+    enum matcher_mode mode;       /* Determines which label names are valid. */
+    struct memory_policy *memory; /* It admits the silences of clients, unless it is NULL. */
 };
 struct silence_store;
 /* Creates an empty store with a copy of the options. */
@@ -166,15 +162,16 @@ struct silence_spec {
     bool compiled; /* Set by silence_spec_compile(). */
 
     /* Set by ack_encode(). An acknowledgement may exceed silences_max, and with a short comment use
-     * more of memory_bytes_max, so that silences cannot use up its room. */
+     * more memory, so that silences cannot use up its room. */
     bool uses_reserve;
 };
 
 /* Validates and compiles the matchers, whose `re` must be NULL. This is the expensive part of
- * silence_store_set(), and may be done ahead on any thread. It fails with the same errors. In
- * either case, the caller must call silence_spec_deinit(). */
+ * silence_store_set(), and may be done ahead on any thread. It fails with the same errors, and with
+ * ERR_LIMIT if `memory`, which may be NULL, has no room for compiling. In either case, the caller
+ * must call silence_spec_deinit(). */
 MUST_CHECK bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode,
-                                     struct err *err);
+                                     struct memory_policy *memory, struct err *err);
 
 /* Releases the patterns that silence_spec_compile() has compiled. */
 void silence_spec_deinit(struct silence_spec *spec);
@@ -317,7 +314,7 @@ bool silencer_step(struct silencer *silencer, size_t slots_max);
 
 /* silencer_query() returns the number of active silences that mute the alert, and writes up to
  * ids_max of their IDs in sorted order. The IDs are valid until the store changes. If more than
- * SILENCER_IDS_MAX match, it reports a subset. ids may be NULL if ids_max is 0.
+ * SILENCER_IDS_MAX match or memory is short, it reports a subset. ids may be NULL if ids_max is 0.
  *
  * A call does one slice of matching. If that is not enough, it returns SILENCER_UNFINISHED, and the
  * next call for the alert continues. */
@@ -345,6 +342,9 @@ bool silencer_has_cached(const struct alert_slot *slot);
 
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
 uint64_t silencer_steps(const struct silencer *silencer);
+
+/* Returns an upper bound on the cached pairs of an alert and a silence that matches it. */
+size_t silencer_matches_max(const struct silencer *silencer);
 
 /* Calls silence_store_get() on the silencer's store. */
 const struct silence *silencer_get(const struct silencer *silencer, struct str id);

@@ -11,8 +11,9 @@
  *   matcher is exact, all slots are scanned in slices. A slot that is added behind the cursor has
  *   no list yet, and finds the entry in the silence index on its first query.
  * - M4: A query removes the dead entries that it finds.
- * - M5: A list that would exceed SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It is
- *   used while one of its entries is active, and is then rebuilt from the active entries.
+ * - M5: A list that would exceed SILENCER_IDS_MAX or the free memory is `partial`, and M2 does not
+ *   hold for it. It is used while one of its entries is active, and is then rebuilt from the active
+ *   entries.
  * - M6: Matching through an index cannot be resumed, so it stops after MATCHER_SLICE_STEPS. A query
  *   then scans all entries in slices, and M2 holds for its list only at the end of the scan. */
 #include "base/mem.h"
@@ -26,6 +27,8 @@ static const size_t CANDIDATES_MAX = 4096;
 /* With more queued entries than this, a query uses the index instead of testing each. */
 static const size_t UNMATCHED_TESTED_MAX = 8;
 static const size_t SLOTS_PER_CANDIDATE = 4; /* The cost of one candidate, in scanned slots. */
+
+static const size_t SHORT_LIST_MAX = 8; /* A longer list must be admitted by the memory policy. */
 
 static const uint64_t COSTLY_QUERY_STEPS = 40000; /* At most a millisecond (base/regex/effort.h). */
 
@@ -47,22 +50,26 @@ struct silencer {
     /* The position of the scan for the first queued entry, or 0 if it has not started. */
     uint32_t cursor;
     struct arena labels; /* Holds the labels of the alert that is being examined. */
+    size_t capacity;     /* The sum over all lists. */
 };
 
-static void cache_free(struct silence_cache *cache)
+struct query_context {
+    struct silencer *silencer;
+    struct alert_slot *slot;
+    struct wire_time now;
+};
+
+static void drop_cache(void *arg, struct alert_slot *slot)
 {
+    struct silencer *silencer = arg;
+    struct silence_cache *cache = slot->cache[ALERT_CACHE_SILENCE];
+    slot->cache[ALERT_CACHE_SILENCE] = NULL;
     if (cache == &empty_cache)
         return;
     for (uint32_t i = 0; i < cache->n; i++)
         silence_entry_release(cache->v[i]);
+    silencer->capacity -= cache->capacity;
     mem_free(cache);
-}
-
-static void drop_cache(void *arg, struct alert_slot *slot)
-{
-    (void)arg;
-    cache_free(slot->cache[ALERT_CACHE_SILENCE]);
-    slot->cache[ALERT_CACHE_SILENCE] = NULL;
 }
 
 struct silencer *silencer_new(struct silence_store *silences, struct alert_store *alerts)
@@ -73,7 +80,7 @@ struct silencer *silencer_new(struct silence_store *silences, struct alert_store
     silencer->alerts = alerts;
     arena_init(&silencer->labels, ARENA_NO_LIMIT);
     silences->has_silencer = true;
-    alert_store_on_end(alerts, ALERT_CACHE_SILENCE, drop_cache, NULL);
+    alert_store_on_end(alerts, ALERT_CACHE_SILENCE, drop_cache, silencer);
     return silencer;
 }
 
@@ -84,7 +91,7 @@ void silencer_free(struct silencer *silencer)
     struct alert_slot *slot;
     for (uint32_t i = 0; (slot = alert_store_next(silencer->alerts, &i)) != NULL;)
         if (slot->cache[ALERT_CACHE_SILENCE])
-            drop_cache(NULL, slot);
+            drop_cache(silencer, slot);
 
     while (silence_store_peek_unmatched(silencer->silences))
         silence_store_pop_unmatched(silencer->silences);
@@ -98,11 +105,22 @@ static struct silence_cache *cache_of(struct alert_slot *slot)
     return slot->cache[ALERT_CACHE_SILENCE];
 }
 
+/* Returns whether a full list may double. The lists must leave room for their copy in a listing,
+ * and the policy leaves a quarter of a consumer's size free. */
+static bool may_grow(const struct silencer *silencer, size_t capacity)
+{
+    if (capacity < SHORT_LIST_MAX)
+        return true;
+    return capacity < SILENCER_IDS_MAX &&
+           memory_admit(silencer->silences->options.memory, MEMORY_QUERIES,
+                        4 * silencer->capacity * sizeof(struct str),
+                        capacity * sizeof(struct entry *)) == MEMORY_GRANT;
+}
+
 /* Inserts the entry into the slot's list, which must exist, unless it is a duplicate or the list is
  * full. */
-static void cache_insert(void *arg, struct entry *entry)
+static void cache_insert(struct silencer *silencer, struct alert_slot *slot, struct entry *entry)
 {
-    struct alert_slot *slot = arg;
     struct silence_cache *cache = cache_of(slot);
     uint16_t at = cache->n;
     ASSERT(!entry->dead && !entry->value->inert); /* M1 */
@@ -111,7 +129,7 @@ static void cache_insert(void *arg, struct entry *entry)
     for (uint32_t i = 0; i < cache->n; i++)
         if (cache->v[i] == entry)
             return;
-    if (cache->n == SILENCER_IDS_MAX) {
+    if (cache->n == cache->capacity && !may_grow(silencer, cache->capacity)) {
         cache->partial = true;
         return;
     }
@@ -123,6 +141,7 @@ static void cache_insert(void *arg, struct entry *entry)
                             sizeof *cache + capacity * sizeof(struct entry *));
         *cache = header;
         cache->capacity = capacity;
+        silencer->capacity += (size_t)(capacity - header.capacity);
         slot->cache[ALERT_CACHE_SILENCE] = cache;
     }
 
@@ -165,7 +184,7 @@ static void add_if_matches(struct silencer *silencer, struct alert_slot *slot, s
 {
     if (cache_of(slot) && !cache_of(slot)->partial &&
         entry_matches(silencer, entry, labels_of(silencer, slot)))
-        cache_insert(slot, entry);
+        cache_insert(silencer, slot, entry);
 }
 
 /* Sets *best to the set's most selective exact matcher and returns its number of candidates.
@@ -279,6 +298,12 @@ bool silencer_step(struct silencer *silencer, size_t slots_max)
 
 /* ---- Queries ---- */
 
+static void add_match(void *arg, struct entry *entry)
+{
+    const struct query_context *query = arg;
+    cache_insert(query->silencer, query->slot, entry);
+}
+
 /* Creates the slot's list, or adds the queued entries that match (M2). Returns false if that takes
  * more than a slice. */
 static bool cache_update(struct silencer *silencer, struct wire_time now, struct alert_slot *slot)
@@ -291,8 +316,8 @@ static bool cache_update(struct silencer *silencer, struct wire_time now, struct
 
     size_t unmatched = cache_of(slot)->partial ? 0 : store->unmatched_count;
     if (missing || unmatched > UNMATCHED_TESTED_MAX)
-        return silence_store_visit(store, steps_end, now, labels_of(silencer, slot), cache_insert,
-                                   slot);
+        return silence_store_visit(store, steps_end, now, labels_of(silencer, slot), add_match,
+                                   &(struct query_context){ silencer, slot, now });
 
     for (size_t i = 0; i < unmatched; i++) {
         struct entry *entry = store->unmatched[store->unmatched_first + i];
@@ -330,7 +355,7 @@ static bool continue_scan(struct silencer *silencer, struct wire_time now, struc
         const bool wanted =
             state == SILENCE_ACTIVE || (state == SILENCE_PENDING && !cache_of(slot)->active_only);
         if (wanted && entry_matches(silencer, entry, labels))
-            cache_insert(slot, entry);
+            cache_insert(silencer, slot, entry);
     }
     cache_of(slot)->scanning = false;
     return true;
@@ -363,31 +388,25 @@ static size_t collect_active(const struct silencer *silencer, struct silence_cac
     return active;
 }
 
-struct query_context {
-    const struct silence_store *store;
-    struct alert_slot *slot;
-    struct wire_time now;
-};
-
 static void add_if_active(void *arg, struct entry *entry)
 {
     const struct query_context *query = arg;
-    if (silence_entry_state(query->store, entry, query->now) == SILENCE_ACTIVE)
-        cache_insert(query->slot, entry);
+    if (silence_entry_state(query->silencer->silences, entry, query->now) == SILENCE_ACTIVE)
+        add_match(arg, entry);
 }
 
 /* Completes a list that was rebuilt from the active entries only, and returns their number. It
  * lacks the pending silences, so it stays partial (M5). An empty one is dropped, and the next query
  * builds a complete list. */
-static size_t end_rebuild(const struct silencer *silencer, struct wire_time now,
-                          struct alert_slot *slot, struct str *ids, size_t ids_max)
+static size_t end_rebuild(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
+                          struct str *ids, size_t ids_max)
 {
     const size_t active = collect_active(silencer, cache_of(slot), now, ids, ids_max);
     if (active) {
         cache_of(slot)->partial = true;
         cache_of(slot)->active_only = false;
     } else {
-        drop_cache(NULL, slot);
+        drop_cache(silencer, slot);
     }
     return active;
 }
@@ -410,11 +429,11 @@ size_t silencer_query(struct silencer *silencer, struct wire_time now, struct al
         return active;
 
     /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
-    cache_free(cache_of(slot));
+    drop_cache(silencer, slot);
     slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
     if (silence_store_visit(silencer->silences, silencer->silences->steps + MATCHER_SLICE_STEPS,
                             now, labels_of(silencer, slot), add_if_active,
-                            &(struct query_context){ silencer->silences, slot, now }))
+                            &(struct query_context){ silencer, slot, now }))
         return end_rebuild(silencer, now, slot, ids, ids_max);
     begin_scan(slot);
     cache_of(slot)->active_only = true;
@@ -495,6 +514,11 @@ bool silencer_has_cached(const struct alert_slot *slot)
 {
     const struct silence_cache *cache = slot->cache[ALERT_CACHE_SILENCE];
     return cache && !cache->scanning;
+}
+
+size_t silencer_matches_max(const struct silencer *silencer)
+{
+    return silencer->capacity;
 }
 
 uint64_t silencer_steps(const struct silencer *silencer)

@@ -34,11 +34,17 @@
 /* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
 #define TOMBSTONE_MS_MAX (INT64_C(30) * 24 * 3600 * 1000)
 
-/* One step strips about this much, in addition to a multiple of what it needs. */
+/* One step of garbage collection strips about this much. */
 static const size_t STRIP_SLICE_BYTES = 8 << 20;
 
 /* A silence with more memory than this needs more headroom. */
 static const size_t SMALL_SILENCE_BYTES = 16 * 1024;
+
+/* Patterns that need no more than this are compiled even if memory is short. */
+static const size_t SMALL_COMPILATION_BYTES = 512 * 1024;
+
+/* The silences may use this part of the limit even if something else has taken all memory. */
+static const size_t GUARANTEED_DIVISOR = 32;
 
 /* Peers relay records up to this size, which is half a packet. */
 static const size_t GOSSIP_BYTES_MAX = 700;
@@ -159,6 +165,7 @@ static size_t author_bytes(const struct silence_store *store, const struct silen
 /* Counts the memory of a stored or planned silence. */
 static void add_bytes(struct silence_store *store, const struct silence *silence)
 {
+    store->record_bytes += silence->record.n;
     if (silence->stripped) {
         store->stripped_bytes += silence->bytes;
         return;
@@ -171,6 +178,7 @@ static void add_bytes(struct silence_store *store, const struct silence *silence
 
 static void subtract_bytes(struct silence_store *store, const struct silence *silence)
 {
+    store->record_bytes -= silence->record.n;
     if (silence->stripped) {
         store->stripped_bytes -= silence->bytes;
         return;
@@ -338,8 +346,8 @@ static bool supersedes(const struct entry *entry, const struct silence *silence)
 
 static bool tombstones_are_full(const struct silence_store *store)
 {
-    const size_t bytes_max = store->options.memory_bytes_max;
-    return bytes_max && store->stripped_bytes >= bytes_max / 2;
+    const struct memory_policy *memory = store->options.memory;
+    return memory && store->stripped_bytes >= memory_limit_bytes(memory) / 8;
 }
 
 /* Strips the silence that expired first. Returns false if none has expired. */
@@ -373,11 +381,21 @@ static bool strip_oldest(struct silence_store *store, struct wire_time now)
     return true;
 }
 
-/* Strips up to about `bytes` while the store exceeds its limit, which peers and files can cause. */
+/* Returns the memory that the silences must leave free: for a snapshot, for the caches of their
+ * patterns, which fill later, and for other work. */
+static size_t headroom_bytes(const struct silence_store *store)
+{
+    return store->record_bytes + store->bytes - store->small_bytes / 2;
+}
+
+/* Strips up to about `bytes` while the store lacks its headroom, as peers and files can cause. */
 static void strip_excess(struct silence_store *store, struct wire_time now, size_t bytes)
 {
-    const size_t bytes_max = store->options.memory_bytes_max, bytes_before = store->bytes;
-    while (bytes_max && store->bytes > bytes_max && bytes_before - store->bytes < bytes)
+    struct memory_policy *memory = store->options.memory;
+    const size_t bytes_before = store->bytes;
+    while (memory && store->bytes > memory_limit_bytes(memory) / GUARANTEED_DIVISOR &&
+           bytes_before - store->bytes < bytes &&
+           headroom_bytes(store) > memory_room_bytes(MEMORY_ALERTS, memory_get_usage(memory)))
         if (!strip_oldest(store, now))
             return;
 }
@@ -508,7 +526,7 @@ static bool validate_matcher(enum matcher_mode mode, const struct matcher *match
 
     struct regex *re = NULL;
     if (matcher->op == MATCH_RE || matcher->op == MATCH_NRE) {
-        re = regex_compile(matcher->value, /*flags=*/0, err);
+        re = regex_compile(matcher->value, REGEX_ANCHORED | REGEX_ALONE, err);
         if (!re)
             return err_wrap(err, "invalid regular expression %s", quoted(matcher->value).text);
     } else if (!utf8_valid(matcher->value)) {
@@ -545,7 +563,10 @@ static bool validate_set(enum matcher_mode mode, const struct matchers *set, siz
     return true;
 }
 
-static bool validate_sets(enum matcher_mode mode, const struct silence_spec *spec, struct err *err)
+/* Validates all matchers. The patterns are compiled only after their cost has been checked and
+ * their memory has been added to the reservation. */
+static bool validate_sets(enum matcher_mode mode, const struct silence_spec *spec,
+                          struct memory_reservation *reservation, struct err *err)
 {
     size_t matchers = 0, effort = 0;
     for (size_t i = 0; i < spec->sets_count; i++)
@@ -558,23 +579,34 @@ static bool validate_sets(enum matcher_mode mode, const struct silence_spec *spe
         spec->annotations.n > SILENCE_ANNOTATIONS_MAX)
         return err_set(err, ERR_INVALID, "too many matchers or annotations");
 
+    if (!silence_check_cost(matchers_cost(spec->sets, spec->sets_count), err))
+        return false;
+
+    size_t bytes = 0;
+    for (const struct matchers *set = spec->sets; set < spec->sets + spec->sets_count; set++)
+        for (size_t i = 0; i < set->n; i++)
+            if (set->v[i].op == MATCH_RE || set->v[i].op == MATCH_NRE)
+                bytes += regex_compile_bytes(set->v[i].value);
+    if (bytes > SMALL_COMPILATION_BYTES && !memory_reserve(reservation, bytes))
+        return memory_reject(reservation, "compiling the matchers", err);
+
     for (size_t i = 0; i < spec->sets_count; i++)
         if (!validate_set(mode, &spec->sets[i], i, &effort, err))
             return false;
-    return silence_check_cost(matchers_cost(spec->sets, spec->sets_count), err);
+    return true;
 }
 
-bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode, struct err *err)
+bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode,
+                          struct memory_policy *memory, struct err *err)
 {
-    if (!validate_sets(mode, spec, err))
-        return err_wrap(err, "invalid silence");
-
+    struct memory_reservation reservation = { .policy = memory, .class = MEMORY_WRITES };
     size_t effort = 0;
-    for (size_t i = 0; i < spec->sets_count; i++)
-        if (!silence_compile_set(&spec->sets[i], /*known=*/NULL, &effort, err))
-            return err_wrap(err, "invalid silence");
-    spec->compiled = true;
-    return true;
+    bool ok = validate_sets(mode, spec, &reservation, err);
+    for (size_t i = 0; ok && i < spec->sets_count; i++)
+        ok = silence_compile_set(&spec->sets[i], /*known=*/NULL, &effort, err);
+    memory_release(&reservation, 0);
+    spec->compiled = ok;
+    return ok || err_wrap(err, "invalid silence");
 }
 
 void silence_spec_deinit(struct silence_spec *spec)
@@ -587,7 +619,8 @@ void silence_spec_deinit(struct silence_spec *spec)
 static bool validate_spec(const struct silence_store *store, const struct silence_spec *spec,
                           struct wire_time starts_at, struct err *err)
 {
-    if (!spec->compiled && !validate_sets(store->options.mode, spec, err))
+    if (!spec->compiled &&
+        !validate_sets(store->options.mode, spec, &(struct memory_reservation){ 0 }, err))
         return false;
     if (wire_time_is_zero(spec->ends_at))
         return err_set(err, ERR_INVALID, "invalid zero end timestamp");
@@ -755,75 +788,63 @@ static size_t free_text_bytes(const struct silence *silence)
     return bytes;
 }
 
-/* An acknowledgement needs the room for its alerts, so only its comment can make it large. */
-static bool is_large(const struct silence_spec *spec, const struct silence *silence)
+/* Returns whether the memory has room for a client's silence. Its size for the policy is that of
+ * its author's silences, so the largest author stops first. */
+static bool fits(const struct silence_store *store, const struct silence_spec *spec,
+                 const struct silence *silence)
 {
-    return (spec->uses_reserve ? silence->comment.n : silence->bytes) > SMALL_SILENCE_BYTES;
+    /* An acknowledgement needs the room for its alerts, so only its comment can make it large. */
+    const bool is_small =
+        (spec->uses_reserve ? silence->comment.n : silence->bytes) <= SMALL_SILENCE_BYTES;
+    enum memory_class class = MEMORY_QUERIES;
+    if (is_small)
+        class = spec->uses_reserve ? MEMORY_ALERTS : MEMORY_SMALL;
+
+    /* People must be able to silence the flood that has taken the memory. */
+    const size_t own_bytes = author_bytes(store, silence);
+    const struct memory_usage guaranteed = {
+        .limit_bytes = memory_limit_bytes(store->options.memory) / GUARANTEED_DIVISOR,
+        .used_bytes = silence->bytes <= SMALL_SILENCE_BYTES ? store->small_bytes : store->bytes,
+    };
+    if ((is_small || silence->record.n <= SMALL_SILENCE_BYTES) &&
+        memory_decide(class, min_u64(own_bytes, guaranteed.used_bytes), silence->bytes,
+                      guaranteed) == MEMORY_GRANT)
+        return true;
+    return memory_check(store->options.memory, class, own_bytes,
+                        silence->bytes + headroom_bytes(store)) == MEMORY_GRANT;
 }
 
-/* Returns the memory that must stay free after a silence is added. It is a share of what the author
- * then uses, so the largest author stops first, as in base/memory_policy.h. */
-static size_t headroom_bytes(const struct silence_store *store, const struct silence_spec *spec,
-                             const struct silence *silence)
-{
-    const size_t own_bytes = author_bytes(store, silence) + silence->bytes;
-    if (is_large(spec, silence))
-        return own_bytes;
-    return spec->uses_reserve ? own_bytes / 16 : own_bytes / 4;
-}
-
-/* Returns the memory that counts as used when a silence is added. Peers and files can fill the
- * store beyond its limit, so large silences never count towards the last eighth for a small one. */
-static size_t used_bytes(const struct silence_store *store, const struct silence *silence)
-{
-    if (silence->bytes > SMALL_SILENCE_BYTES)
-        return store->bytes;
-    return min_size(store->bytes, store->small_bytes + store->options.memory_bytes_max / 8 * 7);
-}
-
-/* Strips expired silences until a client's silence fits. Fails with ERR_LIMIT. */
+/* Admits a client's silence, if necessary in place of expired ones. Otherwise it fails with
+ * ERR_LIMIT and strips nothing. */
 static bool make_room(struct silence_store *store, struct wire_time now,
                       const struct silence_spec *spec, const struct silence *silence,
                       struct err *err)
 {
-    const size_t bytes_max = store->options.memory_bytes_max, bytes_before = store->bytes;
-    const size_t slice_bytes = STRIP_SLICE_BYTES + 2 * silence->bytes;
-    while (bytes_max &&
-           used_bytes(store, silence) + silence->bytes + headroom_bytes(store, spec, silence) >
-               bytes_max) {
-        if (bytes_before - store->bytes > slice_bytes || !strip_oldest(store, now))
-            return err_set(err, ERR_LIMIT,
-                           "no memory for a silence of %zu bytes: the silences use %zu bytes "
-                           "(limit: %zu), and those of this author %zu; expire some or raise "
-                           "--memory.limit",
-                           silence->bytes, store->bytes, bytes_max, author_bytes(store, silence));
+    if (!store->options.memory || fits(store, spec, silence))
+        return true;
+
+    (void)silence_store_advance(store, now);
+    if (size_from_i64(store->tally.bytes[SILENCE_EXPIRED]) < silence->bytes) {
+        memory_count_rejection(store->options.memory, MEMORY_WRITES);
+        return err_set(err, ERR_LIMIT,
+                       "no memory for a silence of %zu bytes: the silences use %zu bytes, and "
+                       "those of this author %zu; expire some or raise --memory.limit",
+                       silence->bytes, store->bytes, author_bytes(store, silence));
     }
 
-    /* People must be able to silence the flood that has taken the memory, so a short record is
-     * never refused for what other parts of the server use. */
-    if (!store->options.memory || !is_large(spec, silence) ||
-        silence->record.n <= SMALL_SILENCE_BYTES ||
-        memory_admit(store->options.memory, MEMORY_WRITES, author_bytes(store, silence),
-                     silence->bytes) == MEMORY_GRANT)
-        return true;
-    memory_count_rejection(store->options.memory, MEMORY_WRITES);
-    return err_set(err, ERR_LIMIT,
-                   "no memory for a silence of %zu bytes: the server is close to --memory.limit; "
-                   "shorten the silence to less than %zu bytes",
-                   silence->record.n, SMALL_SILENCE_BYTES);
+    /* Stripping twice the size also makes up for the tombstones. */
+    const size_t bytes_before = store->bytes;
+    while (bytes_before - store->bytes < 2 * silence->bytes && strip_oldest(store, now))
+        continue;
+    return true;
 }
 
-/* Checks that a client's silence fits beside the others. prev is the one that it updates or
- * replaces, or NULL. */
-static bool check_capacity(struct silence_store *store, struct wire_time now,
-                           const struct silence_spec *spec, const struct silence *silence,
-                           const struct silence *prev, struct err *err)
+/* Checks the total cost of matching with a new silence. It replaces prev, which may be NULL. */
+static bool check_total_cost(struct silence_store *store, struct wire_time now,
+                             const struct silence *silence, const struct silence *prev,
+                             struct err *err)
 {
-    const bool is_update = prev && str_eq(prev->id, silence->id);
-    const bool grows = !is_update || free_text_bytes(silence) > free_text_bytes(prev);
-    if (grows && !make_room(store, now, spec, silence, err))
-        return false;
-    if (is_update || silence->match_steps <= SILENCE_COMPLEX_STEPS)
+    if (silence->match_steps <= SILENCE_COMPLEX_STEPS)
         return true;
 
     (void)silence_store_advance(store, now);
@@ -900,8 +921,12 @@ bool silence_store_set(struct silence_store *store, struct wire_time now,
     }
 
     struct silence *silence = build_silence(store, &parts, /*limited=*/true, err);
-    if (!silence || !can_be_expired(silence, err) ||
-        !check_capacity(store, now, spec, silence, prev, err)) {
+    if (!silence)
+        return false;
+    const bool grows = !in_place || free_text_bytes(silence) > free_text_bytes(prev);
+    if (!can_be_expired(silence, err) ||
+        (!in_place && !check_total_cost(store, now, silence, prev, err)) ||
+        (grows && !make_room(store, now, spec, silence, err))) {
         silence_release(silence);
         return false;
     }

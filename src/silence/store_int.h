@@ -79,11 +79,12 @@ void silence_index_remove(struct index *index, struct entry *entry);
 size_t silence_index_visit(const struct index *index, struct labels labels,
                            bool (*visit)(void *arg, struct entry *entry, size_t set), void *arg);
 
-/* The totals over the visible entries. Except for `counts`, they leave out the expired ones. */
+/* The totals over the visible entries. Only the first two include the expired ones. */
 struct silence_tally {
     struct wire_time now; /* The time of the last silence_store_advance(). */
     struct timer_heap beginnings, ends;
-    int64_t counts[SILENCE_EXPIRED + 1], recurring[SILENCE_EXPIRED], too_costly;
+    int64_t counts[SILENCE_EXPIRED + 1], bytes[SILENCE_EXPIRED + 1];
+    int64_t recurring[SILENCE_EXPIRED], too_costly;
     int64_t complex_steps; /* The match_steps of those above SILENCE_COMPLEX_STEPS. */
     struct map64 complex_steps_by_author, recurring_by_interval; /* See silence_sum_get(). */
     uint64_t unexpired_hash;
@@ -122,6 +123,7 @@ struct silence_store {
     size_t bytes; /* The memory of the planned changes and the silences that are not stripped. */
     size_t small_bytes; /* The part of `bytes` in silences of up to SMALL_SILENCE_BYTES. */
     size_t stripped_bytes;
+    size_t record_bytes;       /* The size of a snapshot. */
     struct map64 author_bytes; /* The shares of `bytes`. See silence_sum_get(). */
 
     /* The entries in the order of their ends, which take the place of the deadlines. */

@@ -27,6 +27,7 @@ static void change_totals(struct silence_tally *tally, const struct entry *entry
 {
     const struct silence *silence = entry->value;
     tally->counts[entry->tallied_state] += sign;
+    tally->bytes[entry->tallied_state] += sign * (int64_t)silence->bytes;
     if (entry->tallied_state == SILENCE_EXPIRED)
         return;
 

@@ -68,7 +68,6 @@ struct inhibitor {
     uint64_t first_stamp; /* The markers of earlier configurations have lower stamps. */
     uint64_t stamp, steps;
     LIST_HEAD(, source) sources;
-    size_t links_count;
     struct source_link *scratch; /* Has room for rules_count links. */
     struct arena labels;         /* Holds the labels of the alert that is being examined. */
 };
@@ -193,7 +192,6 @@ static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot 
     source->slot = slot;
     source->links_count = n;
     memcpy(source->links, inhibitor->scratch, n * sizeof *source->links);
-    inhibitor->links_count += n;
     alert_slot_retain(slot);
 
     LIST_INSERT_HEAD(&inhibitor->sources, source, entry);
@@ -203,11 +201,9 @@ static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot 
 /* Removes a source from its inhibitor. This may free the slot. */
 static void source_free(struct source *source)
 {
-    struct inhibitor *inhibitor = source->owner;
     ASSERT(source_of(source->slot) == source); /* I3 */
     for (size_t i = 0; i < source->links_count; i++)
         link_remove(&source->links[i]);
-    inhibitor->links_count -= source->links_count;
 
     LIST_REMOVE(source, entry);
     source->slot->cache[ALERT_CACHE_INHIBIT] = NULL;
@@ -301,12 +297,6 @@ void inhibitor_free(struct inhibitor *inhibitor)
 uint64_t inhibitor_steps(const struct inhibitor *inhibitor)
 {
     return inhibitor->steps;
-}
-
-size_t inhibitor_bytes(const struct inhibitor *inhibitor)
-{
-    /* A link may have a list of its own, in a table that is about half full. */
-    return inhibitor->links_count * (sizeof(struct source_link) + 2 * sizeof(struct map64_slot));
 }
 
 /* ---- Sources and targets ---- */

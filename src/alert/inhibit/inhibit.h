@@ -80,9 +80,6 @@ enum inhibit_role inhibitor_predict(struct inhibitor *inhibitor, struct wire_tim
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
 uint64_t inhibitor_steps(const struct inhibitor *inhibitor);
 
-/* Returns the estimated size of the index of source alerts, in bytes. */
-size_t inhibitor_bytes(const struct inhibitor *inhibitor);
-
 /* Drops resolved source alerts, which takes a few microseconds each. Call it every
  * INHIBIT_GC_INTERVAL_MS. */
 void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now);

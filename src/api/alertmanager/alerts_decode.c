@@ -226,7 +226,7 @@ static void check_schema(struct decoder *decoder, const struct posted_alert *pos
     if (posted->generator_url.n && !uri_valid(arena, posted->generator_url))
         api_reject(schema_error, 422, API_CODE_INVALID_TYPE,
                    arena_printf(arena, "%zu.generatorURL in body must be of type uri: %s", index,
-                                api_quoted(arena, posted->generator_url)));
+                                api_quoted(arena, str_sub(posted->generator_url, 0, 4096))));
     else if (!posted->has_labels)
         api_reject(schema_error, 422, API_CODE_REQUIRED,
                    arena_printf(arena, "%zu.labels in body is required", index));
@@ -276,6 +276,11 @@ bool alerts_decode(struct arena *arena, struct str body,
     *out = (struct decoded_alerts){ 0 };
     if (str_trim(body).n == 0)
         return api_reject(rejection, 422, API_CODE_REQUIRED, STR("alerts in body is required"));
+
+    /* A string may be copied at once, with three bytes in place of each invalid one. */
+    const size_t bytes_max = options->bytes_max;
+    if (bytes_max && body.n > bytes_max / 3 && (body.n > bytes_max || !utf8_valid(body)))
+        return api_reject(rejection, 413, 413, STR("the request is too large for the free memory"));
 
     struct decoder decoder = { .arena = arena, .options = options, .out = out };
     bool ok = decode_alerts(&decoder, body, rejection);

@@ -34,8 +34,7 @@ struct alerts_decode_options {
     int64_t resolve_timeout_ms;
     bool classic_names; /* Set by the classic-mode feature flag. */
 
-    /* A body is rejected with status 413 once its decoded form exceeds this size, unless it is
-     * 0. */
+    /* A body gets status 413 if it or its decoded form exceeds this size, unless that is 0. */
     size_t bytes_max;
 };
 

@@ -376,7 +376,7 @@ static void admit_silence(struct api_call *call, void (*proceed)(struct api_call
 static bool compile_silence(struct api_call *call)
 {
     struct err err = { 0 };
-    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, &err))
+    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, call->api->memory, &err))
         return true;
     silence_spec_deinit(&call->op.silence_spec);
     api_respond_failure(call, 400, "Failed to create silence", err_text(&err));

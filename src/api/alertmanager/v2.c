@@ -7,7 +7,9 @@
 #include "api/alertmanager/incident.h"
 #include "base/crypto/ids.h"
 #include "base/json/writer.h"
-#include "base/regex/regex.h"
+#include "base/log.h"
+#include "base/minmax.h"
+#include "base/regex/effort.h"
 #include "base/utf8.h"
 #include "config/config.h"
 #include "io/http/header.h"
@@ -23,6 +25,9 @@ const struct metric_desc api_metrics[] = {
            "status=resolved,version=v2"),
     METRIC(COUNTER, struct api_stats, invalid, "alertmanager_alerts_invalid_total",
            "Alerts posted to the API that failed validation.", "version=v2"),
+    METRIC(COUNTER, struct api_stats, posts_rejected, "tocsin_alert_posts_rejected_total",
+           "Posts of alerts that were rejected as a whole, because of their size or for "
+           "lack of memory or connections."),
 };
 const size_t api_metrics_count = ARRAY_LEN(api_metrics);
 
@@ -115,13 +120,30 @@ static void get_status(struct api_call *call)
     api_submit(call, API_STATUS, on_status);
 }
 
+static void log_rejection(struct api *api, const struct api_call *call, struct str why)
+{
+    if (atomic_exchange(&api->stats.rejection_logged_s, call->now.s) != call->now.s)
+        log_error("Rejected alerts", LOG_STR("component", STR("api")),
+                  LOG_STR("client", call->req->peer), LOG_STR("err", str_trim(why)));
+}
+
+void api_count_rejected_post(struct api *api, const struct api_call *call, struct str why)
+{
+    counter_add_shared(&api->stats.posts_rejected, 1);
+    log_rejection(api, call, why);
+}
+
 static void on_alerts_stored(struct api_op *op)
 {
     struct api_call *call = op->user;
     const struct decoded_alerts *decoded = call->op.state;
-    if (!op->ok && op->err.code == ERR_LIMIT)
-        api_respond_failure(call, 429, "Rejected alerts", err_text(&op->err));
-    else if (!op->ok)
+    if (!op->ok && op->err.code == ERR_LIMIT) {
+        log_rejection(call->api, call, err_text(&op->err));
+        api_respond_string(call, 429, err_text(&op->err));
+        return;
+    }
+
+    if (!op->ok)
         api_respond_failure(call, op->err.code == ERR_UNAVAILABLE ? 503 : 500,
                             "Failed to create alerts", err_text(&op->err));
     else if (decoded->errors.n)
@@ -133,6 +155,10 @@ static void on_alerts_stored(struct api_op *op)
 /* Stores the valid alerts of the request. Invalid ones are reported afterwards, with status 400. */
 static void post_alerts(struct api_call *call)
 {
+    /* Decoding may take half of the free memory. A full server must still decode renewals. */
+    const struct memory_usage usage = memory_get_usage(call->api->memory);
+    const uint64_t room_bytes = memory_room_bytes(MEMORY_ALERTS, usage);
+
     struct decoded_alerts *decoded = ARENA_NEW(call->req->arena, struct decoded_alerts);
     struct api_rejection rejection = { 0 };
     const struct alerts_decode_options options = {
@@ -141,10 +167,12 @@ static void post_alerts(struct api_call *call)
         .resolve_timeout_ms =
             call->config ? call->config->global.resolve_timeout_ms : RESOLVE_TIMEOUT_DEFAULT_MS,
         .classic_names = call->api->mode == MATCHER_CLASSIC,
-        .bytes_max = call->api->alerts_bytes_max / 3,
+        .bytes_max = max_u64(room_bytes / 2, usage.limit_bytes / 32),
     };
 
     if (!alerts_decode(call->req->arena, call->req->body, &options, decoded, &rejection)) {
+        if (rejection.status == 413)
+            api_count_rejected_post(call->api, call, rejection.message);
         api_respond_rejection(call, &rejection);
         return;
     }
@@ -364,6 +392,27 @@ enum http_route_result api_v2_find_route(const struct http_request *req, struct 
                             req->arena, match);
 }
 
+/* Calls the handler with a reservation for compiling the patterns in its parameters. Ordinary
+ * filters need none, so that they also work on a full server. */
+static void dispatch_if_filters_fit(struct api_call *call)
+{
+    enum { ORDINARY_BYTES_MAX = 512 * 1024 };
+    size_t bytes = 0;
+    for (size_t i = 0; api_call_route(call)->class == CLASS_READ && i < call->params.n; i++) {
+        const struct http_param *param = &call->params.v[i];
+        if (str_eq(param->name, STR("filter")) || str_starts(param->name, STR("receiver")))
+            bytes += regex_compile_bytes(param->value);
+    }
+
+    struct memory_reservation reservation = { .policy = call->api->memory,
+                                              .class = MEMORY_QUERIES };
+    if (bytes <= ORDINARY_BYTES_MAX || memory_reserve(&reservation, bytes))
+        api_call_dispatch(call);
+    else
+        api_respond_string(call, 503, STR("not enough memory to compile the filters"));
+    memory_release(&reservation, 0);
+}
+
 void api_v2_handle(struct api_call *call, struct str requested)
 {
     struct arena *arena = call->req->arena;
@@ -390,7 +439,7 @@ void api_v2_handle(struct api_call *call, struct str requested)
     else if (found != HTTP_ROUTE_FOUND)
         reject_method(call);
     else if (api_call_route(call)->flags & ANY_MEDIA_TYPE)
-        api_call_dispatch(call);
+        dispatch_if_filters_fit(call);
     else if (!has_body && !accepts_json(call->req))
         reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
@@ -399,5 +448,5 @@ void api_v2_handle(struct api_call *call, struct str requested)
                            STR("this server is a shadow and only follows the silences of "
                                "production; make the change on a production server"));
     else if (!has_body || check_content_type(call))
-        api_call_dispatch(call);
+        dispatch_if_filters_fit(call);
 }

@@ -947,12 +947,15 @@ enum request_class web_admit(struct web *web, struct web_call *request, uint64_t
     return route->class;
 }
 
-void web_audit_rejection(struct web *web, struct api_call *call)
+void web_record_rejection(struct web *web, struct api_call *call)
 {
-    if (!call->access.policy || !call->access.policy->audit_log)
-        return;
-    (void)identify_call(web, call);
-    if (call->audited_route.n == 0)
+    const struct api_route *route = identify_call(web, call);
+    if (route && route->role == ACCESS_SEND && str_eq(str_c(route->at.pattern), STR("/alerts")) &&
+        web->api && access_permits(&call->access, ACCESS_SEND) &&
+        (call->res->status == 413 || call->res->status == 503))
+        api_count_rejected_post(web->api, call, buf_view(&call->res->body));
+
+    if (!call->access.policy || !call->access.policy->audit_log || call->audited_route.n == 0)
         return;
     http_params_parse(call->req->arena, call->req->query, &call->params);
     audit_write(&web->audit, call, call->audited_route);

@@ -140,9 +140,10 @@ enum request_class web_admit(struct web *web, struct web_call *request, uint64_t
  * another thread. */
 void web_handle(struct web *web, struct web_call *request);
 
-/* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The
- * caller sets req, res, access and now in the call. May be called on any thread. */
-void web_audit_rejection(struct web *web, struct api_call *call);
+/* Writes the audit record, if one is due, for a request that the HTTP server has rejected, and
+ * counts a lost post of alerts. The caller sets req, res, access and now in the call. May be called
+ * on any thread. */
+void web_record_rejection(struct web *web, struct api_call *call);
 
 /* Calls visit for each entry of all route tables. The entry's pattern is relative to base, which is
  * a path such as "/api/v2" or empty. The reference and the test of the roles derive from this. */

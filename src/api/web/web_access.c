@@ -480,5 +480,5 @@ void web_access_rejected(void *web, struct http_exchange *exchange)
                              .res = &exchange->response,
                              .access = exchange->access,
                              .now = clock_wall() };
-    web_audit_rejection(web, &call);
+    web_record_rejection(web, &call);
 }

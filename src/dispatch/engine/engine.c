@@ -81,11 +81,12 @@ static bool is_due(mono_ms deadline, struct engine_time now)
     return !mono_before(now.mono, deadline);
 }
 
-/* Returns when relieve_budget() is due, or MONO_NEVER while the budget has enough room. */
+/* Returns when relieve_budget() is due, or MONO_NEVER if it has nothing to do. */
 static mono_ms budget_deadline(const struct alert_engine *engine)
 {
-    return alert_budget_is_tight(alert_store_budget(engine->alerts)) ? engine->gc.early_at
-                                                                     : MONO_NEVER;
+    const uint64_t rejected = counter_get(&alert_store_stats(engine->alerts)->over_budget);
+    const bool is_tight = alert_budget_is_tight(alert_store_budget(engine->alerts));
+    return is_tight || rejected > engine->gc.over_budget_logged ? engine->gc.early_at : MONO_NEVER;
 }
 
 /* Frees resolved alerts ahead of the regular garbage collection, so that a flood that has ended

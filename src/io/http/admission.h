@@ -33,9 +33,9 @@ struct admission_entry {
     _Atomic int64_t since_ms; /* When the stage began. */
 };
 
-/* To initialize a ledger, zero it and set the limit. */
+/* A zeroed ledger is empty. */
 struct admission {
-    size_t requests_max, requests;
+    size_t requests;
     LIST_HEAD(, admission_entry) entries;
 };
 

@@ -3,7 +3,7 @@
  * - A1: Connections are counted here, starting at accept(2). libmicrohttpd gets a limit that it
  *   cannot reach, because at its own limit version 0.9.75 returns with a mutex held and the worker
  *   hangs.
- * - A2: The ledger admits connections_max requests. The server accepts some spare connections
+ * - A2: The ledger admits requests up to a capacity. The server accepts some spare connections
  *   beyond that, so that it can always read the headers of a new request and learn its class.
  * - A3: A connection without an admitted request is called unused. When all connections are open,
  *   the one that has been unused for longest is evicted. A client without credentials therefore
@@ -62,10 +62,10 @@ static struct ip client_ip_of(const struct addr *a)
     return ip;
 }
 
-/* Returns how many connections are accepted beyond connections_max, to read their headers (A2). */
+/* Returns how many connections are accepted beyond the capacity, to read their headers (A2). */
 static size_t spare_connections(const struct http_server *server)
 {
-    const size_t eighth = server->config.limits.connections_max / 8;
+    const size_t eighth = server->capacity[CLASS_CRITICAL] / 8;
     return min_size(max_size(eighth, SPARE_MIN), SPARE_MAX);
 }
 
@@ -177,7 +177,7 @@ static bool had_time_to_send(const struct conn *conn, int64_t now_ms)
 static bool evict_connection(struct http_server *server, int64_t now_ms)
 {
     /* Critical requests may have taken the spare connections. */
-    if (server->ledger.requests > server->ledger.requests_max) {
+    if (server->ledger.requests > server->capacity[CLASS_CRITICAL]) {
         struct admission_entry *victim =
             admission_connection_victim(&server->ledger, CLASS_CRITICAL, now_ms);
         if (victim)
@@ -213,7 +213,7 @@ static bool make_room(struct http_server *server, const struct listener *listene
      * descriptors. */
     const size_t closing = min_size(server->closing_count, spare);
     bool has_room =
-        http_accept_open_count(server) - closing < server->config.limits.connections_max + spare;
+        http_accept_open_count(server) - closing < server->capacity[CLASS_CRITICAL] + spare;
     if (!has_room && poll(&(struct pollfd){ .fd = listener->fd, .events = POLLIN }, 1, 0) == 1) {
         has_room = closing < spare && evict_connection(server, now_ms);
         if (!has_room)

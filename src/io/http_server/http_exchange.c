@@ -55,6 +55,7 @@ enum {
     KEPT_BODY_BYTES = 16 * 1024, /* The largest buffer that an exchange on the free list keeps. */
     EMPTY_PULLS_MAX = 1000,      /* A producer that returns nothing this many times has failed. */
     SLOW_RESPONSE_MS = 1000,     /* See http_exchange_pin(). */
+    BODY_COPIES = 8,             /* Decoding can triple a text, which a handler then copies. */
 };
 
 static void set_phase(struct conn *conn, enum conn_phase phase)
@@ -470,7 +471,7 @@ static bool enter_ledger(struct exchange *exchange, enum request_class class)
     admission_set_stage(&exchange->entry, ADMISSION_RECEIVING, now_ms);
 
     mutex_lock(&server->lock);
-    const bool is_full = server->ledger.requests >= server->ledger.requests_max;
+    const bool is_full = server->ledger.requests >= server->capacity[class];
     struct admission_entry *victim =
         is_full ? admission_connection_victim(&server->ledger, class, now_ms) : NULL;
     if (victim)
@@ -520,16 +521,20 @@ static void begin_charge(struct exchange *exchange, enum request_class class)
                                                       .arg = exchange->server };
 }
 
-/* Cancels the exchange if its charge was shed. The thread that works on the exchange calls it, so
- * that the exchange does not grow until the accept thread gets to it. */
-static void cancel_if_shed(struct exchange *exchange)
+static void cancel_for_memory(struct exchange *exchange)
 {
-    if (!exchange->memory.charge.is_shed || exchange->cancelled)
-        return;
     mutex_lock(&exchange->server->lock);
     if (exchange->entry.listed)
         revoke_admission(exchange);
     mutex_unlock(&exchange->server->lock);
+}
+
+/* Cancels the exchange if its charge was shed. The thread that works on the exchange calls it, so
+ * that the exchange does not grow until the accept thread gets to it. */
+static void cancel_if_shed(struct exchange *exchange)
+{
+    if (exchange->memory.charge.is_shed && !exchange->cancelled)
+        cancel_for_memory(exchange);
 }
 
 /* Measures the exchange, which may cancel it or other requests. The thread that works on the
@@ -887,6 +892,15 @@ static void replace_cancelled_response(struct exchange *exchange)
                        cancel_text(exchange->server, exchange->cancelled));
 }
 
+/* Sets the final status, and reports a request that has not reached its handler. */
+static void report_outcome(struct exchange *exchange)
+{
+    if (exchange->cancelled)
+        replace_cancelled_response(exchange);
+    if (exchange->is_rejected && exchange->server->config.rejected)
+        exchange->server->config.rejected(exchange->server->config.arg, &exchange->pub);
+}
+
 /* Queues the response of the exchange. MHD_NO closes the connection. */
 static enum MHD_Result send_response(struct exchange *exchange)
 {
@@ -897,10 +911,7 @@ static enum MHD_Result send_response(struct exchange *exchange)
     /* The stage changes first, so that exchange_shed() closes the connection if it comes too late
      * for the test below. */
     admission_set_stage(&exchange->entry, ADMISSION_SENDING, clock_mono().ms);
-    if (exchange->cancelled)
-        replace_cancelled_response(exchange);
-    if (exchange->is_rejected && exchange->server->config.rejected)
-        exchange->server->config.rejected(exchange->server->config.arg, &exchange->pub);
+    report_outcome(exchange);
     replace_oversized_redirect(exchange);
     if (exchange->add_headers)
         basic_auth_add_headers(exchange->auth, res);
@@ -1264,7 +1275,13 @@ static enum MHD_Result call_handler(struct exchange *exchange)
 {
     if (exchange->entry.class != CLASS_READ)
         commit_charge(exchange);
-    if (exchange->cancelled)
+
+    /* The handler of a large critical request admits its alerts one by one. */
+    if (exchange->entry.class != CLASS_CRITICAL &&
+        !memory_allows_briefly(exchange->server->config.memory, BODY_COPIES * exchange->body.n))
+        cancel_for_memory(exchange);
+    exchange->is_rejected = exchange->cancelled != CANCEL_NONE;
+    if (exchange->is_rejected)
         return send_response(exchange);
 
     admission_set_stage(&exchange->entry, ADMISSION_WORKING, clock_mono().ms);
@@ -1389,6 +1406,12 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
     if (complete_resume(conn))
         /* The connection failed before it could send the 503 for the abandoned exchange. */
         exchange = NULL;
+
+    /* A request that is shed while its body arrives loses its connection and gets no response. */
+    if (exchange && exchange->stage == STAGE_BODY) {
+        exchange->is_rejected = exchange->is_rejected || exchange->cancelled;
+        report_outcome(exchange);
+    }
 
     set_phase(conn, CONN_IDLE);
     propagate_half_close(conn);

@@ -106,8 +106,28 @@ static size_t connection_buffer_bytes(const struct http_server_limits *limits)
     return limits->header_bytes_max / 2 * 3 + RESPONSE_HEADER_BYTES;
 }
 
-/* Replaces each limit of 0 with its default, and lowers those that the memory limits cannot
- * afford. */
+/* Sets the capacity of each class to the connections whose buffers would fit into the memory that
+ * is free below its threshold. Buffers that are in use have already reduced that memory, so the
+ * connections never keep all of it. */
+static void update_capacity(struct http_server *server)
+{
+    static const enum memory_class classes[REQUEST_CLASSES] = { [CLASS_READ] = MEMORY_CLIENTS,
+                                                                [CLASS_WRITE] = MEMORY_WRITES,
+                                                                [CLASS_CRITICAL] = MEMORY_SMALL };
+    const struct http_server_limits *limits = &server->config.limits;
+    const struct memory_usage usage = memory_get_usage(server->config.memory);
+
+    /* An exchange copies the headers, and holds a short body without a charge. */
+    const size_t bytes =
+        connection_buffer_bytes(limits) + limits->header_bytes_max + CLIENT_SMALL_BYTES;
+    for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++) {
+        const uint64_t affordable = memory_room_bytes(classes[i], usage) / bytes;
+        server->capacity[i] =
+            min_u64(limits->connections_max, max_u64(affordable, CONNECTIONS_MIN));
+    }
+}
+
+/* Replaces each limit of 0 with its default. */
 static void apply_default_limits(struct http_server_limits *limits)
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
@@ -121,13 +141,6 @@ static void apply_default_limits(struct http_server_limits *limits)
 
     if (limits->header_bytes_max == 0)
         limits->header_bytes_max = HEADER_LIMIT_DEFAULT_BYTES;
-
-    const size_t buffers_bytes = limits->buffers_bytes_max ? limits->buffers_bytes_max : SIZE_MAX;
-    const size_t affordable =
-        buffers_bytes / (connection_buffer_bytes(limits) + CLIENT_SMALL_BYTES);
-    limits->connections_max =
-        (unsigned)min_size(limits->connections_max, max_size(affordable, CONNECTIONS_MIN));
-
     if (limits->body_bytes_max == 0)
         limits->body_bytes_max = HTTP_BODY_BYTES_MAX;
 
@@ -191,7 +204,6 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     server->timeout_text.p = mem_dup(server->timeout_text.p, server->timeout_text.n);
 
     mutex_init(&server->lock);
-    server->ledger.requests_max = server->config.limits.connections_max;
 
     const uint64_t memory_bytes = config->memory ? memory_limit_bytes(config->memory) : UINT64_MAX;
     const size_t threads =
@@ -255,7 +267,7 @@ static int64_t phase_limit_ms(const struct http_server *server, enum conn_phase 
     case CONN_IDLE:
         break;
     }
-    bool is_crowded = server->conns_count > limits->connections_max / 8 * 7;
+    bool is_crowded = server->conns_count > server->capacity[CLASS_CRITICAL] / 8 * 7;
     return is_crowded ? min_i64(limits->idle_timeout_ms, CROWDED_IDLE_MS) : limits->idle_timeout_ms;
 }
 
@@ -442,6 +454,7 @@ static void accept_thread_main(void *arg)
             break;
 
         server->acceptor.pause_ms = 0;
+        update_capacity(server);
         int64_t now_ms = clock_mono().ms;
         for (nfds_t i = 1; i < fds_count; i++)
             if (fds[i].revents)

@@ -124,14 +124,11 @@ struct http_listener {
 
 struct http_server_limits {   /* A field that is 0 selects the default given in parentheses. */
     unsigned threads;         /* Pool threads (2 to 4, depending on the CPU count). */
-    unsigned connections_max; /* a third of the fd limit, at most 8192 */
+    unsigned connections_max; /* a third of the fd limit, at most 8192; less if memory is short */
     size_t body_bytes_max;    /* HTTP_BODY_BYTES_MAX */
 
     /* The request line and the headers together (128 KiB). A longer request gets status 431. */
     size_t header_bytes_max;
-
-    /* Total for headers and short bodies (no limit). It can lower connections_max. */
-    size_t buffers_bytes_max;
 
     /* Time from accept, or from the request line, to the end of the headers (10 s). */
     int64_t header_timeout_ms;

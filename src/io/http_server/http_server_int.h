@@ -278,6 +278,7 @@ struct http_server {
     size_t suspended_count;       /* A connection counts until its pool thread has seen it again. */
     bool grace_expired;           /* No connection may be suspended any more. */
     _Atomic int64_t pinned_at_ms; /* When the latest response that pins state was finished. */
+    atomic_size_t capacity[REQUEST_CLASSES]; /* The ledger is full for a class at this count. */
     atomic_bool crowded;  /* Clients wait to be accepted, so responses close their connections. */
     atomic_uint running;  /* Exchanges between their request line and their end. */
     atomic_bool stopping; /* Every response closes its connection. */

@@ -97,6 +97,9 @@ static void get_view(struct alert_thread *thread, void *arg)
     } else if (op->read_cancelled && dispatch_prepare_view(dispatch, op->now, &request->cursor)) {
         if (!alert_thread_continue_read(thread, get_view, request))
             alert_thread_respond_unavailable(op);
+    } else if (op->read_cancelled && !memory_allows_briefly(thread->process->memory,
+                                                            dispatch_view_growth_bytes(dispatch))) {
+        respond(op, err_set(&op->err, ERR_UNAVAILABLE, "not enough memory to list the alerts"));
     } else if (op->type == API_GROUPS) {
         wait_for_groups(thread, op);
     } else {

@@ -33,7 +33,6 @@ struct process {
 
     /* The size from which the limits of the queues and the history of alerts are derived. */
     size_t alerts_bytes_max;
-    size_t silences_bytes_max; /* The memory for silences, or 0 for no limit. */
 
     /* If this is set, rule and template files are read through it instead of `fs`, on the main
      * thread. It returns the files of the configuration that is being loaded

@@ -8,6 +8,7 @@
 
 #include "alert/store.h"
 #include "lib/alert_records.h"
+#include "lib/fake_memory.h"
 
 #include <stdio.h>
 
@@ -173,7 +174,7 @@ static void charge_follows_size_and_ends_with_collection(void **state)
 
     put(store, (struct test_alert){ .name = "A", .text_bytes = 100000 }, &slot);
 
-    assert_true(used_bytes(store) > small + 100000);
+    assert_int_equal(used_bytes(store), small + 100000);
 
     put(store, (struct test_alert){ .name = "A" }, &slot);
     assert_int_equal(used_bytes(store), small);
@@ -189,21 +190,21 @@ static void charge_follows_size_and_ends_with_collection(void **state)
     alert_store_free(store);
 }
 
-/* The overhead is the memory of groups and the notification log. However large it is, the alerts
- * are guaranteed 1/32 of the budget, and each costs over 1000 bytes. */
-static void overhead_displaces_alerts_but_not_all(void **state)
+/* The reserve is the memory of groups and the notification log. However large it is, the alerts
+ * are guaranteed 1/64 of the budget, and each costs over 500 bytes. */
+static void reserve_displaces_alerts_but_not_all(void **state)
 {
     (void)state;
     struct alert_store *store = store_new();
 
     assert_false(alert_budget_is_tight(alert_store_budget(store)));
 
-    alert_store_set_overhead(store, 10 * BUDGET_BYTES);
+    alert_store_reserve(store, (struct alert_reserve){ .flush_bytes = 10 * BUDGET_BYTES });
     assert_true(alert_budget_is_tight(alert_store_budget(store)));
 
     for (int i = 0; i < 1000; i++)
         (void)admits(store, (struct test_alert){ .name = "Flood", .id = i });
-    assert_in_range(alert_store_count(store), 1, BUDGET_BYTES / 32 / 1000);
+    assert_in_range(alert_store_count(store), 1, BUDGET_BYTES / 64 / 500);
     assert_true(admits(store, (struct test_alert){ .name = "DiskFull" }));
     alert_store_free(store);
 }
@@ -214,30 +215,11 @@ static void budget_is_tight_above_a_quarter_of_its_limit(void **state)
     (void)state;
     struct alert_store *store = store_new();
 
-    alert_store_set_overhead(store, BUDGET_BYTES / 4);
+    alert_store_reserve(store, (struct alert_reserve){ .flush_bytes = BUDGET_BYTES / 4 });
     assert_false(alert_budget_is_tight(alert_store_budget(store)));
 
-    alert_store_set_overhead(store, BUDGET_BYTES / 4 + 1);
+    alert_store_reserve(store, (struct alert_reserve){ .flush_bytes = BUDGET_BYTES / 4 + 1 });
     assert_true(alert_budget_is_tight(alert_store_budget(store)));
-    alert_store_free(store);
-}
-
-/* An alert is charged for its text in the store, in a sender and in a notification. One further
- * copy is therefore estimated as a third of the average charge. */
-static void charge_covers_three_copies_of_the_text(void **state)
-{
-    (void)state;
-    struct alert_store *store = store_new();
-    assert_int_equal(alert_budget_copy_bytes(alert_store_budget(store)), 0);
-    assert_true(admits(store, (struct test_alert){ .name = "A" }));
-    const size_t base_bytes = used_bytes(store);
-
-    assert_true(
-        admits(store, (struct test_alert){ .name = "B", .url = "http://p/g", .text_bytes = 1000 }));
-
-    assert_int_equal(used_bytes(store), 2 * base_bytes + 3 * (1000 + strlen("http://p/g")));
-    const size_t average_bytes = used_bytes(store) / 2;
-    assert_int_equal(alert_budget_copy_bytes(alert_store_budget(store)), average_bytes / 3);
     alert_store_free(store);
 }
 
@@ -249,7 +231,7 @@ static void size_change_of_up_to_an_eighth_keeps_the_charge(void **state)
         struct test_alert alert = { .name = "A", .text_bytes = 1000 };
         assert_true(admits(store, alert));
         const size_t charge = used_bytes(store);
-        const int tolerated_bytes = (int)charge / 8 / 3; /* A byte of text costs three. */
+        const int tolerated_bytes = (int)charge / 8;
 
         alert.text_bytes = (size_t)(1000 + direction * tolerated_bytes);
         assert_true(admits(store, alert));
@@ -289,12 +271,47 @@ static void muted_alerts_and_large_groups_are_rejected_first(void **state)
         capacity_for((struct alert_rank){ .kind = ALERT_RANK_NOTIFIED, .group_alerts = 100 });
     const int in_small_groups = capacity_for(
         (struct alert_rank){ .kind = ALERT_RANK_NOTIFIED, .group_alerts = 1, .route_groups = 99 });
+    const int in_new_groups =
+        capacity_for((struct alert_rank){ .kind = ALERT_RANK_NOTIFIED, .route_groups = 100 });
     const int protected =
         capacity_for((struct alert_rank){ .kind = ALERT_RANK_PROTECTED, .group_alerts = 100 });
 
     assert_true(muted < in_large_group);
     assert_true(in_large_group < in_small_groups);
-    assert_int_equal(protected, in_small_groups);
+    assert_true(in_small_groups < in_new_groups);
+    assert_int_equal(protected, in_new_groups);
+}
+
+/* Unshared, the text of these alerts would take five times the limit. */
+static void measured_memory_decides_instead_of_the_charges(void **state)
+{
+    (void)state;
+    struct fake_memory memory = { .live_bytes = BUDGET_BYTES / 4 };
+    struct memory_policy *policy = fake_memory_policy(&memory, BUDGET_BYTES);
+    struct alert_store *store = alert_store_new(&(struct alert_store_options){ .memory = policy });
+    struct test_alert alert = { .name = "A", .text_bytes = 1000 };
+
+    for (; alert.id < FLOOD_ALERTS; alert.id++)
+        assert_true(admits(store, alert));
+
+    memory.live_bytes = BUDGET_BYTES / 10 * 9;
+    assert_false(admits(store, alert));
+    alert_store_free(store);
+    memory_policy_free(policy);
+}
+
+static void group_that_can_never_be_rendered_leaves_room_for_others(void **state)
+{
+    (void)state;
+    struct alert_store *store = store_new();
+    for (int i = 0; i < 1000; i++)
+        assert_true(admits(store, (struct test_alert){ .name = "Flood", .id = i }));
+
+    alert_store_reserve(store, (struct alert_reserve){ .largest_group_bytes = BUDGET_BYTES });
+
+    assert_false(admits(store, (struct test_alert){ .name = "Flood", .id = -1 }));
+    assert_true(admits(store, (struct test_alert){ .name = "DiskFull", .url = "http://quiet/" }));
+    alert_store_free(store);
 }
 
 int main(void)
@@ -304,11 +321,12 @@ int main(void)
         cmocka_unit_test(flood_of_many_names_leaves_room_for_others),
         cmocka_unit_test(stored_alert_is_updated_when_budget_is_exhausted),
         cmocka_unit_test(charge_follows_size_and_ends_with_collection),
-        cmocka_unit_test(overhead_displaces_alerts_but_not_all),
+        cmocka_unit_test(reserve_displaces_alerts_but_not_all),
         cmocka_unit_test(budget_is_tight_above_a_quarter_of_its_limit),
-        cmocka_unit_test(charge_covers_three_copies_of_the_text),
         cmocka_unit_test(size_change_of_up_to_an_eighth_keeps_the_charge),
         cmocka_unit_test(muted_alerts_and_large_groups_are_rejected_first),
+        cmocka_unit_test(measured_memory_decides_instead_of_the_charges),
+        cmocka_unit_test(group_that_can_never_be_rendered_leaves_room_for_others),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -94,10 +94,11 @@ static enum alert_change merge_from_peer(struct wire_time now, struct alert_spec
     return merge_spec(store, now, &alert, &slot);
 }
 
-/* The memory of tombstones and markers is counted only as a side effect of setting the overhead. */
-static void recount_memory(void)
+/* Updates the gauge of used memory, and returns its value. */
+static size_t recount_used_bytes(void)
 {
-    alert_store_set_overhead(store, 0);
+    alert_store_reserve(store, (struct alert_reserve){ 0 });
+    return (size_t)gauge_get(&alert_store_stats(store)->used_bytes);
 }
 
 static void collect_garbage(struct wire_time now)
@@ -290,16 +291,12 @@ static void tombstones_take_an_eighth_of_the_budget(void **state)
         alert_store_gc(store, ALERT_GC_EARLY, at_s(20), &(uint32_t){ 0 }, SIZE_MAX);
     }
 
-    recount_memory();
-
-    assert_in_range(alert_budget_used_bytes(alert_store_budget(store)), BUDGET_BYTES / 8 - 512,
-                    BUDGET_BYTES / 8);
+    assert_in_range(recount_used_bytes(), BUDGET_BYTES / 8 - 512, BUDGET_BYTES / 8);
     assert_in_range(counter_get(&alert_store_stats(store)->tombstones_dropped), 1, 1600);
 
     collect_garbage(at_s(4000));
-    recount_memory();
 
-    assert_int_equal(alert_budget_used_bytes(alert_store_budget(store)), 0);
+    assert_int_equal(recount_used_bytes(), 0);
 }
 
 static size_t callback_calls;
@@ -911,13 +908,6 @@ static void resolution_of_an_unknown_alert_becomes_a_tombstone(void **state)
     arena_deinit(&arena);
 }
 
-/* Updates the gauge of used memory, and returns its value. */
-static size_t recount_used_bytes(void)
-{
-    recount_memory();
-    return (size_t)gauge_get(&alert_store_stats(store)->used_bytes);
-}
-
 /* The tombstone of a collected alert keeps only its reports, so it is much smaller than the
  * alert. */
 static void tombstone_memory_is_released_when_the_alert_returns(void **state)
@@ -936,14 +926,12 @@ static void tombstone_memory_is_released_when_the_alert_returns(void **state)
     assert_int_equal(recount_used_bytes(), alert_bytes);
 }
 
-/* A marker records a sent resolved notification in 8 bytes plus the overhead of its table. The
- * second regular collection would drop it, but an early one, which only frees memory, does not
- * count. */
-static void notified_marker_takes_memory_and_survives_early_collections(void **state)
+/* The second regular collection would drop the marker of a sent resolved notification, but an
+ * early one, which only frees memory, does not count. */
+static void notified_marker_survives_early_collections(void **state)
 {
     (void)state;
     post(ALERT(.ends_s = 240));
-    const size_t alert_bytes = recount_used_bytes();
     alert_store_mark_notified(store, slot, GROUP);
     collect_garbage(at_s(0));
 
@@ -952,7 +940,6 @@ static void notified_marker_takes_memory_and_survives_early_collections(void **s
     assert_false(slots_remain);
 
     assert_true(alert_store_was_notified(store, slot, GROUP));
-    assert_in_range(recount_used_bytes() - alert_bytes, 8, 128);
 }
 
 static void report_of_a_rule_is_attributed_to_this_process(void **state)
@@ -1008,7 +995,7 @@ int main(void)
         TEST(end_keeps_a_four_digit_year_in_its_time_zone),
         TEST(resolution_of_an_unknown_alert_becomes_a_tombstone),
         TEST(tombstone_memory_is_released_when_the_alert_returns),
-        TEST(notified_marker_takes_memory_and_survives_early_collections),
+        TEST(notified_marker_survives_early_collections),
         TEST(report_of_a_rule_is_attributed_to_this_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

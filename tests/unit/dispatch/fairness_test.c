@@ -409,7 +409,7 @@ static void budget_is_charged_for_a_group_until_it_ends(void **state)
 {
     (void)state;
     FIRE("alertname=A", .ends_at = "5s");
-    const size_t ungrouped_bytes = budget_used_bytes();
+    const size_t ungrouped_bytes = alert_budget_average_bytes(alert_store_budget(replica.alerts));
     silence_for("alertname=A", "1h"); /* Nothing is sent, so only the groups use memory. */
 
     CONFIGURE(.group_wait = "10s", .routes = "[{continue: true}, {receiver: secondary}]");
@@ -448,21 +448,34 @@ static void budget_is_reserved_for_the_groups_of_restored_timers(void **state)
     assert_int_equal(budget_used_bytes() - bytes_before, ALERT_GROUP_BYTES);
 }
 
-/* An alert on two routes appears in two notifications, so it costs the memory of one more copy. */
-static void budget_is_charged_for_each_further_rendering_of_an_alert(void **state)
+/* Fires an alert with 100 kB of text, and returns the budget's use in units of that size. */
+static size_t copies_after_firing(const char *labels, const char *ends_at)
+{
+    enum { TEXT_BYTES = 100000 };
+    static const char text[TEXT_BYTES];
+    struct alert_spec spec = FIRING_SPEC(labels, .ends_at = ends_at);
+    spec.annotations = (struct labels){ &(struct label){ STR("text"), { text, TEXT_BYTES } }, 1 };
+    struct dispatch_alert alert = { .spec = &spec };
+    SEND_EVENT(.kind = DISPATCH_ALERTS, .alerts = &alert, .alerts_count = 1);
+    return budget_used_bytes() / TEXT_BYTES;
+}
+
+/* Each alert is stored once, and rendering a group takes two more copies of its alerts. */
+static void budget_reserves_one_rendering_of_the_largest_group(void **state)
 {
     (void)state;
-    CONFIGURE(.routes = "[{matchers: [routes=2], receiver: secondary, continue: true}, {}]");
-    FIRE("routes=2,name=a"); /* This creates both groups. */
+    CONFIGURE(.group_by = "[team]", .group_wait = "10s",
+              .routes = "[{matchers: [team=none], receiver: blackhole}]");
+    assert_int_equal(copies_after_firing("team=none", "1h"), 1);
+    assert_int_equal(copies_after_firing("team=a", "1h"), 2 + 2);
+    assert_int_equal(copies_after_firing("team=b", "5s"), 3 + 2);
 
-    const size_t initial_bytes = budget_used_bytes();
-    FIRE("routes=1,name=b");
-    const size_t one_route_bytes = budget_used_bytes() - initial_bytes;
-    FIRE("routes=2,name=c");
-    const size_t two_routes_bytes = budget_used_bytes() - initial_bytes - one_route_bytes;
+    /* This alert grows after it has joined its group. */
+    FIRE("team=b,name=x", .ends_at = "5s");
+    assert_int_equal(copies_after_firing("team=b,name=x", "5s"), 4 + 2 * 2);
 
-    const size_t rendering_bytes = alert_budget_copy_bytes(alert_store_budget(replica.alerts));
-    assert_in_range(two_routes_bytes - one_route_bytes, rendering_bytes, 2 * rendering_bytes);
+    run_until("11s");
+    assert_int_equal(copies_after_firing("team=a", "1h"), 4 + 2);
 }
 
 int main(void)
@@ -488,7 +501,7 @@ int main(void)
         TEST(budget_is_charged_for_a_group_until_it_ends),
         TEST(budget_for_groups_is_unchanged_during_and_after_a_reload),
         TEST(budget_is_reserved_for_the_groups_of_restored_timers),
-        TEST(budget_is_charged_for_each_further_rendering_of_an_alert),
+        TEST(budget_reserves_one_rendering_of_the_largest_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -208,7 +208,7 @@ static void store_full_of_silences_accepts_acknowledgements(void **state)
 {
     (void)state;
     for (int64_t silences_max = 0; silences_max < 2; silences_max++) {
-        USE_OPTIONS(.silences_max = silences_max, .memory_bytes_max = 1 << 20);
+        USE_OPTIONS(.silences_max = silences_max, .memory = memory_of(4 << 20));
         assert_true(fill_store(SILENCE_SPEC(.author = "ann")) > 0);
 
         assert_true(fill_store(ACK(.alerts = 1000, .expires_s = 60)) > 0);

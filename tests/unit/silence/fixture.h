@@ -4,9 +4,10 @@
 #define TOCSIN_TESTS_UNIT_SILENCE_FIXTURE_H
 
 #include "lib/assert_values.h"
+#include "lib/fake_memory.h"
 #include "lib/silence_match.h"
 #include "lib/snapshot_text.h"
-#include "silence/silence.h"
+#include "silence/store_int.h"
 
 enum { RETENTION_S = 120 * 3600 };
 
@@ -24,6 +25,25 @@ static struct err err;
 
 /* Replaces the store with an empty one that has these fields of struct silence_options. */
 #define USE_OPTIONS(...) (silence_store_free(store), store = NEW_STORE(__VA_ARGS__))
+
+static struct memory_policy *policy;
+static struct fake_memory other_memory;
+
+static inline uint64_t measure_store(void *arg)
+{
+    return store->bytes + store->stripped_bytes + fake_memory_measure(arg);
+}
+
+/* Returns the policy of a server that holds the store and other_memory. */
+static inline struct memory_policy *memory_of(uint64_t limit_bytes)
+{
+    memory_policy_free(policy);
+    other_memory = (struct fake_memory){ 0 };
+    policy = memory_policy_new(
+        limit_bytes, &(struct memory_probe){ &other_memory, measure_store, fake_memory_trim,
+                                             fake_memory_now, fake_memory_sleep });
+    return policy;
+}
 
 #define PROTOBUF(...) snapshot_text_encode(&arena, __VA_ARGS__)
 

@@ -747,6 +747,24 @@ static void silences_for_other_values_add_no_matching_cost(void **state)
     assert_in_range(silencer_steps(silencer) - steps_before, 1, SILENCES / 2);
 }
 
+static void alert_stays_muted_if_memory_has_no_room_for_its_list(void **state)
+{
+    (void)state;
+    silencer_free(silencer);
+    USE_OPTIONS(.memory = memory_of(100 << 20));
+    silencer = silencer_new(store, alerts);
+    for (int i = 1; i <= 50; i++)
+        SET_SILENCE(.matchers = "alertname=A", .ends_s = 10 * i);
+    assert_int_equal(count_silences(POST_ALERT(.instance = 0), at_s(0)), 50);
+
+    other_memory.live_bytes = 80 << 20;
+    struct alert_slot *alert = POST_ALERT(.instance = 1);
+
+    for (int now_s = 0; now_s < 500; now_s += 5)
+        assert_in_range(count_silences(alert, at_s(now_s)), 1, 8);
+    assert_int_equal(count_silences(alert, at_s(501)), 0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -783,6 +801,7 @@ int main(void)
         TEST(overflowing_cache_is_rebuilt_in_slices),
         TEST(query_is_costly_only_until_a_costly_silence_is_matched),
         TEST(silences_for_other_values_add_no_matching_cost),
+        TEST(alert_stays_muted_if_memory_has_no_room_for_its_list),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,7 +5,6 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "lib/fake_memory.h"
 #include "lib/silences_file.h"
 #include "silence/store_int.h"
 #include "unit/silence/fixture.h"
@@ -159,12 +158,12 @@ static void request_can_be_validated_and_compiled_in_advance(void **state)
 {
     (void)state;
     struct silence_spec invalid = SILENCE_SPEC(.matchers = "a=~.*");
-    assert_false(silence_spec_compile(&invalid, MATCHER_FALLBACK, &err));
+    assert_false(silence_spec_compile(&invalid, MATCHER_FALLBACK, /*memory=*/NULL, &err));
     assert_starts(err_text(&err), "invalid silence: matcher set 0");
     silence_spec_deinit(&invalid);
 
     struct silence_spec spec = SILENCE_SPEC(.matchers = "a=~x+ or b=~y+");
-    assert_true(silence_spec_compile(&spec, MATCHER_FALLBACK, &err));
+    assert_true(silence_spec_compile(&spec, MATCHER_FALLBACK, /*memory=*/NULL, &err));
     assert_true(spec.compiled);
     assert_non_null(spec.sets[0].v[0].re);
     assert_true(submit(store, at_s(0), spec));
@@ -1269,7 +1268,7 @@ static void fill_store(struct request request)
 static void full_store_still_extends_and_expires_silences(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     const struct str id = SET_SILENCE(.ends_s = 500);
     FILL_STORE(.matchers = "a=x");
 
@@ -1282,7 +1281,7 @@ static void full_store_still_extends_and_expires_silences(void **state)
 static void full_store_rejects_an_update_with_more_text(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     const struct str id = SET_SILENCE(.comment = "why");
     FILL_STORE(.matchers = "a=x");
 
@@ -1293,41 +1292,11 @@ static void full_store_rejects_an_update_with_more_text(void **state)
     assert_false(submit(store, at_s(0), annotated));
 }
 
-/* For a large silence, an author must leave as much memory free as they use. */
-static void large_silences_of_one_author_take_half_and_leave_room(void **state)
-{
-    (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
-    const size_t silence_bytes = stored(SET_SILENCE(.matchers = LARGE_MATCHER))->bytes;
-
-    FILL_STORE(.matchers = LARGE_MATCHER);
-
-    assert_int_equal(silence_store_count(store), MIB / 2 / silence_bytes);
-    assert_true(silence_store_count(store) < 100);
-    assert_true(IS_ACCEPTED(.matchers = "a=x"));
-}
-
-/* For a small silence, an author must leave a quarter of their own use free, and so stops at
- * 4/5. */
-static void one_author_leaves_a_fifth_for_others(void **state)
-{
-    (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
-    const size_t silence_bytes = stored(SET_SILENCE(.author = "ann"))->bytes;
-
-    FILL_STORE(.author = "ann");
-
-    assert_int_equal(silence_store_count(store), MIB * 4 / 5 / silence_bytes);
-    for (int i = 0; i < 100; i++)
-        assert_true(IS_ACCEPTED(.author = "bob"));
-}
-
-/* A peer's silences are accepted beyond the limit. The last eighth of the limit stays available for
- * small silences, of which it holds 100 to 300. */
+/* A peer's silences are accepted beyond the limit, of which 1/32 stays available for small ones. */
 static void large_silences_of_a_peer_leave_room_for_small_ones(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(6 * MIB));
     for (int i = 0; i < 20; i++)
         SET_SILENCE(.to = peer, .author = "ann", .matchers = LARGE_MATCHER);
 
@@ -1343,9 +1312,8 @@ static void large_silences_of_a_peer_leave_room_for_small_ones(void **state)
 static void short_silence_is_accepted_while_the_server_is_full(void **state)
 {
     (void)state;
-    struct fake_memory memory = { .live_bytes = 88 * MIB };
-    struct memory_policy *policy = fake_memory_policy(&memory, 100 * MIB);
-    USE_OPTIONS(.memory = policy);
+    USE_OPTIONS(.memory = memory_of(100 * MIB));
+    other_memory.live_bytes = 88 * MIB;
     const char *long_matcher = arena_printf(&arena, "a=%s", repeat("x", 100000)).p;
 
     assert_true(IS_ACCEPTED(.matchers = "a=x"));
@@ -1353,10 +1321,8 @@ static void short_silence_is_accepted_while_the_server_is_full(void **state)
     assert_false(IS_ACCEPTED(.matchers = long_matcher));
     assert_int_equal(memory_get_rejections(policy, MEMORY_WRITES).count, 1);
 
-    memory.live_bytes = 60 * MIB;
+    other_memory.live_bytes = 60 * MIB;
     assert_true(IS_ACCEPTED(.matchers = long_matcher));
-    reset_fixture();
-    memory_policy_free(policy);
 }
 
 /* To make room, expired silences are stripped of their content and hidden. The oldest of those
@@ -1365,7 +1331,7 @@ static void expired_silences_never_fill_the_store(void **state)
 {
     (void)state;
     enum { SILENCES = 10000 };
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
 
     for (int now_s = 0; now_s < SILENCES; now_s++)
         assert_true(IS_ACCEPTED(.now_s = now_s, .ends_s = now_s + 1));
@@ -1381,11 +1347,11 @@ static void expired_silences_never_fill_the_store(void **state)
     assert_true(is_relayed(at_s(SILENCES), RECORD(.id = "active", .ends_s = 2 * SILENCES)));
 }
 
-/* A peer can exceed the limit. Each silence here takes a little over a tenth of it. */
+/* A peer can exceed the limit. Each silence here takes a twentieth of it. */
 static void expired_silences_beyond_the_limit_are_stripped(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     for (int i = 0; i < 30; i++)
         SET_SILENCE(.to = peer, .comment = repeat("x", MIB / 10), .ends_s = 10);
     merge_into(store, at_s(0), full_state_of(peer));
@@ -1406,7 +1372,7 @@ static void expired_silences_beyond_the_limit_are_stripped(void **state)
 static void stripped_silence_still_supersedes_its_active_version(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     const struct str id = SET_SILENCE(.ends_s = 500);
     merge_into(peer, at_s(0), full_state_of(store));
     expire(id, at_s(1));
@@ -1423,7 +1389,7 @@ static void stripped_silence_still_supersedes_its_active_version(void **state)
 static void stripped_and_complete_copy_do_not_replace_each_other(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     const struct str id = SET_SILENCE(.comment = "upgrade");
     expire(id, at_s(1));
     merge_into(peer, at_s(10), full_state_of(store));
@@ -1441,7 +1407,7 @@ static void stripped_and_complete_copy_do_not_replace_each_other(void **state)
 static void silence_stripped_by_a_fast_clock_returns_from_a_peer(void **state)
 {
     (void)state;
-    USE_OPTIONS(.memory_bytes_max = MIB);
+    USE_OPTIONS(.memory = memory_of(2 * MIB));
     const struct str id = SET_SILENCE(.to = peer, .ends_s = 500);
     merge_into(store, at_s(0), full_state_of(peer));
     FILL_STORE(.now_s = 1000, .ends_s = 1500);
@@ -1451,6 +1417,33 @@ static void silence_stripped_by_a_fast_clock_returns_from_a_peer(void **state)
     merge_into(store, at_s(10), full_state_of(peer));
 
     assert_int_equal(silence_state_at(stored(id), at_s(10)), SILENCE_ACTIVE);
+}
+
+static void one_author_uses_free_memory_but_leaves_room(void **state)
+{
+    (void)state;
+    const char *const kinds[] = { "a=x", LARGE_MATCHER };
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+        USE_OPTIONS(.memory = memory_of(4 * MIB));
+
+        FILL_STORE(.author = "ann", .matchers = kinds[i]);
+
+        assert_in_range(store->bytes, MIB, 2 * MIB);
+        for (int k = 0; k < 100; k++)
+            assert_true(IS_ACCEPTED(.author = "bob"));
+    }
+}
+
+static void rejected_silence_strips_no_expired_ones(void **state)
+{
+    (void)state;
+    USE_OPTIONS(.memory = memory_of(MIB));
+    const struct str id = SET_SILENCE(.ends_s = 5);
+
+    assert_false(IS_ACCEPTED(.now_s = 10, .comment = repeat("x", MIB)));
+
+    assert_int_equal(err.code, ERR_LIMIT);
+    assert_non_null(stored(id));
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -1533,8 +1526,6 @@ int main(void)
         TEST(complex_silences_share_a_limit_until_one_expires),
         TEST(full_store_still_extends_and_expires_silences),
         TEST(full_store_rejects_an_update_with_more_text),
-        TEST(large_silences_of_one_author_take_half_and_leave_room),
-        TEST(one_author_leaves_a_fifth_for_others),
         TEST(large_silences_of_a_peer_leave_room_for_small_ones),
         TEST(short_silence_is_accepted_while_the_server_is_full),
         TEST(expired_silences_never_fill_the_store),
@@ -1542,6 +1533,8 @@ int main(void)
         TEST(stripped_silence_still_supersedes_its_active_version),
         TEST(stripped_and_complete_copy_do_not_replace_each_other),
         TEST(silence_stripped_by_a_fast_clock_returns_from_a_peer),
+        TEST(one_author_uses_free_memory_but_leaves_room),
+        TEST(rejected_silence_strips_no_expired_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -476,18 +476,6 @@ static void consecutive_rules_compare_their_own_equal_labels(void **state)
     assert_ptr_equal(inhibitor_rule(inhibitor, at_s(1), target), &rules[1]);
 }
 
-static void memory_estimate_follows_the_indexed_sources(void **state)
-{
-    (void)state;
-    load_rules(&any_cluster_rule, 1);
-
-    POST(.matches = SOURCE_SIDE, .ends_s = 100);
-    assert_in_range(inhibitor_bytes(inhibitor), 64, 128);
-
-    inhibitor_gc(inhibitor, at_s(100));
-    assert_int_equal(inhibitor_bytes(inhibitor), 0);
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -511,7 +499,6 @@ int main(void)
         TEST(role_of_an_unstored_alert_is_predicted),
         TEST(two_sided_source_is_named_only_if_it_lasts_longer),
         TEST(consecutive_rules_compare_their_own_equal_labels),
-        TEST(memory_estimate_follows_the_indexed_sources),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,119 @@
+"""Tests admission under the 100 MiB that kube-prometheus gives Alertmanager.
+
+Work that fits must be accepted, and work that does not must be rejected before it takes the memory.
+"""
+
+import contextlib
+from pathlib import Path
+
+from harness import *
+
+# The sanitizer's memory would count against the limit.
+pytestmark = pytest.mark.release
+
+PATIENCE = 60
+
+
+class Pod(Server):
+    """A server that notifies the alerts with a label `team`, grouped by that label."""
+
+    def __init__(self):
+        self.sink = Sink()
+        teams = {"matchers": ['team!=""'], "receiver": "hook", "group_by": ["team"]}
+        hook = {"name": "hook", "webhook_configs": [{"url": self.sink.url, "max_alerts": 1}]}
+        route = {"receiver": "none", "group_wait": "0s", "routes": [teams]}
+        config = json.dumps({"route": route, "receivers": [hook, {"name": "none"}]})
+        super().__init__(config, extra=["--memory.limit=100MiB", "--alerts.builtin=on"])
+
+    def post(self, path, body):
+        return call(self.port, "POST", "/api/v2/" + path, body, timeout=PATIENCE)[0]
+
+    def start_post(self, body_bytes):
+        connection = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
+        connection.sendall(
+            b"POST /api/v2/alerts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n"
+            b"Content-Length: %d\r\n\r\n" % body_bytes
+        )
+        return connection
+
+    def check_page(self, *others):
+        """Checks that an alert is notified, and that the memory has stayed within the limit."""
+        self.post("alerts", [*others, alert("Page", {"team": "pager"})])
+        wait_for("the page", lambda: any(b"pager" in c[-1] for c in self.sink.calls), PATIENCE)
+        status = Path(f"/proc/{self.pid}/status").read_text()
+        assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 100 * 1024
+
+
+def test_alerts_with_a_long_common_url_are_accepted():
+    pod, url = Pod(), {"generatorURL": "http://prometheus/graph?g0.expr=" + "q" * 1500}
+    for team in range(60):
+        alerts = [alert("A", {"team": str(team), "pod": str(i)}) | url for i in range(250)]
+        assert pod.post("alerts", alerts) == 200
+    pod.check_page()
+
+
+@pytest.mark.parametrize("count, text_bytes", [(250, 28_000), (1, 7_000_000), (1, 20_000_000)])
+def test_small_alert_in_a_large_batch_is_notified(count, text_bytes):
+    text = {"text": "x" * text_bytes}
+    Pod().check_page(*(alert("Trace", {"id": str(i)}, text) for i in range(count)))
+
+
+def test_rejected_posts_are_counted_logged_and_alerted():
+    pod = Pod()
+    with pod.start_post(40 << 20) as connection:
+        assert connection.recv(12) == b"HTTP/1.1 413"
+    assert pod.post("alerts", [alert("Trace", {}, {"text": "x" * 31_000_000})]) == 413
+
+    def rejected():
+        return samples(pod.port)["tocsin_alert_posts_rejected_total"]
+
+    assert rejected() == 2
+    with contextlib.ExitStack() as connections, contextlib.suppress(ConnectionError):
+        for _ in range(3):
+            connections.enter_context(pod.start_post(32 << 20)).sendall(bytes(31 << 20))
+    wait_for("an unfinished post to be shed", lambda: rejected() > 2, PATIENCE)
+    wait_for("the log", lambda: "Rejected alerts" in pod.output(), PATIENCE)
+    wait_for(
+        "the built-in alert",
+        lambda: get_json(pod.port, "/api/v2/alerts?filter=alertname=TocsinAlertsRejected"),
+        PATIENCE,
+    )
+
+
+def test_150_senders_can_post_at_once():
+    pod, body = Pod(), json.dumps([alert("A")]).encode()
+    with contextlib.ExitStack() as stack:
+        senders = [stack.enter_context(pod.start_post(len(body))) for _ in range(150)]
+        assert call(pod.port, "GET", "/-/healthy")[0] == 200  # All have been accepted by now.
+        for sender in senders:
+            sender.sendall(body)
+        assert {sender.recv(12) for sender in senders} == {b"HTTP/1.1 200"}
+
+
+def test_silence_is_rejected_before_it_takes_the_memory():
+    def with_pattern(pattern):
+        return silence({}) | {"matchers": [{"name": "pod", "value": pattern, "isRegex": True}]}
+
+    pod = Pod()
+    assert pod.post("silences", with_pattern("." * 1_000_000)) == 400
+    assert pod.post("silences", with_pattern("aa." * 330_000)) == 400
+    assert pod.post("silences", silence({"a": "\n" + "x" * 30_000_000})) == 503
+    hosts = "|".join(f"database-{i}-eu-west" for i in range(30_000))
+    assert pod.post("silences", with_pattern(hosts)) == 200
+    pod.check_page()
+
+
+def test_filter_is_rejected_before_it_takes_the_memory():
+    pod, path = Pod(), "/api/v2/alerts?filter=pod=~"
+    assert call(pod.port, "GET", path + "aa." * 34_000)[0] == 503
+    assert get_json(pod.port, path + "|".join(f"web-{i}-.*" for i in range(2000))) == []
+
+
+def test_alerts_under_many_equal_silences_are_listed():
+    pod = Pod()
+    post_alerts(pod.port, *(alert("A", {"pod": str(i)}) for i in range(6000)))
+    ids = {post_silence(pod.port, silence({"alertname": "A"})) for _ in range(256)}
+
+    (listed,) = get_json(pod.port, "/api/v2/alerts?filter=pod=5999")
+    assert set(listed["status"]["silencedBy"]) == ids
+    pod.check_page()
