@@ -78,7 +78,5 @@ enum inhibit_role inhibitor_predict(struct inhibitor *inhibitor, struct wire_tim
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
 uint64_t inhibitor_steps(const struct inhibitor *inhibitor);
 
-/* Returns the estimated size of the index of source alerts, in bytes. */
-size_t inhibitor_bytes(const struct inhibitor *inhibitor);
 
 #endif
