@@ -280,6 +280,23 @@ def test_sandbox_allows_credentials_that_the_environment_names():
     wait_for("the signed request", lambda: sink.calls)
 
 
+def test_large_groups_are_rendered_within_the_memory_limit():
+    """The 40 requests take 80 MB, and the receiver is slow enough for all to overlap."""
+    sink = Sink(delay=0.5)
+    config = {
+        "route": {"receiver": "all", "group_wait": "2s"},
+        "receivers": [{"name": "all", "webhook_configs": [{"url": sink.url}] * 40}],
+    }
+    server = Server(json.dumps(config), extra=["--memory.limit=64MiB"])
+    for first in range(0, 400, 100):
+        names = (f"A{i}" for i in range(first, first + 100))
+        post_alerts(server.port, *(alert(name, {}, {"text": "x" * 5000}) for name in names))
+
+    wait_for("all notifications", lambda: len(sink.calls) >= 40, 60)
+
+    assert "Sender process failed" not in server.output()
+
+
 def test_integrations_share_the_alerts_of_a_large_group():
     sink = Sink()
     config = {
