@@ -183,16 +183,35 @@ void driver_submit_batch(struct node *node, const struct batch *batch)
 
 /* ---- Silences ---- */
 
-static struct silence_spec ack_spec_of(const struct sim *sim, struct arena *arena,
+/* Returns an alert that the replica lists as firing or stale, or NULL. */
+static const struct alert_slot *find_listed(const struct node *node, size_t alert)
+{
+    const struct alert_slot *slot = alert_store_get(
+        alert_engine_alerts(replica_engine(node->replica)), node->sim->fingerprints[alert]);
+    const struct wire_time now = wire_time_from_ms(node_clock(node->sim, node));
+    return slot && alert_slot_state(slot, now) != ALERT_RESOLVED ? slot : NULL;
+}
+
+bool driver_can_acknowledge(const struct node *node, size_t alert)
+{
+    return find_listed(node, alert) != NULL;
+}
+
+static struct silence_spec ack_spec_of(const struct node *node, struct arena *arena,
                                        const struct silence_history *silence)
 {
+    const struct sim *sim = node->sim;
     fingerprint fps[ALERTS];
+    wall_ms starts[ALERTS];
     size_t count = 0;
-    for (size_t alert = 0; alert < ALERTS; alert++)
-        if (silence->alerts & BIT(alert))
-            fps[count++] = labels_fingerprint(labels_of(sim, arena, alert));
+    for (alert_set alerts = silence->alerts; alerts; alerts &= alerts - 1) {
+        const struct alert_slot *slot = find_listed(node, first_alert(alerts));
+        starts[count] = later(slot->began_at, wire_time_to_ms(slot->value->starts_at));
+        fps[count++] = slot->fp;
+    }
     return ack_encode(arena,
                       &(struct ack_spec){ .alerts = fps,
+                                          .starts = starts,
                                           .alerts_count = count,
                                           .created_at = to_wire(sim->now_ms),
                                           .expires_at = to_wire(silence->writes.v[0].ends_ms),
@@ -226,8 +245,9 @@ void driver_submit_silence(struct node *node, size_t silence)
         silence_history->writes.v[silence_history->writes.n - 1].ends_ms == sim->now_ms;
     struct request *request = request_new(expires ? ENGINE_EXPIRE_SILENCE : ENGINE_SET_SILENCE);
     struct silence_spec *spec = ARENA_NEW(&request->arena, struct silence_spec);
-    *spec = silence_history->is_ack ? ack_spec_of(sim, &request->arena, silence_history)
-                                    : silence_spec_of(sim, &request->arena, silence_history);
+    if (!expires)
+        *spec = silence_history->is_ack ? ack_spec_of(node, &request->arena, silence_history)
+                                        : silence_spec_of(sim, &request->arena, silence_history);
     if (silence_history->writes.n > 1)
         request->engine.id = spec->id = str_of(sim->silence_ids[silence], SILENCE_ID_TEXT);
     request->engine.silence = spec;

@@ -212,6 +212,9 @@ void driver_submit_batch(struct node *node, const struct batch *batch);
 /* Submits the latest write of a silence or an acknowledgement. */
 void driver_submit_silence(struct node *node, size_t silence);
 
+/* Returns true if the API of the replica would accept an acknowledgement of the alert. */
+bool driver_can_acknowledge(const struct node *node, size_t alert);
+
 /* Passes on the response to a request, and frees the request. */
 void driver_on_response(struct node *node, struct engine_request *request);
 

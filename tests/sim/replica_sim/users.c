@@ -57,7 +57,8 @@ static void acknowledge(struct sim *sim, struct rng *rng, struct node *node, siz
     const struct message *page = &group->messages[RECEIVER_PAGER].v[count - 1];
     alert_set alerts = page->firing & (random_one_in(rng, 2) ? BIT(alert) : UINT64_MAX);
     for (size_t other = 0; other < ALERTS; other++)
-        if (!periods_cover(sim->history.alerts[other].incidents, page->sent_ms, sim->now_ms))
+        if (!periods_cover(sim->history.alerts[other].incidents, page->sent_ms, sim->now_ms) ||
+            !driver_can_acknowledge(node, other))
             alerts &= ~BIT(other);
     if (alerts)
         create_silence(sim, rng, node,
