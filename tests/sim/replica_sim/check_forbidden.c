@@ -39,18 +39,6 @@ static bool holds_at_some_time_since_flush(const struct delivery *delivery, stru
 
 /* ---- Escalation and fallback ---- */
 
-/* Returns true if the alert is sent as firing right after its resolution in `message`. tocsin does
- * that when an alert fires again while its resolution is still withheld. A replica in its peer wait
- * may then have started the new escalation before `message` was sent. */
-static bool is_paged_again(const struct judge *judge, const struct message *message, size_t alert)
-{
-    FOR_EACH (page, judge->history->groups[message->group].messages[message->receiver])
-        if (page > message && lists_firing(page, alert) &&
-            page->sent_ms < message->confirmed_ms + PROPAGATION_MS)
-            return true;
-    return false;
-}
-
 /* Returns the earliest time from which the `after` delays of an alert's escalation steps can count.
  * They count from the first flush that finds the alert firing and not muted. */
 static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t alert)
@@ -65,8 +53,7 @@ static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t al
             message->confirmed_ms + PROPAGATION_MS < delivery->flushed_ms &&
             model_is_fault_free_except(judge, SENDER_FAULTS | BIT(FAULT_RELOAD), message->sent_ms,
                                        delivery->message->sent_ms))
-            since_ms = model_earliest_flush_ms(judge, message) -
-                       (is_paged_again(judge, message, alert) ? wait_ms : 0);
+            since_ms = model_earliest_flush_ms(judge, message);
 
     /* From then on, find the first time at which the alert may fire unmuted on any replica. */
     int64_t start_ms = NEVER;
@@ -79,20 +66,12 @@ static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t al
         return start_ms;
 
     /* Without faults, the flush is followed by a message within the longest peer wait. */
-    int64_t resolved_ms = LONG_AGO;
     FOR_EACH (message, judge->history->groups[delivery->message->group].messages[RECEIVER_PAGER]) {
         /* While the previous resolution is being sent, a peer's flush finds nothing new. */
         if (lists_resolved(message, alert) && message->confirmed_ms + PROPAGATION_MS > start_ms)
             break;
-        if (lists_firing(message, alert) && message->sent_ms >= start_ms) {
-            /* The same flush can first send withheld resolutions. */
-            const bool follows_release = message->sent_ms - resolved_ms < GUARANTEE_MS;
-            start_ms =
-                later(start_ms, (follows_release ? resolved_ms : message->sent_ms) - wait_ms);
-            break;
-        }
-        if (message->resolved)
-            resolved_ms = message->sent_ms;
+        if (lists_firing(message, alert) && message->sent_ms >= start_ms)
+            return later(start_ms, message->sent_ms - wait_ms);
     }
     return start_ms;
 }
@@ -207,27 +186,20 @@ static void check_firing(const struct delivery *delivery, size_t alert)
 {
     const struct message *message = delivery->message, *previous = delivery->previous;
     const struct alert_model *model = &delivery->alerts[alert];
-    if (!holds_at_some_time_since_flush(delivery, model->may_be_unresolved))
-        fail(delivery, CHECK_FALSE_PAGE, alert, "an alert that has ended");
+    if (!holds_at_some_time_since_flush(delivery, model->may_fire))
+        fail(delivery, CHECK_FALSE_PAGE, alert, "an alert that no current report supports");
 
     /* Alertmanager checks time intervals against the tick of the flush, and silences later. */
     const bool is_muted =
         holds_since_flush(delivery, model->must_suppress) ||
         holds_since_flush(delivery, delivery->judge->history->groups[message->group].muted);
-    if (is_muted && holds_at_some_time_since_flush(delivery, model->must_fire))
+    if (is_muted)
         fail(delivery, CHECK_MUTED, alert, "a muted alert");
 
     /* The remaining checks concern an alert that is new to the receiver. */
     if (previous && lists_firing(previous, alert))
         return;
 
-    /* An expired alert whose resolution is withheld is still listed as firing, but must not cause a
-     * notification. It has certainly caused this one if this is the first, if the sender knew the
-     * previous one, or if it is the only alert. */
-    const bool is_cause = !previous || delivery->knows_previous ||
-                          (message->firing | message->resolved) == BIT(alert);
-    if (is_cause && !holds_at_some_time_since_flush(delivery, model->may_fire))
-        fail(delivery, CHECK_FALSE_PAGE, alert, "an alert that no current report supports");
     if (delivery->is_fault_free && delivery->knows_previous && lists_resolved(previous, alert) &&
         !periods_overlap(model->may_fire, model_earliest_flush_ms(delivery->judge, previous),
                          message->sent_ms))
@@ -239,69 +211,13 @@ static void check_firing(const struct delivery *delivery, size_t alert)
         check_fallback(delivery, alert);
 }
 
-/* Returns true if one of the alerts may be a new incident for a receiver that has got
- * `previous`. */
-static bool has_new_incident(const struct judge *judge, alert_set alerts,
-                             const struct message *previous, int64_t at_ms)
-{
-    const int64_t since_ms =
-        model_earliest_flush_ms(judge, previous) - judge->scenario->group_interval_ms;
-    if (alerts & ~previous->firing)
-        return true;
-    FOR_EACH_ALERT (alert, alerts) {
-        /* Without a start time, a report cannot show that its alert has fired throughout. */
-        FOR_EACH (report, judge->history->alerts[alert].reports) {
-            const int64_t start_ms =
-                report->starts_ms == NEVER ? report->sent_ms : report->changed_ms;
-            if (report->state != REPORT_RESOLVED && start_ms >= since_ms &&
-                report->sent_ms <= at_ms)
-                return true;
-        }
-    }
-    return alerts && !model_is_fault_free_except(judge, SENDER_FAULTS, since_ms, at_ms);
-}
-
-/* If a group fires again while tocsin withholds its resolution, tocsin sends that resolution first,
- * so that the receiver opens a new incident. Returns true if `message` may be such a resolution,
- * which is correct although the alert may be firing by now. */
-bool check_is_withheld_resolution(const struct judge *judge, const struct message *message,
-                                  const struct message *previous, size_t alert)
-{
-    if (!previous)
-        return false;
-
-    /* A resolution can have been withheld only if some replica may have seen the alert end. */
-    bool may_have_ended = false;
-    FOR_EACH_REPLICA (judge, node)
-        may_have_ended |=
-            !periods_cover(judge->replicas[node].alerts[alert].must_fire,
-                           model_earliest_flush_ms(judge, previous), message->sent_ms);
-    if (!may_have_ended)
-        return false;
-
-    /* The page follows by its deadline, unless the replica is interrupted. */
-    const int64_t deadline_ms =
-        message->sent_ms + model_send_delay_ms(judge, message->node, message->sent_ms);
-    alert_set paged = 0;
-    FOR_EACH (page, judge->history->groups[message->group].messages[message->receiver])
-        if (page >= message && page->sent_ms <= deadline_ms)
-            paged |= page->firing;
-    if (deadline_ms >= judge->history->end_ms ||
-        !periods_cover(judge->replicas[message->node].awake, message->sent_ms, deadline_ms) ||
-        periods_overlap(judge->history->machines[message->node].reloads, message->sent_ms,
-                        deadline_ms))
-        paged = model_members(judge, message->group);
-    return has_new_incident(judge, paged, previous, message->sent_ms);
-}
-
 /* Checks that a message may list an alert as resolved. */
 static void check_resolved(const struct delivery *delivery, size_t alert)
 {
     const struct message *message = delivery->message;
     if (message->receiver == RECEIVER_CHAT)
         fail(delivery, CHECK_FALSE_RESOLUTION, alert, "a resolved alert without send_resolved");
-    if (holds_since_flush(delivery, delivery->alerts[alert].unresolved) &&
-        !check_is_withheld_resolution(delivery->judge, message, delivery->previous, alert))
+    if (holds_since_flush(delivery, delivery->alerts[alert].unresolved))
         fail(delivery, CHECK_FALSE_RESOLUTION, alert,
              "the resolution of an alert that is reported as firing");
 }
@@ -485,27 +401,12 @@ static void check_duplicate(const struct delivery *delivery)
      * expired. */
     bool is_acked =
         periods_cover(judge->replicas[message->node].awake, previous->sent_ms, message->sent_ms);
-    bool is_current = false;
-    FOR_EACH_ALERT (alert, message->firing) {
+    FOR_EACH_ALERT (alert, message->firing)
         is_acked &=
             holds_since_flush(delivery, delivery->alerts[alert].must_ack) &&
             !periods_overlap(delivery->alerts[alert].may_mute, previous->sent_ms, message->sent_ms);
-        is_current |= holds_at_some_time_since_flush(delivery, delivery->alerts[alert].may_fire);
-    }
-    if (is_acked && is_current)
+    if (is_acked)
         fail(delivery, CHECK_ACKNOWLEDGED, first, "a repeat of acknowledged alerts");
-}
-
-/* A message needs a reason: a resolution, or an alert that a current report supports. */
-static void check_reason(const struct delivery *delivery)
-{
-    const struct message *message = delivery->message;
-    bool has_reason = message->resolved != 0;
-    FOR_EACH_ALERT (alert, message->firing)
-        has_reason |= holds_at_some_time_since_flush(delivery, delivery->alerts[alert].may_fire);
-    if (!has_reason)
-        fail(delivery, CHECK_FALSE_PAGE, first_alert(message->firing),
-             "a repeat that no current report supports");
 }
 
 /* Returns true if the log entry of `previous` is certainly the one that the sender has. */
@@ -566,7 +467,6 @@ static void check_message(struct judge *judge, const struct message *message,
             check_resolved(&delivery, alert);
         check_content(&delivery, alert);
     }
-    check_reason(&delivery);
     check_duplicate(&delivery);
 }
 

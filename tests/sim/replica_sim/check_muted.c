@@ -88,8 +88,7 @@ static void check_message(const struct receiver_state *state, const struct messa
         return;
     FOR_EACH_ALERT (alert, state->open)
         if (periods_cover(alerts[alert].must_fire, earlier(flushed_ms, state->paged_ms[alert]),
-                          message->sent_ms) &&
-            !check_is_withheld_resolution(judge, message, state->last, alert))
+                          message->sent_ms))
             judge_fail(judge, CHECK_CLOSED_EARLY, message->node, alert, message->sent_ms,
                        "%s got the resolution of the group", receiver_name(state->receiver));
 }

@@ -86,15 +86,6 @@ static int64_t next_attempt_ms(const struct subject *subject, int64_t from)
     return NEVER;
 }
 
-/* Returns true if a replica attempts to send a resolution to the receiver from `from` to `to`. */
-static bool has_resolution(const struct subject *subject, int64_t from, int64_t to)
-{
-    FOR_EACH (message, subject->group_history->messages[subject->receiver])
-        if (message->resolved && message->sent_ms >= from && message->sent_ms <= to)
-            return true;
-    return false;
-}
-
 /* Returns true if the log entry of `message` certainly replaces that of an earlier message. The
  * later timestamp wins, and two clocks can be wrong in opposite directions. */
 static bool replaces_log_entry(const struct judge *judge, const struct message *message,
@@ -362,9 +353,7 @@ static void require_page(const struct subject *subject, int64_t since_ms, struct
     } else if (subject->receiver != RECEIVER_FALLBACK &&
                is_new_group(subject, subject->node, due.start)) {
         deadline_ms = due.start + scenario->group_wait_ms + send_ms;
-
-        /* A withheld resolution may use the time until the deadline of the page. */
-        if (!has_resolution(subject, due.start, paged_ms) && !subject->must_open_incident)
+        if (!subject->must_open_incident)
             failover_ms = failover_deadline_ms(subject, due.start);
     }
 
@@ -473,19 +462,6 @@ static void check_new_incidents(const struct subject *subject)
     }
 }
 
-/* Returns true if an attempt to close the group has failed between at_ms and the next page. A
- * withheld resolution gets only one attempt before that page. */
-static bool has_failed_to_close(const struct subject *subject, int64_t at_ms)
-{
-    FOR_EACH (message, subject->group_history->messages[RECEIVER_PAGER]) {
-        if (message->sent_ms >= at_ms && message->firing && message->response == RESPONSE_ACCEPTED)
-            break;
-        if (message->sent_ms >= at_ms && !message->firing && message->response != RESPONSE_ACCEPTED)
-            return true;
-    }
-    return false;
-}
-
 /* Returns true if the pager has the group open at the end of a gap in which Alertmanager certainly
  * closes it. Alertmanager sends a resolution only while its log has the last page. */
 static bool alertmanager_resolves_group(const struct subject *subject, struct period gap)
@@ -523,7 +499,7 @@ static void check_group_reopens(const struct subject *subject)
         gaps = periods_and(judge->arena, gaps, judge->ended[alert]);
 
     FOR_EACH (gap, gaps) {
-        if (!alertmanager_resolves_group(subject, *gap) || has_failed_to_close(subject, gap->end) ||
+        if (!alertmanager_resolves_group(subject, *gap) ||
             periods_overlap(judge->wrong_clock, gap->start, gap->end))
             continue;
         const int64_t forgotten_ms =

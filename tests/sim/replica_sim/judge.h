@@ -15,8 +15,9 @@
  *
  * A report is one sender's post of one alert, and its lifetime is the time until its endsAt. An
  * incident is a period in which the monitored problem really exists. The pager is a route's main
- * receiver, and a page is a notification that lists an alert as firing. A resolved notification is
- * withheld while tocsin cannot tell whether the alert has ended or a re-send was missed.
+ * receiver, and a page is a notification that lists an alert as firing. A copy is a report that
+ * a replica has from its disk or from a peer. One that could not be renewed is stale: it is sent
+ * neither as firing nor as resolved.
  *
  * The model follows Alertmanager's documented behaviour. It adds only what tocsin's manual promises
  * to users, such as that a report survives a restart and reaches connected replicas. */
@@ -43,7 +44,7 @@ struct alert_model {
     struct periods unresolved;  /* A resolved notification would be false. */
     struct periods may_fire;    /* Alertmanager may have the alert as firing. */
     struct periods may_inhibit; /* As may_fire, unless a rule was evaluated without the alert. */
-    struct periods may_be_unresolved; /* The resolved notification may still be withheld. */
+    struct periods may_be_unresolved; /* It may be firing, stale or forgotten. */
     struct periods must_mute, may_mute;
     struct periods must_suppress; /* The part of must_mute that silences and inhibition cause. */
     struct periods must_ack, may_ack;
@@ -189,11 +190,6 @@ alert_set model_members(const struct judge *judge, size_t group);
 /* Returns when a firing report expires on a replica that received it at received_ms. */
 int64_t model_expiry_ms(const struct judge *judge, const struct report *report,
                         int64_t received_ms);
-
-/* Returns true if a message may be the withheld resolution of an alert, sent ahead of the page for
- * a new incident of its group. `previous` is the message that the receiver accepted before. */
-bool check_is_withheld_resolution(const struct judge *judge, const struct message *message,
-                                  const struct message *previous, size_t alert);
 
 /* Run the checks. */
 void check_required(struct judge *judge);

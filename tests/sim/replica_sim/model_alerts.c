@@ -173,40 +173,22 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
         periods_add(judge->arena, &model->unresolved, known.start, earlier(end_ms, renewed_ms));
 }
 
-/* Returns the periods in which a replica can get reports of an alert. */
-static struct periods periods_receiving_reports(const struct judge *judge, size_t node,
-                                                size_t alert)
-{
-    const struct periods awake = judge->replicas[node].awake;
-    if (judge->history->alerts[alert].source != SOURCE_RULES)
-        return awake;
-    return periods_without(judge->arena, awake, model_faults(judge, node, RULE_OUTAGES));
-}
-
-/* Returns the latest time at which a replica may still treat an expired alert as unresolved. If it
- * may have missed a re-send, it withholds the resolution for one more lifetime from the expiry or
- * from its own start. `steady` has the periods in which all replicas can get reports. */
+/* Returns until when a report that expires at expiry_ms may be stale on a replica. A copy from before
+ * a start is stale for one lifetime from its expiry or from that start, whichever is later. */
 static int64_t latest_resolution_ms(const struct judge *judge, const struct report *report,
-                                    size_t node, int64_t expiry_ms, struct periods steady)
+                                    size_t node, int64_t expiry_ms)
 {
     const struct scenario *scenario = judge->scenario;
-    const struct alert_history *alert = &judge->history->alerts[report->alert];
-    const int64_t withheld_ms =
+    const int64_t stale_ms =
         later(scenario->lifetime_ms, scenario->resolve_timeout_ms) + GUARANTEE_MS;
-    const int64_t since_ms = earlier(report->sent_ms, expiry_ms - withheld_ms);
-    const int64_t flush_ms = model_notify_delay_ms(judge, node, alert->group, expiry_ms);
-    const bool is_cut_off =
-        report->received_ms[node] == NEVER &&
-        model_has_fault(judge, NETWORK_FAULTS | BIT(FAULT_ROLLOUT), since_ms, expiry_ms);
-
-    /* If nothing can have prevented a renewal, the expiry is the end. */
-    if (alert->source != SOURCE_RULES && !is_cut_off &&
-        periods_cover(steady, since_ms, expiry_ms) &&
-        runs_throughout(judge, node, expiry_ms, expiry_ms + flush_ms))
+    const int64_t flush_ms =
+        model_notify_delay_ms(judge, node, judge->history->alerts[report->alert].group, expiry_ms);
+    if (runs_throughout(judge, node, report->sent_ms, expiry_ms + flush_ms) &&
+        !model_has_fault(judge, REPLACED_DISKS, report->sent_ms, NEVER))
         return expiry_ms;
 
     /* Another start before the resolution has been flushed begins the period again. */
-    return periods_held_for(judge->replicas[node].observing, expiry_ms, withheld_ms + flush_ms) -
+    return periods_held_for(judge->replicas[node].observing, expiry_ms, stale_ms + flush_ms) -
            flush_ms;
 }
 
@@ -226,8 +208,7 @@ static bool is_resolution_permanent(const struct judge *judge, const struct repo
 
 /* Adds the periods in which a report may make its alert fire, inhibit or stay unresolved on a
  * replica. Each lasts from the first receipt until the report expires or is certainly ended. */
-static void add_possible_firing(struct judge *judge, const struct report *report, size_t node,
-                                struct periods steady)
+static void add_possible_firing(struct judge *judge, const struct report *report, size_t node)
 {
     const struct scenario *scenario = judge->scenario;
     const struct alert_history *alert = &judge->history->alerts[report->alert];
@@ -245,7 +226,7 @@ static void add_possible_firing(struct judge *judge, const struct report *report
         (is_dated ? report->received_ms[node] : received.last_ms) + clock_error_ms;
     const int64_t expiry_ms =
         model_expiry_ms(judge, report, received.last_ms) + clock_error_ms + RACE_MS;
-    const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms, steady);
+    const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms);
     int64_t fires_until_ms = expiry_ms, fires_upstream_until_ms = expiry_ms,
             inhibits_until_ms = expiry_ms, unresolved_until_ms = limit_ms;
 
@@ -272,18 +253,14 @@ static void add_possible_firing(struct judge *judge, const struct report *report
             continue;
         }
 
-        /* The sender's own resolution ends the alert. That of another sender counts only if the
-         * problem has really ended, because a sender that cannot scrape also resolves its
-         * alerts. */
-        if (is_same_firing(report, resolution)) {
-            fires_until_ms = earlier(fires_until_ms, known.start);
-            unresolved_until_ms = earlier(unresolved_until_ms, known.start);
-        } else if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms)) {
-            fires_until_ms = earlier(fires_until_ms, received_here_ms);
-            if (alert->source == SOURCE_RULES ||
-                !runs_throughout(judge, node, report->received_ms[node], known.start))
-                fires_upstream_until_ms = earlier(fires_upstream_until_ms, known.start);
-        }
+        /* The resolution of another sender certainly counts only on a replica that received it. */
+        const int64_t ended_ms = is_same_firing(report, resolution) ? known.start : received_here_ms;
+        fires_until_ms = earlier(fires_until_ms, ended_ms);
+        unresolved_until_ms = earlier(unresolved_until_ms, ended_ms);
+        if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms) &&
+            (alert->source == SOURCE_RULES ||
+             !runs_throughout(judge, node, report->received_ms[node], known.start)))
+            fires_upstream_until_ms = earlier(fires_upstream_until_ms, known.start);
     }
 
     struct alert_model *model = &judge->replicas[node].alerts[report->alert];
@@ -357,15 +334,10 @@ static void model_reports(struct judge *judge, size_t alert)
 {
     struct arena *arena = judge->arena;
 
-    /* No replica can get reports during `outages`, and all can during `steady`. */
+    /* No replica runs during `outages`. */
     struct periods outages = periods_of(arena, 0, NEVER);
-    struct periods steady = periods_not(arena, judge->wrong_clock);
-    FOR_EACH_REPLICA (judge, node) {
-        const struct periods own = periods_receiving_reports(judge, node, alert);
-        outages = periods_without(arena, outages, own);
-        steady = periods_and(arena, steady, periods_shift(arena, own, SETTLE_MS, 0));
-        steady = periods_and(arena, steady, judge->replicas[node].observing);
-    }
+    FOR_EACH_REPLICA (judge, node)
+        outages = periods_without(arena, outages, judge->history->machines[node].running);
 
     FOR_EACH_REPLICA (judge, node) {
         struct alert_model *model = &judge->replicas[node].alerts[alert];
@@ -376,7 +348,7 @@ static void model_reports(struct judge *judge, size_t alert)
             /* By a slow clock, the end time of a resolution is in the future. */
             if (report->state == REPORT_FIRING ||
                 (report->state == REPORT_RESOLVED && has_wrong_times(judge, report, node)))
-                add_possible_firing(judge, report, node, steady);
+                add_possible_firing(judge, report, node);
         }
         add_outages(judge, node, alert, outages);
         model->unresolved = periods_or(arena, model->unresolved, model->must_fire);
@@ -452,7 +424,7 @@ static void model_heartbeat(struct judge *judge, size_t alert)
             arena, periods_and(arena, judge->replicas[node].awake, judge->replicas[node].settled),
             GUARANTEE_MS, 0);
         /* The alert fires if no timeout is running. After an outage, it may last for its lifetime,
-         * and its resolution may be withheld for a second one. */
+         * and may be stale for a second one. */
         model->must_fire = model->unresolved = periods_without(arena, ready, satisfied);
         model->may_fire = model->may_fire_upstream = may_fire;
         model->may_be_unresolved = periods_or(
