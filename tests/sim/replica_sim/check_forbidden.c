@@ -224,21 +224,6 @@ static void check_resolved(const struct delivery *delivery, size_t alert)
 
 /* ---- Duplicates ---- */
 
-/* Returns true if some sender has reported the alert as firing ever since since_ms. A resolution
- * from another sender, for example after a failed scrape, then justifies no second notification. */
-static bool fired_throughout(const struct delivery *delivery, size_t alert, int64_t since_ms)
-{
-    const int64_t sent_ms = delivery->message->sent_ms;
-    FOR_EACH (report, delivery->judge->history->alerts[alert].reports)
-        if (report->state == REPORT_FIRING && report->changed_ms >= since_ms &&
-            report->changed_ms <= sent_ms)
-            return false;
-    return delivery->is_fault_free &&
-           model_is_fault_free_except(delivery->judge, BIT(FAULT_SCRAPE_FAILURE), since_ms,
-                                      sent_ms) &&
-           periods_cover(delivery->alerts[alert].unresolved, since_ms, sent_ms);
-}
-
 /* Returns true if mute_action may have held back a resolved notification since since_ms, because a
  * firing alert of the message was muted. Alertmanager would have sent it, and would notify that
  * alert again now. */
@@ -281,8 +266,6 @@ static bool has_new_information(const struct delivery *delivery)
     const bool peers_count = message->receiver == RECEIVER_CHAT ||
                              model_has_fault(judge, NETWORK_FAULTS, since_ms, message->sent_ms);
     FOR_EACH_ALERT (alert, previous->firing) {
-        if (fired_throughout(delivery, alert, since_ms))
-            continue;
         FOR_EACH_REPLICA (judge, node) {
             if (node != message->node && !peers_count)
                 continue;

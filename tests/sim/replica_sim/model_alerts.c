@@ -124,23 +124,6 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
     return result_ms;
 }
 
-/* Returns true if the sender re-sends the firing alert within its resend interval, and the replica
- * must have that report too. *at_ms is then the time from which it has it. */
-static bool is_renewed(const struct judge *judge, const struct report *report, size_t node,
-                       int64_t *at_ms)
-{
-    const struct alert_history *alert = &judge->history->alerts[report->alert];
-    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n;
-         next++) {
-        if (next->sender != report->sender)
-            continue;
-        *at_ms = period_with_report(judge, next, node).start;
-        return next->state == REPORT_FIRING && next->changed_ms == report->changed_ms &&
-               *at_ms <= report->sent_ms + judge->scenario->resend_ms + 2 * PROPAGATION_MS;
-    }
-    return false;
-}
-
 /* Adds the periods in which a firing report certainly makes its alert fire on a replica. They last
  * while the replica must have the report, the problem really exists, and endsAt has not passed. */
 static void add_certain_firing(struct judge *judge, const struct report *report, size_t node)
@@ -166,11 +149,8 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
         end_ms = earlier(end_ms, kept_ms);
     }
 
-    int64_t renewed_ms;
     periods_add(judge->arena, &model->must_fire, known.start,
                 earlier(end_ms, earliest_override_ms(judge, report, node)));
-    if (report->sender && is_renewed(judge, report, node, &renewed_ms))
-        periods_add(judge->arena, &model->unresolved, known.start, earlier(end_ms, renewed_ms));
 }
 
 /* Returns until when a report that expires at expiry_ms may be stale on a replica. A copy from before
@@ -272,27 +252,19 @@ static void add_possible_firing(struct judge *judge, const struct report *report
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
 }
 
-/* Returns until when an alert that its rule has not renewed since at_ms is certainly not resolved.
- * A saved or replicated report has at least 1/4 of its lifetime left, and the resolution is
- * withheld for one more lifetime, which makes 5/4. */
-static int64_t withheld_until_ms(const struct judge *judge, int64_t at_ms)
-{
-    return at_ms + judge->scenario->lifetime_ms * 5 / 4;
-}
-
-/* An outage of all replicas, or of all their rules, does not resolve an alert. */
+/* An outage of all replicas does not resolve an alert. Its copy fires or is stale for one lifetime
+ * from the first start, unless a sender resolves it. */
 static void add_outages(struct judge *judge, size_t node, size_t alert, struct periods outages)
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];
     struct alert_model *model = &judge->replicas[node].alerts[alert];
     const fault_set excuses = BIT(FAULT_SCRAPE_FAILURE) | BIT(FAULT_ROLLOUT) | NETWORK_FAULTS;
     FOR_EACH (outage, outages) {
-        int64_t end_ms = earlier(outage->end + judge->scenario->resend_ms,
+        int64_t end_ms = earlier(outage->end + judge->scenario->lifetime_ms - GUARANTEE_MS,
                                  periods_next(alert_history->incidents, outage->start).end);
-        if (alert_history->source == SOURCE_RULES &&
-            periods_overlap(judge->replicas[node].awake, outage->start, outage->end - 1))
-            end_ms = earlier(end_ms,
-                             withheld_until_ms(judge, outage->start - judge->scenario->resend_ms));
+        FOR_EACH (report, alert_history->reports)
+            if (is_resolution(report) && report->sent_ms >= outage->start)
+                end_ms = earlier(end_ms, report->sent_ms);
 
         /* This holds if the alert certainly fired when the outage began, and no other fault can
          * have lost or ended it. */
@@ -301,31 +273,6 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
             !periods_overlap(judge->wrong_clock, outage->start, end_ms) &&
             !model_has_fault(judge, excuses, outage->start, end_ms))
             periods_add(judge->arena, &model->unresolved, outage->start, end_ms);
-    }
-}
-
-/* A firing alert is not resolved while its rule is pending again after a restart or an edit. */
-static void add_pending(struct judge *judge, size_t node, size_t alert)
-{
-    const struct alert_history *alert_history = &judge->history->alerts[alert];
-    struct alert_model *model = &judge->replicas[node].alerts[alert];
-    const fault_set tolerated =
-        (SENDER_FAULTS & ~BIT(FAULT_SCRAPE_FAILURE)) | BIT(FAULT_RESTART) | BIT(FAULT_KILL);
-    int64_t fired_ms = LONG_AGO;
-    FOR_EACH (report, alert_history->reports) {
-        const int64_t at_ms = report->received_ms[node];
-        if (report->state == REPORT_FIRING && at_ms != NEVER)
-            fired_ms = report->sent_ms;
-        /* Each pending evaluation keeps a so far unresolved alert unresolved until the next one. */
-        if (report->state != REPORT_PENDING ||
-            !periods_cover(model->unresolved, at_ms - 1, at_ms - 1))
-            continue;
-        const int64_t end_ms = earlier(at_ms + judge->scenario->evaluation_ms,
-                                       periods_next(alert_history->incidents, report->sent_ms).end);
-        if (!judge->scenario->alertmanagers &&
-            model_is_fault_free_except(judge, tolerated, at_ms, end_ms))
-            periods_add(judge->arena, &model->unresolved, at_ms,
-                        earlier(end_ms, withheld_until_ms(judge, fired_ms)));
     }
 }
 
@@ -352,7 +299,6 @@ static void model_reports(struct judge *judge, size_t alert)
         }
         add_outages(judge, node, alert, outages);
         model->unresolved = periods_or(arena, model->unresolved, model->must_fire);
-        add_pending(judge, node, alert);
     }
 }
 
