@@ -172,6 +172,31 @@ static int64_t latest_resolution_ms(const struct judge *judge, const struct repo
            flush_ms;
 }
 
+/* Returns until when a replica may have forgotten a report without a resolution, or LONG_AGO. That
+ * happens to a copy from a peer that is lost or has stopped sharing, until the next report. */
+static int64_t forgotten_until_ms(const struct judge *judge, const struct report *report,
+                                  size_t node, int64_t expiry_ms)
+{
+    const struct alert_history *alert = &judge->history->alerts[report->alert];
+    fault_set causes = BIT(FAULT_ROLLOUT);
+    if (alert->source != SOURCE_RULES)
+        causes |= PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_CLOCK_SKEW);
+    if (!model_has_fault(judge, causes, report->sent_ms - RECOVERY_MS, expiry_ms))
+        return LONG_AGO;
+
+    const struct period own =
+        model_has_write(judge, WRITE_REPORT, node, report->received_ms[node], node);
+    if (own.start != NEVER && own.end > expiry_ms)
+        return LONG_AGO;
+
+    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n; next++) {
+        const int64_t known_ms = period_with_report(judge, next, node).start;
+        if (known_ms != NEVER && (next->state == REPORT_FIRING || next->state == REPORT_RESOLVED))
+            return known_ms;
+    }
+    return NEVER;
+}
+
 /* Returns true if every replica has a resolution by at_ms, and can lose it before until_ms only
  * with its whole disk. The firing reports that it has ended cannot return then. */
 static bool is_resolution_permanent(const struct judge *judge, const struct report *end,
@@ -208,7 +233,8 @@ static void add_possible_firing(struct judge *judge, const struct report *report
         model_expiry_ms(judge, report, received.last_ms) + clock_error_ms + RACE_MS;
     const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms);
     int64_t fires_until_ms = expiry_ms, fires_upstream_until_ms = expiry_ms,
-            inhibits_until_ms = expiry_ms, unresolved_until_ms = limit_ms;
+            inhibits_until_ms = expiry_ms;
+    int64_t unresolved_until_ms = later(limit_ms, forgotten_until_ms(judge, report, node, expiry_ms));
 
     /* A later resolution shortens these periods if the replica must have it and cannot lose it. */
     for (const struct report *resolution = report + 1;
