@@ -49,7 +49,7 @@ static int64_t earliest_escalation_ms(const struct delivery *delivery, size_t al
     /* An escalation starts after the last resolution that the pager has certainly got. */
     int64_t since_ms = 0;
     FOR_EACH (message, judge->history->groups[delivery->message->group].messages[RECEIVER_PAGER])
-        if (lists_resolved(message, alert) &&
+        if (model_ends_incident(judge, message, alert) &&
             message->confirmed_ms + PROPAGATION_MS < delivery->flushed_ms &&
             model_is_fault_free_except(judge, SENDER_FAULTS | BIT(FAULT_RELOAD), message->sent_ms,
                                        delivery->message->sent_ms))

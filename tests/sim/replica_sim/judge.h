@@ -45,6 +45,8 @@ struct alert_model {
     struct periods may_fire;    /* Alertmanager may have the alert as firing. */
     struct periods may_inhibit; /* As may_fire, unless a rule was evaluated without the alert. */
     struct periods may_be_unresolved; /* It may be firing, stale or forgotten. */
+    struct periods must_continue;     /* As must_fire, but a repeated end does not interrupt it. */
+    struct periods may_repeat_end;    /* A sender repeats an end that precedes a firing report. */
     struct periods must_mute, may_mute;
     struct periods must_suppress; /* The part of must_mute that silences and inhibition cause. */
     struct periods must_ack, may_ack;
@@ -183,6 +185,9 @@ int64_t model_earliest_flush_ms(const struct judge *judge, const struct message 
  * another alert of its group may fire. */
 struct periods model_may_hold(const struct judge *judge, size_t node, size_t alert,
                               enum receiver receiver);
+
+/* Returns true if a message resolves an alert, and that is certainly not a repeated end. */
+bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert);
 
 /* Returns the alerts of a group. */
 alert_set model_members(const struct judge *judge, size_t group);

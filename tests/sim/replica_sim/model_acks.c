@@ -1,9 +1,16 @@
 /* Models how long an acknowledgement or an escalation lasts.
  *
- * Both end when a flush finds the alert certainly ended, or sends its withheld resolution. An
- * end between two flushes, or one that a sender refutes, changes neither. The judge does not see
+ * Both end when a flush finds the alert resolved. An end between two flushes changes neither, nor
+ * does one that a sender repeats while another reports the alert as firing. The judge does not see
  * flushes, so it infers them from the attempts to notify and from the group's interval. */
 #include "judge.h"
+
+bool model_ends_incident(const struct judge *judge, const struct message *message, size_t alert)
+{
+    return lists_resolved(message, alert) &&
+           !periods_overlap(judge->replicas[message->node].alerts[alert].may_repeat_end,
+                            model_earliest_flush_ms(judge, message), message->sent_ms);
+}
 
 /* Returns true if a gap in an alert's firing certainly lies between two flushes of its group, so
  * that no replica has noticed it. The evidence is that the gap is shorter than group_interval and
@@ -41,27 +48,22 @@ static struct periods incident_continues(const struct judge *judge, size_t alert
     struct arena *arena = judge->arena;
     struct periods gaps = { 0 }, breaks = periods_of(arena, LONG_AGO, 0);
     FOR_EACH_REPLICA (judge, node) {
-        /* An end leaves no message if the alert is muted or its log entry has expired. */
         const struct alert_model *model = &judge->replicas[node].alerts[alert];
-        const struct periods muted =
-            periods_shift(arena, model->may_mute, -judge->scenario->group_interval_ms, 0);
-        struct periods open = periods_without(arena, model->unresolved, muted);
-        /* A notification log entry expires after two repeat intervals. */
-        if (2 * judge->scenario->repeat_interval_ms < judge->history->end_ms)
-            open = periods_and(arena, open, model->may_fire);
-        open = periods_or(arena, open, model->must_fire);
+        const struct periods open = periods_or(arena, model->unresolved, model->must_continue);
         gaps = periods_or(arena, gaps,
                           periods_without(arena, judge->history->machines[node].running, open));
     }
 
-    /* A flush can find the end in a gap, when it sends a resolution, and after a wrong clock. */
+    /* A flush can find the end in a gap, when it sends a new end, and after a wrong clock. */
     FOR_EACH (gap, gaps)
         if (!is_between_flushes(judge, alert, *gap))
             periods_add(arena, &breaks, gap->start, gap->end);
     for (enum receiver receiver = 0; receiver < RECEIVERS; receiver++)
         FOR_EACH (message,
                   judge->history->groups[judge->history->alerts[alert].group].messages[receiver])
-            if (lists_resolved(message, alert))
+            if (lists_resolved(message, alert) &&
+                !periods_cover(judge->replicas[message->node].alerts[alert].must_continue,
+                               model_earliest_flush_ms(judge, message), message->sent_ms))
                 periods_add(arena, &breaks, model_earliest_flush_ms(judge, message),
                             message->sent_ms + judge->scenario->receiver_latency_ms);
     periods_add(arena, &breaks, periods_next(judge->wrong_clock, 0).start, NEVER);
@@ -83,7 +85,7 @@ static struct periods ack_ended(const struct judge *judge, size_t node, size_t a
     FOR_EACH (message, judge->history->groups[group].messages[RECEIVER_PAGER]) {
         const struct period firing =
             periods_next(judge->replicas[message->node].alerts[alert].must_fire, created_ms);
-        if (!lists_resolved(message, alert) || model_earliest_flush_ms(judge, message) <=
+        if (!model_ends_incident(judge, message, alert) || model_earliest_flush_ms(judge, message) <=
                                                    later(firing.start, created_ms + PROPAGATION_MS))
             continue;
         const struct period known =

@@ -124,6 +124,19 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
     return result_ms;
 }
 
+/* Returns the earliest time at which a resolution may end the incident of a firing report. One that
+ * only repeats an earlier end does not, for as long as the report is unexpired. */
+static int64_t earliest_new_end_ms(const struct judge *judge, const struct report *report)
+{
+    const struct alert_history *alert = &judge->history->alerts[report->alert];
+    const int64_t limit_ms =
+        alert->source == SOURCE_RULES ? report->sent_ms + 2 * judge->scenario->evaluation_ms : NEVER;
+    FOR_EACH (resolution, alert->reports)
+        if (is_resolution(resolution) && resolution->changed_ms + RACE_MS >= report->sent_ms)
+            return earlier(limit_ms, resolution->sent_ms);
+    return limit_ms;
+}
+
 /* Adds the periods in which a firing report certainly makes its alert fire on a replica. They last
  * while the replica must have the report, the problem really exists, and endsAt has not passed. */
 static void add_certain_firing(struct judge *judge, const struct report *report, size_t node)
@@ -151,6 +164,9 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
 
     periods_add(judge->arena, &model->must_fire, known.start,
                 earlier(end_ms, earliest_override_ms(judge, report, node)));
+    if (report->sender && !model_has_fault(judge, PAUSES | BIT(FAULT_STARVATION), report->sent_ms, known.start))
+        periods_add(judge->arena, &model->must_continue, known.start,
+                    earlier(end_ms, earliest_new_end_ms(judge, report)));
 }
 
 /* Returns until when a report that expires at expiry_ms may be stale on a replica. A copy from before
@@ -276,6 +292,11 @@ static void add_possible_firing(struct judge *judge, const struct report *report
     periods_add(judge->arena, &model->may_fire_upstream, received.first_ms,
                 earlier(fires_until_ms, fires_upstream_until_ms));
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
+
+    FOR_EACH (end, alert->reports)
+        if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms && end->changed_ms <= received.last_ms &&
+            !is_same_firing(report, end) && receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->sent_ms)
+            periods_add(judge->arena, &model->may_repeat_end, end->sent_ms, fires_until_ms);
 }
 
 /* An outage of all replicas does not resolve an alert. Its copy fires or is stale for one lifetime
