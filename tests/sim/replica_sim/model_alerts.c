@@ -502,6 +502,36 @@ static struct periods reported_since_start(const struct judge *judge, size_t nod
     return result;
 }
 
+/* Returns when any replica first receives a firing report of an alert after from_ms, or NEVER. */
+static int64_t next_firing_report_ms(const struct judge *judge, size_t alert, int64_t from_ms)
+{
+    FOR_EACH (report, judge->history->alerts[alert].reports)
+        if (report->state == REPORT_FIRING && receipts_in_cluster(judge, report).last_ms > from_ms)
+            return report->sent_ms;
+    return NEVER;
+}
+
+/* Extends the periods in which an alert is certainly inhibited across the restarts of a replica. It
+ * stays inhibited while both alerts fire. Its copy is also inhibited by a stale alert. */
+static void add_restarts(const struct judge *judge, size_t node, size_t inhibitor, size_t target,
+                         struct periods *inhibited)
+{
+    const struct alert_model *alerts = judge->replicas[node].alerts;
+    FOR_EACH (process, judge->history->machines[node].running) {
+        const int64_t last_ms = process->end - 1;
+        if (!periods_cover(*inhibited, last_ms, last_ms) ||
+            !periods_cover(alerts[target].must_fire, last_ms, last_ms))
+            continue;
+        periods_add(judge->arena, inhibited, last_ms,
+                    earlier(periods_next(alerts[inhibitor].must_fire, last_ms).end,
+                            periods_next(alerts[target].must_fire, last_ms).end));
+        periods_add(judge->arena, inhibited, last_ms,
+                    earlier(periods_next(alerts[inhibitor].unresolved, last_ms).end,
+                            earlier(periods_next(alerts[target].unresolved, last_ms).end,
+                                    next_firing_report_ms(judge, target, last_ms))));
+    }
+}
+
 /* Adds the periods in which one alert must and may inhibit another on a replica. */
 static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor, size_t target)
 {
@@ -509,8 +539,7 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     const struct alert_model *inhibitor_model = &judge->replicas[node].alerts[inhibitor];
     struct alert_model *target_model = &judge->replicas[node].alerts[target];
 
-    /* Inhibition is required in a process that has itself received the inhibitor. After a restart
-     * it is only allowed, because Alertmanager would have forgotten the inhibitor. */
+    /* Inhibition is required in a process that has itself received the inhibitor. */
     struct periods certain = { 0 };
     FOR_EACH (report, judge->history->alerts[inhibitor].reports) {
         const int64_t at_ms = report->received_ms[node];
@@ -557,9 +586,9 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     /* Before the first fault, nothing has been restored or missed. */
     periods_add(arena, &certain, 0, first_gap_ms);
 
-    target_model->must_suppress =
-        periods_or(arena, target_model->must_suppress,
-                   periods_and(arena, inhibitor_model->must_fire, certain));
+    certain = periods_and(arena, inhibitor_model->must_fire, certain);
+    add_restarts(judge, node, inhibitor, target, &certain);
+    target_model->must_suppress = periods_or(arena, target_model->must_suppress, certain);
     target_model->may_mute = periods_or(arena, target_model->may_mute,
                                         periods_and(arena, inhibitor_model->may_inhibit, possible));
 }
