@@ -51,8 +51,7 @@ struct alert_model {
     struct periods must_suppress; /* The part of must_mute that silences and inhibition cause. */
     struct periods must_ack, may_ack;
 
-    /* As may_fire, but a true resolution on a peer also ends a copy or the report of a local rule.
-     * Alertmanager has no copies, and Prometheus sends to every replica. */
+    /* As may_fire, but a true resolution on a peer also ends a copy. Alertmanager has no copies. */
     struct periods may_fire_upstream;
 };
 

@@ -115,9 +115,11 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
 
         /* The resolution may apply at once, with one exception: this replica got the firing report
          * directly, and only its peers got the resolution, which is about another sender or
-         * startsAt. That one may apply only after this replica has exited. */
+         * startsAt. That one may apply only after this replica has exited. The rules of all
+         * replicas count as senders to each. */
         if (received_here_ms == NEVER || resolution->received_ms[node] != NEVER ||
-            is_same_firing(report, resolution))
+            is_same_firing(report, resolution) ||
+            (judge->history->alerts[report->alert].source == SOURCE_RULES && resolution->state == REPORT_RESOLVED))
             return earlier(result_ms, resolution->sent_ms);
         result_ms = earlier(result_ms, later(resolution->sent_ms, exit_ms));
     }
@@ -275,13 +277,12 @@ static void add_possible_firing(struct judge *judge, const struct report *report
             continue;
         }
 
-        /* The resolution of another sender certainly counts only on a replica that received it. */
-        const int64_t ended_ms = is_same_firing(report, resolution) ? known.start : received_here_ms;
+        /* The resolution of another Prometheus certainly counts only on a replica that received it. */
+        const int64_t ended_ms = alert->source == SOURCE_RULES || is_same_firing(report, resolution) ? known.start : received_here_ms;
         fires_until_ms = earlier(fires_until_ms, ended_ms);
         unresolved_until_ms = earlier(unresolved_until_ms, ended_ms);
         if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms) &&
-            (alert->source == SOURCE_RULES ||
-             !runs_throughout(judge, node, report->received_ms[node], known.start)))
+            !runs_throughout(judge, node, report->received_ms[node], known.start))
             fires_upstream_until_ms = earlier(fires_upstream_until_ms, known.start);
     }
 
