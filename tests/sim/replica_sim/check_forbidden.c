@@ -246,13 +246,23 @@ static bool may_follow_held_resolution(const struct delivery *delivery, int64_t 
     return judge->scenario->mute_action && was_muted && has_resolution;
 }
 
+/* Returns true if the message resolves an alert that its receiver last got as firing. */
+static bool resolves_open_alert(const struct judge *judge, const struct message *message)
+{
+    alert_set open = 0;
+    FOR_EACH (old, judge->history->groups[message->group].messages[message->receiver])
+        if (old < message && old->response == RESPONSE_ACCEPTED)
+            open = (open | old->firing) & ~old->resolved;
+    return open & message->resolved;
+}
+
 /* Returns true if the message has a change, or an alert that may be a new incident. */
 static bool has_new_information(const struct delivery *delivery)
 {
     const struct judge *judge = delivery->judge;
     const struct message *message = delivery->message, *previous = delivery->previous;
     if (!message->firing)
-        return previous->firing != 0;
+        return previous->firing || (judge->scenario->mute_action && resolves_open_alert(judge, message));
     if ((message->firing & ~previous->firing) || (message->resolved & ~previous->resolved))
         return true;
 
