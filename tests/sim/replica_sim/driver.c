@@ -125,6 +125,7 @@ static struct alert_spec spec_of(const struct node *node, struct arena *arena,
         spec.group = rule_group_id(batch->rule_group);
         spec.interval_ms = (uint32_t)sim->scenario.evaluation_ms;
         spec.pending = report->state == REPORT_PENDING || report->state == REPORT_FAILED;
+        spec.no_data = report->no_data;
         spec.active = report->state != REPORT_RESOLVED;
     } else if (report->sender) {
         spec.generator_url =

@@ -157,6 +157,7 @@ struct report {
     size_t alert;
     unsigned sender; /* Identifies a server or a replica's rule group. It is 0 for a client. */
     enum report_state state;
+    bool no_data; /* A rule of a replica has resolved the alert because a scrape failed. */
     int64_t sent_ms;
     int64_t changed_ms;         /* When the sender first saw this state. */
     int64_t starts_ms, ends_ms; /* By the sender's clock, or NEVER if it has omitted the time. */

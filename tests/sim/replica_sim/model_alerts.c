@@ -93,6 +93,12 @@ static bool is_same_firing(const struct report *one, const struct report *other)
     return one->sender == other->sender && (!one->sender || one->starts_ms == other->starts_ms);
 }
 
+/* Returns when a rule's report expires after the rule of another replica has lost its data. */
+static int64_t expiry_without_data_ms(const struct judge *judge, int64_t reported_ms, const struct report *resolution)
+{
+    return later(reported_ms, resolution->changed_ms) + 2 * judge->scenario->evaluation_ms;
+}
+
 /* Returns the earliest time at which a resolution from any sender may replace a firing report on a
  * replica, or NEVER. From then on, the judge cannot require that the alert fires there. */
 static int64_t earliest_override_ms(const struct judge *judge, const struct report *report,
@@ -112,6 +118,12 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
             at_ms = receipts_in_cluster(judge, resolution).last_ms;
         if (at_ms + RACE_MS < report->sent_ms)
             continue;
+
+        if (resolution->no_data && !is_same_firing(report, resolution) &&
+            !model_has_fault(judge, PAUSES, report->sent_ms - GUARANTEE_MS, report->sent_ms)) {
+            result_ms = earlier(result_ms, expiry_without_data_ms(judge, report->sent_ms, resolution));
+            continue;
+        }
 
         /* The resolution may apply at once, with one exception: this replica got the firing report
          * directly, and only its peers got the resolution, which is about another sender or
@@ -261,7 +273,9 @@ static void add_possible_firing(struct judge *judge, const struct report *report
          resolution++) {
         if (!is_resolution(resolution) || resolution->changed_ms <= dated_ms + RACE_MS)
             continue;
-        const struct period known = period_with_report(judge, resolution, node);
+        struct period known = period_with_report(judge, resolution, node);
+        if (resolution->no_data && !is_same_firing(report, resolution))
+            known.start = later(known.start, expiry_without_data_ms(judge, dated_ms, resolution) + GUARANTEE_MS);
         if (known.end < limit_ms &&
             !(is_same_firing(report, resolution) &&
               is_resolution_permanent(judge, resolution, known.end, limit_ms)))

@@ -44,7 +44,7 @@ static void trace_batch(struct sim *sim, const struct batch *batch, node_set to)
     for (const struct report *report = batch->reports; report < batch->reports + batch->count;
          report++)
         TRACE_ALERTS(sim, NULL, BIT(report->alert), "  sender %u: %s=%s %s-%s ->%.*s",
-                     report->sender, sim->history.alerts[report->alert].name, states[report->state],
+                     report->sender, sim->history.alerts[report->alert].name, report->no_data ? "no-data" : states[report->state],
                      time_text(sim, report->starts_ms), time_text(sim, report->ends_ms),
                      STR_ARG(buf_view(&nodes)));
     buf_deinit(&nodes);
@@ -166,6 +166,8 @@ static bool evaluate_rule(struct sim *sim, size_t evaluator, size_t alert, int64
     report->alert = alert;
     report->state = state;
     if (changed) {
+        /* Every third rule aggregates, so that its alert has no target whose scrape could fail. */
+        report->no_data = has_missed_scrape && evaluator >= PROMETHEUS_SERVERS && alert % 3 != 0;
         report->changed_ms = sim->now_ms;
         report->starts_ms = state == REPORT_RESOLVED ? report->starts_ms : clock_ms;
         report->ends_ms = later(clock_ms, report->starts_ms);
