@@ -217,7 +217,8 @@ static void check_resolved(const struct delivery *delivery, size_t alert)
     const struct message *message = delivery->message;
     if (message->receiver == RECEIVER_CHAT)
         fail(delivery, CHECK_FALSE_RESOLUTION, alert, "a resolved alert without send_resolved");
-    if (holds_since_flush(delivery, delivery->alerts[alert].unresolved))
+    if (holds_since_flush(delivery, delivery->alerts[alert].unresolved) ||
+ holds_since_flush(delivery, delivery->alerts[alert].fires_on_peer))
         fail(delivery, CHECK_FALSE_RESOLUTION, alert,
              "the resolution of an alert that is reported as firing");
 }

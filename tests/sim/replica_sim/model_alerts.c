@@ -338,6 +338,26 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
     }
 }
 
+/* A replica does not resolve an alert that is sent only to a peer and still fires there. This covers
+ * the first firing, because the resolution of an earlier one could be late. */
+static void add_firing_on_peers(struct judge *judge, size_t node, size_t alert)
+{
+    const struct alert_history *alert_history = &judge->history->alerts[alert];
+    if (alert_history->source == SOURCE_RULES || alert_history->reports.n == 0)
+        return;
+
+    int64_t limit_ms = periods_next(judge->replicas[node].data_loss, 0).start;
+    FOR_EACH (report, alert_history->reports)
+        limit_ms = earlier(limit_ms, is_resolution(report) ? report->sent_ms : report->received_ms[node]);
+
+    FOR_EACH_REPLICA (judge, peer) {
+        const struct period firing = periods_next(judge->replicas[peer].alerts[alert].must_fire, 0);
+        if (firing.start == alert_history->reports.v[0].received_ms[peer])
+            periods_add(judge->arena, &judge->replicas[node].alerts[alert].fires_on_peer, firing.start,
+                        earlier(firing.end, limit_ms));
+    }
+}
+
 /* Derives the periods of an alert on every replica from its reports. */
 static void model_reports(struct judge *judge, size_t alert)
 {
@@ -362,6 +382,8 @@ static void model_reports(struct judge *judge, size_t alert)
         add_outages(judge, node, alert, outages);
         model->unresolved = periods_or(arena, model->unresolved, model->must_fire);
     }
+    FOR_EACH_REPLICA (judge, node)
+        add_firing_on_peers(judge, node, alert);
 }
 
 /* ---- Heartbeats ---- */
