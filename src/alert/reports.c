@@ -108,7 +108,9 @@ static const struct alert_report *resolution_of(const struct alert_reports *set,
 /* Returns true if a firing report counts in spite of its resolution, which may be NULL (rule 3). */
 static bool counts(const struct alert_report *firing, const struct alert_report *resolution)
 {
-    return !resolution || resolution->no_data || firing->stands;
+    if (!resolution || resolution->no_data)
+        return true;
+    return firing->stands && (!resolution->group || resolution->group == ALERT_GROUP_BUILTIN);
 }
 
 /* Returns when a firing report expires, given its resolution or NULL (rule 3). */

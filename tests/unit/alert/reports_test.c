@@ -531,12 +531,24 @@ static void resolution_of_the_local_rule_ends_the_report_of_a_peer(void **state)
     assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
 }
 
+/* Prometheus would have sent the resolution to every Alertmanager. */
+static void resolution_of_a_peers_rule_ends_the_local_report(void **state)
+{
+    (void)state;
+    post(local, RULE_FIRING(.received_s = 1, .ends_s = 240));
+    merge_from_peer(local, at_s(5), RULE_RESOLUTION(.received_s = 5, .ends_s = 5));
+    assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
+
+    post(local, RULE_FIRING(.received_s = 11, .ends_s = 250));
+    assert_int_equal(state_of(local, at_s(11)), ALERT_FIRING);
+}
+
 /* Evaluations are 10 s apart, and the margin is 2 s. */
 static void own_rule_outlasts_a_peers_resolution_for_two_evaluations(void **state)
 {
     (void)state;
     post(local, RULE_FIRING(.received_s = 1, .ends_s = 240));
-    merge_from_peer(local, at_s(5), RULE_RESOLUTION(.received_s = 5, .ends_s = 5));
+    merge_from_peer(local, at_s(5), RESOLUTION(.from = PROMETHEUS_A, .received_s = 5, .ends_s = 5));
 
     assert_int_equal(state_of(local, at_s(5 + 21)), ALERT_FIRING);
     assert_int_equal(state_of(local, at_s(5 + 22)), ALERT_RESOLVED);
@@ -1187,7 +1199,7 @@ static void standing_report_begins_a_new_incident(void **state)
     (void)state;
     fail_to_deliver_resolution_at_20s(local);
     start_firing(local, PROMETHEUS_A, at_s(30));
-    merge_from_peer(local, at_s(31), RULE_RESOLUTION(.received_s = 31, .ends_s = 31));
+    merge_from_peer(local, at_s(31), RESOLUTION(.from = PROMETHEUS_B, .received_s = 31, .ends_s = 31));
 
     flush(local, at_s(40));
 
@@ -2771,6 +2783,7 @@ int main(void)
         TEST(report_from_before_a_restart_does_not_inhibit_a_resolution),
         TEST(end_of_sharing_affects_only_copies),
         TEST(resolution_of_the_local_rule_ends_the_report_of_a_peer),
+        TEST(resolution_of_a_peers_rule_ends_the_local_report),
         TEST(own_rule_outlasts_a_peers_resolution_for_two_evaluations),
         TEST(failed_scrape_ends_only_the_report_of_its_rule),
         TEST(failed_scrape_does_not_undo_a_real_resolution),
