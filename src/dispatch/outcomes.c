@@ -482,12 +482,12 @@ static bool apply_finding(struct dispatch *dispatcher, const struct group *group
     if (!entry)
         return false;
 
-    /* The flush has not seen an incident that began after it, or after the resolution that it
-     * has. */
+    /* The flush has not seen a firing that began or was notified after the state that it read. */
+    const bool fires = alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING;
     const wall_ms began_at = max_i64(entry->began_at, entry->reported_at);
     const bool is_newer =
-        began_at >= group->checked_at ||
-        (alert->state == ALERT_RESOLVED && entry->began_at > wire_time_to_ms(alert->updated_at));
+        max_i64(began_at, fires ? entry->notified_at : 0) >= group->checked_at ||
+        (alert->state == ALERT_RESOLVED && began_at > wire_time_to_ms(alert->updated_at));
     if (is_newer && wire_time_cmp(alert->updated_at, slot->updated_at) != 0)
         return true;
 
@@ -501,10 +501,9 @@ static bool apply_finding(struct dispatch *dispatcher, const struct group *group
         target->failed_at >= group->checked_before)
         entry = add_reason(record, entry, REASON_BEHIND_FAILURE);
     end_entry(dispatcher, entry, group->route, wire_time_to_ms(slot->ends_at));
-    if (alert_slot_state(slot, dispatcher->wall) != ALERT_FIRING)
-        return false;
-    open_entry(record, slot, target);
-    return true;
+    if (fires)
+        open_entry(record, slot, target);
+    return fires;
 }
 
 /* Returns true if one of the alerts has an open incident that is not notified. */

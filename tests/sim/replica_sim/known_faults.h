@@ -15,10 +15,6 @@ struct known_fault {
 };
 
 static const struct known_fault known_faults[] = {
-    { "a notified incident is also recorded as ended early", .seed = 0xb2,
-      .check = CHECK_WRONG_OUTCOME },
-    { "an alert with escalation steps misses a repeat", .seed = 0x32d,
-      .check = CHECK_REPEAT_MISSED },
     { .name = NULL },
 };
 

@@ -436,6 +436,25 @@ static void late_delivery_by_a_peer_counts(void **state)
     EXPECT_OUTCOMES(.notified = 1, .ended_early = 1);
 }
 
+/* The flush at 5m30s finds the alert resolved. It fires again during the peer wait, and the peer
+ * repeats the page. The receiver has thus seen one incident. */
+static void flush_that_a_peer_overtakes_ends_no_incident(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    SET_CLUSTER(.peers = 1, .position = 1, .settled = true);
+    FIRE("alertname=A", .ends_at = "5m");
+    run_until("5m35s");
+    FIRE("alertname=A", .ends_at = "7m");
+    run_until("5m40s");
+
+    PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A" });
+    run_until("30m");
+
+    EXPECT_OUTCOMES(.notified = 1);
+}
+
 /* A peer may retry for group_interval after its peer wait of 15s, and its log entry gets 5s to
  * arrive. */
 static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **state)
@@ -838,6 +857,7 @@ int main(void)
         TEST(brief_failures_of_two_groups_raise_no_warning),
         TEST(builtin_alerts_raise_no_warning),
         TEST(late_delivery_by_a_peer_counts),
+        TEST(flush_that_a_peer_overtakes_ends_no_incident),
         TEST(unsent_incident_is_settled_when_no_peer_can_still_send_it),
         TEST(notification_before_the_incident_does_not_count),
         TEST(log_entry_that_arrives_before_its_alert_counts),
