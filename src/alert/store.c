@@ -860,11 +860,11 @@ static struct alert_spec merged_spec(const struct alert_slot *slot,
 
     const struct alert_spec whole =
         merge_range(slot->value, slot->ends_at, slot->timeout, spec, now);
+    merged.starts_at = whole.starts_at;
+    merged.starts_offset_s = whole.starts_offset_s;
 
     /* The sender posts to every replica, so a peer may have shared this same report already. */
-    const bool peer_was_faster =
-        previous && previous->is_copy && wire_time_cmp(previous->ends_at, spec->ends_at) == 0;
-    if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster)
+    if (previous && previous->is_copy && wire_time_cmp(previous->ends_at, spec->ends_at) == 0)
         keep_earlier_start(&merged, slot->value);
     return merged;
 }

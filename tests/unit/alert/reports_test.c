@@ -531,6 +531,17 @@ static void resolution_of_the_local_rule_ends_the_report_of_a_peer(void **state)
     assert_int_equal(state_of(local, at_s(5)), ALERT_RESOLVED);
 }
 
+/* Alertmanager keeps the stored start only if the two time ranges overlap. */
+static void renewal_after_a_repeated_end_keeps_its_own_start(void **state)
+{
+    (void)state;
+    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 22, .starts_s = 22, .ends_s = 262));
+    post(local, RESOLUTION(.from = PROMETHEUS_B, .received_s = 30, .starts_s = 0, .ends_s = 20));
+    post(local, FIRING(.from = PROMETHEUS_A, .received_s = 40, .starts_s = 22, .ends_s = 280));
+
+    assert_time_equal(alert_in(local)->value->starts_at, at_s(22));
+}
+
 /* Prometheus would have sent the resolution to every Alertmanager. */
 static void resolution_of_a_peers_rule_ends_the_local_report(void **state)
 {
@@ -1199,7 +1210,8 @@ static void standing_report_begins_a_new_incident(void **state)
     (void)state;
     fail_to_deliver_resolution_at_20s(local);
     start_firing(local, PROMETHEUS_A, at_s(30));
-    merge_from_peer(local, at_s(31), RESOLUTION(.from = PROMETHEUS_B, .received_s = 31, .ends_s = 31));
+    merge_from_peer(local, at_s(31),
+                    RESOLUTION(.from = PROMETHEUS_B, .received_s = 31, .ends_s = 31));
 
     flush(local, at_s(40));
 
@@ -2783,6 +2795,7 @@ int main(void)
         TEST(report_from_before_a_restart_does_not_inhibit_a_resolution),
         TEST(end_of_sharing_affects_only_copies),
         TEST(resolution_of_the_local_rule_ends_the_report_of_a_peer),
+        TEST(renewal_after_a_repeated_end_keeps_its_own_start),
         TEST(resolution_of_a_peers_rule_ends_the_local_report),
         TEST(own_rule_outlasts_a_peers_resolution_for_two_evaluations),
         TEST(failed_scrape_ends_only_the_report_of_its_rule),
