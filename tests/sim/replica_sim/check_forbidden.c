@@ -218,7 +218,7 @@ static void check_resolved(const struct delivery *delivery, size_t alert)
     if (message->receiver == RECEIVER_CHAT)
         fail(delivery, CHECK_FALSE_RESOLUTION, alert, "a resolved alert without send_resolved");
     if (holds_since_flush(delivery, delivery->alerts[alert].unresolved) ||
- holds_since_flush(delivery, delivery->alerts[alert].fires_on_peer))
+        holds_since_flush(delivery, delivery->alerts[alert].fires_on_peer))
         fail(delivery, CHECK_FALSE_RESOLUTION, alert,
              "the resolution of an alert that is reported as firing");
 }
@@ -263,7 +263,8 @@ static bool has_new_information(const struct delivery *delivery)
     const struct judge *judge = delivery->judge;
     const struct message *message = delivery->message, *previous = delivery->previous;
     if (!message->firing)
-        return previous->firing || (judge->scenario->mute_action && resolves_open_alert(judge, message));
+        return previous->firing ||
+               (judge->scenario->mute_action && resolves_open_alert(judge, message));
     if ((message->firing & ~previous->firing) || (message->resolved & ~previous->resolved))
         return true;
 

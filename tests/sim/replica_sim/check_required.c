@@ -159,7 +159,8 @@ static struct periods step_due(const struct subject *subject)
     /* A flush shortly after the start of an escalation can still send the previous resolution. */
     FOR_EACH (message, subject->group_history->messages[RECEIVER_PAGER])
         if (lists_resolved(message, subject->alert) &&
-            !periods_cover(judge->incident_continues[subject->alert], message->sent_ms, message->sent_ms))
+            !periods_cover(judge->incident_continues[subject->alert], message->sent_ms,
+                           message->sent_ms))
             escalations = periods_without(
                 arena, escalations, periods_of(arena, message->sent_ms, message->sent_ms + 1));
 
@@ -584,7 +585,8 @@ static void check_postponements(const struct subject *subject)
     FOR_EACH (message, subject->group_history->messages[RECEIVER_PAGER]) {
         if (!has_started && is_page(message, subject->alert))
             check_postponement(subject, message);
-        if (lists_firing(message, subject->alert) || model_ends_incident(subject->judge, message, subject->alert))
+        if (lists_firing(message, subject->alert) ||
+            model_ends_incident(subject->judge, message, subject->alert))
             has_started = lists_firing(message, subject->alert);
     }
 }

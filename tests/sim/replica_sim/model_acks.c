@@ -85,8 +85,9 @@ static struct periods ack_ended(const struct judge *judge, size_t node, size_t a
     FOR_EACH (message, judge->history->groups[group].messages[RECEIVER_PAGER]) {
         const struct period firing =
             periods_next(judge->replicas[message->node].alerts[alert].must_fire, created_ms);
-        if (!model_ends_incident(judge, message, alert) || model_earliest_flush_ms(judge, message) <=
-                                                   later(firing.start, created_ms + PROPAGATION_MS))
+        if (!model_ends_incident(judge, message, alert) ||
+            model_earliest_flush_ms(judge, message) <=
+                later(firing.start, created_ms + PROPAGATION_MS))
             continue;
         const struct period known =
             model_has_write(judge, WRITE_REPORT, message->node, message->confirmed_ms, node);

@@ -94,7 +94,8 @@ static bool is_same_firing(const struct report *one, const struct report *other)
 }
 
 /* Returns when a rule's report expires after the rule of another replica has lost its data. */
-static int64_t expiry_without_data_ms(const struct judge *judge, int64_t reported_ms, const struct report *resolution)
+static int64_t expiry_without_data_ms(const struct judge *judge, int64_t reported_ms,
+                                      const struct report *resolution)
 {
     return later(reported_ms, resolution->changed_ms) + 2 * judge->scenario->evaluation_ms;
 }
@@ -121,7 +122,8 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
 
         if (resolution->no_data && !is_same_firing(report, resolution) &&
             !model_has_fault(judge, PAUSES, report->sent_ms - GUARANTEE_MS, report->sent_ms)) {
-            result_ms = earlier(result_ms, expiry_without_data_ms(judge, report->sent_ms, resolution));
+            result_ms =
+                earlier(result_ms, expiry_without_data_ms(judge, report->sent_ms, resolution));
             continue;
         }
 
@@ -131,7 +133,8 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
          * replicas count as senders to each. */
         if (received_here_ms == NEVER || resolution->received_ms[node] != NEVER ||
             is_same_firing(report, resolution) ||
-            (judge->history->alerts[report->alert].source == SOURCE_RULES && resolution->state == REPORT_RESOLVED))
+            (judge->history->alerts[report->alert].source == SOURCE_RULES &&
+             resolution->state == REPORT_RESOLVED))
             return earlier(result_ms, resolution->sent_ms);
         result_ms = earlier(result_ms, later(resolution->sent_ms, exit_ms));
     }
@@ -143,8 +146,9 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
 static int64_t earliest_new_end_ms(const struct judge *judge, const struct report *report)
 {
     const struct alert_history *alert = &judge->history->alerts[report->alert];
-    const int64_t limit_ms =
-        alert->source == SOURCE_RULES ? report->sent_ms + 2 * judge->scenario->evaluation_ms : NEVER;
+    const int64_t limit_ms = alert->source == SOURCE_RULES
+                                 ? report->sent_ms + 2 * judge->scenario->evaluation_ms
+                                 : NEVER;
     FOR_EACH (resolution, alert->reports)
         if (is_resolution(resolution) && resolution->changed_ms + RACE_MS >= report->sent_ms)
             return earlier(limit_ms, resolution->sent_ms);
@@ -178,7 +182,8 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
 
     periods_add(judge->arena, &model->must_fire, known.start,
                 earlier(end_ms, earliest_override_ms(judge, report, node)));
-    if (report->sender && !model_has_fault(judge, PAUSES | BIT(FAULT_STARVATION), report->sent_ms, known.start))
+    if (report->sender &&
+        !model_has_fault(judge, PAUSES | BIT(FAULT_STARVATION), report->sent_ms, known.start))
         periods_add(judge->arena, &model->must_continue, known.start,
                     earlier(end_ms, earliest_new_end_ms(judge, report)));
 }
@@ -219,7 +224,8 @@ static int64_t forgotten_until_ms(const struct judge *judge, const struct report
     if (own.start != NEVER && own.end > expiry_ms)
         return LONG_AGO;
 
-    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n; next++) {
+    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n;
+         next++) {
         const int64_t known_ms = period_with_report(judge, next, node).start;
         if (known_ms != NEVER && (next->state == REPORT_FIRING || next->state == REPORT_RESOLVED))
             return known_ms;
@@ -264,7 +270,8 @@ static void add_possible_firing(struct judge *judge, const struct report *report
     const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms);
     int64_t fires_until_ms = expiry_ms, fires_upstream_until_ms = expiry_ms,
             inhibits_until_ms = expiry_ms;
-    int64_t unresolved_until_ms = later(limit_ms, forgotten_until_ms(judge, report, node, expiry_ms));
+    int64_t unresolved_until_ms =
+        later(limit_ms, forgotten_until_ms(judge, report, node, expiry_ms));
 
     /* A later resolution shortens these periods if the replica must have it and cannot lose it. */
     for (const struct report *resolution = report + 1;
@@ -275,7 +282,8 @@ static void add_possible_firing(struct judge *judge, const struct report *report
             continue;
         struct period known = period_with_report(judge, resolution, node);
         if (resolution->no_data && !is_same_firing(report, resolution))
-            known.start = later(known.start, expiry_without_data_ms(judge, dated_ms, resolution) + GUARANTEE_MS);
+            known.start = later(known.start,
+                                expiry_without_data_ms(judge, dated_ms, resolution) + GUARANTEE_MS);
         if (known.end < limit_ms &&
             !(is_same_firing(report, resolution) &&
               is_resolution_permanent(judge, resolution, known.end, limit_ms)))
@@ -292,7 +300,9 @@ static void add_possible_firing(struct judge *judge, const struct report *report
         }
 
         /* The resolution of another Prometheus certainly counts only on a replica that received it. */
-        const int64_t ended_ms = alert->source == SOURCE_RULES || is_same_firing(report, resolution) ? known.start : received_here_ms;
+        const int64_t ended_ms = alert->source == SOURCE_RULES || is_same_firing(report, resolution)
+                                     ? known.start
+                                     : received_here_ms;
         fires_until_ms = earlier(fires_until_ms, ended_ms);
         unresolved_until_ms = earlier(unresolved_until_ms, ended_ms);
         if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms) &&
@@ -309,8 +319,9 @@ static void add_possible_firing(struct judge *judge, const struct report *report
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
 
     FOR_EACH (end, alert->reports)
-        if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms && end->changed_ms <= received.last_ms &&
-            !is_same_firing(report, end) && receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->sent_ms)
+        if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms &&
+            end->changed_ms <= received.last_ms && !is_same_firing(report, end) &&
+            receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->sent_ms)
             periods_add(judge->arena, &model->may_repeat_end, end->sent_ms, fires_until_ms);
 }
 
@@ -348,13 +359,14 @@ static void add_firing_on_peers(struct judge *judge, size_t node, size_t alert)
 
     int64_t limit_ms = periods_next(judge->replicas[node].data_loss, 0).start;
     FOR_EACH (report, alert_history->reports)
-        limit_ms = earlier(limit_ms, is_resolution(report) ? report->sent_ms : report->received_ms[node]);
+        limit_ms =
+            earlier(limit_ms, is_resolution(report) ? report->sent_ms : report->received_ms[node]);
 
     FOR_EACH_REPLICA (judge, peer) {
         const struct period firing = periods_next(judge->replicas[peer].alerts[alert].must_fire, 0);
         if (firing.start == alert_history->reports.v[0].received_ms[peer])
-            periods_add(judge->arena, &judge->replicas[node].alerts[alert].fires_on_peer, firing.start,
-                        earlier(firing.end, limit_ms));
+            periods_add(judge->arena, &judge->replicas[node].alerts[alert].fires_on_peer,
+                        firing.start, earlier(firing.end, limit_ms));
     }
 }
 

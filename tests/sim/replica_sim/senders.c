@@ -44,7 +44,8 @@ static void trace_batch(struct sim *sim, const struct batch *batch, node_set to)
     for (const struct report *report = batch->reports; report < batch->reports + batch->count;
          report++)
         TRACE_ALERTS(sim, NULL, BIT(report->alert), "  sender %u: %s=%s %s-%s ->%.*s",
-                     report->sender, sim->history.alerts[report->alert].name, report->no_data ? "no-data" : states[report->state],
+                     report->sender, sim->history.alerts[report->alert].name,
+                     report->no_data ? "no-data" : states[report->state],
                      time_text(sim, report->starts_ms), time_text(sim, report->ends_ms),
                      STR_ARG(buf_view(&nodes)));
     buf_deinit(&nodes);
