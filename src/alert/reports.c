@@ -112,7 +112,9 @@ static const struct alert_report *resolution_of(const struct alert_reports *set,
 /* Returns true if a firing report counts in spite of its resolution, which may be NULL (rule 3). */
 static bool counts(const struct alert_report *firing, const struct alert_report *resolution)
 {
-    return !resolution || alert_report_ends_only_itself(resolution) || firing->stands;
+    if (!resolution || alert_report_ends_only_itself(resolution))
+        return true;
+    return firing->stands && !resolution->group;
 }
 
 /* Returns when a firing report expires, given its resolution or NULL (rule 3). */

@@ -93,6 +93,13 @@ static bool is_same_firing(const struct report *one, const struct report *other)
     return one->sender == other->sender && (!one->sender || one->starts_ms == other->starts_ms);
 }
 
+/* Returns when a rule's report expires after the rule of another replica has lost its data. */
+static int64_t expiry_without_data_ms(const struct judge *judge, int64_t reported_ms,
+                                      const struct report *resolution)
+{
+    return later(reported_ms, resolution->changed_ms) + 2 * judge->scenario->evaluation_ms;
+}
+
 /* Returns the earliest time at which a resolution from any sender may replace a firing report on a
  * replica, or NEVER. From then on, the judge cannot require that the alert fires there. */
 static int64_t earliest_override_ms(const struct judge *judge, const struct report *report,
@@ -113,32 +120,39 @@ static int64_t earliest_override_ms(const struct judge *judge, const struct repo
         if (at_ms + RACE_MS < report->sent_ms)
             continue;
 
+        if (resolution->no_data && !is_same_firing(report, resolution) &&
+            !model_has_fault(judge, PAUSES, report->sent_ms - GUARANTEE_MS, report->sent_ms)) {
+            result_ms =
+                earlier(result_ms, expiry_without_data_ms(judge, report->sent_ms, resolution));
+            continue;
+        }
+
         /* The resolution may apply at once, with one exception: this replica got the firing report
          * directly, and only its peers got the resolution, which is about another sender or
-         * startsAt. That one may apply only after this replica has exited. */
+         * startsAt. That one may apply only after this replica has exited. The rules of all
+         * replicas count as senders to each. */
         if (received_here_ms == NEVER || resolution->received_ms[node] != NEVER ||
-            is_same_firing(report, resolution))
+            is_same_firing(report, resolution) ||
+            (judge->history->alerts[report->alert].source == SOURCE_RULES &&
+             resolution->state == REPORT_RESOLVED))
             return earlier(result_ms, resolution->sent_ms);
         result_ms = earlier(result_ms, later(resolution->sent_ms, exit_ms));
     }
     return result_ms;
 }
 
-/* Returns true if the sender re-sends the firing alert within its resend interval, and the replica
- * must have that report too. *at_ms is then the time from which it has it. */
-static bool is_renewed(const struct judge *judge, const struct report *report, size_t node,
-                       int64_t *at_ms)
+/* Returns the earliest time at which a resolution may end the incident of a firing report. One that
+ * only repeats an earlier end does not, for as long as the report is unexpired. */
+static int64_t earliest_new_end_ms(const struct judge *judge, const struct report *report)
 {
     const struct alert_history *alert = &judge->history->alerts[report->alert];
-    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n;
-         next++) {
-        if (next->sender != report->sender)
-            continue;
-        *at_ms = period_with_report(judge, next, node).start;
-        return next->state == REPORT_FIRING && next->changed_ms == report->changed_ms &&
-               *at_ms <= report->sent_ms + judge->scenario->resend_ms + 2 * PROPAGATION_MS;
-    }
-    return false;
+    const int64_t limit_ms = alert->source == SOURCE_RULES
+                                 ? report->sent_ms + 2 * judge->scenario->evaluation_ms
+                                 : NEVER;
+    FOR_EACH (resolution, alert->reports)
+        if (is_resolution(resolution) && resolution->changed_ms + RACE_MS >= report->sent_ms)
+            return earlier(limit_ms, resolution->sent_ms);
+    return limit_ms;
 }
 
 /* Adds the periods in which a firing report certainly makes its alert fire on a replica. They last
@@ -166,48 +180,57 @@ static void add_certain_firing(struct judge *judge, const struct report *report,
         end_ms = earlier(end_ms, kept_ms);
     }
 
-    int64_t renewed_ms;
     periods_add(judge->arena, &model->must_fire, known.start,
                 earlier(end_ms, earliest_override_ms(judge, report, node)));
-    if (report->sender && is_renewed(judge, report, node, &renewed_ms))
-        periods_add(judge->arena, &model->unresolved, known.start, earlier(end_ms, renewed_ms));
+    if (report->sender &&
+        !model_has_fault(judge, PAUSES | BIT(FAULT_STARVATION), report->sent_ms, known.start))
+        periods_add(judge->arena, &model->must_continue, known.start,
+                    earlier(end_ms, earliest_new_end_ms(judge, report)));
 }
 
-/* Returns the periods in which a replica can get reports of an alert. */
-static struct periods periods_receiving_reports(const struct judge *judge, size_t node,
-                                                size_t alert)
-{
-    const struct periods awake = judge->replicas[node].awake;
-    if (judge->history->alerts[alert].source != SOURCE_RULES)
-        return awake;
-    return periods_without(judge->arena, awake, model_faults(judge, node, RULE_OUTAGES));
-}
-
-/* Returns the latest time at which a replica may still treat an expired alert as unresolved. If it
- * may have missed a re-send, it withholds the resolution for one more lifetime from the expiry or
- * from its own start. `steady` has the periods in which all replicas can get reports. */
+/* Returns until when a report that expires at expiry_ms may be stale on a replica. A copy from before
+ * a start is stale for one lifetime from its expiry or from that start, whichever is later. */
 static int64_t latest_resolution_ms(const struct judge *judge, const struct report *report,
-                                    size_t node, int64_t expiry_ms, struct periods steady)
+                                    size_t node, int64_t expiry_ms)
 {
     const struct scenario *scenario = judge->scenario;
-    const struct alert_history *alert = &judge->history->alerts[report->alert];
-    const int64_t withheld_ms =
+    const int64_t stale_ms =
         later(scenario->lifetime_ms, scenario->resolve_timeout_ms) + GUARANTEE_MS;
-    const int64_t since_ms = earlier(report->sent_ms, expiry_ms - withheld_ms);
-    const int64_t flush_ms = model_notify_delay_ms(judge, node, alert->group, expiry_ms);
-    const bool is_cut_off =
-        report->received_ms[node] == NEVER &&
-        model_has_fault(judge, NETWORK_FAULTS | BIT(FAULT_ROLLOUT), since_ms, expiry_ms);
-
-    /* If nothing can have prevented a renewal, the expiry is the end. */
-    if (alert->source != SOURCE_RULES && !is_cut_off &&
-        periods_cover(steady, since_ms, expiry_ms) &&
-        runs_throughout(judge, node, expiry_ms, expiry_ms + flush_ms))
+    const int64_t flush_ms =
+        model_notify_delay_ms(judge, node, judge->history->alerts[report->alert].group, expiry_ms);
+    if (runs_throughout(judge, node, report->sent_ms, expiry_ms + flush_ms) &&
+        !model_has_fault(judge, REPLACED_DISKS, report->sent_ms, NEVER))
         return expiry_ms;
 
     /* Another start before the resolution has been flushed begins the period again. */
-    return periods_held_for(judge->replicas[node].observing, expiry_ms, withheld_ms + flush_ms) -
+    return periods_held_for(judge->replicas[node].observing, expiry_ms, stale_ms + flush_ms) -
            flush_ms;
+}
+
+/* Returns until when a replica may have forgotten a report without a resolution, or LONG_AGO. That
+ * happens to a copy from a peer that is lost or has stopped sharing, until the next report. */
+static int64_t forgotten_until_ms(const struct judge *judge, const struct report *report,
+                                  size_t node, int64_t expiry_ms)
+{
+    const struct alert_history *alert = &judge->history->alerts[report->alert];
+    fault_set causes = BIT(FAULT_ROLLOUT);
+    if (alert->source != SOURCE_RULES)
+        causes |= PROCESS_FAULTS | NETWORK_FAULTS | BIT(FAULT_CLOCK_SKEW);
+    if (!model_has_fault(judge, causes, report->sent_ms - RECOVERY_MS, expiry_ms))
+        return LONG_AGO;
+
+    const struct period own =
+        model_has_write(judge, WRITE_REPORT, node, report->received_ms[node], node);
+    if (own.start != NEVER && own.end > expiry_ms)
+        return LONG_AGO;
+
+    for (const struct report *next = report + 1; next < alert->reports.v + alert->reports.n;
+         next++) {
+        const int64_t known_ms = period_with_report(judge, next, node).start;
+        if (known_ms != NEVER && (next->state == REPORT_FIRING || next->state == REPORT_RESOLVED))
+            return known_ms;
+    }
+    return NEVER;
 }
 
 /* Returns true if every replica has a resolution by at_ms, and can lose it before until_ms only
@@ -226,8 +249,7 @@ static bool is_resolution_permanent(const struct judge *judge, const struct repo
 
 /* Adds the periods in which a report may make its alert fire, inhibit or stay unresolved on a
  * replica. Each lasts from the first receipt until the report expires or is certainly ended. */
-static void add_possible_firing(struct judge *judge, const struct report *report, size_t node,
-                                struct periods steady)
+static void add_possible_firing(struct judge *judge, const struct report *report, size_t node)
 {
     const struct scenario *scenario = judge->scenario;
     const struct alert_history *alert = &judge->history->alerts[report->alert];
@@ -245,9 +267,11 @@ static void add_possible_firing(struct judge *judge, const struct report *report
         (is_dated ? report->received_ms[node] : received.last_ms) + clock_error_ms;
     const int64_t expiry_ms =
         model_expiry_ms(judge, report, received.last_ms) + clock_error_ms + RACE_MS;
-    const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms, steady);
+    const int64_t limit_ms = latest_resolution_ms(judge, report, node, expiry_ms);
     int64_t fires_until_ms = expiry_ms, fires_upstream_until_ms = expiry_ms,
-            inhibits_until_ms = expiry_ms, unresolved_until_ms = limit_ms;
+            inhibits_until_ms = expiry_ms;
+    int64_t unresolved_until_ms =
+        later(limit_ms, forgotten_until_ms(judge, report, node, expiry_ms));
 
     /* A later resolution shortens these periods if the replica must have it and cannot lose it. */
     for (const struct report *resolution = report + 1;
@@ -256,7 +280,10 @@ static void add_possible_firing(struct judge *judge, const struct report *report
          resolution++) {
         if (!is_resolution(resolution) || resolution->changed_ms <= dated_ms + RACE_MS)
             continue;
-        const struct period known = period_with_report(judge, resolution, node);
+        struct period known = period_with_report(judge, resolution, node);
+        if (resolution->no_data && !is_same_firing(report, resolution))
+            known.start = later(known.start,
+                                expiry_without_data_ms(judge, dated_ms, resolution) + GUARANTEE_MS);
         if (known.end < limit_ms &&
             !(is_same_firing(report, resolution) &&
               is_resolution_permanent(judge, resolution, known.end, limit_ms)))
@@ -272,18 +299,15 @@ static void add_possible_firing(struct judge *judge, const struct report *report
             continue;
         }
 
-        /* The sender's own resolution ends the alert. That of another sender counts only if the
-         * problem has really ended, because a sender that cannot scrape also resolves its
-         * alerts. */
-        if (is_same_firing(report, resolution)) {
-            fires_until_ms = earlier(fires_until_ms, known.start);
-            unresolved_until_ms = earlier(unresolved_until_ms, known.start);
-        } else if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms)) {
-            fires_until_ms = earlier(fires_until_ms, received_here_ms);
-            if (alert->source == SOURCE_RULES ||
-                !runs_throughout(judge, node, report->received_ms[node], known.start))
-                fires_upstream_until_ms = earlier(fires_upstream_until_ms, known.start);
-        }
+        /* The resolution of another Prometheus certainly counts only on a replica that received it. */
+        const int64_t ended_ms = alert->source == SOURCE_RULES || is_same_firing(report, resolution)
+                                     ? known.start
+                                     : received_here_ms;
+        fires_until_ms = earlier(fires_until_ms, ended_ms);
+        unresolved_until_ms = earlier(unresolved_until_ms, ended_ms);
+        if (!periods_cover(alert->incidents, report->sent_ms, resolution->changed_ms) &&
+            !runs_throughout(judge, node, report->received_ms[node], known.start))
+            fires_upstream_until_ms = earlier(fires_upstream_until_ms, known.start);
     }
 
     struct alert_model *model = &judge->replicas[node].alerts[report->alert];
@@ -293,29 +317,27 @@ static void add_possible_firing(struct judge *judge, const struct report *report
     periods_add(judge->arena, &model->may_fire_upstream, received.first_ms,
                 earlier(fires_until_ms, fires_upstream_until_ms));
     periods_add(judge->arena, &model->may_be_unresolved, received.first_ms, unresolved_until_ms);
+
+    FOR_EACH (end, alert->reports)
+        if (end->state == REPORT_RESOLVED && end->sent_ms < fires_until_ms &&
+            end->changed_ms <= received.last_ms && !is_same_firing(report, end) &&
+            receipts_in_cluster(judge, end).last_ms + RACE_MS >= report->sent_ms)
+            periods_add(judge->arena, &model->may_repeat_end, end->sent_ms, fires_until_ms);
 }
 
-/* Returns until when an alert that its rule has not renewed since at_ms is certainly not resolved.
- * A saved or replicated report has at least 1/4 of its lifetime left, and the resolution is
- * withheld for one more lifetime, which makes 5/4. */
-static int64_t withheld_until_ms(const struct judge *judge, int64_t at_ms)
-{
-    return at_ms + judge->scenario->lifetime_ms * 5 / 4;
-}
-
-/* An outage of all replicas, or of all their rules, does not resolve an alert. */
+/* An outage of all replicas does not resolve an alert. Its copy fires or is stale for one lifetime
+ * from the first start, unless a sender resolves it. */
 static void add_outages(struct judge *judge, size_t node, size_t alert, struct periods outages)
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];
     struct alert_model *model = &judge->replicas[node].alerts[alert];
     const fault_set excuses = BIT(FAULT_SCRAPE_FAILURE) | BIT(FAULT_ROLLOUT) | NETWORK_FAULTS;
     FOR_EACH (outage, outages) {
-        int64_t end_ms = earlier(outage->end + judge->scenario->resend_ms,
+        int64_t end_ms = earlier(outage->end + judge->scenario->lifetime_ms - GUARANTEE_MS,
                                  periods_next(alert_history->incidents, outage->start).end);
-        if (alert_history->source == SOURCE_RULES &&
-            periods_overlap(judge->replicas[node].awake, outage->start, outage->end - 1))
-            end_ms = earlier(end_ms,
-                             withheld_until_ms(judge, outage->start - judge->scenario->resend_ms));
+        FOR_EACH (report, alert_history->reports)
+            if (is_resolution(report) && report->sent_ms >= outage->start)
+                end_ms = earlier(end_ms, report->sent_ms);
 
         /* This holds if the alert certainly fired when the outage began, and no other fault can
          * have lost or ended it. */
@@ -327,28 +349,24 @@ static void add_outages(struct judge *judge, size_t node, size_t alert, struct p
     }
 }
 
-/* A firing alert is not resolved while its rule is pending again after a restart or an edit. */
-static void add_pending(struct judge *judge, size_t node, size_t alert)
+/* A replica does not resolve an alert that is sent only to a peer and still fires there. This covers
+ * the first firing, because the resolution of an earlier one could be late. */
+static void add_firing_on_peers(struct judge *judge, size_t node, size_t alert)
 {
     const struct alert_history *alert_history = &judge->history->alerts[alert];
-    struct alert_model *model = &judge->replicas[node].alerts[alert];
-    const fault_set tolerated =
-        (SENDER_FAULTS & ~BIT(FAULT_SCRAPE_FAILURE)) | BIT(FAULT_RESTART) | BIT(FAULT_KILL);
-    int64_t fired_ms = LONG_AGO;
-    FOR_EACH (report, alert_history->reports) {
-        const int64_t at_ms = report->received_ms[node];
-        if (report->state == REPORT_FIRING && at_ms != NEVER)
-            fired_ms = report->sent_ms;
-        /* Each pending evaluation keeps a so far unresolved alert unresolved until the next one. */
-        if (report->state != REPORT_PENDING ||
-            !periods_cover(model->unresolved, at_ms - 1, at_ms - 1))
-            continue;
-        const int64_t end_ms = earlier(at_ms + judge->scenario->evaluation_ms,
-                                       periods_next(alert_history->incidents, report->sent_ms).end);
-        if (!judge->scenario->alertmanagers &&
-            model_is_fault_free_except(judge, tolerated, at_ms, end_ms))
-            periods_add(judge->arena, &model->unresolved, at_ms,
-                        earlier(end_ms, withheld_until_ms(judge, fired_ms)));
+    if (alert_history->source == SOURCE_RULES || alert_history->reports.n == 0)
+        return;
+
+    int64_t limit_ms = periods_next(judge->replicas[node].data_loss, 0).start;
+    FOR_EACH (report, alert_history->reports)
+        limit_ms =
+            earlier(limit_ms, is_resolution(report) ? report->sent_ms : report->received_ms[node]);
+
+    FOR_EACH_REPLICA (judge, peer) {
+        const struct period firing = periods_next(judge->replicas[peer].alerts[alert].must_fire, 0);
+        if (firing.start == alert_history->reports.v[0].received_ms[peer])
+            periods_add(judge->arena, &judge->replicas[node].alerts[alert].fires_on_peer,
+                        firing.start, earlier(firing.end, limit_ms));
     }
 }
 
@@ -357,15 +375,10 @@ static void model_reports(struct judge *judge, size_t alert)
 {
     struct arena *arena = judge->arena;
 
-    /* No replica can get reports during `outages`, and all can during `steady`. */
+    /* No replica runs during `outages`. */
     struct periods outages = periods_of(arena, 0, NEVER);
-    struct periods steady = periods_not(arena, judge->wrong_clock);
-    FOR_EACH_REPLICA (judge, node) {
-        const struct periods own = periods_receiving_reports(judge, node, alert);
-        outages = periods_without(arena, outages, own);
-        steady = periods_and(arena, steady, periods_shift(arena, own, SETTLE_MS, 0));
-        steady = periods_and(arena, steady, judge->replicas[node].observing);
-    }
+    FOR_EACH_REPLICA (judge, node)
+        outages = periods_without(arena, outages, judge->history->machines[node].running);
 
     FOR_EACH_REPLICA (judge, node) {
         struct alert_model *model = &judge->replicas[node].alerts[alert];
@@ -376,12 +389,13 @@ static void model_reports(struct judge *judge, size_t alert)
             /* By a slow clock, the end time of a resolution is in the future. */
             if (report->state == REPORT_FIRING ||
                 (report->state == REPORT_RESOLVED && has_wrong_times(judge, report, node)))
-                add_possible_firing(judge, report, node, steady);
+                add_possible_firing(judge, report, node);
         }
         add_outages(judge, node, alert, outages);
         model->unresolved = periods_or(arena, model->unresolved, model->must_fire);
-        add_pending(judge, node, alert);
     }
+    FOR_EACH_REPLICA (judge, node)
+        add_firing_on_peers(judge, node, alert);
 }
 
 /* ---- Heartbeats ---- */
@@ -452,7 +466,7 @@ static void model_heartbeat(struct judge *judge, size_t alert)
             arena, periods_and(arena, judge->replicas[node].awake, judge->replicas[node].settled),
             GUARANTEE_MS, 0);
         /* The alert fires if no timeout is running. After an outage, it may last for its lifetime,
-         * and its resolution may be withheld for a second one. */
+         * and may be stale for a second one. */
         model->must_fire = model->unresolved = periods_without(arena, ready, satisfied);
         model->may_fire = model->may_fire_upstream = may_fire;
         model->may_be_unresolved = periods_or(
@@ -537,6 +551,36 @@ static struct periods reported_since_start(const struct judge *judge, size_t nod
     return result;
 }
 
+/* Returns when any replica first receives a firing report of an alert after from_ms, or NEVER. */
+static int64_t next_firing_report_ms(const struct judge *judge, size_t alert, int64_t from_ms)
+{
+    FOR_EACH (report, judge->history->alerts[alert].reports)
+        if (report->state == REPORT_FIRING && receipts_in_cluster(judge, report).last_ms > from_ms)
+            return report->sent_ms;
+    return NEVER;
+}
+
+/* Extends the periods in which an alert is certainly inhibited across the restarts of a replica. It
+ * stays inhibited while both alerts fire. Its copy is also inhibited by a stale alert. */
+static void add_restarts(const struct judge *judge, size_t node, size_t inhibitor, size_t target,
+                         struct periods *inhibited)
+{
+    const struct alert_model *alerts = judge->replicas[node].alerts;
+    FOR_EACH (process, judge->history->machines[node].running) {
+        const int64_t last_ms = process->end - 1;
+        if (!periods_cover(*inhibited, last_ms, last_ms) ||
+            !periods_cover(alerts[target].must_fire, last_ms, last_ms))
+            continue;
+        periods_add(judge->arena, inhibited, last_ms,
+                    earlier(periods_next(alerts[inhibitor].must_fire, last_ms).end,
+                            periods_next(alerts[target].must_fire, last_ms).end));
+        periods_add(judge->arena, inhibited, last_ms,
+                    earlier(periods_next(alerts[inhibitor].unresolved, last_ms).end,
+                            earlier(periods_next(alerts[target].unresolved, last_ms).end,
+                                    next_firing_report_ms(judge, target, last_ms))));
+    }
+}
+
 /* Adds the periods in which one alert must and may inhibit another on a replica. */
 static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor, size_t target)
 {
@@ -544,8 +588,7 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     const struct alert_model *inhibitor_model = &judge->replicas[node].alerts[inhibitor];
     struct alert_model *target_model = &judge->replicas[node].alerts[target];
 
-    /* Inhibition is required in a process that has itself received the inhibitor. After a restart
-     * it is only allowed, because Alertmanager would have forgotten the inhibitor. */
+    /* Inhibition is required in a process that has itself received the inhibitor. */
     struct periods certain = { 0 };
     FOR_EACH (report, judge->history->alerts[inhibitor].reports) {
         const int64_t at_ms = report->received_ms[node];
@@ -592,9 +635,9 @@ static void model_inhibition(struct judge *judge, size_t node, size_t inhibitor,
     /* Before the first fault, nothing has been restored or missed. */
     periods_add(arena, &certain, 0, first_gap_ms);
 
-    target_model->must_suppress =
-        periods_or(arena, target_model->must_suppress,
-                   periods_and(arena, inhibitor_model->must_fire, certain));
+    certain = periods_and(arena, inhibitor_model->must_fire, certain);
+    add_restarts(judge, node, inhibitor, target, &certain);
+    target_model->must_suppress = periods_or(arena, target_model->must_suppress, certain);
     target_model->may_mute = periods_or(arena, target_model->may_mute,
                                         periods_and(arena, inhibitor_model->may_inhibit, possible));
 }
