@@ -246,7 +246,9 @@ def copy_tree():
 
 def list_tests():
     """Returns CTest's description of each C test of the default tier."""
-    listing = output_of("ctest", "--preset", "dev", "-L", "quick", "-LE", "e2e|lint", "--show-only=json-v1")
+    listing = output_of(
+        "ctest", "--preset", "dev", "-L", "quick", "-LE", "e2e|lint", "--show-only=json-v1"
+    )
     return json.loads(listing)["tests"]
 
 

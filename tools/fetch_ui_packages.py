@@ -95,7 +95,9 @@ def fetch(development):
     missing = {
         path: package
         for path, package in json.loads(lock)["packages"].items()
-        if path and is_needed(package, development) and not (DESTINATION / path / ".complete").exists()
+        if path
+        and is_needed(package, development)
+        and not (DESTINATION / path / ".complete").exists()
     }
     if not missing:
         return

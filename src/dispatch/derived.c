@@ -31,8 +31,8 @@ static const struct alert_route *state_of(const struct group *group, const struc
 
 static bool is_acknowledged(struct dispatch *dispatcher, const struct alert_slot *slot)
 {
-    return ack_index_find(silencer_acks(dispatcher->silencer), slot->fp, slot->began_at,
-                          dispatcher->wall) != NULL;
+    return ack_index_find(silencer_acks(dispatcher->silencer), slot->fp,
+                          slot->reports->incident.period, dispatcher->wall) != NULL;
 }
 
 /* Returns when an alert reaches the step of a route, or 0 if its timer is not running. After a

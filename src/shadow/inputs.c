@@ -144,9 +144,9 @@ void shadow_sample_alerts(struct shadow_compare *compare, const struct shadow_vi
             row->inhibited ? map64_get(&rows, row->inhibited_by) : NULL;
         const struct shadow_sample sample = {
             .hash = row->alert->nflog_hash,
-            .began_at = row->began_at,
+            .began_at = row->incident.began_at,
             .state = state_of(row, views->now, &old_silences),
-            .inhibited_later = source && source->began_at > row->began_at,
+            .inhibited_later = source && source->incident.began_at > row->incident.began_at,
             .is_builtin = is_builtin(row->alert),
             .was_postponed = row->was_postponed,
         };

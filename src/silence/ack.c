@@ -170,13 +170,16 @@ static wall_ms incident_start(const struct ack *ack, size_t i)
     return wire_time_to_ms(ack->created_at);
 }
 
-/* Returns true if an entry names the incident that began at began_at. The start usually comes from
- * the sender, and is then equal on all replicas, whatever their clocks. Otherwise a replica may
- * know an earlier start, or may have received the alert a moment later. */
-static bool names_incident(struct ack_entry entry, wall_ms began_at)
+/* Returns true if an entry names the incident. The start usually comes from the sender, and is then
+ * equal on all replicas, whatever their clocks. If a client omits it, each replica has its own. The
+ * incident is then the same if none has ended since the named start, and it is not newer than the
+ * acknowledgement. */
+static bool names_incident(struct ack_entry entry, struct alert_period incident)
 {
-    return began_at == entry.starts_at || (began_at - ALERT_CLOCK_TOLERANCE_MS <= entry.starts_at &&
-                                           began_at <= wire_time_to_ms(entry.ack->created_at));
+    if (incident.began_at == entry.starts_at)
+        return true;
+    return incident.closed_at < entry.starts_at &&
+           incident.began_at <= wire_time_to_ms(entry.ack->created_at);
 }
 
 /* Orders the acknowledgement that expires last first. */
@@ -292,8 +295,8 @@ void ack_index_free(struct ack_index *index)
     mem_free(index);
 }
 
-const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, wall_ms began_at,
-                                 struct wire_time now)
+const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
+                                 struct alert_period incident, struct wire_time now)
 {
     const struct ack_list *list = map64_get(&index->lists, fp);
     for (size_t i = 0; list && i < list->n; i++) {
@@ -301,7 +304,7 @@ const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, 
         if (silence_state_at(ack->silence, now) != SILENCE_ACTIVE)
             continue;
 
-        if (wire_time_cmp(now, ack->expires_at) < 0 && names_incident(list->v[i], began_at))
+        if (wire_time_cmp(now, ack->expires_at) < 0 && names_incident(list->v[i], incident))
             return ack;
     }
     return NULL;

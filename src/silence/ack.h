@@ -18,6 +18,7 @@
 #ifndef TOCSIN_SILENCE_ACK_H
 #define TOCSIN_SILENCE_ACK_H
 
+#include "alert/incident.h"
 #include "base/arena.h"
 #include "silence/silence.h"
 
@@ -85,11 +86,11 @@ void ack_index_remove(struct ack_index *index, const struct silence *silence);
 size_t ack_index_bytes(const struct ack_index *index);
 size_t ack_index_bytes_for(const struct silence *silence);
 
-/* Returns the acknowledgement that covers an incident of the alert fp at now, or NULL. began_at is
- * that of struct alert_incident. If several do, it returns the one that expires last. The result is
+/* Returns the acknowledgement that covers an incident of the alert fp at now, or NULL. If
+ * several do, it returns the one that expires last. The result is
  * valid until the index changes. */
-const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, wall_ms began_at,
-                                 struct wire_time now);
+const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
+                                 struct alert_period incident, struct wire_time now);
 
 /* Returns the index that the silencer's store maintains. Must be called on the alert thread. */
 const struct ack_index *silencer_acks(const struct silencer *silencer);

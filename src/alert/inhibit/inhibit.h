@@ -78,5 +78,4 @@ enum inhibit_role inhibitor_predict(struct inhibitor *inhibitor, struct wire_tim
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
 uint64_t inhibitor_steps(const struct inhibitor *inhibitor);
 
-
 #endif

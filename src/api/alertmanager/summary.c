@@ -82,7 +82,7 @@ static const struct ack *ack_of(const struct summary *summary, const struct disp
 {
     bool firing = row->stale || wire_time_cmp(row->ends_at, summary->listing.now) >= 0;
     return firing
-               ? ack_index_find(summary->acks, row->alert->fp, row->began_at, summary->listing.now)
+               ? ack_index_find(summary->acks, row->alert->fp, row->incident, summary->listing.now)
                : NULL;
 }
 

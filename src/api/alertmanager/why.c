@@ -142,7 +142,7 @@ static struct str describe_ack(struct why *why, const struct ack_index *acks,
 {
     const struct ack *ack = subject->firing
                                 ? ack_index_find(acks, subject->firing->alert->fp,
-                                                 subject->firing->began_at, why->listing.now)
+                                                 subject->firing->incident, why->listing.now)
                                 : NULL;
     if (!ack)
         return STR_EMPTY;

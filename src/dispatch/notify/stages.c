@@ -706,7 +706,8 @@ static bool all_acknowledged(struct stage_call *call, const struct delivery *del
         const struct notify_alert *alert = &flush->alerts[i];
         if (!alert->muted && notify_state_seen(delivery, i) == ALERT_FIRING &&
             is_selected(flush, alert->slot) &&
-            !ack_index_find(acks, alert->slot->fp, alert->slot->began_at, call->wall))
+            !ack_index_find(acks, alert->slot->fp, alert->slot->reports->incident.period,
+                            call->wall))
             return false;
         spend_budget(call, 1);
     }

@@ -60,6 +60,7 @@ static struct str acknowledge(struct silence_spec spec)
 struct query {
     const char *alert;
     int64_t firing_since_s, now_s;
+    int64_t previous_end_s; /* When an earlier incident ended, if there was one. */
 };
 
 #define IS_COVERED(...) (find_ack((struct query){ __VA_ARGS__ }) != NULL)
@@ -67,14 +68,17 @@ struct query {
 static const struct ack *find_ack(struct query query)
 {
     const fingerprint alert = labels_fingerprint(parse_labels(query.alert));
-    const wall_ms began_at = wire_time_to_ms(at_s(query.firing_since_s));
-    const struct ack *ack = ack_index_find(store->acks, alert, began_at, at_s(query.now_s));
+    const struct alert_period incident = {
+        .began_at = wire_time_to_ms(at_s(query.firing_since_s)),
+        .closed_at = query.previous_end_s ? wire_time_to_ms(at_s(query.previous_end_s)) : 0,
+    };
+    const struct ack *ack = ack_index_find(store->acks, alert, incident, at_s(query.now_s));
 
     /* A new index must agree with the one that the store maintains. */
     struct silence_view *view = silence_store_view(store);
     struct ack_index *index = ack_index_new(view, at_s(query.now_s));
     silence_view_release(view);
-    assert_int_equal(ack_index_find(index, alert, began_at, at_s(query.now_s)) != NULL,
+    assert_int_equal(ack_index_find(index, alert, incident, at_s(query.now_s)) != NULL,
                      ack != NULL);
     ack_index_free(index);
     return ack;
@@ -123,17 +127,19 @@ static void acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident(v
     acknowledge(ACK(.alerts = 1, .firing_since_s = 50, .created_s = 700, .expires_s = 2000));
 
     assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 50, .now_s = 800));
-    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 200, .now_s = 800));
+    assert_false(
+        IS_COVERED(.alert = "n=0", .previous_end_s = 150, .firing_since_s = 200, .now_s = 800));
 }
 
 /* If a client omits the start, each replica uses its own time of receipt. */
-static void replicas_may_date_an_incident_five_seconds_apart(void **state)
+static void replicas_may_date_an_incident_differently(void **state)
 {
     (void)state;
     acknowledge(ACK(.alerts = 1, .firing_since_s = 50, .created_s = 100, .expires_s = 2000));
 
-    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 55, .now_s = 150));
-    assert_false(IS_COVERED(.alert = "n=0", .firing_since_s = 56, .now_s = 150));
+    assert_true(IS_COVERED(.alert = "n=0", .firing_since_s = 90, .now_s = 150));
+    assert_false(
+        IS_COVERED(.alert = "n=0", .previous_end_s = 70, .firing_since_s = 90, .now_s = 150));
 }
 
 /* Earlier versions did not write the last annotation, ack_starts. */
@@ -309,7 +315,7 @@ int main(void)
         TEST(acknowledgement_covers_only_alerts_that_already_fired),
         TEST(acknowledgement_from_a_slow_clock_covers_its_incident),
         TEST(acknowledgement_from_a_fast_clock_does_not_cover_the_next_incident),
-        TEST(replicas_may_date_an_incident_five_seconds_apart),
+        TEST(replicas_may_date_an_incident_differently),
         TEST(record_without_starts_covers_what_fired_at_its_creation),
         TEST(editing_its_silence_does_not_widen_an_acknowledgement),
         TEST(shortening_its_silence_shortens_an_acknowledgement),
