@@ -479,6 +479,12 @@ static bool alertmanager_resolves_group(const struct subject *subject, struct pe
     if (!last || !last->firing || (previous && !replaces_log_entry(judge, last, previous)))
         return false;
 
+    /* A flush from before the gap can open the group again after its peer wait. Only the resolution
+     * of an alert in that page closes it. */
+    if (last->sent_ms > gap.start && model_earliest_flush_ms(judge, last) < gap.start &&
+        !lists_firing(last, subject->alert))
+        return false;
+
     /* Shorten the gap to the part in which the replica has the notification log entry, which
      * expires after two repeat intervals. */
     const struct period known = model_has_logged(judge, last, subject->node);
