@@ -307,7 +307,7 @@ class Session:
             text,
         )
 
-        def minute(m):
+        def offset(m):
             at = (
                 time.mktime(time.strptime(m[0][:19].replace("T", " "), "%Y-%m-%d %H:%M:%S"))
                 - time.timezone
@@ -315,10 +315,10 @@ class Session:
             return (
                 m[0]
                 if abs(at - self.base) > 10 * 86400
-                else "<%+07d minutes>  " % round((at - self.base) / 60)
+                else "<%+07d seconds>  " % (at - self.base)
             )
 
-        text = re.sub(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d UTC", minute, text)
+        text = re.sub(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d UTC", offset, text)
         text = (
             re.sub(r"(?m)^0x[0-9a-f]+$|^id \d+$", "an id", text) if quiet_update else text
         )  # amtool prints a pointer.
@@ -342,6 +342,14 @@ class Session:
         return code, self.normal(out, line.startswith("silence update -q")), err
 
 
+def is_same_output(theirs, mine):
+    """The programs run one after the other, so their times may differ by up to 30 seconds."""
+    offset = re.compile(r"<([+-]\d+) seconds>")
+    pairs = zip(offset.findall(theirs), offset.findall(mine))
+    is_same_text = offset.sub("TIME", theirs) == offset.sub("TIME", mine)
+    return is_same_text and all(abs(int(a) - int(b)) <= 30 for a, b in pairs)
+
+
 def compare(lines, server):
     base = int(time.time())
     peer, ours = Session("amtool", base), Session(TOCSINCTL, base)
@@ -349,7 +357,7 @@ def compare(lines, server):
     for line in lines.strip().splitlines():
         theirs, mine = peer.run(line, server), ours.run(line, server)
         count += 1
-        if theirs[:2] != mine[:2]:
+        if theirs[0] != mine[0] or not is_same_output(theirs[1], mine[1]):
             wrong.append(
                 f"{line}\n  amtool    {theirs[0]} {theirs[1]!r} | {theirs[2]!r}\n  tocsinctl {mine[0]} {mine[1]!r} | {mine[2]!r}"
             )
