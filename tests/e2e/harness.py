@@ -111,7 +111,7 @@ def free_port():
     ports, and an abstract socket reserves it against other test processes until this one exits.
     """
     while True:
-        port = 12000 + secrets.randbelow(20000)
+        port = 12000 + secrets.randbelow(14000)  # tls_lib.py uses the ports above.
         reservation = socket.socket(socket.AF_UNIX)
         with socket.socket() as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             try:

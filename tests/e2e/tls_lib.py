@@ -323,7 +323,7 @@ def context_for(protocol, case):
     return context
 
 
-PORTS = range(20000, 32000)
+PORTS = range(26000, 32000)  # free_port() stays below these.
 _port_numbers = itertools.count(random.randrange(len(PORTS)))
 
 
