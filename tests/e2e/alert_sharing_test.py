@@ -108,7 +108,7 @@ def test_wrong_label_is_named_in_the_log_the_metrics_and_tocsinctl():
     assert code == 0 and "cluster label differs" in err, err
 
 
-def test_replicas_with_a_cloned_disk_are_separate_sources():
+def test_replicas_with_a_cloned_disk_share_the_alerts_of_their_rules():
     sink, rules = Sink(), scratch() + "/rules.yml"
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: g, interval: 2s, rules: [{alert: High, expr: m > 0}]}]")
@@ -143,16 +143,10 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{sink.url}"}}]}}]
     def last_evaluation(node):
         return get_json(node.port, "/api/v1/rules")["data"]["groups"][0]["lastEvaluation"]
 
-    # The rule of each replica resolves the alert in turn. If both were one source, that would
-    # replace the other's report too.
-    for node, other in cluster.nodes, reversed(cluster.nodes):
+    # The rule of each replica resolves the alert in turn. The other's next report makes it fire again.
+    for node in cluster.nodes:
         set_metric(node, 0)
-        before, listed = last_evaluation(node), []
-
-        def is_evaluated_again():
-            listed.append("High" in alert_names(other))
-            return last_evaluation(node) != before
-
-        wait_for("another evaluation", is_evaluated_again, 30, 0.1)
-        assert all(listed)
+        before = last_evaluation(node)
+        wait_for("another evaluation", lambda: last_evaluation(node) != before, 30, 0.1)
+        wait_for("the report of the other replica", lambda: "High" in alert_names(node), 30, 0.1)
         set_metric(node, 1)
