@@ -33,6 +33,8 @@ from harness import (
 )
 from local_servers import Gate, write
 
+pytestmark = pytest.mark.slow
+
 CONFIG = """
 global: {resolve_timeout: 5m}
 route:
@@ -313,9 +315,7 @@ class Session:
                 - time.timezone
             )
             return (
-                m[0]
-                if abs(at - self.base) > 10 * 86400
-                else "<%+07d seconds>  " % (at - self.base)
+                m[0] if abs(at - self.base) > 10 * 86400 else "<%+07d seconds>  " % (at - self.base)
             )
 
         text = re.sub(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d UTC", offset, text)

@@ -32,6 +32,8 @@ from harness import (
     scratch,
 )
 
+pytestmark = pytest.mark.slow
+
 NOT_RUN = {
     "./dev run": "installs and builds; what it shows then is run by test_demo_sends_each_notification_once",
     "./dev test": "runs this test",

@@ -15,6 +15,8 @@ import pytest
 
 from harness import *
 
+pytestmark = pytest.mark.slow
+
 PATIENCE = 60
 STALE_S = 3.2  # Just under the lifetime of a rule's alert, and more than any group_interval.
 SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}

@@ -1,7 +1,10 @@
 """Runs the staging test of tests/staging on the sanitizer build."""
 
+import pytest
 from harness import LONG_RUN
 from staging_lib import run_staging
+
+pytestmark = [pytest.mark.busy, pytest.mark.slow]
 
 
 def test_cluster_with_all_features_survives_random_faults():

@@ -15,6 +15,8 @@ from harness import *
 from local_servers import Gate, Proxy, server_tls, text_of, write
 from tls_lib import *
 
+pytestmark = [pytest.mark.busy, pytest.mark.slow]
+
 ALERTMANAGER, PROMETHEUS = "prometheus-alertmanager", "prometheus"
 
 

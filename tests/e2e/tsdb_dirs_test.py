@@ -10,6 +10,8 @@ import pytest
 
 from tsdb_lib import *
 
+pytestmark = pytest.mark.slow
+
 HOUR = 3600 * 1000
 STEP = 60 * 1000
 LATE = "storage: {tsdb: {out_of_order_time_window: 30m}}\n"
