@@ -8,10 +8,13 @@ import urllib.parse
 
 from http_lib import ScrapeTarget
 from tsdb_lib import write
+import pytest
 from ui_alerts import KINDS, NAMESPACES, cluster_alerts
 from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
+
+pytestmark = [pytest.mark.busy, pytest.mark.slow]
 
 quote = urllib.parse.quote
 ROUTE = """

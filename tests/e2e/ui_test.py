@@ -8,9 +8,12 @@ import glob
 import urllib.parse
 
 from tsdb_lib import write
+import pytest
 from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium import webdriver
+
+pytestmark = [pytest.mark.busy, pytest.mark.slow]
 
 PAGES = (
     "#/alerts",
