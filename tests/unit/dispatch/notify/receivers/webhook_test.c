@@ -100,7 +100,7 @@ static void webhook_url_template_error_fails_permanently(void **state)
 
     assert_int_equal(start_attempt(), SEND_FAIL);
     assert_contains(err_text(&failure.err),
-                    "failed to template webhook URL: template: :1:3: executing");
+                    "failed to template webhook URL: template: :1:3: the secret value");
 }
 
 static void webhook_max_alerts_truncates_and_reports_count(void **state)
