@@ -12,6 +12,7 @@ from harness import (
     Server,
     Sink,
     alert,
+    call,
     get_json,
     post_alerts,
     post_silence,
@@ -77,6 +78,9 @@ def roll_back(server, config):
         assert "no space left" not in server.output()
         server = Server(config, storage=server.directory, binary="prometheus-alertmanager")
         assert {found["id"] for found in get_json(server.port, "/api/v2/silences")} == expected
+
+        # Alertmanager serves requests before it handles SIGTERM. It answers a reload only after that.
+        assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
 def test_rollback_during_a_storm_keeps_silences():
