@@ -11,7 +11,9 @@
  * - B4: HISTORY_CHANGED and HISTORY_DUE events spend a credit that the other events earn, so they
  *   cannot displace them.
  * - B5: Older blocks are replaced with compressed copies. The limit applies to their original
- *   size, which determines the size of the file and the time that reading takes. */
+ *   size, which determines the size of the file and the time that reading takes.
+ * - B6: A compressed block has a sorted list of the keys of its events: hashes of their alerts,
+ *   alert names and groups. A view that selects other keys does not decompress it. */
 #include "alert/history/history.h"
 
 #include "base/bytes.h"
@@ -57,6 +59,9 @@ struct block {
 
     /* The range of the events' times, and the latest origin_time(). Only the owner uses them. */
     wall_ms oldest, newest, newest_origin;
+
+    uint32_t *keys; /* See B6. */
+    size_t keys_count;
     uint8_t bytes[];
 };
 struct history {
@@ -82,6 +87,9 @@ struct history_view {
     const struct block *current;
     const char *current_bytes;
     struct buf decompressed;
+
+    struct map64 selected; /* A set of keys. If it is empty, all events are selected. */
+    struct arena scratch;
 };
 
 /* An encoded event with the times by which it is stored and found. */
@@ -115,8 +123,10 @@ static void entry_list_add(struct entry_list *list, struct arena *arena, struct 
 
 static void release_block(struct block *block)
 {
-    if (refcount_release(&block->refs))
-        mem_free(block);
+    if (!refcount_release(&block->refs))
+        return;
+    mem_free(block->keys);
+    mem_free(block);
 }
 
 struct history *history_new(size_t bytes_max)
@@ -180,6 +190,77 @@ enum history_part history_part_of(const struct history_event *event, fingerprint
             return part;
     }
     return history_list_is_complete(event) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
+}
+
+/* ---- keys (B6) ---- */
+
+static uint32_t key_of_alert(fingerprint fp)
+{
+    return (uint32_t)(fp ^ fp >> 32);
+}
+
+static uint32_t key_of_group(struct str group_key)
+{
+    return (uint32_t)str_hash(group_key, 0);
+}
+
+/* Hashes a name up to its first character that quoting could change. A name that is quoted in a
+ * group key then has the same key without being parsed. */
+static uint32_t key_of_name(struct str text)
+{
+    size_t n = 0;
+    while (n < text.n && text.p[n] >= ' ' && text.p[n] <= '~' && text.p[n] != '"' &&
+           text.p[n] != '\\')
+        n++;
+    return (uint32_t)str_hash(str_sub(text, 0, n), 1);
+}
+
+/* Calls `test` with the keys of an event. Stops and returns true as soon as it does. */
+static bool any_key(const struct history_event *event, bool (*test)(void *arg, uint32_t key),
+                    void *arg)
+{
+    if (event->labels.n && (test(arg, key_of_name(labels_get(event->labels, STR("alertname")))) ||
+                            test(arg, key_of_alert(labels_fingerprint(event->labels)))))
+        return true;
+
+    /* The list of an outcome has its own format, which begins with the fingerprint. */
+    const size_t step = event->kind == HISTORY_OUTCOME ? event->list.n : ITEM_BYTES;
+    for (size_t at = 0; at + sizeof(fingerprint) <= event->list.n; at += step)
+        if (test(arg, key_of_alert(get_be64(event->list.p + at))))
+            return true;
+
+    struct str rest = event->group, head;
+    while (rest.n && str_split(&rest, '"', &head))
+        if (str_ends(head, STR("alertname=")) && test(arg, key_of_name(rest)))
+            return true;
+    return event->group.n && test(arg, key_of_group(event->group));
+}
+
+static bool add_key(void *set, uint32_t key)
+{
+    map64_put(set, key, set);
+    return false;
+}
+
+static bool add_keys(void *set, const struct history_event *event)
+{
+    any_key(event, add_key, set);
+    return true;
+}
+
+static bool visit_block(const struct block *block, size_t used, wall_ms from, wall_ms to,
+                        history_event_fn *visit, void *arg);
+
+/* Gives the compressed copy of a block its keys. */
+static void index_block(struct block *copy, const struct block *plain)
+{
+    struct map64 keys = { 0 };
+    visit_block(plain, plain->used, INT64_MIN, INT64_MAX, add_keys, &keys);
+    copy->keys = mem_alloc_array(keys.count, sizeof *copy->keys);
+    for (size_t cursor = 0; map64_next(&keys, &cursor);)
+        copy->keys[copy->keys_count++] = (uint32_t)map64_key_at(&keys, cursor);
+    mem_sort(copy->keys, copy->keys_count, sizeof *copy->keys, mem_compare_u32);
+    map64_deinit(&keys);
 }
 
 /* ---- writing ---- */
@@ -260,7 +341,7 @@ static struct block *insert_block(struct history *history, size_t index, size_t 
     return block;
 }
 
-/* Establishes B5. Views keep the blocks that are replaced. */
+/* Establishes B5 and B6. Views keep the blocks that are replaced. */
 static void compress_old_blocks(struct history *history)
 {
     struct buf frame = { 0 };
@@ -280,6 +361,7 @@ static void compress_old_blocks(struct history *history)
                                 .newest_origin = plain->newest_origin };
         refcount_init(&copy->refs);
         memcpy(copy->bytes, frame.p, frame.n);
+        index_block(copy, plain);
         history->blocks[i] = copy;
         release_block(plain);
     }
@@ -798,6 +880,7 @@ struct history_view *history_view(struct history *history)
 {
     struct history_view *view = MEM_NEW(struct history_view);
     view->blocks = mem_alloc_array(history->count, sizeof *view->blocks);
+    arena_init(&view->scratch, ARENA_NO_LIMIT);
     view->retained_count = history->count;
     view->count = history->count;
     view->extent = history_extent(history);
@@ -819,24 +902,89 @@ void history_view_free(struct history_view *view)
         release_block(view->blocks[i]);
     mem_free(view->blocks);
     buf_deinit(&view->decompressed);
+    map64_deinit(&view->selected);
+    arena_deinit(&view->scratch);
     mem_free(view);
+}
+
+void history_view_select_alert(struct history_view *view, fingerprint fp)
+{
+    add_key(&view->selected, key_of_alert(fp));
+}
+
+void history_view_select_name(struct history_view *view, struct str alertname)
+{
+    add_key(&view->selected, key_of_name(alertname));
+}
+
+void history_view_select_group(struct history_view *view, struct str group_key)
+{
+    add_key(&view->selected, key_of_group(group_key));
+}
+
+static bool selects_block(const struct history_view *view, const struct block *block)
+{
+    if (view->selected.count == 0 || !block->compressed_bytes)
+        return true;
+    for (size_t cursor = 0; block->keys_count && map64_next(&view->selected, &cursor);) {
+        const uint32_t key = (uint32_t)map64_key_at(&view->selected, cursor);
+        if (bsearch(&key, block->keys, block->keys_count, sizeof key, mem_compare_u32))
+            return true;
+    }
+    return false;
+}
+
+/* The keys that a view selects, and optionally a callback for their events. */
+struct selection {
+    const struct map64 *keys;
+    history_event_fn *visit;
+    void *arg;
+};
+
+static bool is_selected(void *arg, uint32_t key)
+{
+    const struct selection *selection = arg;
+    return map64_get(selection->keys, key) != NULL;
+}
+
+static bool visit_selected(void *arg, const struct history_event *event)
+{
+    struct selection *selection = arg;
+    if (selection->keys->count > 0 && !any_key(event, is_selected, selection))
+        return true;
+    return selection->visit(selection->arg, event);
+}
+
+static bool selects_event(struct history_view *view, struct str encoded)
+{
+    if (view->selected.count == 0)
+        return true;
+    arena_reset(&view->scratch);
+    const struct history_event event = decode_stored(encoded, &view->scratch);
+    return any_key(&event, is_selected, &(struct selection){ .keys = &view->selected });
 }
 
 bool history_view_next(struct history_view *view, struct arena *arena, struct history_event *event)
 {
-    while (view->count && view->at == 0) {
-        view->count--;
-        view->at = view->count ? view->blocks[view->count - 1]->used : 0;
-    }
-    if (view->count == 0)
-        return false;
+    while (view->count) {
+        const struct block *block = view->blocks[view->count - 1];
+        if (view->at == 0 || (view->current != block && !selects_block(view, block))) {
+            view->count--;
+            view->at = view->count ? view->blocks[view->count - 1]->used : 0;
+            continue;
+        }
 
-    if (view->current != view->blocks[view->count - 1]) {
-        view->current = view->blocks[view->count - 1];
-        view->current_bytes = plain_bytes(view->current, &view->decompressed);
+        if (view->current != block) {
+            view->current = block;
+            view->current_bytes = plain_bytes(block, &view->decompressed);
+        }
+        const struct str encoded = take_last(view->current_bytes, &view->at);
+        if (selects_event(view, encoded)) {
+            *event = decode_stored(arena_str(arena, encoded), arena);
+            return true;
+        }
     }
-    *event = decode_stored(arena_str(arena, take_last(view->current_bytes, &view->at)), arena);
-    return true;
+    return false;
 }
 
 void history_view_rewind(struct history_view *view)
@@ -852,9 +1000,11 @@ struct history_extent history_view_extent(const struct history_view *view)
 
 void history_view_visit(const struct history_view *view, history_event_fn *visit, void *arg)
 {
+    struct selection selection = { &view->selected, visit, arg };
     for (size_t i = 0; i < view->count; i++) {
         const size_t used = i + 1 < view->count ? view->blocks[i]->used : view->at;
-        if (!visit_block(view->blocks[i], used, INT64_MIN, INT64_MAX, visit, arg))
+        if (selects_block(view, view->blocks[i]) &&
+            !visit_block(view->blocks[i], used, INT64_MIN, INT64_MAX, visit_selected, &selection))
             break;
     }
 }

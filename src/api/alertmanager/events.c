@@ -356,6 +356,27 @@ static bool index_alert(void *arg, const struct history_event *event)
     return !api_cancelled(call);
 }
 
+/* Finds the alerts that match the filter. If the query names one alert or one alertname, this also
+ * restricts the view to its events. Any further matcher could select a notification by the labels
+ * of its group alone, and `latest` depends on the notifications of other alerts, so both require
+ * all events. */
+static void select_events(struct api_call *call, struct history_view *history)
+{
+    const struct event_query *query = call->op.state;
+    const struct matcher *matcher = query->filters.v;
+    const bool is_name = !query->latest && query->filters.n == 1 && matcher->op == MATCH_EQ &&
+                         str_eq(matcher->name, STR("alertname"));
+    if (query->alert)
+        history_view_select_alert(history, query->alert);
+    else if (is_name)
+        history_view_select_name(history, matcher->value);
+
+    if (query->filters.n)
+        history_view_visit(history, index_alert, call);
+    for (size_t cursor = 0; is_name && map64_next(&query->wanted, &cursor);)
+        history_view_select_alert(history, map64_key_at(&query->wanted, cursor));
+}
+
 static struct event_position next_position(struct event_position position, wall_ms at)
 {
     if (at < position.at)
@@ -380,8 +401,8 @@ static void write_events(struct api_op *op)
     if (str_eq(query->kind, str_c(event_types[HISTORY_OUTCOME].kind))) {
         history_view_visit(op->history, index_missed, call);
         history_view_visit(op->history, find_missed_labels, call);
-    } else if (query->filters.n) {
-        history_view_visit(op->history, index_alert, call);
+    } else {
+        select_events(call, op->history);
     }
 
     arena_init(&scratch, ARENA_NO_LIMIT);

@@ -812,6 +812,68 @@ static void old_blocks_are_read_and_changed_after_compression(void **state)
     assert_int_equal(count_events(HISTORY_SENT), 19);
 }
 
+static bool add_time(void *sum, const struct history_event *event)
+{
+    *(wall_ms *)sum += event->at;
+    return true;
+}
+
+/* Checks both ways to read the view. Each event of interest has one bit as its time. */
+static void assert_selected(wall_ms expected)
+{
+    struct history_event event;
+    wall_ms visited = 0, iterated = 0;
+    history_view_visit(view, add_time, &visited);
+    while (history_view_next(view, &arena, &event))
+        iterated += event.at;
+    history_view_rewind(view);
+    assert_int_equal(visited, expected);
+    assert_int_equal(iterated, expected);
+}
+
+static void selection_finds_its_events_in_compressed_blocks(void **state)
+{
+    (void)state;
+    const struct label name = { STR("alertname"), STR("Disk \"a\"") };
+    const struct labels labels = { &name, 1 };
+    struct buf list = { 0 };
+    history_list_add(&list, 7, /*resolved=*/false);
+    const size_t item_bytes = list.n;
+    history_list_add(&list, labels_fingerprint(labels), /*resolved=*/false);
+    const struct history_event events[] = {
+        { .kind = HISTORY_FIRING, .at = 1, .labels = labels },
+        { .kind = HISTORY_DUE,
+          .at = 2,
+          .group = STR("{}:{a=\"b\", alertname=\"Disk \\\"a\\\"\"}") },
+        { .kind = HISTORY_SENT, .at = 4, .count = 2, .list = buf_view(&list) },
+        { .kind = HISTORY_OUTCOME, .at = 16, .list = str_from(buf_view(&list), item_bytes) },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(events); i++) {
+        history_add(history, &events[i]);
+        for (int k = 0; k < 12; k++)
+            history_add(history, EVENT(.kind = HISTORY_FAILED, .at = events[i].at,
+                                       .group = STR("other"), .text = text_of_size(60000)));
+    }
+    history_add(history, EVENT(.kind = HISTORY_RESOLVED, .at = 32, .labels = labels));
+    history_write(&encoded, PEER_NOTIFICATION(.at = 8, .group = STR("{}:{}")));
+    history_merge(history, /*now=*/100, buf_view(&encoded), /*accept=*/NULL, /*arg=*/NULL);
+    buf_deinit(&list);
+
+    view = history_view(history);
+    history_view_select_name(view, STR("Absent"));
+    assert_selected(0);
+    history_view_select_name(view, name.value);
+    assert_selected(1 + 2 + 32);
+    history_view_select_group(view, STR("{}:{}"));
+    assert_selected(1 + 2 + 8 + 32);
+
+    restart();
+    history_view_free(view);
+    view = history_view(history);
+    history_view_select_alert(view, labels_fingerprint(labels));
+    assert_selected(1 + 4 + 16 + 32);
+}
+
 /* The local clock is set back between the last two events. */
 static void insertion_keeps_the_order_of_local_events(void **state)
 {
@@ -883,6 +945,7 @@ int main(void)
         TEST(event_from_a_fast_clock_is_recognized_after_a_restart),
         TEST(sorting_spans_multiple_blocks),
         TEST(old_blocks_are_read_and_changed_after_compression),
+        TEST(selection_finds_its_events_in_compressed_blocks),
         TEST(insertion_keeps_the_order_of_local_events),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
