@@ -2,6 +2,7 @@
 with the argument `program` also run against the Alertmanager of --alertmanager=PATH.
 """
 
+import calendar
 import ssl
 import urllib.parse
 
@@ -17,6 +18,13 @@ class Aws(HttpServer):
     """Stands for SNS, STS and a proxy. A role's access key is its ARN and a serial number."""
 
     class Handler(HttpHandler):
+        def date_time_string(self, timestamp=None):
+            return super().date_time_string(time.time() + self.server.skew_s)
+
+        def reject(self, status, code):
+            error = f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>"
+            self.respond(status, error.encode())
+
         def do_CONNECT(self):
             self.server.hosts.add(self.path.removesuffix(":443"))
             self.respond(502)
@@ -29,6 +37,11 @@ class Aws(HttpServer):
             action, result = form["Action"], "<MessageId>1</MessageId>"
             if key in self.server.revoked:
                 return self.respond(403)
+            signed_at = calendar.timegm(time.strptime(self.headers["X-Amz-Date"], "%Y%m%dT%H%M%SZ"))
+            if abs(time.time() + self.server.skew_s - signed_at) > 900:
+                return self.reject(403, "SignatureDoesNotMatch")
+            if region in self.server.errors:
+                return self.reject(*self.server.errors.pop(region))
             if action == "Publish":
                 self.server.published.append((key, region))
             else:
@@ -43,6 +56,8 @@ class Aws(HttpServer):
 
     def __init__(self, tls=None):
         self.hosts, self.revoked, self.assumed, self.published = set(), set(), [], []
+        self.skew_s = 0
+        self.errors = {}  # The status and code for the next request of a region.
         super().__init__(self.Handler, tls=tls)
 
 
@@ -159,6 +174,20 @@ def test_aws_session_is_replaced_after_a_rejection_or_reload(program):
     assert call(server.port, "POST", "/-/reload")[0] == 200
     post_alerts(server.port, alert("Third"))
     wait_for("the third session", lambda: ("role3", "r") in aws.published, DEADLINE)
+
+
+@pytest.mark.parametrize("skew_s", [0, -3600])
+def test_sns_retries_temporary_errors_within_the_flush(program, skew_s):
+    aws = Aws()
+    temporary = {"a": (400, "Throttling"), "b": (429, "Throttling"), "c": (400, "RequestTimeout")}
+    aws.skew_s, aws.errors = skew_s, {**temporary, "d": (400, "InvalidParameter")}
+    text = sns(*({"sigv4": {**KEYS, "region": region}} for region in aws.errors))
+
+    server = fire(program, text.replace('"1s"', '"1h"'), AWS_ENDPOINT_URL=aws.url)
+
+    wait_for("the end of the flush", lambda: "unrecoverable" in server.output(), DEADLINE)
+    wait_for("three messages", lambda: len(aws.published) >= 3, DEADLINE)
+    assert {region for _, region in aws.published} == set(temporary)
 
 
 def test_unsupported_setting_fails_only_the_checks():

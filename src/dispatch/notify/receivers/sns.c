@@ -1,13 +1,14 @@
 /* AWS SNS integration: sends a signed Publish request using the query protocol. As in Alertmanager,
- * every failure is retried, including template errors, unless the HTTP status of the Publish
- * response is a permanent error. */
+ * every failure is retried, including template errors, unless the Publish response is a
+ * permanent error by both its HTTP status and its error code. */
 #include "base/url/url.h"
 #include "base/utf8.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 #include "io/auth/aws.h"
+#include "io/http/retry_after.h"
 
-#include <stdio.h>
+#include <stdlib.h>
 
 /* ---- Configuration ---- */
 
@@ -61,12 +62,14 @@ static bool check(struct binding *b, void *object, struct err *err)
 #define MESSAGE_BYTES_MAX (256 * 1024)
 #define SMS_BYTES_MAX     1600
 #define CACHE_AGE_MS      (24 * 60 * 60 * 1000)
+#define CLOCK_SKEW_MS_MAX (4 * 60 * 1000)
 
 enum { STATE_CREDENTIALS, STATE_PUBLISH };
 
 struct sns_state {
     struct str endpoint, body;
     struct aws_credentials credentials;
+    int64_t skew_ms; /* How far the clock of AWS is ahead, once it has rejected a request. */
 };
 
 /* ---- The form ---- */
@@ -162,8 +165,9 @@ static void cache_put(void *arg, struct str key, struct str value)
 
 static struct auth_env aws_env_of(struct send_attempt *attempt)
 {
+    const struct sns_state *state = attempt->memory;
     return (struct auth_env){ .arena = attempt->arena,
-                              .now = attempt->now,
+                              .now = wire_time_add_ms(attempt->now, state ? state->skew_ms : 0),
                               .arg = attempt,
                               .environment = environment,
                               .read_file = read_file,
@@ -189,8 +193,7 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
                                  struct send_error *why)
 {
     const struct sns_config *config = attempt->config;
-    struct sns_state *state = ARENA_NEW(attempt->arena, struct sns_state);
-    attempt->memory = state;
+    struct sns_state *state = attempt->memory;
     struct send_render render;
     send_render_init(&render, attempt, /*alerts_max=*/0);
     const struct str url = render_field(&render, "api_url", config->api_url);
@@ -213,9 +216,58 @@ static enum send_outcome prepare(struct send_attempt *attempt, const struct auth
     return SEND_DONE;
 }
 
+/* Returns whether the AWS SDKs treat an error code as throttling, whatever the HTTP status. */
+static bool is_throttling(struct str code)
+{
+    static const char *const codes[] = {
+        "BandwidthLimitExceeded",
+        "EC2ThrottledException",
+        "LimitExceededException",
+        "PriorRequestNotComplete",
+        "ProvisionedThroughputExceededException",
+        "RequestLimitExceeded",
+        "RequestThrottled",
+        "RequestThrottledException",
+        "SlowDown",
+        "ThrottledException",
+        "Throttling",
+        "ThrottlingException",
+        "TooManyRequestsException",
+        "TransactionInProgressException",
+    };
+    for (size_t i = 0; i < ARRAY_LEN(codes); i++)
+        if (str_eq(code, str_c(codes[i])))
+            return true;
+    return false;
+}
+
 static enum send_outcome check_response(const struct send_response *res, struct send_error *why)
 {
-    return send_check_status(res, /*retry_code=*/0, aws_element(res->body, "Message"), why);
+    const enum send_outcome outcome =
+        send_check_status(res, /*retry_code=*/0, aws_element(res->body, "Message"), why);
+    if (outcome != SEND_FAIL)
+        return outcome;
+
+    const struct str code = aws_element(res->body, "Code");
+    if (is_throttling(code)) {
+        why->reason = SEND_REASON_RATE_LIMITED;
+        return SEND_RETRY;
+    }
+    return str_starts(code, STR("RequestTimeout")) ? SEND_RETRY : SEND_FAIL;
+}
+
+/* Adopts the clock of AWS, once per attempt, if a request may have been rejected for the time of
+ * its signature. Returns whether it did. */
+static bool correct_clock(struct sns_state *state, wall_ms now, const struct send_response *res)
+{
+    if (state->skew_ms != 0 || (res->status != 400 && res->status != 403))
+        return false;
+
+    const struct str date = http_header_get(res->headers, res->headers_count, STR("Date"));
+    const int64_t skew_ms = http_date_ms(date, now) - now;
+    if (llabs(skew_ms) > CLOCK_SKEW_MS_MAX)
+        state->skew_ms = skew_ms;
+    return state->skew_ms != 0;
 }
 
 /* Obtains the credentials, which may take several requests, and then sends the signed Publish
@@ -223,13 +275,18 @@ static enum send_outcome check_response(const struct send_response *res, struct 
 static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
+    if (!res)
+        attempt->memory = ARENA_NEW(attempt->arena, struct sns_state);
+    struct sns_state *state = attempt->memory;
+    if (res && correct_clock(state, wire_time_to_ms(attempt->now), res))
+        res = NULL; /* The attempt starts again. */
+
     const struct auth_env env = aws_env_of(attempt);
     struct auth_request request;
     struct err err = { 0 };
 
     /* Alertmanager obtains keys for each attempt, so it never uses a revoked session. */
-    if (res && (res->status == 401 || res->status == 403) &&
-        ((struct sns_state *)attempt->memory)->credentials.used_cache) {
+    if (res && (res->status == 401 || res->status == 403) && state->credentials.used_cache) {
         send_cache_drop(attempt->cache, STR(AWS_CACHE_PREFIX));
         (void)check_response(res, why);
         return SEND_RETRY;
@@ -238,8 +295,6 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
         return check_response(res, why);
     if (!res && prepare(attempt, &env, why) != SEND_DONE)
         return SEND_RETRY;
-
-    struct sns_state *state = attempt->memory;
 
     /* A request for credentials can contain a token, and the signature is not shown anyway. */
     if (attempt->is_preview) {
