@@ -133,6 +133,7 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
     timer_disarm(&call->notifier->stall_timers, &delivery->timer);
     notify_delivery_set_state(delivery,
                               result->outcome == SEND_DONE ? DELIVERY_RECORDING : DELIVERY_WAITING);
+    delivery->attempt.rejected = result->outcome == SEND_FAIL;
     notify_load_attempt_ended(call, delivery, result);
     notify_health_attempt_ended(call, delivery, result);
     if (result->outcome == SEND_DONE) {

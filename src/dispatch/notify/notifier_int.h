@@ -95,6 +95,7 @@ struct delivery_attempt {
     uint64_t id;
     uint32_t number; /* Counts the attempts of the delivery, starting at 1. */
     bool stalled;    /* See attempt.c. */
+    bool rejected;   /* It has ended with a permanent error. */
     bool superseded; /* Another delivery has sent, or will send, the same alerts. */
     mono_ms started_at;
     struct wire_time started_wall;
@@ -119,6 +120,7 @@ struct integration_health {
     /* The key_hash and the deadline of the last delivery that ended with a permanent error. */
     uint64_t rejected_key;
     mono_ms rejected_deadline;
+    unsigned rejected_peers; /* A bit for each peer that has also failed to send it. */
 };
 
 /* The attempts of all groups to one integration. See load.c. */
@@ -457,9 +459,10 @@ mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery);
 /* Returns true if a peer would take over as soon as this replica reported a failure. */
 bool notify_turn_has_ready_peer(const struct sender_order *order);
 
-/* Returns true if every peer that can have written the log entry for this delivery had reported a
- * failure of it before. */
-bool notify_turn_all_peers_failed(const struct stage_call *call, const struct delivery *delivery);
+/* Returns true if failed_peers has the bit of every peer that can have sent a notification within
+ * waited_ms of its flush. */
+bool notify_turn_all_peers_failed(const struct notifier *notifier, unsigned failed_peers,
+                                  int64_t waited_ms);
 
 /* ---- Attempts (attempt.c) ---- */
 
@@ -508,8 +511,9 @@ void notify_health_attempt_ended(struct stage_call *call, const struct delivery 
 void notify_health_delivery_ended(struct stage_call *call, const struct delivery *delivery);
 
 /* The first function notes a delivery that ends with a permanent error, which the caller counts.
- * The second checks whether a peer's log entry belongs to such a delivery. */
+ * The others check whether a peer's failure or log entry belongs to such a delivery. */
 void notify_health_rejected(struct notifier *notifier, const struct delivery *delivery);
+void notify_health_peer_failed(struct notifier *notifier, uint64_t key_hash, size_t position);
 void notify_health_entry_merged(struct notifier *notifier, uint64_t key_hash);
 
 /* Ends the states whose timers have expired. */

@@ -170,6 +170,10 @@ void notifier_receive_status(struct notifier *notifier, struct wire_time wall, s
     update_peer_state(notifier, peer);
     wake_changed(notifier, &status, &peer->status);
     wake_changed(notifier, &peer->status, &status);
+    for (size_t i = 0; i < status.items_count; i++)
+        if (status.items[i].state == SENDER_FAILED)
+            notify_health_peer_failed(notifier, status.items[i].key,
+                                      (size_t)(peer - notifier->order.peers));
 
     peer->status = status;
     peer->status.name = STR_EMPTY; /* It points into the message. */
@@ -478,20 +482,19 @@ bool notify_turn_has_ready_peer(const struct sender_order *order)
     return false;
 }
 
-bool notify_turn_all_peers_failed(const struct stage_call *call, const struct delivery *delivery)
+bool notify_turn_all_peers_failed(const struct notifier *notifier, unsigned failed_peers,
+                                  int64_t waited_ms)
 {
-    const struct sender_order *order = &call->notifier->order;
-    const int64_t waited_ms = call->now.ms - delivery->flush->wait_from.ms;
+    const struct sender_order *order = &notifier->order;
     for (size_t i = 0; i < order->peers_count; i++) {
-        if (i == order->position || (delivery->turn.failed_before_entry >> i & 1))
+        if (i == order->position || (failed_peers >> i & 1))
             continue;
 
         /* An Alertmanager sends only after its peer wait, which may have begun a little earlier. */
-        const bool has_waited =
-            waited_ms + TURN_DELAY_MS_MAX >= notify_peer_wait_ms(call->notifier, i);
+        const bool has_waited = waited_ms >= notify_peer_wait_ms(notifier, i) - TURN_DELAY_MS_MAX;
         const enum sender_peer_state state = order->peers[i].state;
         if (state == SENDER_PEER_READY || (state == SENDER_PEER_UNKNOWN && has_waited))
             return false;
     }
-    return delivery->turn.failed_before_entry != 0;
+    return failed_peers != 0;
 }

@@ -924,19 +924,53 @@ static void errors_among_own_successes_are_no_failure(void **state)
     expect_no_failure_after_the_flush();
 }
 
-static void covered_rate_limit_is_no_failure(void **state)
+static void covered_rate_limit_is_only_counted(void **state)
 {
     (void)state;
     const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
-    for (size_t attempt = 0; attempt < 3; attempt++) {
-        await_attempt_ms(attempt);
-        FINISH_ATTEMPT(attempt, .outcome = SEND_RETRY, .reason = SEND_REASON_RATE_LIMITED,
-                       .error = STR("status 429"));
-    }
+    FINISH_ATTEMPT(0, .outcome = SEND_RETRY, .reason = SEND_REASON_RATE_LIMITED,
+                   .retry_after_ms = 30000, .error = STR("status 429"));
+    run_for_ms(PEER_TIMEOUT_MS);
+
+    peer_notifies(alert);
+    run_for_ms(FLUSH_TIMEOUT_MS);
+
+    assert_int_equal(notifications_failed_total("rateLimited"), 1);
+    assert_false(is_reported_failing);
+}
+
+static void covered_rejection_of_second_member_counts_at_once(void **state)
+{
+    (void)state;
+    join_cluster(TOCSIN, THIS_REPLICA, TOCSIN);
+    struct alert_slot *alert = fire("A");
+    FLUSH(alert);
+    peer_reports(FIRST_MEMBER, SENDER_FAILED);
+    await_attempt_ms(0);
+    attempt_fails_permanently(0, "status 404");
 
     peer_notifies(alert);
 
-    expect_no_failure_after_the_flush();
+    assert_int_equal(notifications_failed_total("clientError"), 1);
+    run_for_ms(2 * FLUSH_TIMEOUT_MS);
+    assert_int_equal(notifications_failed_total("clientError"), 1);
+}
+
+static void rejection_that_all_members_see_is_only_counted(void **state)
+{
+    (void)state;
+    const struct alert_slot *alert = attempt_as_first_member(TOCSIN, TOCSIN);
+    attempt_fails_permanently(0, "status 404");
+    for (size_t member = SECOND_MEMBER; member < MEMBERS; member++) {
+        peer_reports(member, SENDER_FAILED);
+        peer_reports_nothing(member);
+    }
+
+    peer_notifies(alert);
+    run_for_ms(FLUSH_TIMEOUT_MS);
+
+    assert_int_equal(notifications_failed_total("clientError"), 1);
+    assert_false(is_reported_failing);
 }
 
 /* The Alertmanager has not had its turn, so the peer that failed has delivered. */
@@ -1044,7 +1078,9 @@ int main(void)
         TEST(covered_failures_count_when_the_flush_would_time_out),
         TEST(own_success_in_time_cancels_a_covered_failure),
         TEST(errors_among_own_successes_are_no_failure),
-        TEST(covered_rate_limit_is_no_failure),
+        TEST(covered_rate_limit_is_only_counted),
+        TEST(covered_rejection_of_second_member_counts_at_once),
+        TEST(rejection_that_all_members_see_is_only_counted),
         TEST(short_outage_that_all_senders_see_is_no_failure),
         TEST(stalled_attempt_that_an_alertmanager_covers_counts),
         TEST(covered_rejection_is_reported_until_a_success),
