@@ -41,7 +41,7 @@ def warnings(node):
 
 def cluster_show(node):
     url = f"--url=http://127.0.0.1:{node.port}"
-    return run_on_terminal([TOCSINCTL, url, "cluster", "show"], columns=200)[1]
+    return run([TOCSINCTL, url, "cluster", "show", "-o", "json"])[2]
 
 
 def test_replica_that_cannot_send_is_reported_until_it_can():

@@ -135,7 +135,9 @@ int ctl_cluster_show(struct ctl *ctl)
     if (!status)
         return ctl_fail(ctl);
 
-    json_t *details = ctl_shows_notes(ctl) ? get_details(ctl) : NULL;
+    /* A script that was written for amtool may expect nothing on stderr. */
+    const bool shows_problems = ctl->persona == CTL_TOCSINCTL || ctl_shows_notes(ctl);
+    json_t *details = shows_problems ? get_details(ctl) : NULL;
     const json_t *cluster = js_at(status, "cluster"), *replicas = js_at(details, "replicas");
     for (size_t i = 0; i < json_array_size(replicas); i++)
         print_problems(ctl, json_array_get(replicas, i));
