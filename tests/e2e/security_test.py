@@ -237,6 +237,32 @@ def test_passwords_in_urls_are_not_shown():
     assert "hidden" not in server.output()
 
 
+def test_errors_show_no_short_password_or_secret_subdomain():
+    class Quoting(HttpHandler):
+        def do_POST(self):
+            self.read_body()
+            self.respond(400, f"u:pass is no password of {self.headers['Host']}".encode())
+
+    auth = {"username": "u", "password": "pass"}
+    client = {"proxy_url": HttpServer(Quoting).url, "basic_auth": auth}
+    webhooks = [
+        {"url": "http://hidden.pager.example/", "http_config": client},
+        {"url": "http://hidden.pager.invalid/"},
+    ]
+    receivers = [{"name": "r", "webhook_configs": webhooks}]
+    server = Server(
+        json.dumps({"route": {"receiver": "r", "group_wait": "0s"}, "receivers": receivers})
+    )
+    post_alerts(server.port, alert("A"))
+
+    def history():
+        return json.dumps(get_json(server.port, "/api/v2/tocsin/events"))
+
+    for error in "u:xxxx is no password of xxxxxx.pager.example", "lookup xxxxxx.pager.invalid":
+        wait_for(error, lambda error=error: error in history(), 60, 0.2)
+    assert "hidden" not in history() + server.output()
+
+
 def test_error_response_quoting_secret_url_is_redacted():
     class Quoting(HttpHandler):
         def do_POST(self):

@@ -222,7 +222,7 @@ void test_report_secret(struct test_report *report, struct str secret)
     add_json_forms(report, secret);
     add_json_forms(report, report->secrets[report->secrets_count - 1]);
 
-    /* The host of a secret URL stays readable, because connection errors name it. */
+    /* Connection errors name the domain of a secret URL. The HTTP client masks its subdomain. */
     struct http_url url;
     if (http_url_parse(report->arena, secret, &url, &(struct err){ 0 }) && url.host.n) {
         secret_fragments_add(&report->fragments, url.user);

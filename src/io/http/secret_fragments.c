@@ -88,3 +88,14 @@ void secret_fragments_mask(const struct map64 *fragments, char *text, size_t n)
             text[i] = 'x';
     mem_free(hidden);
 }
+
+void secret_mask_words(struct str secret, char *text, size_t n)
+{
+    for (size_t at = 0; secret.n > 0 && at + secret.n <= n; at++) {
+        const size_t end = at + secret.n;
+        const bool is_word =
+            (at == 0 || !ascii_is_alnum(text[at - 1])) && (end == n || !ascii_is_alnum(text[end]));
+        if (is_word && memcmp(text + at, secret.p, secret.n) == 0)
+            memset(text + at, 'x', secret.n);
+    }
+}

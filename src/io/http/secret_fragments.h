@@ -17,4 +17,7 @@ void secret_fragments_find(const struct map64 *fragments, struct str text, bool 
 /* Overwrites those bytes of a text of n bytes with "x". */
 void secret_fragments_mask(const struct map64 *fragments, char *text, size_t n);
 
+/* Overwrites each word of the text that equals the secret, which may be shorter than a fragment. */
+void secret_mask_words(struct str secret, char *text, size_t n);
+
 #endif

@@ -593,7 +593,7 @@ static struct str add_request_context(struct http_call_state *state)
 }
 
 /* Overwrites a secret in a response body. Error responses often quote the request, as in "Cannot
- * POST /T0KEN", and end up in logs and events. Very short strings are not treated as secrets. */
+ * POST /T0KEN", and end up in logs and events. A short string could match by coincidence. */
 static void mask_secret(struct buf *body, struct str secret)
 {
     enum { SECRET_BYTES_MIN = 7 };
@@ -605,6 +605,30 @@ static void mask_secret(struct buf *body, struct str secret)
         memset(body->p + from + distance, 'x', secret.n);
         from += distance + secret.n;
     }
+}
+
+/* Overwrites a credential of any length in an error response, and adds its fragments to a set. */
+static void mask_credential(struct buf *body, struct str secret, struct map64 *fragments)
+{
+    mask_secret(body, secret);
+    secret_mask_words(secret, body->p, body->n);
+    secret_fragments_add(fragments, secret);
+}
+
+/* Overwrites the subdomain of a secret URL in a text of n bytes, because some services use it as
+ * the credential. The last two labels and IP addresses stay readable for diagnosis. */
+static void mask_subdomain(const struct http_call_state *state, char *text, size_t n)
+{
+    if (!state->call->secret_url || !state->request.has_url)
+        return;
+    const struct str host = str_trim_set(http_url_hostname(&state->request.url), STR("."));
+    const size_t length = str_rfind_byte(str_sub(host, 0, str_rfind_byte(host, '.')), '.');
+    if (length == STR_NPOS || ascii_is_digit(host.p[host.n - 1]))
+        return;
+
+    for (size_t at = 0; at + host.n <= n; at++)
+        if (memcmp(text + at, host.p, host.n) == 0)
+            memset(text + at, 'x', length);
 }
 
 /* Overwrites the secrets of the request in the response body. */
@@ -624,6 +648,7 @@ static void mask_response(struct http_call_state *state, long status)
         mask_secret(body, arena_str_take(&state->arena, &sent));
         mask_secret(body, state->request.url.path);
         mask_secret(body, state->request.url.raw_query);
+        mask_subdomain(state, body->p, body->n);
     }
 
     /* Other responses are data, which may contain the password by coincidence. */
@@ -633,14 +658,11 @@ static void mask_response(struct http_call_state *state, long status)
             struct buf in_form = { 0 };
             http_query_escape(&in_form, call->secrets[i]);
             mask_secret(body, arena_str_take(&state->arena, &in_form));
-            mask_secret(body, call->secrets[i]);
-            secret_fragments_add(&fragments, call->secrets[i]);
+            mask_credential(body, call->secrets[i], &fragments);
         }
         for (const struct curl_slist *secret = state->credentials.secrets; secret;
-             secret = secret->next) {
-            mask_secret(body, str_c(secret->data));
-            secret_fragments_add(&fragments, str_c(secret->data));
-        }
+             secret = secret->next)
+            mask_credential(body, str_c(secret->data), &fragments);
         secret_fragments_mask(&fragments, body->p, body->n);
         map64_deinit(&fragments);
     }
@@ -655,6 +677,7 @@ static void deliver_result(struct http_call_state *state)
         curl_easy_getinfo(state->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
 
     mask_response(state, status);
+    mask_subdomain(state, state->err.text, err_text(&state->err).n);
 
     bool failed = state->err.code != ERR_NONE;
     struct str cause =

@@ -232,13 +232,7 @@ static void continue_after_hello(struct smtp_session *session, struct buf *out)
  * shorter than a fragment. */
 static void mask_secret(struct buf *text, struct str secret)
 {
-    for (size_t at = 0; secret.n > 0 && at + secret.n <= text->n; at++) {
-        const size_t end = at + secret.n;
-        const bool is_word = (at == 0 || !ascii_is_alnum(text->p[at - 1])) &&
-                             (end == text->n || !ascii_is_alnum(text->p[end]));
-        if (is_word && str_starts(str_from(buf_view(text), at), secret))
-            memset(text->p + at, 'x', secret.n);
-    }
+    secret_mask_words(secret, text->p, text->n);
 
     struct map64 fragments = { 0 };
     secret_fragments_add(&fragments, secret);
