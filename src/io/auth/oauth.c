@@ -322,7 +322,9 @@ bool oauth_parse(struct arena *arena, int status, struct str content_type, struc
     token->authorization = arena_printf(arena, "%.*s %.*s", STR_ARG(type_name(response.token_type)),
                                         STR_ARG(response.access_token));
     token->lifetime_ms = INT64_MAX;
-    if (response.expires_in_s > 0 && response.expires_in_s < LIFETIME_S_MAX)
+    if (response.expires_in_s < 0)
+        token->lifetime_ms = 0;
+    else if (response.expires_in_s > 0 && response.expires_in_s < LIFETIME_S_MAX)
         token->lifetime_ms = (int64_t)(response.expires_in_s * 1000);
     return true;
 }

@@ -71,6 +71,7 @@ static void oauth_response_yields_token_or_go_error_text(void **state)
           INT64_MAX, NULL },
         { 200, "application/x-www-form-urlencoded",
           "access_token=a%2Bb&token_type=bearer&expires_in=5", "Bearer a+b", 5000, NULL },
+        { 200, "", "{\"access_token\":\"t\",\"expires_in\":-1}", "Bearer t", 0, NULL },
         { 200, "text/plain", "access_token=t", "Bearer t", INT64_MAX, NULL },
         { 200, "application/json", "{}", NULL, 0, "oauth2: server response missing access_token" },
         { 200, "application/json", "{\"access_token\":\"a\\nb\"}", NULL, 0,
