@@ -29,6 +29,7 @@
 #include "io/os/fd_limit.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
+#include "io/os/zones.h"
 #include "model/duration.h"
 #include "server/alertmanager/alertmanager.h"
 #include "server/app_int.h"
@@ -812,6 +813,10 @@ static bool prepare(struct app *app, const struct config *config, struct err *er
         if (env_get(config_ignored_variable(i)).n > 0)
             log_warn("Environment variable has no effect",
                      LOG_CSTR("name", config_ignored_variable(i)));
+
+    const struct str zone = str_trim_set(env_get("TZ"), STR(":"));
+    if (zone.n > 0 && !str_eq(zone, STR("UTC")) && zones_get(STR("Local")) == zone_utc())
+        log_warn("Failed to load the time zone in TZ, using UTC", LOG_STR("zone", zone));
 
     const struct memory_limit limit = memory_limit_find(
         app->process.fs, app->options.memory_limit_bytes, memory_physical_bytes());

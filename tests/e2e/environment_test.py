@@ -240,3 +240,10 @@ def test_default_times_are_in_the_local_zone(program):
     wait_for(
         "both alerts", lambda: any(b"+0530 IST,+0000 UTC," in c[3] for c in sink.calls), DEADLINE
     )
+
+
+@pytest.mark.parametrize("zone", ["Europe/Atlantis", ":Europe/Berlin", "UTC"])
+def test_unknown_local_zone_causes_a_warning(zone):
+    server = Server(sns(), env={"TZ": zone})
+    wait_for("the startup log", lambda: "Using memory limit" in server.output())
+    assert ("Failed to load the time zone" in server.output()) == ("Atlantis" in zone)
