@@ -136,8 +136,8 @@ def test_reload_reads_the_time_zone_again():
         assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-@pytest.mark.parametrize("client", ["querier", "kafka"])
-def test_client_presents_its_renewed_certificate(client):
+@pytest.mark.parametrize("client, hangs", [("querier", False), ("kafka", False), ("kafka", True)])
+def test_client_presents_its_renewed_certificate(client, hangs):
     certificates, names = Certificates(), []
 
     class Handler(HttpHandler):
@@ -166,8 +166,14 @@ def test_client_presents_its_renewed_certificate(client):
         wait_for(what, condition, DEADLINE, every=0.1)
 
     wait_with_events("the first certificate", lambda: "old" in names)
-    write(certificates.client.key, "incomplete")
+    key = certificates.client.key
+    if hangs:
+        os.mkfifo(key + ".fifo")
+        os.replace(key + ".fifo", key)
+    else:
+        write(key, "incomplete")
     wait_with_events("the error", lambda: "keeping the previous ones" in process.output())
+    os.remove(key)
     certificates.renew()
     wait_with_events("the second certificate", lambda: "new" in names)
 

@@ -275,7 +275,7 @@ static void set_tls(struct setup *setup, struct kafka_producer *producer,
 
 bool kafka_producer_is_outdated(struct kafka_producer *producer, const struct http_tls_config *tls)
 {
-    struct tls_client *loaded = tls ? tls_client_reload(producer->tls, tls, fs_posix()) : NULL;
+    struct tls_client *loaded = tls ? tls_client_reload(producer->tls, tls) : NULL;
     const bool is_outdated = loaded != NULL;
     tls_client_release(loaded);
     return is_outdated;

@@ -75,11 +75,11 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
 struct tls_client *tls_client_retain(struct tls_client *client);
 void tls_client_release(struct tls_client *client);
 
-/* Returns a new context if the files of client have changed. config and fs must be equal to those
- * given to tls_client_load(). Returns NULL if nothing has changed, or if the new files are invalid,
- * which it logs once. This function blocks, and only one thread may call it for a context. */
+/* Returns a new context if the files of client have changed. config must equal the one that it was
+ * built from. Returns NULL if nothing has changed, or if the files are invalid, which it logs once.
+ * It blocks for at most FILE_SET_TIMEOUT_MS, and only one thread may call it for a context. */
 struct tls_client *tls_client_reload(struct tls_client *client,
-                                     const struct http_tls_config *config, struct fs *fs);
+                                     const struct http_tls_config *config);
 
 /* The system's CA certificates as PEM text, from the locations that Go uses: the bundle (or
  * SSL_CERT_FILE) and all files in the certificate directories (or SSL_CERT_DIR). The text is never

@@ -14,7 +14,6 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/refcount.h"
-#include "io/net/tls_files.h"
 #include "io/net/tls_pem.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -104,6 +103,8 @@ const struct file_source tls_system_authorities = { STR_INIT("the system's CA ce
 
 /* ---- Contexts ---- */
 
+enum { SOURCE_CA, SOURCE_CERT, SOURCE_KEY };
+
 struct tls_client {
     struct refcount refs;
     struct tls_trust *trust; /* NULL trusts nothing. */
@@ -112,7 +113,7 @@ struct tls_client {
     bool insecure;
     int min_version, max_version; /* OpenSSL's constants */
 
-    struct watched_file files[TLS_FILES]; /* Set by tls_client_load(). */
+    uint64_t texts_hash;
     bool has_logged_reload_error;
 };
 
@@ -129,11 +130,10 @@ bool tls_client_needs_system_authorities(const struct http_tls_config *config)
 void tls_client_sources(const struct http_tls_config *config,
                         struct file_source sources[TLS_CLIENT_SOURCES])
 {
-    sources[TLS_FILE_CA] =
-        (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
-    sources[TLS_FILE_CERT] =
+    sources[SOURCE_CA] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
+    sources[SOURCE_CERT] =
         (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
-    sources[TLS_FILE_KEY] =
+    sources[SOURCE_KEY] =
         (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
 }
 
@@ -168,12 +168,18 @@ static int openssl_version(int version, int fallback)
     return version == HTTP_TLS_DEFAULT ? fallback : versions[version];
 }
 
+static uint64_t hash_texts(const struct tls_client_texts *texts)
+{
+    return str_hash(texts->key, str_hash(texts->cert, str_hash(texts->ca, /*seed=*/0)));
+}
+
 struct tls_client *tls_client_new(const struct http_tls_config *config,
                                   const struct tls_client_texts *texts, struct tls_trust *system,
                                   struct err *err)
 {
     struct tls_client *client = MEM_NEW(struct tls_client);
     refcount_init(&client->refs);
+    client->texts_hash = hash_texts(texts);
     client->insecure = config->insecure_skip_verify;
     client->min_version = openssl_version(config->min_version, TLS1_2_VERSION);
     client->max_version = openssl_version(config->max_version, TLS1_3_VERSION);
@@ -201,46 +207,55 @@ struct tls_client *tls_client_new(const struct http_tls_config *config,
 struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
                                    struct err *err)
 {
-    const struct str given[TLS_FILES] = { config->ca, config->cert, config->key };
-    const struct str paths[TLS_FILES] = { config->ca_file, config->cert_file, config->key_file };
-    struct watched_file files[TLS_FILES] = { 0 };
-    struct buf pem[TLS_FILES] = { 0 };
+    const struct str given[TLS_CLIENT_SOURCES] = { config->ca, config->cert, config->key };
+    const struct str paths[TLS_CLIENT_SOURCES] = { config->ca_file, config->cert_file,
+                                                   config->key_file };
+    struct buf pem[TLS_CLIENT_SOURCES] = { 0 };
     bool ok = true;
-    for (size_t i = 0; ok && i < TLS_FILES; i++)
-        ok = tls_file_read(given[i], paths[i], fs, &files[i], &pem[i], err);
+    for (size_t i = 0; ok && i < TLS_CLIENT_SOURCES; i++) {
+        buf_str(&pem[i], given[i]);
+        if (given[i].n == 0 && paths[i].n > 0)
+            ok = fs_read_file(fs, paths[i], FILE_SET_BYTES_MAX, &pem[i], err);
+    }
 
     struct tls_trust *system = NULL;
     if (ok && tls_client_needs_system_authorities(config)) {
-        read_system_authorities(&pem[TLS_FILE_CA]);
-        system = tls_trust_new(buf_view(&pem[TLS_FILE_CA]));
+        struct buf bundle = { 0 };
+        read_system_authorities(&bundle);
+        system = tls_trust_new(buf_view(&bundle));
+        buf_deinit(&bundle);
     }
 
-    const struct tls_client_texts texts = { buf_view(&pem[TLS_FILE_CA]),
-                                            buf_view(&pem[TLS_FILE_CERT]),
-                                            buf_view(&pem[TLS_FILE_KEY]) };
+    const struct tls_client_texts texts = { buf_view(&pem[SOURCE_CA]), buf_view(&pem[SOURCE_CERT]),
+                                            buf_view(&pem[SOURCE_KEY]) };
     struct tls_client *client = ok ? tls_client_new(config, &texts, system, err) : NULL;
     tls_trust_release(system);
-    for (size_t i = 0; i < TLS_FILES; i++)
+    for (size_t i = 0; i < TLS_CLIENT_SOURCES; i++)
         tls_wipe(&pem[i]);
-    if (client)
-        memcpy(client->files, files, sizeof files);
-    else
-        tls_files_deinit(files);
     return client;
 }
 
 struct tls_client *tls_client_reload(struct tls_client *client,
-                                     const struct http_tls_config *config, struct fs *fs)
+                                     const struct http_tls_config *config)
 {
-    if (!tls_files_changed(client->files))
-        return NULL;
+    struct file_source sources[TLS_CLIENT_SOURCES];
+    tls_client_sources(config, sources);
+    struct file_set *files = file_set_read_blocking(sources, TLS_CLIENT_SOURCES);
 
     struct err err = { 0 };
-    struct tls_client *loaded = tls_client_load(config, fs, &err);
-    if (!loaded && !client->has_logged_reload_error)
+    struct tls_client_texts texts = { 0 };
+    struct tls_client *loaded = NULL;
+    bool ok = tls_client_texts_get(config, files, &texts, &err);
+    if (ok && hash_texts(&texts) != client->texts_hash) {
+        loaded = tls_client_new(config, &texts, client->trust, &err);
+        ok = loaded != NULL;
+    }
+    file_set_free(files);
+
+    if (!ok && !client->has_logged_reload_error)
         log_error("Failed to reload the changed TLS files of a client, keeping the previous ones",
                   LOG_ERR(&err));
-    client->has_logged_reload_error = !loaded;
+    client->has_logged_reload_error = !ok;
     return loaded;
 }
 
@@ -274,7 +289,6 @@ void tls_client_release(struct tls_client *client)
         return;
     tls_trust_release(client->trust);
     tls_key_pair_deinit(&client->key_pair);
-    tls_files_deinit(client->files);
     buf_deinit(&client->server_name);
     mem_free(client);
 }

@@ -1,5 +1,5 @@
-/* Reads the files of a TLS context, and notices when they change. Clients and servers share this
- * code. The functions block, and tls_files_changed() may be called on several threads at once. */
+/* Reads the TLS files of a listener, and notices when they change. Clients use io/os/file_set.h.
+ * The functions block, and tls_files_changed() may be called on several threads at once. */
 #ifndef TOCSIN_IO_NET_TLS_FILES_H
 #define TOCSIN_IO_NET_TLS_FILES_H
 

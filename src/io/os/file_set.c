@@ -57,7 +57,7 @@ struct entry {
 };
 
 struct file_set {
-    struct loop *loop;
+    struct loop *loop; /* NULL if the owner blocks on pool.finished. */
     struct loop_timer deadline;
     struct loop_call completion; /* Posted when no entry is waiting any more. */
     bool completed;
@@ -71,12 +71,15 @@ static struct {
     /* Protects the pool, the files and the entries. A worker posts to a loop only while it holds
      * this lock, so the loop of a set that has been freed is never used. It is a leaf lock. */
     struct mutex lock;
-    struct cond work;
+    struct cond work, finished;
     TAILQ_HEAD(, file) queue;
     size_t queued, workers, busy;
     struct map pending; /* The queued or running read of each path. */
     struct map latest;  /* The last successful read of each path, while entries refer to it. */
-} pool = { .lock = MUTEX_INIT, .work = COND_INIT, .queue = TAILQ_HEAD_INITIALIZER(pool.queue) };
+} pool = { .lock = MUTEX_INIT,
+           .work = COND_INIT,
+           .finished = COND_INIT,
+           .queue = TAILQ_HEAD_INITIALIZER(pool.queue) };
 
 static void file_release(struct file *file)
 {
@@ -96,7 +99,9 @@ static void stop_waiting(struct entry *entry)
 {
     LIST_REMOVE(entry, link);
     entry->set->waiting--;
-    if (entry->set->waiting == 0)
+    if (!entry->set->loop)
+        cond_broadcast(&pool.finished);
+    else if (entry->set->waiting == 0)
         loop_post(entry->set->loop, &entry->set->completion);
 }
 
@@ -322,7 +327,24 @@ struct file_set *file_set_read(struct loop *loop, const struct file_source *sour
     }
     mutex_unlock(&pool.lock);
 
-    loop_timer_in(loop, &set->deadline, FILE_SET_TIMEOUT_MS);
+    if (loop)
+        loop_timer_in(loop, &set->deadline, FILE_SET_TIMEOUT_MS);
+    return set;
+}
+
+struct file_set *file_set_read_blocking(const struct file_source *sources, size_t n)
+{
+    struct file_set *set = file_set_read(/*loop=*/NULL, sources, n, /*done=*/NULL, /*arg=*/NULL);
+    if (!set)
+        return NULL;
+
+    const mono_ms deadline = mono_add(clock_mono(), FILE_SET_TIMEOUT_MS);
+    mutex_lock(&pool.lock);
+    while (set->waiting > 0)
+        if (!cond_wait_until(&pool.finished, &pool.lock, deadline))
+            abandon_reads(set);
+    mutex_unlock(&pool.lock);
+    set->completed = true;
     return set;
 }
 
@@ -353,8 +375,9 @@ void file_set_free(struct file_set *set)
         file_release(set->entries[i].file);
     mutex_unlock(&pool.lock);
 
-    if (!set->completed)
+    if (!set->completed) {
         loop_post_cancel(set->loop, &set->completion);
-    loop_timer_stop(set->loop, &set->deadline);
+        loop_timer_stop(set->loop, &set->deadline);
+    }
     mem_free(set);
 }

@@ -5,7 +5,7 @@
  * the read of a file. A file that hangs therefore occupies one worker, however many sets wait for
  * it, and delays only those sets.
  *
- * A set belongs to the thread of its loop. The workers are process-wide. */
+ * A set belongs to the thread that created it. The workers are process-wide. */
 #ifndef TOCSIN_IO_OS_FILE_SET_H
 #define TOCSIN_IO_OS_FILE_SET_H
 
@@ -32,6 +32,9 @@ struct file_set;
  * FILE_SET_TIMEOUT_MS has passed. The caller frees the set, and may do so in done. */
 struct file_set *file_set_read(struct loop *loop, const struct file_source *sources, size_t n,
                                void (*done)(void *arg), void *arg);
+
+/* Works like file_set_read() for a thread that may block, and returns the completed set. */
+struct file_set *file_set_read_blocking(const struct file_source *sources, size_t n);
 
 /* Sets *text to the content of one of the set's sources, which is valid until the set is freed.
  * Call it after done. Fails with the error of the read, or with ERR_TIMEOUT. */

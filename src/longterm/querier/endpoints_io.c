@@ -272,13 +272,12 @@ static bool load_tls(const struct endpoints *set, struct configured *fresh, stru
             continue;
 
         const struct http_tls_config *config = &spec->tls.config;
-        struct fs *fs = set->options.files.fs;
-        struct tls_client *known = find_tls(fresh, config);
-        if (!known)
+        struct tls_client *tls = NULL, *known = find_tls(fresh, config);
+        if (!known) {
             known = find_tls(&set->configured, config);
-
-        struct tls_client *tls =
-            known ? tls_client_reload(known, config, fs) : tls_client_load(config, fs, err);
+            tls = known ? tls_client_reload(known, config)
+                        : tls_client_load(config, set->options.files.fs, err);
+        }
         if (!tls && known)
             tls = tls_client_retain(known);
         if (!tls)
