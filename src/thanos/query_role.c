@@ -81,9 +81,6 @@ static const struct flag flags[] = {
       "How often to resolve dns+ and dnssrv+ names."),
     F(PROM_DURATION, info_timeout_ms, "endpoint.info-timeout", "5s",
       "Deadline for the health check that fetches an endpoint's labels and time range."),
-    F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m",
-      "How long a lost endpoint without a healthy replica fails the queries that forbid partial "
-      "responses."),
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms",
       "Treat an endpoint as failed when it sends no data for this long during a query. With 0, "
       "only --query.timeout applies."),
@@ -189,6 +186,8 @@ static const struct flag flags[] = {
       "The file is read every 5 seconds.", .inactive = true),
     F(PROM_DURATION, sd_ms, "store.sd-interval", "5m", "The files are read every 5 seconds.",
       .inactive = true),
+    F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m",
+      "A lost endpoint is reported for as long as it is configured.", .inactive = true),
     F(STR, sd_resolver, "store.sd-dns-resolver", "miekgdns", "There is only one DNS resolver.",
       .hidden = true, .inactive = true),
     F(STRS, partition_labels, "query.partition-label", NULL,
@@ -694,7 +693,6 @@ static bool start_endpoints(void *arg, struct err *err)
                    .config_file = options->sd_config_file,
                    .patterns = options->sd_files },
         .info_timeout_ms = options->info_timeout_ms,
-        .unhealthy_ms = options->unhealthy_ms,
         .dns_ms = options->dns_ms,
         .selector = role->selector.rules,
         .selector_count = role->selector.count,

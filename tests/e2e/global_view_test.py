@@ -103,7 +103,7 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
         assert process.stop() == 0, process.output()
 
 
-def test_lost_endpoint_warns_and_fails_strict_queries_for_a_while():
+def test_lost_endpoint_warns_and_fails_strict_queries():
     def store_of(name):
         config = {"type": "FILESYSTEM", "config": {"directory": make_bucket(2, servers=(name,))}}
         return role("store", f"--objstore.config={json.dumps(config)}", f"--data-dir={scratch()}")
@@ -128,7 +128,7 @@ def test_lost_endpoint_warns_and_fails_strict_queries_for_a_while():
     wait_for("the loss", lambda: all(errors(q) == [False, True] for q in queriers), 40, 0.2)
     for querier in queriers:
         assert str(lost.grpc) in send_request(querier, "m", START)["warnings"][0]
-    assert [strict_status(querier) for querier in queriers] == [422, 200, 200]
+    assert [strict_status(querier) for querier in queriers] == [422, 422, 200]
     assert strict_status(default, 'm{server="b"}') == 200
 
 

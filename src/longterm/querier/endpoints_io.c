@@ -217,11 +217,8 @@ static bool probe_all(struct endpoints *set)
             endpoint->selected = selector_filter_spans(
                 &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
         all_respond &= endpoint->error.n == 0;
-        /* An address from the `find` callback may not be a store at all, so it is not awaited. */
-        endpoint->awaited = !endpoint->known && !set->options.find;
-        endpoint->recently_lost =
-            endpoint->known && endpoint->error.n &&
-            endpoint->last_probe - endpoint->last_success < set->options.unhealthy_ms;
+        /* An address from the `find` callback may not be a store at all. */
+        endpoint->expected = !set->options.find;
     }
 
     for (size_t i = 0; i < total_calls; i++)

@@ -33,7 +33,7 @@ struct endpoints_options {
      * background thread and may block. */
     void (*find)(void *find_arg, struct arena *a, struct str_list *out);
     void *find_arg;
-    int64_t info_timeout_ms, unhealthy_ms, dns_ms;
+    int64_t info_timeout_ms, dns_ms;
     const struct relabel_rule *selector; /* --selector.relabel-config */
     size_t selector_count;
     struct grpc_client *client;
@@ -61,8 +61,7 @@ struct endpoint {
     struct str authority;   /* See struct grpc_request. */
     struct tls_client *tls; /* NULL disables TLS. The snapshot holds a reference. */
     bool strict, known;     /* If `known` is set, the endpoint has responded and `info` is valid. */
-    bool awaited;           /* The endpoint is configured and has never responded. */
-    bool recently_lost;     /* The last probe failed, less than unhealthy_ms after a success. */
+    bool expected;          /* The endpoint is configured, so queries report that it is missing. */
 
     /* The times of the last probe and the last success; 0 means never. */
     wall_ms last_probe, last_success;

@@ -95,7 +95,7 @@ static bool matches_store_filter(const struct view_options *options, struct str 
 }
 
 /* Returns whether the endpoint may have matching series in [mint, maxt]. An endpoint that has
- * not announced its data is included if it is strict or awaited, to report its failure. */
+ * not announced its data is included if it is strict or expected, to report its failure. */
 static bool should_query(const struct view_querier *querier, const struct endpoint *endpoint,
                          const struct matchers *matchers, int64_t mint, int64_t maxt)
 {
@@ -105,7 +105,7 @@ static bool should_query(const struct view_querier *querier, const struct endpoi
     if (!matches_store_filter(&querier->storage->options, endpoint->address))
         return false;
     if (!endpoint->known)
-        return endpoint->strict || endpoint->awaited;
+        return endpoint->strict || endpoint->expected;
     for (size_t i = 0; !may_match && i < endpoint->info.spans_count; i++)
         may_match = external ? matchers_match(external, endpoint->info.spans[i].labels)
                              : !matchers || matchers_allow_external(matchers,
@@ -138,18 +138,21 @@ static bool has_replica(const struct view_querier *querier, struct labels extern
     return found;
 }
 
-/* Returns whether an unhealthy endpoint fails a request that forbids partial responses. It does so
- * only for a while, because a failing rule cannot alert on the data of the other endpoints. */
+/* Returns whether an unhealthy endpoint fails a request that forbids partial responses. It does
+ * unless a replica has its data, which only the labels that it has announced can show. */
 static bool is_required(const struct view_querier *querier, const struct endpoint *lost,
                         const struct store_request *request)
 {
-    for (size_t i = 0; lost->recently_lost && i < lost->info.spans_count; i++) {
+    if (lost->strict || !lost->known || !lost->expected)
+        return lost->strict;
+
+    for (size_t i = 0; i < lost->info.spans_count; i++) {
         const struct labels external = lost->info.spans[i].labels;
         if (matchers_allow_external(&request->matchers, external) &&
             !has_replica(querier, external, min_i64(request->maxt, lost->info.maxt)))
             return true;
     }
-    return lost->strict;
+    return lost->info.spans_count == 0;
 }
 
 /* ---- sending requests ---- */
