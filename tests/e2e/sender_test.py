@@ -157,12 +157,15 @@ def test_slow_work_completes_in_isolation(library):
     wait_for("a success", lambda: "Notify success" in setup.server.output(), 30, every=0.2)
 
 
-def test_leaking_sender_is_killed(library):
+def test_repeated_leak_spares_the_shared_sender(library):
     setup = Setup(library, "--memory.limit=128MiB")
 
     setup.page("leak", to="chat")
 
     setup.wait_for_failures("memory")
+    setup.page("waiting")
+    setup.wait_for_failures("memory", count=3)
+    assert len(setup.receivers.requests["waiting"]) == 1
     setup.page("DiskFull")
 
 

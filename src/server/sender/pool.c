@@ -399,10 +399,8 @@ static void handle_failure(struct slot *slot, const struct child_exit *exit)
     const mono_ms now = loop_now(pool->options.loop);
     report_failure(slot, exit);
     pool->scheduler.processes[slot->lane].exists = false;
-    if (exit->reason == CHILD_END_MEMORY)
-        scheduler_record_shortage(&pool->scheduler, now, slot->lane);
-    else
-        scheduler_record_failure(&pool->scheduler, now, slot->lane);
+    scheduler_set_memory(&pool->scheduler, memory_get_usage(pool->options.memory));
+    scheduler_record_failure(&pool->scheduler, now, slot->lane);
 
     while (first_task(slot)) {
         struct job *job = container_of(first_task(slot), struct job, task);

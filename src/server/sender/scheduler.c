@@ -13,7 +13,6 @@ enum {
     UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
     CONNECTION_BYTES = 96 << 10,
     RESERVE_PERCENT = 4,
-    CAP_MS = 60 * 1000,
     SUSPICION_MS = 10 * 60 * 1000,
     REPEATS_MAX = 3,
     TURN_DOUBLINGS_MAX = 6,
@@ -99,15 +98,6 @@ void scheduler_record_failure(struct scheduler *scheduler, mono_ms now, enum lan
             suspect(scheduler, now, task->integration, (struct suspicion){ .lane = LANE_SUSPECTS });
         task->has_failed = was_alone || suspicion.failures > REPEATS_MAX;
     }
-}
-
-void scheduler_record_shortage(struct scheduler *scheduler, mono_ms now, enum lane process)
-{
-    scheduler->cap_bytes = scheduler->held_bytes / 2;
-    scheduler->capped_until = mono_add(now, CAP_MS);
-    struct task *first = TAILQ_FIRST(&scheduler->processes[process].tasks);
-    for (struct task *task = first; task; task = TAILQ_NEXT(task, link))
-        task->has_failed = true;
 }
 
 /* ---- tasks ---- */
@@ -208,20 +198,17 @@ void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
 /* ---- choosing the next task ---- */
 
 /* Returns whether a consumer that holds held_bytes may take `bytes` more. */
-static bool fits(const struct scheduler *scheduler, mono_ms now, int64_t held_bytes, int64_t bytes)
+static bool fits(const struct scheduler *scheduler, int64_t held_bytes, int64_t bytes)
 {
-    if (mono_before(now, scheduler->capped_until) &&
-        scheduler->held_bytes + bytes > scheduler->cap_bytes)
-        return false;
     return memory_decide(held_bytes > 0 ? MEMORY_CLIENTS : MEMORY_SMALL, (uint64_t)held_bytes,
                          (uint64_t)(scheduler->unmeasured_bytes + bytes),
                          scheduler->usage) == MEMORY_GRANT;
 }
 
-static bool has_memory(const struct scheduler *scheduler, mono_ms now, const struct task *task)
+static bool has_memory(const struct scheduler *scheduler, const struct task *task)
 {
     const struct task_queue *queue = task->queue;
-    if (fits(scheduler, now, queue->held_bytes, bytes_of(task)))
+    if (fits(scheduler, queue->held_bytes, bytes_of(task)))
         return true;
     if (queue->is_large)
         return scheduler->large_bytes <= bytes_of(task) / 4;
@@ -234,7 +221,7 @@ static enum lane process_for(const struct scheduler *scheduler, mono_ms now, enu
     for (; lane == LANE_SUSPECTS || lane == LANE_REPEATED; lane--) {
         const struct scheduler_process *process = &scheduler->processes[lane];
         if (process->exists || (!mono_before(now, process->unavailable_until) &&
-                                fits(scheduler, now, /*held_bytes=*/0, scheduler->process_bytes)))
+                                fits(scheduler, /*held_bytes=*/0, scheduler->process_bytes)))
             break;
     }
     return lane;
@@ -294,10 +281,10 @@ static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
 
         /* The later queues have waited less, and must not keep a large task from ever fitting. */
         if (queue->is_large && queue->held_bytes == 0 &&
-            !fits(scheduler, now, /*held_bytes=*/0, bytes_of(task)))
+            !fits(scheduler, /*held_bytes=*/0, bytes_of(task)))
             passing_bytes_max = bytes_of(task) / 4;
         if ((!best || finish_us(scheduler, task) < finish_us(scheduler, best)) &&
-            has_memory(scheduler, now, task))
+            has_memory(scheduler, task))
             best = task;
     }
     return best;
@@ -332,8 +319,7 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
     stop_waiting(scheduler, task);
     task->stage = TASK_ASSIGNED;
     task->process = process_for(scheduler, now, queue->lane);
-    task->uses_reserve =
-        !queue->is_large && !fits(scheduler, now, queue->held_bytes, bytes_of(task));
+    task->uses_reserve = !queue->is_large && !fits(scheduler, queue->held_bytes, bytes_of(task));
     task->used_us = 0;
     task->turn = 0;
     if (queue->lane == LANE_REPEATED)

@@ -56,10 +56,9 @@ struct scheduler {
     struct map64 queues, suspicions;
     TAILQ_HEAD(, task_queue) backlog; /* The queues that have waiting tasks. */
     int64_t virtual_us;
-    mono_ms suspicions_until, capped_until;
+    mono_ms suspicions_until;
     struct memory_usage usage;
     int64_t large_bytes, reserve_bytes; /* Parts of held_bytes. */
-    int64_t cap_bytes;                  /* Limits held_bytes until capped_until. */
     int64_t unallocated_bytes;          /* What the tasks have yet to allocate. */
     int64_t unmeasured_bytes;           /* What `usage` may lack. */
     struct scheduler_turn {
@@ -91,10 +90,9 @@ void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
 /* Ends the suspicion against the delivery and the integration of a task. */
 void scheduler_record_success(struct scheduler *scheduler, const struct task *task);
 
-/* Record that a process has crashed or hung, or was killed for its memory. The caller must then
+/* Records that a process has crashed or hung, or was killed for its memory. The caller must then
  * remove its tasks, and add those again whose has_failed is false. */
 void scheduler_record_failure(struct scheduler *scheduler, mono_ms now, enum lane process);
-void scheduler_record_shortage(struct scheduler *scheduler, mono_ms now, enum lane process);
 
 /* Asserts that the sums agree with the tasks, and are within their limits. */
 void scheduler_check(const struct scheduler *scheduler);

@@ -216,25 +216,6 @@ static void large_attempt_is_passed_but_not_starved(void **state)
     simulation_free(sim);
 }
 
-static void kill_for_memory_starts_fewer_attempts_and_no_process(void **state)
-{
-    (void)state;
-    struct simulation *sim = simulation_new(10);
-    for (uint64_t i = 0; i < 300; i++)
-        add(sim, i % 3, (struct attempt){ .response_ms = HOUR_MS });
-    run_until(sim, 5000);
-
-    scheduler_record_shortage(&sim->scheduler, sim->now, LANE_SHARED);
-    repeat_attempts(sim, LANE_SHARED);
-    run_until(sim, 10000);
-    assert_in_range(sim->scheduler.waiting_count, 100, 200);
-
-    run_until(sim, 120000);
-    assert_int_equal(sim->scheduler.waiting_count, 0);
-    assert_false(sim->scheduler.processes[LANE_SUSPECTS].exists);
-    simulation_free(sim);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -242,7 +223,6 @@ int main(void)
         cmocka_unit_test(page_waits_for_one_slow_rendering),
         cmocka_unit_test(receiver_that_hangs_leaves_memory_for_a_page),
         cmocka_unit_test(large_attempt_is_passed_but_not_starved),
-        cmocka_unit_test(kill_for_memory_starts_fewer_attempts_and_no_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
