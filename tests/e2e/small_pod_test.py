@@ -17,8 +17,8 @@ PATIENCE = 60
 class Pod(Server):
     """A server that notifies the alerts with a label `team`, grouped by that label."""
 
-    def __init__(self):
-        self.sink = Sink()
+    def __init__(self, respond=None):
+        self.sink = Sink(respond)
         teams = {"matchers": ['team!=""'], "receiver": "hook", "group_by": ["team"]}
         hook = {"name": "hook", "webhook_configs": [{"url": self.sink.url, "max_alerts": 1}]}
         route = {"receiver": "none", "group_wait": "0s", "routes": [teams]}
@@ -56,6 +56,34 @@ def test_alerts_with_a_long_common_url_are_accepted():
 def test_small_alert_in_a_large_batch_is_notified(count, text_bytes):
     text = {"text": "x" * text_bytes}
     Pod().check_page(*(alert("Trace", {"id": str(i)}, text) for i in range(count)))
+
+
+def test_attempts_to_a_stalled_receiver_yield_to_alerts():
+    recovered, delivered = threading.Event(), set()
+
+    def respond(n, path, body):
+        recovered.wait(2 * PATIENCE)
+        delivered.add(json.loads(body)["groupLabels"]["team"])
+        return 200
+
+    # JSON takes six bytes for this character, so the requests are much larger than the alerts.
+    pod, text = Pod(respond), {"text": "<" * 20_000}
+    for team in range(400):
+        assert pod.post("alerts", [alert("A", {"team": str(team)}, text)]) == 200
+    time.sleep(5)  # The receiver stalls.
+
+    # These 25 MB fit beside the first alerts, but not beside their requests.
+    for batch in range(50):
+        texts = ({"text": os.urandom(5000).hex()} for _ in range(50))
+        alerts = [alert("B", {"team": f"b{batch}", "id": str(i)}, t) for i, t in enumerate(texts)]
+        assert pod.post("alerts", alerts) == 200, batch
+        time.sleep(0.1)
+    assert samples(pod.port)["tocsin_sender_shed_attempts_total"] > 0
+
+    recovered.set()
+    wait_for("all groups", lambda: len(delivered) == 450, PATIENCE)
+    wait_for("the repeated attempts", lambda: len(pod.sink.calls) > 450, PATIENCE)
+    assert "Sender process failed" not in pod.output()
 
 
 def test_rejected_posts_are_counted_logged_and_alerted():

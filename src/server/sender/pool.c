@@ -42,6 +42,14 @@ struct job {
     TAILQ_ENTRY(job) link; /* In the unsent list of its slot. */
     size_t passed_count;   /* How many of its alerts the process of its slot holds for it. */
     bool is_sent, is_cancelled;
+
+    /* While it waits for its receiver, the memory policy can take its memory for other work. */
+    struct job_wait {
+        int64_t elapsed_ms;
+        struct client_charge charge;
+        size_t charged_bytes;
+        bool is_ending; /* It was shed, and its cancellation is under way. */
+    } wait;
 };
 
 /*    NONE --start--> STARTING --first message--> RUNNING <--> LOADING
@@ -77,6 +85,7 @@ struct slot {
 
 struct pool_stats {
     struct metric_vec *failures, *failed_attempts;
+    struct counter shed_attempts;
     struct gauge processes;
 };
 
@@ -85,6 +94,7 @@ struct sender_pool {
     struct scheduler scheduler;
     struct slot slots[LANES];
     struct map64 jobs; /* By attempt ID. */
+    atomic_bool has_shed_jobs;
     size_t processes_count;
     uint64_t tests_count;
     struct arena scratch;
@@ -103,6 +113,8 @@ static const struct metric_desc metrics[] = {
     METRIC_VEC(COUNTER, struct pool_stats, failed_attempts, "tocsin_sender_failed_attempts_total",
                "Notification attempts that failed because their sender process failed.",
                "integration,receiver"),
+    METRIC(COUNTER, struct pool_stats, shed_attempts, "tocsin_sender_shed_attempts_total",
+           "Attempts to slow receivers that were interrupted and queued again to free memory."),
     METRIC(GAUGE, struct pool_stats, processes, "tocsin_sender_processes",
            "Running sender processes: one, up to two more after a failure, and one for tests."),
 };
@@ -170,6 +182,8 @@ static void detach_job(struct sender_pool *pool, struct job *job)
         else
             queue_id(pool, sender, SENDER_FORGET, id);
     }
+    memory_charge(pool->options.memory, &job->wait.charge, &job->wait.charged_bytes, 0);
+    job->wait = (struct job_wait){ 0 };
     job->passed_count = 0;
     job->is_sent = false;
     if (sender->alerts.count == 0)
@@ -205,6 +219,17 @@ static void fail_job(struct sender_pool *pool, struct job *job, enum send_reason
 static void finish_cancelled(struct sender_pool *pool, struct job *job)
 {
     fail_job(pool, job, SEND_REASON_CANCELED, STR("context canceled"));
+}
+
+/* Queues an interrupted job again, unless it is no longer wanted. */
+static void repeat_job(struct sender_pool *pool, struct job *job)
+{
+    if (job->is_cancelled) {
+        finish_cancelled(pool, job);
+        return;
+    }
+    detach_job(pool, job);
+    scheduler_add(&pool->scheduler, loop_now(pool->options.loop), &job->task);
 }
 
 /* Returns a NULL-terminated copy of the list of jobs, which the caller frees. */
@@ -312,7 +337,9 @@ static bool receive_progress(struct slot *slot, uint8_t type, struct str payload
                                       : sender_result_read(&arena, payload, &result);
     if (is_valid && !job->report && result.outcome == SEND_DONE)
         scheduler_record_success(&slot->pool->scheduler, &job->task);
-    if (is_valid)
+    if (is_valid && job->wait.is_ending && result.reason == SEND_REASON_CANCELED)
+        repeat_job(slot->pool, job);
+    else if (is_valid)
         finish_job(slot->pool, job, &result);
     arena_deinit(&arena);
     return is_valid;
@@ -404,14 +431,10 @@ static void handle_failure(struct slot *slot, const struct child_exit *exit)
 
     while (first_task(slot)) {
         struct job *job = container_of(first_task(slot), struct job, task);
-        if (job->task.has_failed) {
+        if (job->task.has_failed)
             fail_with_process(pool, job, exit->detail);
-        } else if (job->is_cancelled) {
-            finish_cancelled(pool, job);
-        } else {
-            detach_job(pool, job);
-            scheduler_add(&pool->scheduler, now, &job->task);
-        }
+        else
+            repeat_job(pool, job);
     }
 
     /* The peers take over a failed delivery, so a replica without a sender yields its turn. */
@@ -494,15 +517,53 @@ static void stop_process(struct slot *slot)
     schedule(slot->pool, &slot->pool->tick_timer, HEARTBEAT_INTERVAL_MS);
 }
 
+/* Runs on any thread. The memory timer is frequent while memory is short, and finds the flag. */
+static void on_job_shed(void *arg)
+{
+    struct sender_pool *pool = arg;
+    atomic_store(&pool->has_shed_jobs, true);
+}
+
+/* Counts a tick for which a job has waited for its receiver, and charges its memory to that. */
+static void charge_job(struct sender_pool *pool, struct job *job)
+{
+    struct job_wait *wait = &job->wait;
+    if (wait->elapsed_ms == 0)
+        wait->charge = (struct client_charge){ .rank = { .account = job->task.integration,
+                                                         .class = CLIENT_WRITE },
+                                               .shed = on_job_shed,
+                                               .arg = pool };
+    wait->elapsed_ms += HEARTBEAT_INTERVAL_MS;
+    memory_charge(pool->options.memory, &wait->charge, &wait->charged_bytes,
+                  scheduler_sheddable_bytes(&job->task, wait->elapsed_ms));
+}
+
+/* Cancels the jobs that were shed. The ping makes the sender return their memory to the system. */
+static void interrupt_shed_jobs(struct slot *slot)
+{
+    for (struct task *task = first_task(slot); task; task = TAILQ_NEXT(task, link)) {
+        struct job *job = container_of(task, struct job, task);
+        if (!job->wait.charge.is_shed || job->wait.is_ending)
+            continue;
+        job->wait.is_ending = task->was_shed = true;
+        queue_id(slot->pool, &slot->sender, SENDER_CANCEL, job->attempt.id);
+        counter_add(&slot->pool->stats.shed_attempts, 1);
+    }
+    channel_queue(child_channel(slot->sender.child), SENDER_PING, STR_EMPTY);
+}
+
 /* Measures the processes for the scheduler, and ends those that have grown too much. */
 static void check_memory(struct sender_pool *pool)
 {
     struct sender_footprint footprint = { .process_bytes = (uint64_t)pool->scheduler.process_bytes,
                                           .attempt_bytes = (uint64_t)pool->scheduler.held_bytes };
+    const bool has_shed_jobs = atomic_exchange(&pool->has_shed_jobs, false);
     for (struct slot *slot = pool->slots; slot < pool->slots + LANES; slot++) {
         struct sender *sender = &slot->sender;
         if (sender->state != PROCESS_RUNNING && sender->state != PROCESS_LOADING)
             continue;
+        if (has_shed_jobs)
+            interrupt_shed_jobs(slot);
 
         const uint64_t bytes = child_measure_memory(sender->child);
         footprint.grown_bytes = bytes - min_u64(bytes, sender->initial_bytes);
@@ -584,8 +645,10 @@ static void tick(void *arg)
     /* An overdue job would waste its turn. The next flush queues one that can succeed. */
     struct job **jobs = list_jobs(pool);
     for (size_t i = 0; jobs[i]; i++)
-        if (jobs[i]->task.stage == TASK_WAITING &&
-            mono_before(jobs[i]->attempt.deadline, loop_now(pool->options.loop)))
+        if (jobs[i]->task.stage >= TASK_RENDERED)
+            charge_job(pool, jobs[i]);
+        else if (jobs[i]->task.stage == TASK_WAITING &&
+                 mono_before(jobs[i]->attempt.deadline, loop_now(pool->options.loop)))
             fail_job(pool, jobs[i], SEND_REASON_DEADLINE, STR("context deadline exceeded"));
     mem_free(jobs);
 

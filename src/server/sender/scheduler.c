@@ -13,6 +13,8 @@ enum {
     UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
     CONNECTION_BYTES = 96 << 10,
     RESERVE_PERCENT = 4,
+    SLOW_MS = 2000,
+    STALLED_MS = 15000,
     SUSPICION_MS = 10 * 60 * 1000,
     REPEATS_MAX = 3,
     TURN_DOUBLINGS_MAX = 6,
@@ -120,7 +122,7 @@ static void account(struct scheduler *scheduler, const struct task *task, int64_
     queue->held_bytes += bytes;
     scheduler->held_bytes += bytes;
     scheduler->large_bytes += queue->is_large ? bytes : 0;
-    scheduler->reserve_bytes += task->uses_reserve ? bytes : 0;
+    scheduler->reserve_bytes += task->is_guaranteed && !queue->is_large ? bytes : 0;
     if (task->turn == scheduler->turn.number)
         scheduler->turn.running += sign;
     if (task->stage < TASK_DEFERRED)
@@ -195,24 +197,45 @@ void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
     account(scheduler, task, 1);
 }
 
+size_t scheduler_sheddable_bytes(const struct task *task, int64_t waited_ms)
+{
+    const bool is_alone = task->queue->held_bytes == bytes_of(task);
+    if (task->is_guaranteed || task->is_test || waited_ms < (is_alone ? STALLED_MS : SLOW_MS))
+        return 0;
+    return (size_t)bytes_of(task);
+}
+
 /* ---- choosing the next task ---- */
 
 /* Returns whether a consumer that holds held_bytes may take `bytes` more. */
-static bool fits(const struct scheduler *scheduler, int64_t held_bytes, int64_t bytes)
+static bool has_room(const struct scheduler *scheduler, enum memory_class class, int64_t held_bytes,
+                     int64_t bytes)
 {
-    return memory_decide(held_bytes > 0 ? MEMORY_CLIENTS : MEMORY_SMALL, (uint64_t)held_bytes,
+    return memory_decide(class, (uint64_t)held_bytes,
                          (uint64_t)(scheduler->unmeasured_bytes + bytes),
                          scheduler->usage) == MEMORY_GRANT;
+}
+
+/* Other tasks stop well below the use at which tasks are shed, so that they do not cause it. */
+static bool is_preferred(const struct task *task)
+{
+    return task->queue->held_bytes == 0 && !task->was_shed;
+}
+
+static bool fits(const struct scheduler *scheduler, const struct task *task)
+{
+    return has_room(scheduler, is_preferred(task) ? MEMORY_SMALL : MEMORY_QUERIES,
+                    task->queue->held_bytes, bytes_of(task));
 }
 
 static bool has_memory(const struct scheduler *scheduler, const struct task *task)
 {
     const struct task_queue *queue = task->queue;
-    if (fits(scheduler, queue->held_bytes, bytes_of(task)))
+    if (fits(scheduler, task))
         return true;
     if (queue->is_large)
         return scheduler->large_bytes <= bytes_of(task) / 4;
-    const int64_t percent = queue->held_bytes > 0 ? RESERVE_PERCENT / 2 : RESERVE_PERCENT;
+    const int64_t percent = is_preferred(task) ? RESERVE_PERCENT : RESERVE_PERCENT / 2;
     return scheduler->reserve_bytes + bytes_of(task) <= percent_of_limit(scheduler, percent);
 }
 
@@ -220,8 +243,9 @@ static enum lane process_for(const struct scheduler *scheduler, mono_ms now, enu
 {
     for (; lane == LANE_SUSPECTS || lane == LANE_REPEATED; lane--) {
         const struct scheduler_process *process = &scheduler->processes[lane];
-        if (process->exists || (!mono_before(now, process->unavailable_until) &&
-                                fits(scheduler, /*held_bytes=*/0, scheduler->process_bytes)))
+        if (process->exists ||
+            (!mono_before(now, process->unavailable_until) &&
+             has_room(scheduler, MEMORY_SMALL, /*held_bytes=*/0, scheduler->process_bytes)))
             break;
     }
     return lane;
@@ -280,8 +304,7 @@ static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
             continue;
 
         /* The later queues have waited less, and must not keep a large task from ever fitting. */
-        if (queue->is_large && queue->held_bytes == 0 &&
-            !fits(scheduler, /*held_bytes=*/0, bytes_of(task)))
+        if (queue->is_large && queue->held_bytes == 0 && !fits(scheduler, task))
             passing_bytes_max = bytes_of(task) / 4;
         if ((!best || finish_us(scheduler, task) < finish_us(scheduler, best)) &&
             has_memory(scheduler, task))
@@ -319,7 +342,7 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
     stop_waiting(scheduler, task);
     task->stage = TASK_ASSIGNED;
     task->process = process_for(scheduler, now, queue->lane);
-    task->uses_reserve = !queue->is_large && !fits(scheduler, queue->held_bytes, bytes_of(task));
+    task->is_guaranteed = !fits(scheduler, task);
     task->used_us = 0;
     task->turn = 0;
     if (queue->lane == LANE_REPEATED)

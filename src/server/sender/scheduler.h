@@ -23,11 +23,12 @@ enum task_stage {
     TASK_CONNECTED, /* It waits for the receiver. */
 };
 
-/* An attempt. The caller owns it, sets the first four fields and zeroes the others. */
+/* An attempt. The caller owns it, sets the first five fields and zeroes the others. */
 struct task {
     uint64_t integration, delivery; /* Hashes that change with a reload. */
     int64_t render_bytes;           /* The estimated memory for its rendering. */
     bool is_test;
+    bool was_shed; /* It has given up its memory before. */
 
     enum task_stage stage;
     enum lane process; /* Valid unless it is waiting. */
@@ -36,8 +37,8 @@ struct task {
     mono_ms queued_at;
     int64_t estimated_us, used_us; /* CPU time. */
     uint64_t turn;                 /* 0 outside of LANE_REPEATED. */
-    bool uses_reserve;
-    bool has_failed; /* See scheduler_record_failure(). */
+    bool is_guaranteed;            /* It started although it did not fit. */
+    bool has_failed;               /* See scheduler_record_failure(). */
 };
 TAILQ_HEAD(task_list, task);
 
@@ -86,6 +87,9 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now);
 /* Records that an assigned task has reached at least `stage`, and used a further cpu_us. */
 void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
                                enum task_stage stage, int64_t cpu_us);
+
+/* Returns the memory that a task must give up on demand after waiting so long for its receiver. */
+size_t scheduler_sheddable_bytes(const struct task *task, int64_t waited_ms);
 
 /* Ends the suspicion against the delivery and the integration of a task. */
 void scheduler_record_success(struct scheduler *scheduler, const struct task *task);

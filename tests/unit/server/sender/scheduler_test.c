@@ -187,9 +187,9 @@ static void receiver_that_hangs_leaves_memory_for_a_page(void **state)
     for (uint64_t i = 0; i < 390; i++)
         add(sim, i % 5, (struct attempt){ .response_ms = HOUR_MS, .task.render_bytes = 50000 });
     run_until(sim, 10000);
-    assert_in_range(sim->peak_bytes, 70 * MIB, 80 * MIB);
+    assert_in_range(sim->peak_bytes, 65 * MIB, 75 * MIB);
 
-    sim->other_bytes += 12 * MIB;
+    sim->other_bytes += 17 * MIB;
     const struct attempt *page = add(sim, 99, (struct attempt){ 0 });
     run_until(sim, 10500);
 
