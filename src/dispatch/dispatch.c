@@ -12,7 +12,8 @@
  * - D3: Besides its event, whose size the caller bounds, a step does one slice of about SLICE
  *   alerts for each of these tasks: freeing the state of old configurations, loading or starting
  *   flushes, running the pipeline, and matching new silences. Expensive matchers count as several
- *   alerts. If work remains, the deadline is already due.
+ *   alerts. If work remains, the deadline is already due. Small, frequent events then do
+ *   no slice, or a queued post would wait for one slice for each event before it.
  * - D4: Each configuration has a stamp. A route cache entry with another stamp is stale and is
  *   replaced when it is next used.
  * - D5: Nothing is flushed while loading, so loading must be short. A reload therefore first
@@ -42,8 +43,9 @@ static const uint64_t VISIT_STEPS = MATCHER_STEPS_PER_ALERT / 8;    /* Reading a
 static const uint64_t EVENT_STEPS = 16 * 1000 * MATCHER_STEPS_PER_ALERT;
 
 /* No flush starts while the pipeline has this much work queued. Due groups then wait in the queues
- * of their routes, where their timeout does not run and other routes can pass them. */
-static const size_t BACKLOG_MAX = 256;
+ * of their routes, where their timeout does not run and other routes can pass them. The lower limit
+ * applies while no first flush waits, so that the next one finds the pipeline almost empty. */
+static const size_t BACKLOG_MAX = 256, LATER_BACKLOG_MAX = 16;
 
 static const size_t LARGE_BLOCK_BYTES = 8192;
 
@@ -263,7 +265,7 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
 
     /* A new stamp invalidates all route cache entries, which point to these groups (D4). */
     dispatcher->stamp = (uint32_t)alert_store_stamp(dispatcher->alerts);
-    dispatcher->due.first = dispatcher->due.last = NULL;
+    dispatcher->due = (struct due_groups){ .queues = dispatcher->due.queues };
     dispatcher->groups_count = 0;
     dispatcher->version++;
 }
@@ -629,6 +631,17 @@ bool dispatch_is_active(const struct dispatch *dispatcher)
            !mono_before(dispatcher->now, dispatcher->start_at);
 }
 
+static bool has_due_groups(const struct dispatch *dispatcher)
+{
+    return dispatcher->due.first_flushes.first || dispatcher->due.later_flushes.first;
+}
+
+static bool pipeline_has_room(const struct dispatch *dispatcher)
+{
+    const size_t limit = dispatcher->due.first_flushes.first ? BACKLOG_MAX : LATER_BACKLOG_MAX;
+    return notifier_backlog(dispatcher->notifier) < limit;
+}
+
 /* Queues the groups whose timers have expired, and starts a slice of the queued flushes. */
 static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
 {
@@ -649,7 +662,7 @@ static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
     }
 
     size_t work = 0;
-    while (work < SLICE && notifier_backlog(dispatcher->notifier) < BACKLOG_MAX) {
+    while (work < SLICE && pipeline_has_room(dispatcher)) {
         struct group *group = dispatch_group_pop_due(dispatcher);
         if (!group)
             break;
@@ -660,6 +673,9 @@ static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
 
 static void collect_finished_flushes(struct dispatch *dispatcher)
 {
+    if (dispatcher->detached_flushes.count > 0) /* No flush has a group yet. */
+        return;
+
     struct notify_flush *flush;
     while ((flush = notifier_done(dispatcher->notifier)) != NULL) {
         struct group *group = notify_flush_owner(flush);
@@ -679,15 +695,25 @@ static bool is_ready_to_send(const struct dispatch *dispatcher)
            !mono_before(dispatcher->now, dispatcher->start_at);
 }
 
-void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
-                   const struct dispatch_event *event, struct notify_out *out)
+/* Returns true if an event leaves the slices to the timer step that is already due (D3). */
+static bool skips_slices(const struct dispatch *dispatcher, const struct dispatch_event *event)
 {
-    dispatcher->now = now;
-    dispatcher->wall = wall;
+    /* Every event helps to route alerts, because those cannot be notified until then. */
+    const bool is_routing = !dispatch_loaded(dispatcher) || dispatcher->unrouted_count > 0;
+    const bool has_backlog = dispatch_deadline(dispatcher).ms == 0;
+    if (!has_backlog || is_routing)
+        return false;
 
-    if (event)
-        on_event(dispatcher, event, out);
+    /* No timer runs between the events of a large post, which could thus starve the flushes. */
+    if (event->kind == DISPATCH_ALERTS)
+        return event->alerts_count < DISPATCH_ALERTS_MAX;
+    return event->kind == DISPATCH_PEER_ALERTS || event->kind == DISPATCH_RESULT ||
+           event->kind == DISPATCH_STATUS;
+}
 
+/* Does one slice of each task (D3). */
+static void run_slices(struct dispatch *dispatcher, struct notify_out *out)
+{
     /* A reload advances in this order: match the alerts against the next configuration, activate
      * it, free the old groups and build the new ones. */
     if (dispatcher->next.router && !prepare_slice(dispatcher))
@@ -700,12 +726,29 @@ void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wa
         flush_slice(dispatcher, out);
 
     notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
-    notifier_step(dispatcher->notifier, now, wall, SLICE, out);
-    if (dispatcher->detached_flushes.count == 0) /* Otherwise no flush has a group yet. */
-        collect_finished_flushes(dispatcher);
+    notifier_step(dispatcher->notifier, dispatcher->now, dispatcher->wall, SLICE, out);
+    collect_finished_flushes(dispatcher);
     if (dispatch_is_active(dispatcher))
         dispatch_outcomes_step(dispatcher);
     silencer_step(dispatcher->silencer, SLICE);
+}
+
+void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
+                   const struct dispatch_event *event, struct notify_out *out)
+{
+    const bool is_brief = event && skips_slices(dispatcher, event);
+    dispatcher->now = now;
+    dispatcher->wall = wall;
+
+    if (event)
+        on_event(dispatcher, event, out);
+    if (is_brief) {
+        /* Peers still need the status in time, and a result may have finished a flush. */
+        notifier_step(dispatcher->notifier, now, wall, /*budget=*/0, out);
+        collect_finished_flushes(dispatcher);
+    } else {
+        run_slices(dispatcher, out);
+    }
     dispatch_update_budget(dispatcher);
 }
 
@@ -719,7 +762,7 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
     bool may_flush = dispatcher->phase == PHASE_RUNNING && dispatcher->settled && !dispatcher->held;
     if (dispatcher->phase == PHASE_LOADING || dispatcher->next.router ||
         dispatcher->unrouted_count || silencer_pending(dispatcher->silencer) ||
-        (dispatcher->due.first && may_flush))
+        (has_due_groups(dispatcher) && may_flush))
         return (mono_ms){ 0 };
 
     mono_ms at = notifier_deadline(dispatcher->notifier);
@@ -914,6 +957,6 @@ void dispatch_check(const struct dispatch *dispatcher)
         ASSERT(group->state != GROUP_DUE || dispatcher->phase == PHASE_STOPPED);
         ASSERT(group->state == GROUP_WAITING || dispatcher->phase != PHASE_LOADING); /* D1 */
     }
-    ASSERT(any_queued == (dispatcher->due.first != NULL));
+    ASSERT(any_queued == has_due_groups(dispatcher));
     notifier_check(dispatcher->notifier);
 }

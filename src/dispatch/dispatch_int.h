@@ -130,10 +130,17 @@ struct group_memory {
     struct alert_reserve previous; /* It applies until the groups are rebuilt. */
 };
 
-/* The groups that wait for their flush to start. */
+/* Queues that are not empty, in the order of their turns. */
+struct due_turns {
+    struct due_queue *first, *last;
+};
+
+/* The groups that wait for their flush to start. First and later flushes alternate, so a new group
+ * waits for one later flush, and a flood of new groups leaves every other turn to the old ones. */
 struct due_groups {
-    struct due_queue *queues;       /* Two per route. */
-    struct due_queue *first, *last; /* Those that are not empty, in the order of their turns. */
+    struct due_queue *queues; /* Two per route. */
+    struct due_turns first_flushes, later_flushes;
+    bool later_flush_is_next;
 };
 
 /* The state of view.c. */

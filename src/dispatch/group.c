@@ -509,24 +509,25 @@ static void remove_member(struct dispatch *dispatcher, struct group *group, stru
 /* ---- Flushes ---- */
 
 /* Makes the queue the last one in the round-robin order. */
-static void due_queue_schedule(struct dispatch *dispatcher, struct due_queue *queue)
+static void due_queue_schedule(struct due_turns *turns, struct due_queue *queue)
 {
-    ASSERT(!dispatcher->due.first == !dispatcher->due.last);
+    ASSERT(!turns->first == !turns->last);
     queue->next = NULL;
-    if (dispatcher->due.last)
-        dispatcher->due.last->next = queue;
+    if (turns->last)
+        turns->last->next = queue;
     else
-        dispatcher->due.first = queue;
-    dispatcher->due.last = queue;
+        turns->first = queue;
+    turns->last = queue;
 }
 
 static void enqueue_due(struct dispatch *dispatcher, struct group *group)
 {
     /* Each route has one queue for first flushes and one for later ones. */
-    struct due_queue *queue =
-        &dispatcher->due.queues[2 * group->route->index + (group->flushed ? 1 : 0)];
+    struct due_groups *due = &dispatcher->due;
+    struct due_turns *turns = group->flushed ? &due->later_flushes : &due->first_flushes;
+    struct due_queue *queue = &due->queues[2 * group->route->index + (group->flushed ? 1 : 0)];
     if (!queue->first)
-        due_queue_schedule(dispatcher, queue);
+        due_queue_schedule(turns, queue);
     dispatch_group_set_state(group, GROUP_QUEUED);
     group->next_due = NULL;
     if (queue->first)
@@ -546,17 +547,23 @@ void dispatch_group_make_due(struct dispatch *dispatcher, struct group *group, m
 
 struct group *dispatch_group_pop_due(struct dispatch *dispatcher)
 {
-    struct due_queue *queue = dispatcher->due.first;
+    struct due_groups *due = &dispatcher->due;
+    const bool is_later =
+        !due->first_flushes.first || (due->later_flush_is_next && due->later_flushes.first);
+    due->later_flush_is_next = !is_later;
+
+    struct due_turns *turns = is_later ? &due->later_flushes : &due->first_flushes;
+    struct due_queue *queue = turns->first;
     if (!queue)
         return NULL;
-    dispatcher->due.first = queue->next;
-    if (!dispatcher->due.first)
-        dispatcher->due.last = NULL;
+    turns->first = queue->next;
+    if (!turns->first)
+        turns->last = NULL;
 
     struct group *group = queue->first;
     queue->first = group->next_due;
     if (queue->first)
-        due_queue_schedule(dispatcher, queue);
+        due_queue_schedule(turns, queue);
     return group;
 }
 

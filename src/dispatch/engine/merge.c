@@ -26,8 +26,9 @@ static void record_changed(void *arg, struct str record)
     engine_journal_append(context->engine, context->type, record);
 }
 
-/* Merges one slice and returns the remaining bytes. The dispatcher then runs a step, so that
- * deliveries that wait for a notification log entry check again. */
+/* Merges one slice and returns the remaining bytes. The dispatcher starts to match silences at
+ * once. Log entries are too frequent for that, and only make its deadline due if a delivery
+ * waits. */
 static struct str merge_slice(struct alert_engine *engine, struct engine_time now,
                               const struct replicated_state *replicated, struct str bytes,
                               bool *changed)
@@ -40,7 +41,8 @@ static struct str merge_slice(struct alert_engine *engine, struct engine_time no
     ASSERT(consumed > 0 && consumed <= bytes.n);
 
     *changed = context.changed;
-    engine_run_dispatcher(engine, now, /*event=*/NULL);
+    if (context.type == JOURNAL_SILENCE)
+        engine_run_dispatcher(engine, now, /*event=*/NULL);
     return str_from(bytes, consumed);
 }
 

@@ -3,13 +3,17 @@
  * responses and log lines.
  *
  * Each loop iteration that processed an event ends in end_iteration(), which sends REPLICA_FLUSH
- * and arms the timer for the replica's next deadline. */
+ * and arms the timer for the replica's next deadline.
+ *
+ * docs/developers/internals/admission.md describes the order of work. */
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/log.h"
 #include "base/log_output.h"
 #include "base/mem.h"
+#include "base/metric_global.h"
 #include "base/minmax.h"
+#include "base/stopwatch.h"
 #include "base/version.h"
 #include "io/os/clock_io.h"
 #include "server/alertmanager/compiled_config.h"
@@ -29,10 +33,22 @@
 /* The disk space for silences on a full disk. It holds a few thousand changes. */
 #define RESERVE_BYTES (1 << 20)
 
+/* While the inbox has messages, it gets this many slices for each one of the replica's own work. A
+ * duration would mostly elapse while a thread with a CPU quota is not running. */
+#define INBOX_SLICES 5
+
+static const double wait_bounds[] = { 0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 };
+static struct histogram wait_seconds;
+METRIC_GLOBAL(HISTOGRAM, wait_seconds, "tocsin_alert_thread_wait_seconds",
+              "Time that a request, a message from a peer or the result of a notification attempt "
+              "waited for the alert thread.",
+              .bounds = wait_bounds, .bounds_count = ARRAY_LEN(wait_bounds));
+
 enum message_kind { MESSAGE_REQUEST, MESSAGE_EVENT, MESSAGE_CONFIG, MESSAGE_CALL, MESSAGE_STOP };
 struct alert_message {
     struct mailbox_message envelope;
     enum message_kind kind;
+    struct stopwatch waiting;
     bool in_arena; /* The message lives in the request's arena and must not be freed. */
     struct api_op *request;
     struct replica_event event; /* The message owns event.message until it is delivered. */
@@ -242,7 +258,15 @@ void alert_thread_step(struct alert_thread *thread, struct replica_event event)
 
 static void step_tick(void *arg)
 {
-    alert_thread_step(arg, (struct replica_event){ .kind = REPLICA_TIMER });
+    struct alert_thread *thread = arg;
+    thread->inbox_slices++;
+    if (mailbox_count(thread->inbox) > 0 && thread->inbox_slices < INBOX_SLICES) {
+        loop_timer_in(thread->loop, &thread->step_timer, 0);
+        return;
+    }
+
+    alert_thread_step(thread, (struct replica_event){ .kind = REPLICA_TIMER });
+    thread->inbox_slices = 0;
 }
 
 static void disk_done(void *arg, struct engine_job *job)
@@ -337,6 +361,8 @@ static void deliver(void *arg, struct mailbox_message *envelope)
 {
     struct alert_thread *thread = arg;
     struct alert_message *message = container_of(envelope, struct alert_message, envelope);
+    histogram_observe(&wait_seconds, stopwatch_seconds(message->waiting));
+
     switch (message->kind) {
     case MESSAGE_REQUEST:
         /* The message is in the request's arena and may be freed by this call. */
@@ -363,6 +389,7 @@ static struct alert_message *message_new(enum message_kind kind)
 {
     struct alert_message *message = MEM_NEW(struct alert_message);
     message->kind = kind;
+    message->waiting = stopwatch_start();
     arena_init(&message->arena, ARENA_NO_LIMIT);
     return message;
 }
@@ -381,6 +408,7 @@ void alert_thread_submit(struct alert_thread *thread, struct api_op *op)
 {
     struct alert_message *message = ARENA_NEW(op->arena, struct alert_message);
     message->kind = MESSAGE_REQUEST;
+    message->waiting = stopwatch_start();
     message->in_arena = true;
     message->request = op;
 

@@ -21,6 +21,7 @@ struct alert_thread {
     struct loop *loop;
     struct thread thread;
     struct mailbox *inbox;
+    unsigned inbox_slices; /* The loop iterations for which step_timer has been due. */
 
     /* API requests other than alerts. Each mailbox gets a slice of every loop iteration, so a
      * backlog in one does not delay the messages of another. */

@@ -263,10 +263,62 @@ static void first_flush_does_not_queue_behind_later_flushes_of_its_route(void **
     run_until("1s");
     set_clock_without_running("1m1s"); /* All their groups are due again. */
 
-    FIRE("name=new"); /* This runs one step, which starts about 200 flushes. */
+    FIRE("name=new"); /* This runs one step, which starts some of the flushes. */
     run_dispatcher_once();
 
     EXPECT_ATTEMPT(900, .firing = "new");
+}
+
+/* A post waits for all events before it, so these must stay short during a storm. */
+static void event_does_not_work_on_the_backlog_of_flushes(void **state)
+{
+    (void)state;
+    CONFIGURE(.group_by = "[name]", .group_wait = "1s");
+    fire_bulk_alerts(2000);
+    set_clock_without_running("1s");
+    run_dispatcher_once();
+    const size_t attempts = attempts_to("primary");
+
+    for (int i = 0; i < 10; i++)
+        FIRE("name=new");
+    assert_int_equal(attempts_to("primary"), attempts);
+
+    run_pending_work();
+    assert_int_equal(attempts_to("primary"), 2000);
+}
+
+static void first_flush_passes_large_later_flushes_of_many_routes(void **state)
+{
+    (void)state;
+    const char *routes = "{matchers: [alertname=Probe], receiver: secondary, group_wait: 0s}";
+    for (size_t i = 0; i < 400; i++)
+        routes = FORMAT("%s, {matchers: ['team!=\"%zu\"'], continue: true}", routes, i);
+    CONFIGURE(.group_wait = "1s", .group_interval = "1m", .routes = FORMAT("[%s]", routes));
+    fire_bulk_alerts(100);
+    run_until("2s");
+    set_clock_without_running("1m1s"); /* All groups are due again. */
+    for (int i = 0; i < 20; i++)
+        run_dispatcher_once();
+
+    expect_prompt_notification_of("alertname=Probe");
+}
+
+static void later_flush_is_not_starved_by_first_flushes(void **state)
+{
+    (void)state;
+    enum { GROUPS = 4000 };
+    CONFIGURE(.group_by = "[name]", .group_wait = "1s", .group_interval = "1m",
+              .routes = PROBE_ROUTE);
+    FIRE("alertname=Probe,pod=a");
+    run_until("59s");
+    FIRE("alertname=Probe,pod=b");
+    fire_bulk_alerts(GROUPS);
+    set_clock_without_running("1m");
+
+    while (attempts_to("primary") < GROUPS / 8)
+        run_dispatcher_once();
+
+    assert_int_equal(attempts_to("secondary"), 2);
 }
 
 /* The alert Probe is sent while some of the earlier alerts still wait to be routed. */
@@ -490,6 +542,9 @@ int main(void)
         TEST(alert_snapshot_for_api_is_prepared_in_bounded_steps),
         TEST(route_with_many_due_groups_does_not_delay_other_routes),
         TEST(first_flush_does_not_queue_behind_later_flushes_of_its_route),
+        TEST(event_does_not_work_on_the_backlog_of_flushes),
+        TEST(first_flush_passes_large_later_flushes_of_many_routes),
+        TEST(later_flush_is_not_starved_by_first_flushes),
         TEST(expensive_routing_of_posted_alerts_is_deferred),
         TEST(previous_routes_notify_while_a_reload_is_prepared),
         TEST(reload_in_preparation_can_be_replaced_or_abandoned),
