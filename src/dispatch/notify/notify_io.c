@@ -364,6 +364,14 @@ static bool render_email(void *arg, struct smtp_job *job, struct err *err)
     return ok;
 }
 
+/* Returns the owner of an attempt's HTTP calls, which is never 0. First notifications have their
+ * own, and thus do not queue behind the other calls of their integration. */
+static uint64_t http_owner(const struct notify_attempt *attempt)
+{
+    const uint64_t odd_key = notify_io_integration_key(attempt);
+    return attempt->notification->reason == NOTIFY_REASON_FIRST ? odd_key + 2 : odd_key;
+}
+
 /* Starts the HTTP or SMTP request that step() has produced. */
 static void start_request(struct active_attempt *attempt)
 {
@@ -393,7 +401,7 @@ static void start_request(struct active_attempt *attempt)
         .headers_count = request->headers_count,
         .body = request->body,
         .config = request->http,
-        .owner = notify_io_integration_key(&attempt->spec),
+        .owner = http_owner(&attempt->spec),
         .timeout_ms = state->uses_request_timeout ? request->timeout_ms : left_ms,
         .response_grace_ms = state->uses_request_timeout ? 0 : RESPONSE_GRACE_MS,
         .response_bytes_max = state->send.type->reads_success ? SEND_PARSED_RESPONSE_BYTES_MAX

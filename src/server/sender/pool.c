@@ -257,6 +257,7 @@ void sender_pool_submit(struct sender_pool *pool, const struct notify_attempt *a
     job->task.integration = notify_io_integration_key(attempt) + config.id;
     job->task.delivery = str_hash(attempt->notification->group_key, job->task.integration);
     job->task.render_bytes = (int64_t)notify_io_estimate_bytes(attempt->notification);
+    job->task.is_first = attempt->notification->reason == NOTIFY_REASON_FIRST;
     job->task.is_test = report != NULL;
     pool->scheduler.process_bytes = (int64_t)policy_sender_bytes(config.files.n);
     scheduler_add(&pool->scheduler, loop_now(pool->options.loop), &job->task);

@@ -1,5 +1,6 @@
-/* Each integration has a queue for each lane and size class. The queues share the CPU by fair
- * queueing: the task that would finish first in virtual time goes first (Demers, Keshav and
+/* Each integration has a queue for each lane and size class, and separate ones for first
+ * notifications, so that those do not wait for the updates of a storm. The queues share the CPU by
+ * fair queueing: the task that would finish first in virtual time goes first (Demers, Keshav and
  * Shenker, "Analysis and Simulation of a Fair Queueing Algorithm", 1989). A task is charged an
  * estimate when it starts, which the reports of its sender correct. */
 #include "server/sender/scheduler.h"
@@ -9,6 +10,7 @@
 
 enum {
     BACKLOG_US_MAX = 2000,
+    FIRST_LEAD_US = 2000,
     RENDERED_BYTES_PER_US = 100,
     UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
     CONNECTION_BYTES = 96 << 10,
@@ -143,7 +145,7 @@ void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task)
         free_suspicions(scheduler);
     const enum lane lane = suspicion_of(scheduler, now, task).lane;
     const bool is_large = bytes_of(task) > percent_of_limit(scheduler, 1);
-    const uint64_t key = (task->integration * LANES + lane) * 2 + is_large;
+    const uint64_t key = (task->integration * LANES + lane) * 4 + 2u * task->is_first + is_large;
     struct task_queue *queue = map64_get(&scheduler->queues, key);
     if (!queue) {
         queue = MEM_NEW(struct task_queue);
@@ -291,6 +293,14 @@ static int64_t finish_us(const struct scheduler *scheduler, const struct task *t
     return max_i64(task->queue->finish_us + cost_us(task), scheduler->virtual_us);
 }
 
+/* Returns the virtual time by which tasks are ordered. A first notification has a lead, but only
+ * in every other choice, so that it cannot starve the others. */
+static int64_t rank_us(const struct scheduler *scheduler, const struct task *task)
+{
+    const bool has_lead = task->is_first && !scheduler->last_was_first;
+    return finish_us(scheduler, task) - (has_lead ? FIRST_LEAD_US : 0);
+}
+
 /* Returns the task that would end first among those that may start, or NULL. */
 static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
 {
@@ -306,7 +316,7 @@ static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
         /* The later queues have waited less, and must not keep a large task from ever fitting. */
         if (queue->is_large && queue->held_bytes == 0 && !fits(scheduler, task))
             passing_bytes_max = bytes_of(task) / 4;
-        if ((!best || finish_us(scheduler, task) < finish_us(scheduler, best)) &&
+        if ((!best || rank_us(scheduler, task) < rank_us(scheduler, best)) &&
             has_memory(scheduler, task))
             best = task;
     }
@@ -354,6 +364,7 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
     scheduler->virtual_us = max_i64(scheduler->virtual_us, start_us);
     queue->finish_us = start_us + task->estimated_us;
 
+    scheduler->last_was_first = task->is_first;
     scheduler->unmeasured_bytes += bytes_of(task);
     scheduler->processes[task->process].exists = true;
     TAILQ_INSERT_TAIL(&scheduler->processes[task->process].tasks, task, link);

@@ -23,9 +23,10 @@ enum task_stage {
     TASK_CONNECTED, /* It waits for the receiver. */
 };
 
-/* An attempt. The caller owns it, sets the first five fields and zeroes the others. */
+/* An attempt. The caller owns it, sets the first six fields and zeroes the others. */
 struct task {
     uint64_t integration, delivery; /* Hashes that change with a reload. */
+    bool is_first;                  /* It is the first notification of its group. */
     int64_t render_bytes;           /* The estimated memory for its rendering. */
     bool is_test;
     bool was_shed; /* It has given up its memory before. */
@@ -62,6 +63,7 @@ struct scheduler {
     int64_t large_bytes, reserve_bytes; /* Parts of held_bytes. */
     int64_t unallocated_bytes;          /* What the tasks have yet to allocate. */
     int64_t unmeasured_bytes;           /* What `usage` may lack. */
+    bool last_was_first;                /* The latest task to start had is_first set. */
     struct scheduler_turn {
         uint64_t number;
         int64_t started, running, size_max;

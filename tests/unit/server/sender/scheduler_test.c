@@ -163,6 +163,22 @@ static void healthy_attempts_are_delivered_beside_crashes(void **state)
     }
 }
 
+static void first_notification_passes_waiting_updates(void **state)
+{
+    (void)state;
+    struct simulation *sim = simulation_new(10);
+    for (uint64_t i = 0; i < 200; i++)
+        add(sim, i % 100, (struct attempt){ .render_ms = 50 });
+    const struct attempt *page =
+        add(sim, 0, (struct attempt){ .due_ms = 1000, .task.is_first = true });
+
+    run_until(sim, 60000);
+
+    assert_in_range(page->delivered_ms, 1000, 2000);
+    assert_in_range(page[-1].delivered_ms, 9000, 30000);
+    simulation_free(sim);
+}
+
 static void page_waits_for_one_slow_rendering(void **state)
 {
     (void)state;
@@ -220,6 +236,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(healthy_attempts_are_delivered_beside_crashes),
+        cmocka_unit_test(first_notification_passes_waiting_updates),
         cmocka_unit_test(page_waits_for_one_slow_rendering),
         cmocka_unit_test(receiver_that_hangs_leaves_memory_for_a_page),
         cmocka_unit_test(large_attempt_is_passed_but_not_starved),
