@@ -41,7 +41,8 @@ struct source {
     LIST_ENTRY(source) entry; /* In owner->sources. */
     struct inhibitor *owner;
     struct alert_slot *slot;
-    size_t links_count;
+    uint32_t links_count;
+    bool is_target; /* The alert matches the target side of a rule. */
     struct source_link links[];
 };
 union marker {
@@ -60,6 +61,7 @@ struct compiled_rule {
     const struct inhibit_rule *rule;
     struct map64 one_sided, two_sided; /* Both map a key to the first link of its list. */
     bool shares_key;                   /* It has the same `equal` labels as the previous rule. */
+    bool shares_target;                /* It has the same target matchers as the previous rule. */
 };
 struct inhibitor {
     struct compiled_rule *rules;
@@ -190,7 +192,7 @@ static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot 
     struct source *source = mem_alloc(sizeof *source + n * sizeof *source->links);
     source->owner = inhibitor;
     source->slot = slot;
-    source->links_count = n;
+    source->links_count = u32_from_size(n);
     memcpy(source->links, inhibitor->scratch, n * sizeof *source->links);
 
     LIST_INSERT_HEAD(&inhibitor->sources, source, entry);
@@ -236,13 +238,17 @@ static void *examine(struct inhibitor *inhibitor, struct alert_slot *slot)
             .key = equal_key(inhibitor, compiled->rule, labels),
         };
     }
-    if (n)
-        return source_new(inhibitor, slot, n);
 
     bool is_target = false;
     for (size_t i = 0; !is_target && i < inhibitor->rules_count; i++)
-        is_target = matches(inhibitor, &inhibitor->rules[i].rule->target, labels);
-    return marker_new(inhibitor, is_target, /*source=*/NULL);
+        if (!inhibitor->rules[i].shares_target)
+            is_target = matches(inhibitor, &inhibitor->rules[i].rule->target, labels);
+    if (n == 0)
+        return marker_new(inhibitor, is_target, /*source=*/NULL);
+
+    struct source *source = source_new(inhibitor, slot, n);
+    source->is_target = is_target;
+    return source;
 }
 
 /* ---- Life cycle ---- */
@@ -274,6 +280,8 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
     for (size_t i = 0; i < rules_count; i++) {
         inhibitor->rules[i].rule = &rules[i];
         inhibitor->rules[i].shares_key = i > 0 && have_same_equal_labels(&rules[i - 1], &rules[i]);
+        inhibitor->rules[i].shares_target =
+            i > 0 && matchers_eq(&rules[i - 1].target, &rules[i].target);
     }
     return inhibitor;
 }
@@ -367,13 +375,22 @@ static const struct alert_slot *source_by_rule(struct inhibitor *inhibitor,
     return two_sided;
 }
 
+/* Returns false if examine() has found that the alert is the target of no rule. */
+static bool may_be_target(const struct inhibitor *inhibitor, const struct alert_slot *slot)
+{
+    const struct source *source = source_of(slot);
+    if (source)
+        return source->owner != inhibitor || source->is_target;
+    const union marker marker = marker_of(inhibitor, slot);
+    return !marker.is_marker || marker.is_target;
+}
+
 /* Returns the first rule that inhibits the alert and sets *by to the source, or returns NULL. */
 static const struct inhibit_rule *find_rule(struct inhibitor *inhibitor, struct wire_time now,
                                             const struct alert_slot *slot,
                                             const struct alert_slot **by)
 {
-    const union marker marker = marker_of(inhibitor, slot);
-    if (LIST_EMPTY(&inhibitor->sources) || (marker.is_marker && !marker.is_target))
+    if (LIST_EMPTY(&inhibitor->sources) || !may_be_target(inhibitor, slot))
         return NULL;
 
     struct labels labels = labels_of(inhibitor, slot);

@@ -481,6 +481,23 @@ static void consecutive_rules_compare_their_own_equal_labels(void **state)
     assert_ptr_equal(inhibitor_rule(inhibitor, at_s(1), target), &rules[1]);
 }
 
+static void source_is_looked_up_only_if_it_is_a_target(void **state)
+{
+    (void)state;
+    const struct inhibit_rule rules[] = { any_cluster_rule, same_cluster_rule, reversed_rule };
+    load_rules(rules, 2);
+    struct alert_slot *source = POST(.name = "a", .matches = SOURCE_SIDE);
+    const uint64_t steps = inhibitor_steps(inhibitor);
+    assert_false(is_inhibited(source, at_s(1)));
+    assert_int_equal(inhibitor_steps(inhibitor), steps);
+
+    load_rules(rules, 3);
+    inhibitor_put(inhibitor, source);
+    POST(.name = "b", .matches = TARGET_SIDE);
+    assert_true(is_inhibited(source, at_s(1)));
+    load_rules(NULL, 0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -501,6 +518,7 @@ int main(void)
         TEST(alerts_that_are_no_source_allocate_no_memory),
         TEST(source_of_several_rules_is_released_by_all),
         TEST(unstored_alert_is_inhibited_by_a_source_in_its_cluster),
+        TEST(source_is_looked_up_only_if_it_is_a_target),
         TEST(role_of_an_unstored_alert_is_predicted),
         TEST(two_sided_source_is_named_only_if_it_lasts_longer),
         TEST(consecutive_rules_compare_their_own_equal_labels),
