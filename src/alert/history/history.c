@@ -484,8 +484,10 @@ bool history_note_annotations(struct history *history, fingerprint fp, uint64_t 
     status.annotations = (uint32_t)hash;
     map64_put(&history->firing, fp, status.word);
 
-    /* The first annotations of a firing are not a change. */
-    return status.versions > 1;
+    /* The first annotations of a firing are not a change. Without credit, the event would be
+     * formatted only to be dropped (B4). */
+    const size_t typical_bytes = 2048;
+    return status.versions > 1 && history->credit >= CREDIT_MAX / 2 + typical_bytes;
 }
 
 bool history_has_unsaved(const struct history *history)
