@@ -242,7 +242,9 @@ class Probes:
 
 def processes(pid):
     """Returns the IDs of a process and its descendants."""
-    children = subprocess.run(["pgrep", "-P", str(pid)], capture_output=True).stdout.split()
+    children = []
+    with contextlib.suppress(OSError):  # The process has exited.
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     return [pid, *(descendant for child in children for descendant in processes(int(child)))]
 
 

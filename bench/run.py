@@ -26,13 +26,20 @@ def main():
     parser.add_argument(
         "--only",
         default="",
-        help="run only the parts whose title contains this text (backtest, fairness)",
+        help="run only the parts whose title contains this text (backtest, fairness), "
+        "or only this program (storm)",
     )
     parser.add_argument(
         "--alertmanager",
         default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"),
     )
     parser.add_argument("--alerts", type=int, help="default: 5000 (alerting) or 100000 (storm)")
+    parser.add_argument(
+        "--pod", action="store_true", help="limit each replica to 100 MiB and 0.1 cores (storm)"
+    )
+    parser.add_argument(
+        "--record", action="store_true", help="add the results to bench/capacity.csv (storm)"
+    )
     parser.add_argument("--prometheus", default=shutil.which("prometheus"))
     parser.add_argument(
         "--thanos",

@@ -10,24 +10,46 @@ minute:
     failover   the first replica is suspended
     recovery   all alerts are resolved
 
+In the first quarter of the onset, all groups are notified at once, which overloads the benchmark's
+own receiver. The delay in that burst is shown separately.
+
+--pod gives each replica the limits of kube-prometheus: 100 MiB and a tenth of a core. It needs root
+and cgroup v1. A replica that the kernel kills stays down. --record adds the results to capacity.csv,
+from which charts.py draws the capacity chart. Ratios mean little unless both programs accept all posts.
+
 A run takes nine minutes. It needs an idle machine and a temporary directory on a disk.
 """
 
 import contextlib
+import csv
 import http.client
 import json
 import os
 import random
+import shlex
 import signal
+import tempfile
 import threading
 import time
+from pathlib import Path
 
 import alerting
 from alerting import BATCH, Probes, processes, signal_all, timestamp
+from charts import CAPACITY_RESULTS
 from harness import Peer, alertmanager_config, scratch
 
 PHASES = ("onset", "replace", "failover", "recovery")
 LIFETIME_S = 240
+
+# The columns of capacity.csv that follow the program, the limits and the number of alerts.
+RECORDED = {
+    "accepted_percent": ("Posts accepted, %", None),
+    "missed": ("Missed probes", None),
+    "killed": ("Processes killed for their memory", None),
+    "delay_s": ("Worst delay after the burst", "s"),
+    "cpu_s": ("CPU, total", "s"),
+    "memory_mib": ("Memory, peak", "MiB"),
+}
 
 
 def post(replica, body):
@@ -43,11 +65,64 @@ def in_background(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
-def usage(replicas):
-    """Like alerting.usage(), but for the processes that the replicas have now."""
-    while True:
-        with contextlib.suppress(OSError, IndexError):  # A child process has just exited.
-            return alerting.usage([pid for replica in replicas for pid in processes(replica.p.pid)])
+def new_cgroup(controller):
+    """Creates a cgroup below that of this process, and returns its directory."""
+    for line in Path("/proc/self/cgroup").read_text().splitlines():
+        _, controllers, path = line.split(":", 2)
+        parent = f"/sys/fs/cgroup/{controller}{path}"
+        if controller in controllers.split(",") and os.access(parent, os.W_OK):
+            return Path(tempfile.mkdtemp(prefix="tocsin-bench-", dir=parent))
+    raise SystemExit("--pod needs root and cgroup v1")
+
+
+@contextlib.contextmanager
+def pods(binary):
+    """Yields a program that runs the binary in new cgroups, and a function that counts the
+    processes that the kernel has killed there.
+    """
+    cpu, memory = new_cgroup("cpu"), new_cgroup("memory")
+    wrapper = Path(scratch(), "pod")
+    wrapper.write_text(f"""#!/bin/sh -e
+        mkdir {cpu}/$$ {memory}/$$
+        echo 10000 >{cpu}/$$/cpu.cfs_quota_us
+        echo 100M >{memory}/$$/memory.limit_in_bytes
+        echo $$ >{cpu}/$$/cgroup.procs
+        echo $$ >{memory}/$$/cgroup.procs
+        exec {shlex.quote(binary)} "$@"
+    """)
+    wrapper.chmod(0o755)
+
+    def count_kills():
+        texts = (file.read_text() for file in memory.glob("*/memory.oom_control"))
+        return sum(int(text.split("oom_kill ")[1].split()[0]) for text in texts)
+
+    try:
+        yield str(wrapper), count_kills
+    finally:
+        # A cgroup cannot be removed before its processes have ended.
+        deadline = time.monotonic() + 30
+        for group in (*cpu.glob("[0-9]*"), *memory.glob("[0-9]*"), cpu, memory):
+            while (group / "tasks").read_text() and time.monotonic() < deadline:
+                time.sleep(0.1)
+            group.rmdir()
+
+
+class Meter:
+    """Measures the processes of a list of replicas, which may come and go."""
+
+    def __init__(self, replicas):
+        self.replicas, self.cpu_s_by_pid, self.peak_mib = replicas, {}, 0
+
+    def sample(self):
+        """Updates the peak memory, and returns the CPU seconds so far."""
+        memory_mib = 0
+        for pid in (pid for replica in self.replicas for pid in processes(replica.p.pid)):
+            with contextlib.suppress(OSError, IndexError):  # The process has exited.
+                usage = alerting.usage([pid])
+                self.cpu_s_by_pid[pid] = usage.cpu_s
+                memory_mib += usage.memory_mib
+        self.peak_mib = max(self.peak_mib, memory_mib)
+        return sum(self.cpu_s_by_pid.values())
 
 
 class Storm:
@@ -81,32 +156,33 @@ class Storm:
         for replica in replicas:
             in_background(post, replica, body)
 
-    def run_phase(self, phase, replicas, live, probes):
-        """Returns the CPU seconds and the peak memory in MiB."""
+    def run_phase(self, phase, live, meter, burst, probes):
+        """Returns the CPU seconds."""
         for replica in live:
             for bodies in self.senders:
                 in_background(self.send, replica, bodies, 0 if phase == "recovery" else LIFETIME_S)
                 self.posts_count += len(bodies)
 
-        start, cpu_s, peak_mib = time.monotonic(), usage(replicas).cpu_s, 0
+        start, cpu_s = time.monotonic(), meter.sample()
         for second in range(1, self.phase_s + 1):
-            self.probe(probes, live)
-            peak_mib = max(peak_mib, usage(replicas).memory_mib)
+            is_burst = phase == "onset" and second <= self.phase_s / 4
+            self.probe(burst if is_burst else probes, live)
+            meter.sample()
             time.sleep(max(0, start + second - time.monotonic()))
-        return usage(replicas).cpu_s - cpu_s, peak_mib
+        return meter.sample() - cpu_s
 
-    def measure(self, binary, silences_count):
+    def measure(self, binary, silences_count, count_kills):
         """Returns the figures by name and unit."""
         receiver = alerting.Receiver()
         config = alertmanager_config(scratch(), json.dumps(alerting.configuration(receiver)))
-        probes, costs = Probes(receiver, "Probe"), {}
+        burst, probes, cpu_s = Probes(receiver, "Burst"), Probes(receiver, "Probe"), {}
         self.accepted, self.posts_count = [], 0
 
         with alerting.cluster(binary, config) as replicas:
             alerting.create_silences(replicas, silences_count)
             count = len(self.senders[0])
             self.starts = [timestamp(self.phase_s * i / count).encode() for i in range(count)]
-            live = replicas
+            live, meter = replicas, Meter(replicas)
             for phase in PHASES:
                 if phase == "replace":
                     signal_all(processes(replicas[-1].p.pid), signal.SIGKILL)
@@ -115,23 +191,52 @@ class Storm:
                 if phase == "failover":
                     signal_all(processes(replicas[0].p.pid), signal.SIGSTOP)
                     live = replicas[1:]
-                costs[phase] = self.run_phase(phase, replicas, live, probes)
-            worst_delay_s = probes.worst_delay()
+                cpu_s[phase] = self.run_phase(phase, live, meter, burst, probes)
+            burst_delay_s, delay_s = burst.worst_delay(), probes.worst_delay()
         receiver.shutdown()
 
         return {
-            **{(f"CPU, {phase}", "s"): cpu_s for phase, (cpu_s, _) in costs.items()},
-            ("CPU, total", "s"): sum(cpu_s for cpu_s, _ in costs.values()),
-            ("Memory, peak", "MiB"): max(peak_mib for _, peak_mib in costs.values()),
-            ("Worst delay of a probe", "s"): worst_delay_s,
-            ("Posts accepted, %", None): round(100 * sum(self.accepted) / self.posts_count, 1),
-            ("Missed probes", None): probes.missed(),
-            ("Duplicate probes", None): probes.duplicates(),
+            **{(f"CPU, {phase}", "s"): cpu_s[phase] for phase in PHASES},
+            ("CPU, total", "s"): sum(cpu_s.values()),
+            ("Memory, peak", "MiB"): meter.peak_mib,
+            ("Worst delay in the burst", "s"): burst_delay_s,
+            ("Worst delay after the burst", "s"): delay_s,
+            ("Posts accepted, %", None): round(100 * sum(self.accepted) / self.posts_count, 2),
+            ("Missed probes", None): burst.missed() + probes.missed(),
+            ("Duplicate probes", None): burst.duplicates() + probes.duplicates(),
+            ("Processes killed for their memory", None): count_kills(),
         }
 
 
+def record(figures, **row):
+    row |= {column: round(figures[key], 2) for column, key in RECORDED.items()}
+    with CAPACITY_RESULTS.open("a") as file:
+        writer = csv.DictWriter(file, list(row), lineterminator="\n")
+        if file.tell() == 0:
+            writer.writeheader()
+        writer.writerow(row)
+
+
 def run(opt):
-    storm = Storm(1000, phase_s=5) if opt.quick else Storm(opt.alerts or 100000, phase_s=60)
+    alerts_count = 1000 if opt.quick else opt.alerts or 100000
+    storm = Storm(alerts_count, phase_s=5 if opt.quick else 60)
     silences_count = (alerting.QUICK if opt.quick else alerting.FULL).silences
-    own = storm.measure(os.path.join(opt.bin, "tocsin"), silences_count)
-    alerting.print_table(own, storm.measure(opt.alertmanager, silences_count))
+    binaries = {"tocsin": os.path.join(opt.bin, "tocsin"), "Alertmanager": opt.alertmanager}
+
+    results = {}
+    for program, binary in binaries.items():
+        if opt.only.lower() not in program.lower():
+            continue
+        environment = pods(binary) if opt.pod else contextlib.nullcontext((binary, lambda: 0))
+        with environment as (command, count_kills):
+            results[program] = storm.measure(command, silences_count, count_kills)
+        if opt.record:
+            limits = "pod" if opt.pod else "none"
+            record(results[program], program=program, limits=limits, alerts=alerts_count)
+
+    if len(results) == len(binaries):
+        alerting.print_table(*results.values())
+        return
+    for figures in results.values():
+        for (name, unit), value in figures.items():
+            print(f"{name:36}{value:10.2f} {unit or ''}")
