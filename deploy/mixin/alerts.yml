@@ -74,13 +74,13 @@ groups:
 
 - name: tocsin-delivery
   rules:
-  # The objective is that 99.9% of the incidents that had to be sent are notified. Every replica
+  # The objective is that delivery fails for at most 0.1% of the unmuted incidents. Every replica
   # counts every incident, so the replicas are combined with max.
   - alert: TocsinDeliveryObjectiveMissed
     expr: >-
       max by (job, receiver) (
-        sum by (job, instance, receiver) (increase(tocsin_incidents_total{job="tocsin", outcome="failed"}[1d]))
-        / sum by (job, instance, receiver) (increase(tocsin_incidents_total{job="tocsin", outcome=~"failed|notified"}[1d]))
+        sum by (job, instance, receiver) (increase(tocsin_incidents_undelivered_total{job="tocsin"}[1d]))
+        / sum by (job, instance, receiver) (increase(tocsin_incidents_total{job="tocsin", outcome!="muted"}[1d]))
       ) > 0.001
     labels: {severity: warning}
     annotations:

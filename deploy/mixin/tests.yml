@@ -132,14 +132,16 @@ tests:
         summary: a gave up on a webhook notification (serverError).
         description: Its log names the receiver and the error. Use tocsinctl alert why to check whether a peer delivered it.
 
-- name: failed incidents count against the objective, and muted ones do not
+- name: failed incidents count against the objective, and muted or brief ones do not
   interval: 1m
   input_series:
   - series: 'tocsin_incidents_total{job="tocsin", instance="a", receiver="pager", outcome="notified"}'
     values: '0x19 3x40'
   - series: 'tocsin_incidents_total{job="tocsin", instance="a", receiver="pager", outcome="muted"}'
     values: '0+1x60'
-  - series: 'tocsin_incidents_total{job="tocsin", instance="a", receiver="pager", outcome="failed"}'
+  - series: 'tocsin_incidents_total{job="tocsin", instance="a", receiver="pager", outcome="missed"}'
+    values: '0x19 1x19 2x20'
+  - series: 'tocsin_incidents_undelivered_total{job="tocsin", instance="a", receiver="pager"}'
     values: '0x39 1x20'
   alert_rule_test:
   - {eval_time: 30m, alertname: TocsinDeliveryObjectiveMissed}
@@ -148,7 +150,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, job: tocsin, receiver: pager}
       exp_annotations:
-        summary: 25% of the last day's incidents never reached pager.
+        summary: 20% of the last day's incidents never reached pager.
         description: Use tocsinctl alert history --missed to list them.
 
 - name: one replica that delivers is enough

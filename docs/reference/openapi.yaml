@@ -123,7 +123,7 @@ paths:
                 type: object
                 required: [events]
                 properties:
-                  events: {type: array, items: {$ref: "#/components/schemas/Event"}}
+                  events: {type: array, items: {oneOf: [{$ref: "#/components/schemas/Event"}, {$ref: "#/components/schemas/IncidentRecord"}]}}
                   next: {type: string, description: The cursor of the next page. Absent if no older event matches.}
         "400": {$ref: "#/components/responses/Error"}
 
@@ -162,6 +162,8 @@ paths:
                   seriesStart: {$ref: "#/components/schemas/Time"}
                   stepMs: {type: integer, description: The length of a bucket.}
                   partlyAttributed: {type: integer, description: The number of notifications that a row may lack because some of their alerts are unknown.}
+                  medianDelayMs: {type: integer, description: From the first report of an incident to its first notification.}
+                  longestDelayMs: {type: integer}
                   total: {$ref: "#/components/schemas/NoiseRow"}
                   alerts: {$ref: "#/components/schemas/NoiseRanking"}
                   receivers: {$ref: "#/components/schemas/NoiseRanking"}
@@ -829,7 +831,7 @@ components:
       required: [integration, result]
       properties:
         integration: {type: string}
-        result: {type: string, enum: [sent, failed, earlier, none], description: An earlier notification is older than all alerts of the group.}
+        result: {type: string, enum: [sent, failed, unknown, earlier, none], description: An unknown message may not have had the alerts. An earlier notification is older than all alerts of the group.}
         at: {$ref: "#/components/schemas/Time"}
         error: {type: string}
         step: {type: integer, description: The number of the escalation step.}
@@ -875,10 +877,7 @@ components:
         at: {$ref: "#/components/schemas/Time"}
         kind: {$ref: "#/components/schemas/EventKind"}
         text: {type: string}
-        ok: {type: boolean, description: False for a failed notification or incident.}
-        outcome: {type: string, enum: [muted, ended_early, failed, unknown], description: For the kind missed.}
-        beganAt: {$ref: "#/components/schemas/Time"}
-        fingerprint: {$ref: "#/components/schemas/ID"}
+        ok: {type: boolean, description: False for a failed notification.}
         error: {type: string}
         receiver: {type: string}
         group: {type: string, description: The group key or the silence ID.}
@@ -886,6 +885,30 @@ components:
         node: {type: string, description: The name of the replica on which the event occurred.}
         host: {type: string, description: A readable name for that replica.}
         labels: {$ref: "#/components/schemas/Labels"}
+
+    IncidentDelivery:
+      type: object
+      required: [receiver, outcome]
+      properties:
+        receiver: {type: string, description: The receiver and its integration.}
+        outcome: {type: string, enum: [notified, muted, missed, unknown]}
+        notifiedAt: {$ref: "#/components/schemas/Time", description: The first notification.}
+        reason: {type: string, description: For any outcome but notified.}
+
+    IncidentRecord:
+      type: object
+      description: The first four properties are those of the first notification, or else of the delivery that decides the outcome.
+      required: [receiver, outcome, beganAt, deliveries]
+      properties:
+        receiver: {type: string}
+        outcome: {type: string, enum: [notified, muted, missed, unknown]}
+        notifiedAt: {$ref: "#/components/schemas/Time"}
+        reason: {type: string}
+        beganAt: {$ref: "#/components/schemas/Time"}
+        endedAt: {$ref: "#/components/schemas/Time"}
+        deliveries: {type: array, items: {$ref: "#/components/schemas/IncidentDelivery"}}
+        fingerprint: {$ref: "#/components/schemas/ID", description: Only in the events of the kind missed.}
+        labels: {$ref: "#/components/schemas/Labels", description: Only in the events of the kind missed.}
 
     NoiseRanking:
       type: object
@@ -905,11 +928,7 @@ components:
         firingMs: {type: integer, description: The time during which any alert fired. It is 0 for a receiver and with the receiver parameter.}
         acks: {type: integer}
         medianAckMs: {type: integer, description: Measured from the first notification. It is 0 without acknowledgements.}
-        incidents: {$ref: "#/components/schemas/Counts", description: "Incidents by outcome, once for each integration."}
-        delays:
-          type: array
-          description: Percentiles of the time from the first report to the first notification.
-          items: {type: object, properties: {percentile: {type: integer}, ms: {type: integer}}}
+        incidents: {$ref: "#/components/schemas/Counts", description: "Incidents by outcome. For a receiver, the outcome is that at its integrations."}
         series:
           type: object
           description: One value for each bucket from seriesStart on.
@@ -922,6 +941,9 @@ components:
       type: object
       required: [summary, labels, steps]
       properties:
+        incident: {$ref: "#/components/schemas/IncidentRecord", description: Present once the alert is notified or has ended.}
+        notFound: {type: boolean, description: "No alert, rule or event matches."}
+        similarName: {type: string, description: A current alert name that the filter may have meant.}
         summary: {type: string}
         labels: {$ref: "#/components/schemas/Labels"}
         steps:

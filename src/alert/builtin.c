@@ -242,9 +242,9 @@ static void add_receiver_conditions(struct builtin_alerts *alerts, mono_ms now,
         if (is_undelivered)
             conditions[index] = arena_printf(
                 arena,
-                "Notifications to the receiver %.*s have failed. Incidents that ended without "
-                "a notification: %llu.",
-                STR_ARG(receiver->name), (unsigned long long)receiver->missed_count);
+                "Notifications to the receiver %.*s have failed. The link lists the incidents that "
+                "did not reach it.",
+                STR_ARG(receiver->name));
         else
             conditions[index] = arena_printf(
                 arena,

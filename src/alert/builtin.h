@@ -44,8 +44,7 @@ struct builtin_conditions {
 /* A receiver whose notifications are failing. */
 struct builtin_failing_receiver {
     struct str name;
-    mono_ms until;         /* The end of the warning. */
-    uint64_t missed_count; /* The `failed` outcomes since the warning began. */
+    mono_ms until; /* The end of the warning. */
 
     /* Its integrations to which only peers can send. The warning also lasts while there are any. */
     size_t failing_integrations;

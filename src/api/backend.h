@@ -37,7 +37,9 @@ enum api_op_type {
     API_HEARTBEATS,     /* out: heartbeats */
     API_NFLOG,          /* out: snapshot */
     API_ALERT_SNAPSHOT, /* out: snapshot */
-    /* in: new_alert; out: history, outcomes and inhibited_by; in and out: alert_routes. */
+    API_ATTEMPTS,       /* out: attempts */
+    /* in: new_alert, incident_alerts; out: history, incidents, inhibited_by; in and out:
+     * alert_routes. */
     API_DELIVERIES,
     API_COLLECT, /* Updates the gauges that require a scan of the state. */
     API_RELOAD,
@@ -92,18 +94,20 @@ struct api_node { /* The status of one replica. */
 };
 
 struct api_nflog_entry { /* The notification log entry for one integration of a group. */
-    struct str key;
-    bool has_alert;     /* out: the last notification included the alert as firing. */
-    bool is_unresolved; /* out: only an earlier one did, and no resolution has followed. */
+    struct str key, integration;
+    struct last_attempt last; /* out */
+    bool has_alert;           /* out: the last notification included the alert as firing. */
+    bool is_unresolved;       /* out: only an earlier one did, and no resolution has followed. */
 };
 struct api_alert_route { /* One alert on one of its matching routes. */
     uint64_t alert;      /* labels_nflog_hash() */
     fingerprint fp;
     const struct route *route;
     struct labels group;
-    wall_ms next_flush; /* out: 0 if the group does not exist. */
-    wall_ms due;        /* out: dispatch_derived_due(), if the route is a derived one. */
-    bool is_postponed;  /* out: the route is an escalation step that is postponed, so due is 0. */
+    struct str group_key; /* Needed only with `logged`. */
+    wall_ms next_flush;   /* out: 0 if the group does not exist. */
+    wall_ms due;          /* out: dispatch_derived_due(), if the route is a derived one. */
+    bool is_postponed;    /* out: the route is an escalation step that is postponed, so due is 0. */
     struct api_nflog_entry *logged;
     size_t logged_count;
 };
@@ -127,7 +131,9 @@ struct api_op {
     struct str heartbeat;                        /* The name of a heartbeat to ping, or empty. */
     struct str id;
     struct silence_spec silence_spec;
-    struct labels new_alert; /* The labels of an alert that is not firing, or none. */
+    struct labels new_alert;         /* The labels of an alert that is not firing, or none. */
+    const uint64_t *incident_alerts; /* See dispatch_read_incident(). */
+    size_t incident_alerts_count;
 
     /* Results. */
     bool ok;
@@ -143,8 +149,9 @@ struct api_op {
     size_t heartbeats_count;
     struct history_view *history;
     struct buf snapshot; /* The contents of a snapshot file. The handler always frees it. */
-    struct outcome_view *outcomes;
-    fingerprint inhibited_by; /* The alert that would inhibit new_alert, or 0. */
+    struct dispatch_attempts attempts;
+    struct incident_record *incidents; /* One for each of incident_alerts. */
+    fingerprint inhibited_by;          /* The alert that would inhibit new_alert, or 0. */
     struct api_alert_route **alert_routes;
     size_t alert_routes_count;
 

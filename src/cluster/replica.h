@@ -233,6 +233,7 @@ struct replica_view {
     const struct replica_member *members; /* Sorted by name, including this replica. */
     size_t members_count;
     size_t failed_count;                  /* The number of addresses that are being retried. */
+    uint64_t deaths_count;                /* How often a member has failed instead of leaving. */
     struct str problems[GOSSIP_PROBLEMS]; /* See gossip_problem(). */
 };
 

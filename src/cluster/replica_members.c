@@ -121,7 +121,8 @@ static void store_view(struct replica *replica, struct replica_message *message)
                                            .ready = view->ready,
                                            .members = members,
                                            .members_count = view->members_count,
-                                           .failed_count = view->failed_count };
+                                           .failed_count = view->failed_count,
+                                           .deaths_count = view->deaths_count };
     memcpy(replica->view.problems, view->problems, sizeof view->problems);
 }
 
@@ -153,7 +154,11 @@ static void apply_members(struct replica *replica, const struct sender_members *
                                                              .has_peers = members->n > 1 });
     alert_engine_dispatch_event(
         replica->engine, replica->now,
-        &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = members, .settled = settled });
+        &(struct dispatch_event){ .kind = DISPATCH_PEERS,
+                                  .members = members,
+                                  .settled = settled,
+                                  .any_unreachable = replica->view.failed_count > 0,
+                                  .deaths_count = replica->view.deaths_count });
 }
 
 void replica_view_changed(struct replica *replica, struct replica_message *message)

@@ -94,6 +94,12 @@ const size_t dispatch_metrics_keyed_count = ARRAY_LEN(dispatch_metrics_keyed);
 
 /* ---- Life cycle ---- */
 
+static void on_alert_freed(void *dispatcher, struct alert_slot *slot)
+{
+    dispatch_outcomes_forget(dispatcher, slot);
+    dispatch_route_cache_clear(slot);
+}
+
 struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now,
                               struct alert_store *alerts, struct silence_store *silences,
                               struct nflog *log)
@@ -108,7 +114,8 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
                                                options->receiver_names_in_metrics, options->events,
                                                options->failover_timeout_ms,
                                                dispatch_outcomes_observer(dispatcher) };
-    dispatch_outcomes_init(&dispatcher->outcomes);
+    dispatch_destinations_init(&dispatcher->destinations);
+    arena_init(&dispatcher->outcomes.scratch, ARENA_NO_LIMIT);
     dispatcher->notifier = notifier_new(&notifier_options, alerts, dispatcher->silencer, log,
                                         &dispatcher->options.rng);
 
@@ -118,7 +125,7 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     dispatcher->views.pool = dispatch_view_pool_new();
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
                       dispatch_metrics_count, &dispatcher->stats);
-    alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, dispatch_route_cache_clear, NULL);
+    alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, on_alert_freed, dispatcher);
     alert_budget_set_ranking(alert_store_budget(alerts), dispatch_rank_alert, dispatcher);
     return dispatcher;
 }
@@ -275,7 +282,7 @@ static void free_route_cache(struct dispatch *dispatcher)
 {
     struct alert_slot *slot;
     for (uint32_t i = 0; (slot = alert_store_next(dispatcher->alerts, &i)) != NULL;)
-        dispatch_route_cache_clear(NULL, slot);
+        dispatch_route_cache_clear(slot);
     for (size_t i = 0; i < dispatcher->route_cache_chunks; i++)
         mem_free(dispatcher->route_cache[i]);
     mem_free(dispatcher->route_cache);
@@ -295,7 +302,8 @@ void dispatch_free(struct dispatch *dispatcher)
     notify_out_deinit(&out);
 
     notifier_free(dispatcher->notifier);
-    dispatch_outcomes_deinit(&dispatcher->outcomes);
+    dispatch_outcomes_deinit(dispatcher);
+    dispatch_destinations_deinit(&dispatcher->destinations);
     free_next_config(dispatcher);
     free_config_state(dispatcher);
     while (dispatcher->old_inhibitors_count)
@@ -369,7 +377,9 @@ static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
     dispatcher->by_route = mem_alloc_array(routes_count, sizeof *dispatcher->by_route);
     dispatcher->due.queues = mem_alloc_array(2 * routes_count, sizeof *dispatcher->due.queues);
 
-    dispatch_outcomes_configure(dispatcher, /*is_first=*/dispatcher->phase == PHASE_IDLE);
+    dispatch_destinations_configure(&dispatcher->destinations, &dispatcher->config);
+    if (dispatcher->phase == PHASE_IDLE)
+        dispatch_outcomes_start(dispatcher);
     set_phase(dispatcher, PHASE_LOADING);
     dispatcher->load_cursor = 0;
     dispatcher->unrouted_count = 0;
@@ -431,6 +441,10 @@ static void on_alerts(struct dispatch *dispatcher, struct dispatch_alert *alerts
         if (alerts[i].change == ALERT_NEW)
             events_alert_created(dispatcher->options.events, dispatcher->wall,
                                  alerts[i].slot->value, alerts[i].slot->ends_at);
+
+        /* A peer can end the incident without changing the alert. */
+        if (from_peer && alerts[i].slot && alerts[i].change == ALERT_IGNORED)
+            dispatch_outcomes_follow(dispatcher, alerts[i].slot, /*has_new_groups=*/false);
         if (!alerts[i].slot || alerts[i].change == ALERT_IGNORED ||
             dispatcher->phase == PHASE_IDLE || dispatcher->phase == PHASE_STOPPED)
             continue;
@@ -495,7 +509,7 @@ static void on_event(struct dispatch *dispatcher, const struct dispatch_event *e
     case DISPATCH_PAUSED:
         alert_store_resumed(dispatcher->alerts, wire_time_from_ms(event->paused_at),
                             dispatcher->wall);
-        dispatch_outcomes_interrupted(dispatcher);
+        dispatch_outcomes_resumed(dispatcher, event->paused_at);
         set_hold(dispatcher, event->hold);
         break;
     case DISPATCH_HOLD:
@@ -513,7 +527,7 @@ static void on_event(struct dispatch *dispatcher, const struct dispatch_event *e
     case DISPATCH_PEERS:
         dispatcher->settled = event->settled;
         dispatcher->has_peers = event->members->n > 1;
-        dispatch_outcomes_set_peers(dispatcher, dispatcher->has_peers ? event->members->n - 1 : 0);
+        dispatch_outcomes_set_peers(dispatcher, event);
         notifier_set_peers(dispatcher->notifier, dispatcher->now, event->members, event->settled);
         break;
     case DISPATCH_RESULT:
@@ -769,10 +783,10 @@ mono_ms dispatch_deadline(const struct dispatch *dispatcher)
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
-    return mono_min(
-        at, mono_before(dispatcher->now, dispatcher->start_at)
-                ? dispatcher->start_at
-                : mono_min(timer_next(&dispatcher->timers), dispatcher->outcomes.next_review_at));
+    return mono_min(at, mono_before(dispatcher->now, dispatcher->start_at)
+                            ? dispatcher->start_at
+                            : mono_min(timer_next(&dispatcher->timers),
+                                       timer_next(&dispatcher->outcomes.endings)));
 }
 
 int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher)

@@ -153,6 +153,8 @@ struct dispatch_event {
     size_t alerts_count;
     const struct sender_members *members; /* The dispatcher copies the list. */
     bool settled;
+    bool any_unreachable;  /* Gossip is trying to reach a former or configured peer. */
+    uint64_t deaths_count; /* How often a member has failed instead of leaving. */
     const struct notify_result *result;
     struct str status;
     bool hold;
@@ -217,8 +219,35 @@ bool dispatch_would_inhibit(struct dispatch *dispatcher, struct wire_time now, s
 
 struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher);
 
-/* Returns a view of the unsettled incidents, which the caller frees. It copies no entries. */
-struct outcome_view *dispatch_outcome_view(const struct dispatch *dispatcher);
+/* Copies the last unsettled record of the alert with this labels_nflog_hash() into the arena. The
+ * result is zeroed if there is none. */
+struct incident_record dispatch_read_incident(const struct dispatch *dispatcher, uint64_t alert,
+                                              struct arena *arena);
+
+/* Returns the last attempt of a group at an integration such as "pager/webhook[0]". A failure is
+ * included only if no success has followed, and its text is allocated in the arena. */
+struct last_attempt dispatch_last_attempt(const struct dispatch *dispatcher, struct str group_key,
+                                          struct str integration, struct arena *arena);
+
+struct group_attempt {
+    uint64_t id; /* str_hash() of the integration, with notification_group_id() as the seed. */
+    struct last_attempt last;
+    enum outcome_reason
+        reason; /* After a success, the strongest evidence for the group's alerts. */
+};
+struct integration_attempt {
+    struct str name; /* An integration appears once for each of its destinations. */
+    struct last_attempt last;
+};
+struct dispatch_attempts {
+    struct group_attempt *groups;
+    struct integration_attempt *integrations;
+    size_t groups_count, integrations_count;
+};
+
+/* Copies the last attempts of all groups and integrations that have had one into the arena. */
+struct dispatch_attempts dispatch_list_attempts(const struct dispatch *dispatcher,
+                                                struct arena *arena);
 
 /* If a warning about a receiver has changed since the last call, stores the current
  * warnings in *out and returns true. Their names are valid as long as the dispatcher. */

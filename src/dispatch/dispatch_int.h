@@ -1,5 +1,6 @@
 /* Internal structures of the dispatcher, shared by dispatch.c, group.c, derived.c, view.c,
- * history_events.c and outcomes.c. They belong to the alert thread unless noted otherwise. */
+ * history_events.c, destinations.c and outcomes.c. They belong to the alert thread unless noted
+ * otherwise. */
 #ifndef TOCSIN_DISPATCH_DISPATCH_INT_H
 #define TOCSIN_DISPATCH_DISPATCH_INT_H
 
@@ -65,9 +66,11 @@ struct group {
     struct str *muted_by; /* Names of time intervals, in one allocation; NULL if not muted. */
     size_t muted_by_count;
 
-    /* For outcomes.c. */
+    /* For destinations.c and outcomes.c. */
+    uint64_t api_id;                /* notification_group_id() */
+    struct attempt_times *attempts; /* One for each destination of the route. */
+    size_t attempts_count;
     bool has_new_incidents; /* An alert may be neither notified nor muted yet. */
-    wall_ms failed_until;   /* The end of the last flush in which an attempt failed, or 0. */
 
     /* For the group of a derived route; see derived.c. */
     wall_ms failing_since; /* Since when delivery to the primary is overdue, or 0. */
@@ -158,6 +161,7 @@ struct dispatch {
     struct nflog *log;
     struct history *history; /* May be NULL. */
     struct notifier *notifier;
+    struct destinations destinations;
     struct outcomes outcomes;
 
     /* The configuration and the state that is derived from it. */
@@ -280,8 +284,15 @@ void dispatch_group_free_retired(struct dispatch *dispatcher, struct group *grou
 /* Returns a group ID that is the same in every process, so that it can be stored in files. */
 uint64_t dispatch_group_id(struct str route_id, fingerprint labels);
 
-/* Clears the route cache entry of the slot, if it has one. arg is unused. */
-void dispatch_route_cache_clear(void *arg, struct alert_slot *slot);
+/* Clears the route cache entry of the slot, if it has one. */
+void dispatch_route_cache_clear(struct alert_slot *slot);
+
+/* Returns the group at each route of the entry's set, or NULL where the alert is in none. */
+struct group **dispatch_route_cache_groups(struct route_cache_entry *cached);
+
+/* Returns true if a group of the alert is still running a flush that began before a time. */
+bool dispatch_has_flush_from_before(const struct dispatch *dispatcher,
+                                    const struct alert_slot *slot, wall_ms time);
 
 /* Drops a reference, on any thread. */
 void dispatch_group_identity_release(struct group_identity *identity);
@@ -333,37 +344,72 @@ void dispatch_history_derived_due(struct dispatch *dispatcher, const struct grou
 void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,
                                  const struct notify_alert *alerts, size_t n);
 
+/* ---- destinations.c ---- */
+
+void dispatch_destinations_init(struct destinations *all);
+void dispatch_destinations_deinit(struct destinations *all);
+
+/* Replaces the destinations of the routes, and forgets the groups. */
+void dispatch_destinations_configure(struct destinations *all,
+                                     const struct dispatch_config *config);
+
+/* Returns the destination of an integration on the route of a group key, or NULL. */
+struct destination *dispatch_destination_find(struct destinations *all, struct str key,
+                                              const struct nflog_receiver *receiver);
+void dispatch_destination_release(struct destinations *all, struct destination *to);
+
+/* Notes an attempt of any replica for the destination and for its group. */
+void dispatch_destination_attempted(struct destinations *all, struct destination *to,
+                                    struct str group_key, struct last_attempt attempt);
+
+/* Raises or extends the warning about the destination's receiver. */
+void dispatch_destination_warn(struct destinations *all, const struct destination *to, mono_ms now);
+
+/* Notes a failure of this replica, and warns if the failures have lasted long enough. */
+void dispatch_destination_failed(struct destinations *all, struct destination *to, mono_ms now,
+                                 const struct notify_failed_attempt *attempt);
+
+/* Implements notify_observer.health_changed. The argument is the dispatcher. */
+void dispatch_destination_health_changed(void *arg, struct str name, bool is_failing);
+
 /* ---- outcomes.c ---- */
 
-void dispatch_outcomes_init(struct outcomes *record);
-void dispatch_outcomes_deinit(struct outcomes *record);
-
-/* Returns the callbacks with which the pipeline reports deliveries to the record. */
+/* Returns the callbacks with which the pipeline reports attempts. */
 struct notify_observer dispatch_outcomes_observer(struct dispatch *dispatcher);
 
-/* Prepares the record for the configuration that has just become active. With the first one, it
- * restores the outcomes of the stored alerts from the history. */
-void dispatch_outcomes_configure(struct dispatch *dispatcher, bool is_first);
-
-/* Reports that all stored alerts are routed, so any other open incident has lost its route. */
+/* Report that the first configuration is active, and that all stored alerts are routed. After the
+ * first configuration, the latter restores their records from the history. */
+void dispatch_outcomes_start(struct dispatch *dispatcher);
 void dispatch_outcomes_loaded(struct dispatch *dispatcher);
 
-/* Reports that an alert has joined the group or has started to fire in it. */
-void dispatch_outcomes_alert_routed(struct dispatch *dispatcher, struct group *group,
-                                    const struct alert_slot *slot);
+/* Begins or ends a record if the alert's period has opened or closed. */
+void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_slot *slot,
+                              bool has_new_groups);
 
-/* Applies what a finished flush has found, before its resolved alerts leave the group. */
-void dispatch_outcomes_flush_done(struct dispatch *dispatcher, struct group *group,
-                                  const struct notify_flush *flush);
+/* Ends the record of an alert that is dropped while its period is open. */
+void dispatch_outcomes_forget(struct dispatch *dispatcher, const struct alert_slot *slot);
 
-/* Report the number of other members, and that the process was suspended. */
-void dispatch_outcomes_set_peers(struct dispatch *dispatcher, size_t count);
-void dispatch_outcomes_interrupted(struct dispatch *dispatcher);
+/* Applies the log entries of a group, which may have arrived before its alerts did. */
+void dispatch_outcomes_read_log(struct dispatch *dispatcher, const struct group *group);
 
-/* Settles a slice of the incidents that are due, which next happens at outcomes.next_review_at. */
+/* Applies what a flush has found, after it has applied muting and again when it ends. */
+void dispatch_outcomes_flushed(struct dispatch *dispatcher, struct group *group,
+                               const struct notify_flush *flush);
+
+/* Report DISPATCH_PEERS, and the end of a suspension. */
+void dispatch_outcomes_set_peers(struct dispatch *dispatcher, const struct dispatch_event *event);
+void dispatch_outcomes_resumed(struct dispatch *dispatcher, wall_ms paused_at);
+
+/* Returns the strongest evidence at a destination for the unresolved alerts of a group. */
+enum outcome_reason dispatch_outcomes_of_group(const struct dispatch *dispatcher,
+                                               const struct group *group,
+                                               const struct destination *to);
+
+/* Settles a slice of the records whose timers in outcomes.endings have fired. */
 void dispatch_outcomes_step(struct dispatch *dispatcher);
 
-/* Settles all incidents that have ended, at shutdown. */
+/* Settles all records that have ended, at shutdown. */
 void dispatch_outcomes_stop(struct dispatch *dispatcher);
+void dispatch_outcomes_deinit(struct dispatch *dispatcher);
 
 #endif

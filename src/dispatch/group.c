@@ -60,7 +60,7 @@ struct notify_flush *dispatch_group_take_flush(struct group *group)
 
 /* ---- Route cache ---- */
 
-static struct group **cached_groups(struct route_cache_entry *cached)
+struct group **dispatch_route_cache_groups(struct route_cache_entry *cached)
 {
     return cached->is_many ? cached->u.many : &cached->u.one;
 }
@@ -72,9 +72,8 @@ struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *dispat
     return cached && cached->stamp == dispatcher->stamp ? cached : NULL;
 }
 
-void dispatch_route_cache_clear(void *arg, struct alert_slot *slot)
+void dispatch_route_cache_clear(struct alert_slot *slot)
 {
-    (void)arg;
     struct route_cache_entry *cached = slot->cache[ALERT_CACHE_DISPATCH];
     if (!cached)
         return;
@@ -103,7 +102,7 @@ static struct route_cache_entry *cache_entry_storage(struct dispatch *dispatcher
 static struct route_cache_entry *cache_entry_new(struct dispatch *dispatcher,
                                                  struct alert_slot *slot)
 {
-    dispatch_route_cache_clear(NULL, slot); /* Clear an entry of a previous configuration. */
+    dispatch_route_cache_clear(slot); /* Clear an entry of a previous configuration. */
     struct route_cache_entry *cached = cache_entry_storage(dispatcher, slot);
     ASSERT(!cached->set); /* The previous owner of this slot index has cleared it. */
     cached->stamp = dispatcher->stamp;
@@ -261,6 +260,11 @@ static struct group *group_new(struct dispatch *dispatcher, const struct route *
     group->identity = identity_new(labels, buf_view(&dispatcher->text));
     dispatcher->memory.bytes += group_cost(dispatcher, group);
 
+    group->api_id = notification_group_id(group->identity->key, route->receiver);
+    group->attempts_count = dispatcher->destinations.by_route[route->index].n;
+    group->attempts = mem_alloc_array(group->attempts_count, sizeof *group->attempts);
+    map64_put(&dispatcher->destinations.groups, group->api_id, group);
+
     MEM_RESERVE(dispatcher->groups, dispatcher->groups_capacity, dispatcher->groups_count + 1);
     group->index = dispatcher->groups_count;
     dispatcher->groups[dispatcher->groups_count++] = group;
@@ -280,6 +284,9 @@ static void group_free(struct group *group)
     ASSERT(!group->flush && group->state != GROUP_QUEUED && !timer_is_armed(&group->timer));
     group_members_deinit(&group->members);
     dispatch_group_identity_release(group->identity);
+    for (size_t i = 0; i < group->attempts_count; i++)
+        buf_deinit(&group->attempts[i].error);
+    mem_free(group->attempts);
     mem_free(group->muted_by);
     mem_free(group);
 }
@@ -300,6 +307,10 @@ static void group_end(struct dispatch *dispatcher, struct group *group)
     last->index = group->index;
     dispatcher->memory.bytes -= group_cost(dispatcher, group);
     timer_disarm(&dispatcher->memory.by_size, &group->by_size);
+
+    /* Sibling routes with equal matchers and receivers have groups with the same ID. */
+    if (map64_get(&dispatcher->destinations.groups, group->api_id) == group)
+        map64_remove(&dispatcher->destinations.groups, group->api_id);
     group_free(group);
 }
 
@@ -398,11 +409,9 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
     if (cached->groups == 0)
         slot->mark = ALERT_UNPROCESSED;
 
-    struct group **groups = cached_groups(cached);
+    struct group **groups = dispatch_route_cache_groups(cached);
     const bool starts_firing = change == ALERT_NEW || change == ALERT_FIRES_AGAIN;
-    for (size_t i = 0; starts_firing && i < cached->set->n_all; i++)
-        if (groups[i])
-            dispatch_outcomes_alert_routed(dispatcher, groups[i], slot);
+    const size_t groups_before = cached->groups;
 
     /* The derived routes follow the configured ones in the set. */
     for (size_t i = cached->set->n; i < cached->set->n_all; i++)
@@ -447,7 +456,6 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
         group->gained |= !group->flushed || dispatcher->phase == PHASE_RUNNING;
         alert_slot_retain(slot);
         groups[i] = group;
-        dispatch_outcomes_alert_routed(dispatcher, group, slot);
 
         const struct event_group event_group = event_group_of(group);
         if (route->kind == ROUTE_CONFIGURED)
@@ -462,6 +470,23 @@ void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
     for (size_t i = 0; i < cached->set->n_all; i++)
         if (groups[i])
             flush_like_new_group(dispatcher, groups[i], slot, origin, change);
+
+    /* A renewal from a sender cannot change the incident, but the state of a peer can. */
+    const bool has_new_groups = cached->groups > groups_before;
+    if (starts_firing || has_new_groups || origin != ALERT_FROM_SENDER)
+        dispatch_outcomes_follow(dispatcher, slot, has_new_groups);
+}
+
+bool dispatch_has_flush_from_before(const struct dispatch *dispatcher,
+                                    const struct alert_slot *slot, wall_ms time)
+{
+    struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    for (size_t i = 0; cached && i < cached->set->n_all; i++) {
+        const struct group *group = dispatch_route_cache_groups(cached)[i];
+        if (group && group->flush && group->checked_at < time)
+            return true;
+    }
+    return false;
 }
 
 bool dispatch_has_member(const struct dispatch *dispatcher, const struct alert_slot *slot)
@@ -477,7 +502,7 @@ static bool is_member(const struct dispatch *dispatcher, const struct group *gro
 {
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
     for (size_t i = 0; cached && i < cached->set->n_all; i++)
-        if (cached_groups(cached)[i] == group)
+        if (dispatch_route_cache_groups(cached)[i] == group)
             return true;
     return false;
 }
@@ -488,9 +513,9 @@ static void remove_member(struct dispatch *dispatcher, struct group *group, stru
     struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
     ASSERT(cached && cached->groups > 0); /* G2 */
 
-    struct group **membership = cached_groups(cached);
+    struct group **membership = dispatch_route_cache_groups(cached);
     for (; *membership != group; membership++)
-        ASSERT(membership + 1 < cached_groups(cached) + cached->set->n_all); /* G2 */
+        ASSERT(membership + 1 < dispatch_route_cache_groups(cached) + cached->set->n_all); /* G2 */
     *membership = NULL;
     cached->groups--;
 
@@ -596,7 +621,9 @@ bool dispatch_group_report(struct dispatch *dispatcher, const struct group *grou
                            struct alert_slot *slot, struct alert_event event)
 {
     event.route = group->route->state_id;
-    return alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &event);
+    const bool changed = alert_store_apply(dispatcher->alerts, dispatcher->wall, slot, &event);
+    dispatch_outcomes_follow(dispatcher, slot, /*has_new_groups=*/false);
+    return changed;
 }
 
 /* Reads a member for the flush that is starting, and takes a reference to it. */
@@ -665,6 +692,8 @@ void dispatch_group_progress(void *arg, void *owner, enum notify_progress progre
         group->presence = GROUP_NOWHERE;
     if (progress == NOTIFY_PROGRESS_NEEDED || progress == NOTIFY_PROGRESS_FAILED)
         report_owed_ends(arg, group, group->flush, progress == NOTIFY_PROGRESS_FAILED);
+    if (progress == NOTIFY_PROGRESS_FILTERED)
+        dispatch_outcomes_flushed(arg, group, group->flush);
     dispatch_derived_progress(arg, group, progress);
 }
 
@@ -679,6 +708,8 @@ void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group
     group->fired_since_flush = false;
     group->checked_before = group->checked_at;
     group->checked_at = wire_time_to_ms(dispatcher->wall);
+    if (group->has_new_incidents)
+        dispatch_outcomes_read_log(dispatcher, group);
 
     /* Return to the schedule (G5). late_ms is negative if this flush is early. */
     int64_t late_ms = 0;
@@ -820,7 +851,7 @@ void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
     if (group->route->kind == ROUTE_CONFIGURED)
         dispatch_history_flush_done(dispatcher, group, alerts, n);
     dispatch_derived_flush_done(dispatcher, group, flush);
-    dispatch_outcomes_flush_done(dispatcher, group, flush);
+    dispatch_outcomes_flushed(dispatcher, group, flush);
 
     if (notify_flush_ok(flush) || notify_flush_page_was_rejected(flush))
         remove_resolved_members(dispatcher, group, flush);

@@ -1,470 +1,426 @@
-/* Decides the outcome of each incident at each integration; see outcomes.h.
+/* Collects the evidence for the record of each incident. internals/outcomes.md has the rules.
  *
- *              starts to fire           a flush finds it resolved            settle_at
- *   (none) ------------------> open -----------------------------> ended ---------------> (none)
- *                               |  ^ muted, failed                   |                 outcome
- *                     log entry |--'                                 | log entry
- *                               v                                    v
- *                            notified -------------------------> (none)
- *                                         resolved
+ *           the alert's period opens        it closes         no delivery is in progress
+ *   (none) -------------------------> open ----------> ended ---------------------------> (history)
  *
  * Invariants:
- * - O1: The functions here change nothing but the record, its metrics and the history.
- * - O2: Only the latest entry of an alert and a target can be open.
- * - O3: A renewal costs nothing. A flush looks up only its resolved alerts, unless an alert has
- *   started to fire in its group and is neither notified nor muted yet. */
+ * - O1: The functions here change nothing that a notification depends on.
+ * - O2: Only the latest record of an alert can be open. Every other one has a struct ending.
+ * - O3: A renewal costs nothing. A flush looks up only its resolved alerts, unless another one in
+ *   its group still waits for its first result. */
 #include "dispatch/dispatch_int.h"
 
+#include "base/mem.h"
 #include "base/minmax.h"
 #include "base/utf8.h"
 
-/* The time for a peer's log entry to arrive. */
+/* The time for a peer's log entry to arrive. A shorter suspension loses none. */
 static const int64_t PROPAGATION_MS = 5000;
 
-/* Failures for this long raise the warning, which then lasts as long after the last one. */
-static const int64_t WARNING_MS = 5 * 60 * 1000;
+enum { REVIEW_INTERVAL_MS = 1000, REVIEWS_PER_STEP = 500, ERROR_RUNES_MAX = 200 };
 
-/* A group that still fails does so again within its flush timeout and this time. */
-static const int64_t NEXT_FAILURE_MS = 2 * 60 * 1000;
-
-enum { REVIEW_INTERVAL_MS = 1000, REVIEW_ENTRIES_MAX = 2000, ERROR_RUNES_MAX = 200 };
-
-static const double delay_bounds[] = { 1, 5, 15, 35, 60, 120, 300, 360, 600, 1800, 3600 };
-
-const struct metric_desc outcome_metrics[] = {
-    METRIC_VEC(COUNTER, struct outcome_stats, incidents, "tocsin_incidents_total",
-               "Incidents by their outcome at an integration. A delivery by any replica counts.",
-               "receiver,integration,outcome"),
-    METRIC_HIST_VEC(struct outcome_stats, delay, "tocsin_incident_notification_delay_seconds",
-                    "Time from the first report of an incident to its first accepted notification.",
-                    "receiver,integration", delay_bounds),
-};
-const size_t outcome_metrics_count = ARRAY_LEN(outcome_metrics);
-
-struct target {
-    outcome_target id;
-    struct str name, derivation; /* As in struct outcome. */
-    struct builtin_failing_receiver *receiver;
-    uint64_t alerts_max;
-    bool send_resolved;
-    uint64_t generation; /* That of the last configuration that had the integration. */
-
-    /* The series, which a receiver's targets of one type share. delay is NULL without series. */
-    struct str type;
-    struct counter *counts[OUTCOME_KINDS];
-    struct histogram *delay;
-
-    struct buf error;
-    wall_ms failed_at;
-
-    /* The failures of one group, without a success at the integration in between. A failure of any
-     * group after failing_until begins a new series. */
-    uint64_t failing_group; /* The hash of its key. */
-    mono_ms failing_since, failing_until;
+/* An incident that has ended and is not settled. */
+struct ending {
+    struct timer_entry timer;
+    struct incident_record *record;
+    uint64_t alert;        /* labels_nflog_hash() */
+    wall_ms noticed_at;    /* Flushes that began later cannot deliver the incident. */
+    mono_ms peers_done_at; /* From this time on, no peer can. */
+    bool is_builtin, was_reviewed;
 };
 
-/* ---- Targets ---- */
-
-static struct str format_name(struct outcomes *record, const struct nflog_receiver *receiver)
+static struct destination *destination_of(const struct incident_delivery *delivery)
 {
-    buf_reset(&record->text);
-    buf_printf(&record->text, "%.*s/%.*s[%u]", STR_ARG(receiver->name),
-               STR_ARG(receiver->integration), (unsigned)receiver->idx);
-    return buf_view(&record->text);
+    return container_of((void *)(uintptr_t)delivery->to, struct destination, name);
 }
 
-/* Returns the target of an integration on the route of a group key or route key, or NULL. */
-static struct target *find_target(struct outcomes *record, struct str key,
-                                  const struct nflog_receiver *receiver)
+static bool is_builtin(const struct alert_slot *slot)
 {
-    return map64_get(&record->targets, outcome_target_of(format_name(record, receiver),
-                                                         route_derivation_of_key(key)));
+    return builtin_alert_has_name(alert_label_value(slot->value, STR("alertname")));
 }
 
-static struct target *add_target(struct outcomes *record, struct str key,
-                                 const struct nflog_receiver *names)
-{
-    struct target *target = ARENA_NEW(&record->arena, struct target);
-    target->name = arena_str(&record->arena, format_name(record, names));
-    target->derivation = arena_str(&record->arena, route_derivation_of_key(key));
-    target->type = arena_str(&record->arena, names->integration);
-    target->id = outcome_target_of(target->name, target->derivation);
-    map64_put(&record->targets, target->id, target);
+/* ---- Evidence ---- */
 
-    target->receiver = map_get(&record->receivers, names->name);
-    if (!target->receiver) {
-        target->receiver = ARENA_NEW(&record->arena, struct builtin_failing_receiver);
-        target->receiver->name = arena_str(&record->arena, names->name);
-        map_put(&record->receivers, target->receiver->name, target->receiver);
+/* Returns the delivery to a destination, and adds it if necessary. */
+static struct incident_delivery *delivery_to(struct incident_record *record, struct destination *to)
+{
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        if (record->deliveries[i].to == &to->name)
+            return &record->deliveries[i];
+
+    to->refs++;
+    record->deliveries = mem_realloc_array(record->deliveries, record->deliveries_count + 1,
+                                           sizeof *record->deliveries);
+    record->deliveries[record->deliveries_count] = (struct incident_delivery){ .to = &to->name };
+    return &record->deliveries[record->deliveries_count++];
+}
+
+/* Keeps the evidence if it is stronger than what the record has. `at` is its time, and `error` may
+ * be empty. The result of an attempt is written at once, so that it survives a crash. */
+static void add_evidence(struct dispatch *dispatcher, struct incident_record *record,
+                         struct destination *to, enum outcome_reason reason, wall_ms at,
+                         struct str error)
+{
+    struct incident_delivery *delivery = delivery_to(record, to);
+    if (reason <= delivery->reason)
+        return;
+    delivery->reason = reason;
+    if (reason == REASON_NOTIFIED)
+        delivery->notified_at = at;
+    if (reason == REASON_NOTIFIED && to->is_configured) {
+        counter_add(to->counts[OUTCOME_NOTIFIED], 1);
+        if (incident_delay_ms(record, delivery) >= 0)
+            histogram_observe(to->delay, (double)incident_delay_ms(record, delivery) / 1000);
     }
-    return target;
-}
-
-/* The series exist from the start, so that increase() sees the first incident. */
-static void add_series(struct outcomes *record, struct target *target)
-{
-    struct str labels[] = { target->receiver->name, target->type, STR_EMPTY };
-    target->delay = metric_vec_histogram(record->stats.delay, labels);
-    for (enum outcome_kind kind = 0; kind < OUTCOME_KINDS; kind++) {
-        labels[2] = outcome_kind_name(kind);
-        target->counts[kind] = metric_vec_counter(record->stats.incidents, labels);
-    }
-}
-
-/* Removes the series of all targets except those whose histogram has its address in `used`. */
-static void remove_unused_series(struct outcomes *record, const struct map64 *used)
-{
-    struct target *target;
-    for (size_t cursor = 0; (target = map64_next(&record->targets, &cursor)) != NULL;) {
-        if (!target->delay || map64_get(used, (uintptr_t)target->delay))
-            continue;
-
-        struct str labels[] = { target->receiver->name, target->type, STR_EMPTY };
-        target->delay = NULL;
-        metric_vec_remove(record->stats.delay, labels);
-        for (enum outcome_kind kind = 0; kind < OUTCOME_KINDS; kind++) {
-            labels[2] = outcome_kind_name(kind);
-            metric_vec_remove(record->stats.incidents, labels);
-        }
-    }
-}
-
-static const struct notify_receiver *receiver_of(const struct dispatch *dispatcher,
-                                                 const struct route *route)
-{
-    return &dispatcher->config.receivers->v[route->receiver_index];
-}
-
-static struct nflog_receiver names_of(const struct notify_receiver *receiver, size_t i)
-{
-    return (struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
-                                    receiver->v[i].idx };
-}
-
-/* ---- Entries ---- */
-
-static const struct outcome_entry *find_open(const struct outcomes *record,
-                                             const struct alert_slot *slot,
-                                             const struct target *target)
-{
-    const struct outcome_entry *entry =
-        outcome_table_find(&record->table, slot->value->nflog_hash, target->id);
-    return entry && !entry->has_ended ? entry : NULL; /* O2 */
-}
-
-static struct outcome_entry *open_entry(struct outcomes *record, const struct alert_slot *slot,
-                                        const struct target *target)
-{
-    return outcome_table_add(
-        &record->table,
-        (struct outcome_entry){
-            .alert = slot->value->nflog_hash,
-            .fp = slot->fp,
-            .began_at = slot->began_at,
-            .reported_at = slot->reports->local.fired_at,
-            .target = target->id,
-            .reason = target->derivation.n ? REASON_NOT_DUE : REASON_NO_FLUSH,
-            .generation = record->generation,
-            .is_builtin = builtin_alert_has_name(alert_label_value(slot->value, STR("alertname"))),
-        });
-}
-
-/* Returns the entry, which may have moved. */
-static const struct outcome_entry *add_reason(struct outcomes *record,
-                                              const struct outcome_entry *entry,
-                                              enum outcome_reason reason)
-{
-    if (reason <= entry->reason)
-        return entry;
-    struct outcome_entry *changed = outcome_table_edit(&record->table, entry);
-    changed->reason = (uint8_t)reason;
-    return changed;
-}
-
-static void raise_warning(struct dispatch *dispatcher, struct builtin_failing_receiver *receiver)
-{
-    receiver->until = mono_add(dispatcher->now, WARNING_MS);
-    dispatcher->outcomes.warnings_changed = true;
-}
-
-/* Starts the counts of a receiver again if its previous warning has ended. */
-static void expire_warning(struct builtin_failing_receiver *receiver, mono_ms now)
-{
-    if (!mono_before(now, receiver->until))
-        receiver->missed_count = 0;
-}
-
-/* Counts the outcome of an entry and adds it to the history, unless that has been done. */
-static void record_outcome(struct dispatch *dispatcher, const struct outcome_entry *entry,
-                           wall_ms now)
-{
-    struct outcomes *record = &dispatcher->outcomes;
-    struct target *target = map64_get(&record->targets, entry->target);
-    if (entry->is_recorded || entry->reason == REASON_NOT_DUE)
+    if (!dispatcher->history || (reason < REASON_FAILED && error.n == 0))
         return;
 
-    struct outcome outcome = { .fp = entry->fp,
-                               .reason = (enum outcome_reason)entry->reason,
-                               .began_at = entry->began_at,
-                               .delay_ms = -1,
-                               .integration = target->name,
-                               .derivation = target->derivation };
-    const enum outcome_kind kind = outcome_kind_of(outcome.reason);
-    if (target->delay)
-        counter_add(target->counts[kind], 1);
+    struct incident_delivery written = *delivery;
+    struct incident_record part = *record;
+    written.error = arena_str(&dispatcher->outcomes.scratch, utf8_prefix(error, ERROR_RUNES_MAX)).p;
+    part.deliveries = &written;
+    part.deliveries_count = 1;
+    part.gap = GAP_IN_PROGRESS;
+    incident_add_to_history(dispatcher->history, max_i64(at, wire_time_to_ms(dispatcher->wall)),
+                            &part);
+}
 
-    if (kind == OUTCOME_NOTIFIED)
-        outcome.notified_at = entry->notified_at;
-    if (kind == OUTCOME_NOTIFIED && entry->reported_at &&
-        entry->reported_at <= entry->notified_at) {
-        outcome.delay_ms = entry->notified_at - entry->reported_at;
-        if (target->delay)
-            histogram_observe(target->delay, (double)outcome.delay_ms / 1000);
-    }
+static enum outcome_gap gap_of(const struct outcomes *outcomes,
+                               const struct incident_record *record)
+{
+    if (record->began_at < outcomes->records_since)
+        return GAP_BEFORE_RECORDS;
+    if (record->began_at < outcomes->started_at || record->began_at <= outcomes->interrupted_until)
+        return GAP_INTERRUPTED;
+    return record->gap;
+}
 
-    if (kind == OUTCOME_FAILED)
-        outcome.error = buf_view(&target->error);
-    if (kind == OUTCOME_FAILED && !entry->is_builtin && target->generation == record->generation) {
-        expire_warning(target->receiver, dispatcher->now);
-        target->receiver->missed_count++;
-        raise_warning(dispatcher, target->receiver);
-    }
+/* ---- The end of an incident ---- */
+
+static void free_record(struct dispatch *dispatcher, struct incident_record *record)
+{
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        dispatch_destination_release(&dispatcher->destinations,
+                                     destination_of(&record->deliveries[i]));
+    mem_free(record->deliveries);
+    mem_free(record);
+}
+
+static void write_record(struct dispatch *dispatcher, const struct incident_record *record)
+{
+    const wall_ms now = max_i64(wire_time_to_ms(dispatcher->wall), record->ended_at);
     if (dispatcher->history)
-        outcome_add_to_history(dispatcher->history, now, &outcome);
+        incident_add_to_history(dispatcher->history, now, record);
 }
 
-static void settle(struct dispatch *dispatcher, const struct outcome_entry *entry)
+/* Counts the outcomes that are not notified, and moves the record to the history. */
+static void settle(struct dispatch *dispatcher, struct ending *ending)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    if (entry->reason != REASON_NOT_DUE &&
-        max_i64(entry->began_at, entry->reported_at) <= record->unobserved_until)
-        entry = add_reason(record, entry, REASON_UNOBSERVED);
-    record_outcome(dispatcher, entry, wire_time_to_ms(dispatcher->wall));
-    outcome_table_remove(&record->table, entry);
-}
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    struct incident_record *record = ending->record;
+    record->gap = gap_of(outcomes, record);
+    write_record(dispatcher, record);
 
-static void review_by(struct outcomes *record, size_t shard, mono_ms at)
-{
-    record->review_at[shard] = mono_min(record->review_at[shard], at);
-    record->next_review_at = mono_min(record->next_review_at, at);
-}
-
-/* Ends an incident, which is settled once no peer can still be sending it. */
-static void end_entry(struct dispatch *dispatcher, const struct outcome_entry *entry,
-                      const struct route *route, wall_ms ended_at)
-{
-    struct outcomes *record = &dispatcher->outcomes;
-    if (entry->is_recorded || record->peers_count == 0) {
-        settle(dispatcher, entry);
-        return;
-    }
-
-    const int64_t wait_ms = route_flush_timeout_ms(route) +
-                            (int64_t)record->peers_count * dispatcher->options.peer_timeout_ms;
-    const int64_t elapsed_ms = max_i64(wire_time_to_ms(dispatcher->wall) - ended_at, 0);
-    struct outcome_entry *ended = outcome_table_edit(&record->table, entry);
-    ended->has_ended = true;
-    ended->settle_at = mono_add(dispatcher->now, max_i64(wait_ms - elapsed_ms, 0) + PROPAGATION_MS);
-
-    /* Incidents that end at about the same time share a review. */
-    ended->settle_at.ms += REVIEW_INTERVAL_MS - 1 - ended->settle_at.ms % REVIEW_INTERVAL_MS;
-    review_by(record, outcome_shard_of(ended->alert), ended->settle_at);
-}
-
-/* ---- Notifications ---- */
-
-/* Applies a notification of the time `at` to the incident that was the latest then. */
-static void apply_listing(struct dispatch *dispatcher, const struct target *target, uint64_t alert,
-                          enum outcome_reason reason, wall_ms at, wall_ms now)
-{
-    struct outcomes *record = &dispatcher->outcomes;
-    const struct outcome_entry *latest = outcome_table_find(&record->table, alert, target->id);
-    const struct outcome_entry *entry = latest;
-    while (entry && entry->began_at > at)
-        entry = outcome_table_previous(&record->table, entry);
-
-    /* A peer may have shared an earlier start since the entry was opened. */
-    if (!entry && latest && !latest->has_ended) {
-        const struct alert_slot *slot = alert_store_get(dispatcher->alerts, latest->fp);
-        if (slot && slot->began_at <= at) {
-            struct outcome_entry *extended = outcome_table_edit(&record->table, latest);
-            extended->began_at = slot->began_at;
-            entry = extended;
+    for (size_t i = 0; i < record->deliveries_count; i++) {
+        const struct incident_delivery *delivery = &record->deliveries[i];
+        const struct destination *to = destination_of(delivery);
+        if (!to->is_configured || delivery->reason == REASON_NOT_DUE || delivery->notified_at)
+            continue;
+        counter_add(to->counts[incident_outcome(record, delivery)], 1);
+        if (outcome_reason_is_failure(delivery->reason) && !ending->is_builtin) {
+            counter_add(to->undelivered, 1);
+            dispatch_destination_warn(&dispatcher->destinations, to, dispatcher->now);
         }
     }
 
-    /* Senders change the start when they restart, so an incident that is older than this process
-     * may have begun before the notification. */
-    if (!entry && latest && latest->reason != REASON_NOT_DUE)
-        add_reason(record, latest,
-                   latest->began_at < record->started_at ? REASON_UNOBSERVED
-                                                         : REASON_LISTED_EARLIER);
-    if (!entry)
-        return;
-    if (reason != REASON_NOTIFIED) {
-        add_reason(record, entry, reason);
-        return;
-    }
-    if (entry->reason == REASON_NOTIFIED && entry->notified_at >= at)
-        return;
-
-    struct outcome_entry *notified = outcome_table_edit(&record->table, entry);
-    notified->reason = REASON_NOTIFIED;
-    notified->notified_at = at;
-    record_outcome(dispatcher, notified, now);
-    notified->is_recorded = true;
-    if (notified->has_ended)
-        outcome_table_remove(&record->table, notified);
+    struct incident_record *latest = map64_remove(&outcomes->latest, ending->alert);
+    struct incident_record **link = &latest;
+    while (*link != record)
+        link = &(*link)->older;
+    *link = record->older;
+    if (latest)
+        map64_put(&outcomes->latest, ending->alert, latest);
+    free_record(dispatcher, record);
+    mem_free(ending);
 }
 
-/* Ends a notified incident whose resolution was sent, possibly without a flush of this replica
- * having seen the end. If the alert fires, the receiver will take it for a new incident. */
-static void apply_resolution(struct dispatch *dispatcher, const struct target *target,
-                             uint64_t alert, wall_ms at, wall_ms now)
+/* Incidents that end at about the same time are reviewed in one step. */
+static void review_after(struct dispatch *dispatcher, struct ending *ending, mono_ms at)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    const struct outcome_entry *entry = outcome_table_find(&record->table, alert, target->id);
-    if (!entry || entry->reason != REASON_NOTIFIED || entry->notified_at >= at)
-        return;
+    timer_arm(&dispatcher->outcomes.endings, &ending->timer,
+              mono_add(at, REVIEW_INTERVAL_MS - at.ms % REVIEW_INTERVAL_MS));
+}
 
-    const struct outcome_entry previous = *entry;
-    const struct alert_slot *slot = alert_store_get(dispatcher->alerts, previous.fp);
-    outcome_table_remove(&record->table, entry);
-    if (!slot || alert_slot_state(slot, wire_time_from_ms(now)) != ALERT_FIRING)
-        return;
+static void end_record(struct dispatch *dispatcher, struct incident_record *record,
+                       const struct alert_slot *slot, wall_ms ended_at)
+{
+    ASSERT(!record->ended_at); /* O2 */
+    struct ending *ending = MEM_NEW(struct ending);
+    *ending = (struct ending){ .record = record,
+                               .alert = slot->value->nflog_hash,
+                               .noticed_at = wire_time_to_ms(dispatcher->wall),
+                               .peers_done_at = dispatcher->now };
+    record->ended_at = max_i64(ended_at, max_i64(record->began_at, record->reported_at));
 
-    struct outcome_entry *next = open_entry(record, slot, target);
-    next->began_at = at;
-    if (next->reported_at > previous.reported_at)
+    bool all_notified = true;
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        all_notified = all_notified && record->deliveries[i].notified_at;
+    if (all_notified) {
+        settle(dispatcher, ending);
         return;
+    }
 
-    /* Either a new incident has begun, or the resolution was false and the outcome stands. */
-    if (slot->began_at > previous.began_at) {
-        next->reported_at = slot->began_at;
-    } else {
-        *next = previous;
-        next->notified_at = at;
+    const int64_t peers = (int64_t)dispatcher->outcomes.peers_count;
+    const int64_t elapsed_ms = max_i64(ending->noticed_at - record->ended_at, 0);
+    const struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    for (size_t i = 0; peers > 0 && cached && i < cached->set->n; i++) {
+        const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
+        const int64_t wait_ms =
+            route_flush_timeout_ms(route) + peers * dispatcher->options.peer_timeout_ms;
+        const int64_t left_ms = max_i64(wait_ms - elapsed_ms, 0) + PROPAGATION_MS;
+        ending->peers_done_at = mono_max(ending->peers_done_at, mono_add(dispatcher->now, left_ms));
+    }
+    ending->is_builtin = is_builtin(slot);
+
+    /* The flush that has found the end has yet to find out whether the alert is muted. */
+    review_after(dispatcher, ending, mono_add(dispatcher->now, REVIEW_INTERVAL_MS / 2));
+}
+
+/* Settles the record, unless a delivery may be in progress. A likely miss is shown meanwhile. */
+static void review(struct dispatch *dispatcher, struct ending *ending)
+{
+    struct incident_record pending = *ending->record;
+    const struct alert_slot *slot = alert_store_get(dispatcher->alerts, pending.fp);
+    if (!mono_before(dispatcher->now, ending->peers_done_at) &&
+        !(slot && dispatch_has_flush_from_before(dispatcher, slot, ending->noticed_at))) {
+        settle(dispatcher, ending);
+        return;
+    }
+
+    pending.gap = GAP_IN_PROGRESS;
+    const struct incident_delivery *deciding = incident_deciding(&pending, /*receiver=*/STR_EMPTY);
+    if (!ending->was_reviewed && deciding && incident_outcome(&pending, deciding) >= OUTCOME_MISSED)
+        write_record(dispatcher, &pending);
+    ending->was_reviewed = true;
+    review_after(dispatcher, ending, mono_max(dispatcher->now, ending->peers_done_at));
+}
+
+void dispatch_outcomes_step(struct dispatch *dispatcher)
+{
+    arena_reset(&dispatcher->outcomes.scratch);
+    for (size_t i = 0; i < REVIEWS_PER_STEP; i++) {
+        struct timer_entry *due = timer_pop(&dispatcher->outcomes.endings, dispatcher->now);
+        if (!due)
+            return;
+        review(dispatcher, container_of(due, struct ending, timer));
     }
 }
 
-/* Applies a log entry, of whose firing alerts the first sent_count were sent. That is SIZE_MAX if
- * it has to be derived from max_alerts. */
+void dispatch_outcomes_stop(struct dispatch *dispatcher)
+{
+    struct timer_entry *timer;
+    dispatcher->outcomes.interrupted_until = INT64_MAX;
+    while ((timer = timer_pop(&dispatcher->outcomes.endings, MONO_NEVER)) != NULL)
+        settle(dispatcher, container_of(timer, struct ending, timer));
+}
+
+/* ---- Following the alert ---- */
+
+static enum outcome_reason first_reason(const struct dispatch *dispatcher,
+                                        const struct route *route)
+{
+    if (route->kind != ROUTE_CONFIGURED)
+        return REASON_NOT_DUE;
+    if (dispatcher->config.receivers->v[route->receiver_index].n > 0)
+        return REASON_NO_FLUSH;
+    return route->names_receiver ? REASON_DISCARDED : REASON_NO_RECEIVER;
+}
+
+/* Adds the destinations of the alert's routes. One that a reload has removed before its first
+ * attempt gets no outcome. */
+static void add_destinations(struct dispatch *dispatcher, struct incident_record *record,
+                             struct route_cache_entry *cached)
+{
+    for (size_t i = 0; i < record->deliveries_count; i++)
+        if (record->deliveries[i].reason <= REASON_WAITING)
+            record->deliveries[i].reason = REASON_NOT_DUE;
+
+    for (size_t i = 0; i < cached->set->n_all; i++) {
+        struct group *group = dispatch_route_cache_groups(cached)[i];
+        if (!group)
+            continue;
+        group->has_new_incidents = true;
+        for (size_t k = 0; k < group->attempts_count; k++) {
+            struct destination *to = dispatcher->destinations.by_route[group->route->index].v[k];
+            add_evidence(dispatcher, record, to, first_reason(dispatcher, group->route), /*at=*/0,
+                         /*error=*/STR_EMPTY);
+            group->attempts[k].sent_at =
+                max_i64(group->attempts[k].sent_at, delivery_to(record, to)->notified_at);
+        }
+    }
+}
+
+static struct incident_record *open_record_of(const struct dispatch *dispatcher,
+                                              const struct alert_slot *slot)
+{
+    struct incident_record *latest =
+        map64_get(&dispatcher->outcomes.latest, slot->value->nflog_hash);
+    return latest && !latest->ended_at ? latest : NULL; /* O2 */
+}
+
+void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_slot *slot,
+                              bool has_new_groups)
+{
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    const struct alert_period period = slot->reports->incident.period;
+    struct incident_record *record = open_record_of(dispatcher, slot);
+    if (record && period.closed_at >= record->began_at) {
+        end_record(dispatcher, record, slot, period.closed_at);
+        record = NULL;
+    }
+    if (!alert_period_is_open(period) || !cached)
+        return;
+
+    if (record) {
+        record->began_at = min_i64(record->began_at, period.began_at);
+        if (has_new_groups)
+            add_destinations(dispatcher, record, cached);
+    } else if (outcomes->is_restoring ||
+               alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED) {
+        const wall_ms fired_at = slot->reports->local.fired_at;
+        record = MEM_NEW(struct incident_record);
+        record->fp = slot->fp;
+        record->began_at = period.began_at;
+        record->reported_at = fired_at > period.closed_at ? fired_at : 0;
+        record->older = map64_put(&outcomes->latest, slot->value->nflog_hash, record);
+        add_destinations(dispatcher, record, cached);
+    }
+}
+
+void dispatch_outcomes_forget(struct dispatch *dispatcher, const struct alert_slot *slot)
+{
+    struct incident_record *record = open_record_of(dispatcher, slot);
+    if (record)
+        end_record(dispatcher, record, slot,
+                   min_i64(wire_time_to_ms(slot->ends_at), wire_time_to_ms(dispatcher->wall)));
+}
+
+/* Returns the last unsettled incident of an alert that had begun by a time, or NULL. */
+static struct incident_record *record_at(const struct dispatch *dispatcher, uint64_t alert,
+                                         wall_ms at)
+{
+    struct incident_record *record = map64_get(&dispatcher->outcomes.latest, alert);
+    while (record && record->began_at > at)
+        record = record->older;
+    return record;
+}
+
+/* ---- Attempts ---- */
+
+/* Returns what a log entry proves for the alerts that it has as firing. */
+static enum outcome_reason reason_of_entry(const struct nflog_entry *logged)
+{
+    for (size_t i = 0; i < logged->data_count; i++) {
+        if (!str_eq(logged->data[i].key, STR(SEND_DEFECT_KEY)))
+            continue;
+        if (str_eq(logged->data[i].s, STR(SEND_DEFECT_TOO_LONG)))
+            return REASON_TOO_LONG;
+        if (str_eq(logged->data[i].s, STR(SEND_DEFECT_REDIRECTED)))
+            return REASON_REDIRECTED;
+        return REASON_TEMPLATE_ERROR;
+    }
+    return REASON_NOTIFIED;
+}
+
+/* Applies a log entry of the time `at`, of whose firing alerts the first sent_count were sent. That
+ * is SIZE_MAX if it has to be derived from max_alerts. */
 static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entry *logged,
-                            size_t sent_count, wall_ms at, wall_ms now)
+                            size_t sent_count, wall_ms at)
 {
-    struct target *target =
-        find_target(&dispatcher->outcomes, logged->group_key, &logged->receiver);
-    if (!target)
+    struct destination *to =
+        dispatch_destination_find(&dispatcher->destinations, logged->group_key, &logged->receiver);
+    if (!to)
         return;
-    if (at >= target->failed_at)
-        target->failing_until = (mono_ms){ 0 };
+    dispatch_destination_attempted(&dispatcher->destinations, to, logged->group_key,
+                                   (struct last_attempt){ .sent_at = at });
 
     /* Resolved alerts count towards max_alerts, and the entry does not have their positions. */
     size_t unsent_from = sent_count;
-    if (sent_count == SIZE_MAX && target->alerts_max) {
-        const size_t resolved_count = target->send_resolved ? logged->resolved_count : 0;
-        unsent_from = (size_t)target->alerts_max;
-        sent_count = unsent_from - min_size(resolved_count, unsent_from);
+    if (sent_count == SIZE_MAX && to->alerts_max) {
+        unsent_from = (size_t)to->alerts_max;
+        sent_count =
+            unsent_from - min_size(to->send_resolved ? logged->resolved_count : 0, unsent_from);
     }
 
+    enum outcome_reason reason = reason_of_entry(logged);
     for (size_t i = 0; i < logged->firing_count; i++) {
-        enum outcome_reason reason = REASON_NOTIFIED;
         if (i >= sent_count)
             reason = i < unsent_from ? REASON_MAYBE_TRUNCATED : REASON_TRUNCATED;
-        apply_listing(dispatcher, target, logged->firing[i], reason, at, now);
+        struct incident_record *record = record_at(dispatcher, logged->firing[i], at);
+        if (record)
+            add_evidence(dispatcher, record, to, reason, at, /*error=*/STR_EMPTY);
+
+        struct incident_record *latest = record_at(dispatcher, logged->firing[i], INT64_MAX);
+        if (latest == record || to->name.derivation.n)
+            continue;
+        add_evidence(dispatcher, latest, to, REASON_LISTED_EARLIER, at, /*error=*/STR_EMPTY);
+
+        /* An entry that arrived during the incident may have been dated by a slow clock. */
+        if (!record && logged->received_at != INT64_MAX && logged->received_at >= latest->began_at)
+            latest->gap = GAP_INTERRUPTED;
     }
-    for (size_t i = 0; i < logged->resolved_count; i++)
-        apply_resolution(dispatcher, target, logged->resolved[i], at, now);
 }
 
 /* Applies the stored log entry for a key, if there is one. */
 static void apply_stored_entry(void *arg, struct str key)
 {
     struct dispatch *dispatcher = arg;
-    struct outcomes *record = &dispatcher->outcomes;
     struct nflog_entry logged;
-    if (record->table.count == 0 || !nflog_read(dispatcher->log, &record->scratch, key, &logged))
+    arena_reset(&dispatcher->outcomes.scratch);
+    if (!nflog_read(dispatcher->log, &dispatcher->outcomes.scratch, key, &logged))
         return;
 
-    /* An entry is merged before the dispatcher's next step, which updates its time. */
-    wall_ms now = wire_time_to_ms(dispatcher->wall);
-    if (logged.received_at != INT64_MAX)
-        now = max_i64(now, logged.received_at);
-
-    /* An allowance for a slow clock could credit an old notification to a new incident. */
+    /* An allowance for a slow clock could credit an old notification to a new incident. So could
+     * an entry from the disk whose time is in the future. */
     const wall_ms at = nflog_entry_local_time(&logged, /*clock_lag_ms=*/0);
-    if (at <= now)
-        apply_log_entry(dispatcher, &logged, /*sent_count=*/SIZE_MAX, at, now);
-    arena_reset(&record->scratch);
+    if (logged.received_at != INT64_MAX || at <= wire_time_to_ms(dispatcher->wall))
+        apply_log_entry(dispatcher, &logged, /*sent_count=*/SIZE_MAX, at);
 }
 
 static void on_sent(void *arg, const struct nflog_entry *logged, size_t sent_count)
 {
-    struct dispatch *dispatcher = arg;
-    apply_log_entry(dispatcher, logged, sent_count, wire_time_to_ms(logged->timestamp),
-                    wire_time_to_ms(dispatcher->wall));
+    apply_log_entry(arg, logged, sent_count, wire_time_to_ms(logged->timestamp));
 }
 
 static void on_failed(void *arg, const struct notify_failed_attempt *attempt)
 {
     struct dispatch *dispatcher = arg;
-    struct outcomes *record = &dispatcher->outcomes;
-    struct target *target = find_target(record, attempt->group_key, &attempt->receiver);
-    if (!target)
+    struct destinations *all = &dispatcher->destinations;
+    struct destination *to = dispatch_destination_find(all, attempt->group_key, &attempt->receiver);
+    if (!to)
         return;
-    buf_reset(&target->error);
-    buf_str(&target->error, utf8_prefix(str_trim(attempt->error), ERROR_RUNES_MAX));
-    target->failed_at = wire_time_to_ms(dispatcher->wall);
+    const struct last_attempt failure = { .failed_at = wire_time_to_ms(dispatcher->wall),
+                                          .error = str_trim(attempt->error) };
+    const enum outcome_reason reason = attempt->is_unanswered ? REASON_UNANSWERED : REASON_FAILED;
 
-    bool counts = false;
+    bool has_user_alert = false;
     for (size_t i = 0; i < attempt->alerts_count; i++) {
         const struct notify_alert *alert = &attempt->alerts[i];
         if (alert->muted)
             continue;
-        counts = counts ||
-                 !builtin_alert_has_name(alert_label_value(alert->slot->value, STR("alertname")));
-        const struct outcome_entry *entry =
-            alert->state == ALERT_FIRING ? find_open(record, alert->slot, target) : NULL;
-        if (entry)
-            add_reason(record, entry, REASON_FAILED);
+        has_user_alert = has_user_alert || !is_builtin(alert->slot);
+        struct incident_record *record =
+            record_at(dispatcher, alert->slot->value->nflog_hash, attempt->started_at);
+        if (record && alert->state == ALERT_FIRING)
+            add_evidence(dispatcher, record, to, reason, failure.failed_at, failure.error);
     }
-    if (!counts)
+
+    if (attempt->was_cancelled)
         return;
-
-    /* After a permanent error, the next attempt is made by the next flush. */
-    const uint64_t group = str_hash(attempt->group_key, 0);
-    if (!mono_before(dispatcher->now, target->failing_until)) {
-        target->failing_group = group;
-        target->failing_since = dispatcher->now;
-    }
-    const bool continues = group == target->failing_group;
-    if (continues)
-        target->failing_until =
-            mono_add(dispatcher->now, attempt->flush_timeout_ms + NEXT_FAILURE_MS);
-
-    if (mono_before(dispatcher->now, target->receiver->until) ||
-        (continues && dispatcher->now.ms - target->failing_since.ms >= WARNING_MS)) {
-        expire_warning(target->receiver, dispatcher->now);
-        raise_warning(dispatcher, target->receiver);
-    }
-}
-
-static void on_health_changed(void *arg, struct str name, bool is_failing)
-{
-    struct dispatch *dispatcher = arg;
-    struct outcomes *record = &dispatcher->outcomes;
-    struct builtin_failing_receiver *receiver = map_get(&record->receivers, name);
-    if (!receiver)
-        return;
-
-    if (is_failing) {
-        receiver->failing_integrations++;
-        record->failing_integrations++;
-    } else {
-        receiver->failing_integrations--;
-        record->failing_integrations--;
-    }
-    record->warnings_changed = true;
+    dispatch_destination_attempted(all, to, attempt->group_key, failure);
+    if (has_user_alert)
+        dispatch_destination_failed(all, to, dispatcher->now, attempt);
 }
 
 struct notify_observer dispatch_outcomes_observer(struct dispatch *dispatcher)
@@ -472,342 +428,269 @@ struct notify_observer dispatch_outcomes_observer(struct dispatch *dispatcher)
     return (struct notify_observer){ .sent = on_sent,
                                      .merged = apply_stored_entry,
                                      .failed = on_failed,
-                                     .health_changed = on_health_changed,
+                                     .health_changed = dispatch_destination_health_changed,
                                      .arg = dispatcher };
 }
 
-/* ---- Groups ---- */
+/* ---- Flushes ---- */
 
-void dispatch_outcomes_alert_routed(struct dispatch *dispatcher, struct group *group,
-                                    const struct alert_slot *slot)
+void dispatch_outcomes_read_log(struct dispatch *dispatcher, const struct group *group)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    const bool is_restored = record->is_restoring && !slot->reports->local.fired_at;
-    const bool fires = alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING;
-    group->has_new_incidents = true;
-
-    for (size_t i = 0; i < receiver_of(dispatcher, group->route)->n; i++) {
-        const struct target *target = record->by_route[group->route->index][i];
-        const struct outcome_entry *entry = find_open(record, slot, target);
-        if (entry && entry->generation != record->generation)
-            outcome_table_edit(&record->table, entry)->generation = record->generation;
-        if (entry || !(fires || is_restored))
-            continue;
-
-        struct outcome_entry *opened = open_entry(record, slot, target);
-
-        /* The alert's own incident can span an end that was sent to this integration. */
-        if (!is_restored)
-            opened->began_at = max_i64(opened->began_at,
-                                       alert_reports_firing_since(slot->reports, dispatcher->wall));
-        if (is_restored && opened->reason == REASON_NO_FLUSH)
-            opened->reason = REASON_UNOBSERVED;
-
-        /* An alert that was still in group_wait has begun shortly before its first report. */
-        if (is_restored && !group->flushed)
-            opened->reported_at = opened->began_at;
+    const struct notify_receiver *receiver =
+        &dispatcher->config.receivers->v[group->route->receiver_index];
+    for (size_t i = 0; i < receiver->n; i++) {
+        buf_reset(&dispatcher->text);
+        nflog_key_write(&dispatcher->text, group->identity->key,
+                        &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
+                                                  receiver->v[i].idx });
+        apply_stored_entry(dispatcher, buf_view(&dispatcher->text));
     }
 }
 
-static enum outcome_reason muting_of(struct dispatch *dispatcher, const struct group *group,
-                                     struct alert_slot *slot)
+/* Returns what has kept an alert out of a flush, or REASON_NOT_DUE if nothing mutes it. */
+static enum outcome_reason muting_of(struct dispatch *dispatcher, struct alert_slot *slot,
+                                     bool is_in_interval)
 {
+    fingerprint source;
     if (silencer_query_cached(dispatcher->silencer, dispatcher->wall, slot, /*ids=*/NULL,
                               /*ids_max=*/0) > 0)
         return REASON_SILENCED;
-    return group->muted_by_count ? REASON_TIME_INTERVAL : REASON_INHIBITED;
+    if (inhibitor_query(dispatcher->inhibitor, dispatcher->wall, slot, &source))
+        return REASON_INHIBITED;
+    return is_in_interval ? REASON_TIME_INTERVAL : REASON_NOT_DUE;
 }
 
-/* Applies what a flush has found about one alert. Returns true if the alert fires, and is neither
- * notified nor muted. */
-static bool apply_finding(struct dispatch *dispatcher, const struct group *group,
-                          const struct target *target, const struct notify_alert *alert)
+/* Applies what a flush of a configured route has found about one alert. */
+static void apply_finding(struct dispatch *dispatcher, struct group *group,
+                          const struct notify_alert *alert, bool is_in_interval)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    struct alert_slot *slot = alert->slot;
-    const struct outcome_entry *entry = find_open(record, slot, target);
-    if (!entry)
-        return false;
+    struct incident_record *record =
+        record_at(dispatcher, alert->slot->value->nflog_hash, group->checked_at);
+    for (size_t i = 0; record && i < group->attempts_count; i++) {
+        struct destination *to = dispatcher->destinations.by_route[group->route->index].v[i];
+        const struct attempt_times *last = &group->attempts[i];
+        const enum outcome_reason before = delivery_to(record, to)->reason;
+        if (before >= REASON_TIME_INTERVAL || before <= REASON_DISCARDED)
+            continue;
 
-    /* The flush has not seen a firing that began or was notified after the state that it read. */
-    const bool fires = alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING;
-    const wall_ms began_at = max_i64(entry->began_at, entry->reported_at);
-    const bool is_newer =
-        max_i64(began_at, fires ? entry->notified_at : 0) >= group->checked_at ||
-        (alert->state == ALERT_RESOLVED && began_at > wire_time_to_ms(alert->updated_at));
-    if (is_newer && wire_time_cmp(alert->updated_at, slot->updated_at) != 0)
-        return true;
-
-    const bool is_muted = alert->muted || group->muted_by_count;
-    if (is_muted && group->route->kind == ROUTE_CONFIGURED && entry->reason < REASON_TIME_INTERVAL)
-        entry = add_reason(record, entry, muting_of(dispatcher, group, slot));
-    if (alert->state != ALERT_RESOLVED)
-        return !is_muted && entry->reason < REASON_TIME_INTERVAL;
-
-    if (entry->reason == REASON_NO_FLUSH && group->failed_until > began_at &&
-        target->failed_at >= group->checked_before)
-        entry = add_reason(record, entry, REASON_BEHIND_FAILURE);
-    end_entry(dispatcher, entry, group->route, wire_time_to_ms(slot->ends_at));
-    if (fires)
-        open_entry(record, slot, target);
-    return fires;
-}
-
-/* Returns true if one of the alerts has an open incident that is not notified. */
-static bool any_unnotified(const struct outcomes *record, const struct target *target,
-                           const struct notify_alert *alerts, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        const struct outcome_entry *entry = find_open(record, alerts[i].slot, target);
-        if (entry && entry->reason != REASON_NOTIFIED)
-            return true;
+        enum outcome_reason reason = before;
+        struct str error = STR_EMPTY;
+        if (alert->muted || is_in_interval) {
+            reason = muting_of(dispatcher, alert->slot, is_in_interval);
+        } else if (before == REASON_NO_FLUSH && alert->state == ALERT_FIRING) {
+            reason = REASON_WAITING;
+        } else if (before == REASON_NO_FLUSH && last->failed_at > record->began_at &&
+                   last->failed_at <= group->checked_at && last->failed_at > last->sent_at) {
+            reason = REASON_BEHIND_FAILURE;
+            error = buf_view(&last->error);
+        }
+        add_evidence(dispatcher, record, to, reason, /*at=*/0, error);
+        group->has_new_incidents |= reason == REASON_WAITING;
     }
-    return false;
 }
 
-void dispatch_outcomes_flush_done(struct dispatch *dispatcher, struct group *group,
-                                  const struct notify_flush *flush)
+void dispatch_outcomes_flushed(struct dispatch *dispatcher, struct group *group,
+                               const struct notify_flush *flush)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    const struct notify_receiver *receiver = receiver_of(dispatcher, group->route);
-    size_t n;
+    size_t n, intervals_count;
+    bool ran;
     const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
-    bool any_waiting = group->fired_since_flush;
+    (void)notify_flush_muted_by(flush, &intervals_count, &ran);
+    const bool checks_all = group->has_new_incidents;
+    group->has_new_incidents = checks_all && group->fired_since_flush;
 
-    for (size_t k = 0; k < receiver->n; k++) {
-        const struct target *target = record->by_route[group->route->index][k];
-        const bool checks_all =
-            group->has_new_incidents && any_unnotified(record, target, alerts, n);
-
-        /* A peer's entry may have arrived before the alert did. */
-        if (checks_all) {
-            const struct nflog_receiver names = names_of(receiver, k);
-            buf_reset(&dispatcher->text);
-            nflog_key_write(&dispatcher->text, group->identity->key, &names);
-            apply_stored_entry(dispatcher, buf_view(&dispatcher->text));
-        }
-        for (size_t i = 0; i < n; i++)
-            if (checks_all || alerts[i].state == ALERT_RESOLVED) /* O3 */
-                any_waiting |= apply_finding(dispatcher, group, target, &alerts[i]);
-    }
-
-    group->has_new_incidents = any_waiting;
-    if (notify_flush_failure(flush).integration)
-        group->failed_until = wire_time_to_ms(dispatcher->wall);
-}
-
-/* ---- Reviews ---- */
-
-/* Settles the entries of a shard that are due or have lost their route. */
-static void review_shard(struct dispatch *dispatcher, size_t index)
-{
-    struct outcomes *record = &dispatcher->outcomes;
-    struct outcome_shard *const *shard = &record->table.shards[index];
-    const bool is_stopping = dispatcher->phase == PHASE_STOPPED;
-    record->review_at[index] = MONO_NEVER;
-
-    /* Going backwards keeps the remaining indexes valid. */
-    for (size_t i = *shard ? (*shard)->n : 0; i > 0; i--) {
-        const struct outcome_entry *entry = &(*shard)->v[i - 1];
-        if (entry->has_ended && (is_stopping || !mono_before(dispatcher->now, entry->settle_at))) {
-            settle(dispatcher, entry);
-        } else if (entry->has_ended) {
-            review_by(record, index, entry->settle_at);
-        } else if (entry->generation != record->generation && !is_stopping) {
-            if (entry->reason != REASON_NOT_DUE)
-                entry = add_reason(record, entry, REASON_ROUTE_REMOVED);
-            settle(dispatcher, entry);
+    for (size_t i = 0; group->route->kind == ROUTE_CONFIGURED && i < n; i++) {
+        const struct notify_alert *alert = &alerts[i];
+        if (alert->state == ALERT_STALE) {
+            group->has_new_incidents |= checks_all;
+        } else if (alert->end.kind == ALERT_END_FORGOTTEN) {
+            if (alert_slot_state(alert->slot, dispatcher->wall) == ALERT_RESOLVED)
+                dispatch_outcomes_forget(dispatcher, alert->slot);
+        } else if (checks_all || alert->state == ALERT_RESOLVED) { /* O3 */
+            apply_finding(dispatcher, group, alert, intervals_count > 0);
         }
     }
 }
 
-void dispatch_outcomes_step(struct dispatch *dispatcher)
+/* ---- Peers and restarts ---- */
+
+void dispatch_outcomes_set_peers(struct dispatch *dispatcher, const struct dispatch_event *event)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    if (mono_before(dispatcher->now, record->next_review_at))
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    outcomes->peers_count = dispatcher->has_peers ? event->members->n - 1 : 0;
+    outcomes->peers_count_max = max_size(outcomes->peers_count_max, outcomes->peers_count);
+
+    /* A peer that leaves has sent its log entries. One that fails may go on notifying until it is
+     * back or replaced. */
+    if (event->deaths_count == outcomes->deaths_count && outcomes->interrupted_until != INT64_MAX)
         return;
+    const bool is_missing =
+        event->any_unreachable && outcomes->peers_count < outcomes->peers_count_max;
+    outcomes->interrupted_until = is_missing ? INT64_MAX : wire_time_to_ms(dispatcher->wall);
+    outcomes->deaths_count = event->deaths_count;
+}
 
-    size_t reviewed = 0;
-    record->next_review_at = MONO_NEVER;
-    for (size_t i = 0; i < OUTCOME_SHARDS; i++) {
-        if (reviewed < REVIEW_ENTRIES_MAX && !mono_before(dispatcher->now, record->review_at[i])) {
-            reviewed += record->table.shards[i] ? record->table.shards[i]->n : 0;
-            review_shard(dispatcher, i);
-        }
-        record->next_review_at = mono_min(record->next_review_at, record->review_at[i]);
+void dispatch_outcomes_resumed(struct dispatch *dispatcher, wall_ms paused_at)
+{
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    const wall_ms now = wire_time_to_ms(dispatcher->wall);
+    if (outcomes->peers_count > 0 && now - paused_at >= PROPAGATION_MS)
+        outcomes->interrupted_until = max_i64(outcomes->interrupted_until, now);
+}
+
+/* Returns the last unsettled record of the stored alert that had begun by a time, or NULL. */
+static struct incident_record *stored_record_at(const struct dispatch *dispatcher, fingerprint fp,
+                                                wall_ms at)
+{
+    const struct alert_slot *slot = alert_store_get(dispatcher->alerts, fp);
+    return slot ? record_at(dispatcher, slot->value->nflog_hash, at) : NULL;
+}
+
+/* Keeps evidence that the history has already, without counting or writing it. */
+static void adopt_evidence(struct incident_record *record, struct destination *to,
+                           enum outcome_reason reason, wall_ms notified_at)
+{
+    struct incident_delivery *delivery = delivery_to(record, to);
+    if (reason > delivery->reason || (notified_at && notified_at < delivery->notified_at)) {
+        delivery->reason = reason;
+        delivery->notified_at = notified_at;
     }
 }
 
-void dispatch_outcomes_stop(struct dispatch *dispatcher)
+static void adopt_record(struct dispatch *dispatcher, const struct history_event *event)
 {
-    dispatcher->outcomes.unobserved_until = INT64_MAX;
-    for (size_t i = 0; i < OUTCOME_SHARDS; i++)
-        review_shard(dispatcher, i);
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    struct incident_record stored;
+    arena_reset(&outcomes->scratch);
+    if (!incident_from_event(event, &outcomes->scratch, &stored)) {
+        outcomes->records_since = outcomes->started_at; /* An earlier version wrote it. */
+        return;
+    }
+
+    struct incident_record *record = stored_record_at(dispatcher, stored.fp, event->at);
+    if (!record || !incident_overlaps(record, &stored))
+        return;
+    if (stored.reported_at)
+        record->reported_at = stored.reported_at;
+    for (size_t i = 0; i < stored.deliveries_count; i++) {
+        const struct incident_delivery *delivery = &stored.deliveries[i];
+        struct destination *to =
+            map64_get(&dispatcher->destinations.by_id, destination_id(*delivery->to));
+        if (to)
+            adopt_evidence(record, to, delivery->reason, delivery->notified_at);
+    }
 }
 
-void dispatch_outcomes_set_peers(struct dispatch *dispatcher, size_t count)
+static void adopt_attempt(struct dispatch *dispatcher, const struct history_event *event)
 {
-    if (count < dispatcher->outcomes.peers_count)
-        dispatch_outcomes_interrupted(dispatcher);
-    dispatcher->outcomes.peers_count = count;
+    const struct destination_name name = { event->receiver, route_derivation_of_key(event->group) };
+    struct destination *to = map64_get(&dispatcher->destinations.by_id, destination_id(name));
+    if (!to)
+        return;
+    struct last_attempt attempt = { .sent_at = event->at };
+    if (event->kind == HISTORY_FAILED)
+        attempt = (struct last_attempt){ .failed_at = event->at, .error = event->text };
+    dispatch_destination_attempted(&dispatcher->destinations, to, event->group, attempt);
+
+    const enum outcome_reason reason = event->seconds > 0 ? REASON_UNANSWERED : REASON_FAILED;
+    for (size_t i = 0; attempt.failed_at && i < history_list_count(event); i++) {
+        fingerprint fp;
+        if (history_list_at(event, i, &fp) != HISTORY_PART_FIRING)
+            continue;
+        struct incident_record *record =
+            stored_record_at(dispatcher, fp, history_happened_at(event));
+        if (record)
+            add_evidence(dispatcher, record, to, reason, event->at, event->text);
+    }
 }
 
-void dispatch_outcomes_interrupted(struct dispatch *dispatcher)
+/* Applies an event from the disk or from a peer. */
+static bool adopt_event(void *arg, const struct history_event *event)
 {
-    if (dispatcher->outcomes.peers_count > 0)
-        dispatcher->outcomes.unobserved_until = wire_time_to_ms(dispatcher->wall);
-}
-
-/* ---- Configuration and restart ---- */
-
-/* Marks the current incident of an alert as recorded if the event is its outcome. */
-static bool adopt_outcome(void *arg, const struct history_event *event)
-{
-    struct dispatch *dispatcher = arg;
-    struct outcomes *record = &dispatcher->outcomes;
-    struct outcome outcome;
-    if (!outcome_from_event(event, &outcome))
-        return true;
-
-    const struct alert_slot *slot = alert_store_get(dispatcher->alerts, outcome.fp);
-    const struct target *target =
-        map64_get(&record->targets, outcome_target_of(outcome.integration, outcome.derivation));
-    if (!slot || !target || max_i64(outcome.began_at, outcome.notified_at) < slot->began_at)
-        return true;
-
-    /* Any other outcome means that the incident has ended. */
-    const bool is_notified = outcome.reason == REASON_NOTIFIED;
-    if (!is_notified && alert_slot_state(slot, dispatcher->wall) == ALERT_FIRING)
-        return true;
-
-    const struct outcome_entry *found =
-        outcome_table_find(&record->table, slot->value->nflog_hash, target->id);
-    if (found ? found->is_recorded : !record->is_restoring)
-        return true;
-    struct outcome_entry *entry =
-        found ? outcome_table_edit(&record->table, found) : open_entry(record, slot, target);
-    entry->is_recorded = true;
-    if (entry->has_ended)
-        return true;
-
-    entry->reason = (uint8_t)outcome.reason;
-    entry->notified_at = outcome.notified_at;
-
-    /* The entry is removed after loading, unless its alert joins a group. */
-    if (!found)
-        entry->generation--;
+    if (event->kind == HISTORY_OUTCOME)
+        adopt_record(arg, event);
+    else if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED)
+        adopt_attempt(arg, event);
     return true;
 }
 
-void dispatch_outcomes_configure(struct dispatch *dispatcher, bool is_first)
+void dispatch_outcomes_start(struct dispatch *dispatcher)
 {
-    struct outcomes *record = &dispatcher->outcomes;
-    const size_t routes_count = route_tree_count_all(dispatcher->config.routes);
-    record->generation++;
-    record->is_restoring |= is_first;
-    if (is_first)
-        record->started_at = wire_time_to_ms(dispatcher->wall);
-    arena_reset(&record->route_arena);
-    record->by_route =
-        arena_alloc_array(&record->route_arena, routes_count, sizeof *record->by_route);
-
-    struct map64 used_series = { 0 };
-    for (size_t r = 0; r < routes_count; r++) {
-        const struct route *route = route_tree_at(dispatcher->config.routes, r);
-        const struct notify_receiver *receiver = receiver_of(dispatcher, route);
-        record->by_route[r] =
-            arena_alloc_array(&record->route_arena, receiver->n, sizeof(struct target *));
-        for (size_t i = 0; i < receiver->n; i++) {
-            const struct nflog_receiver names = names_of(receiver, i);
-            struct target *target = find_target(record, route->key, &names);
-            if (!target)
-                target = add_target(record, route->key, &names);
-            target->generation = record->generation;
-            target->alerts_max = receiver->v[i].alerts_max;
-            target->send_resolved = receiver->v[i].send_resolved;
-            record->by_route[r][i] = target;
-            if (!target->delay)
-                add_series(record, target);
-            map64_put(&used_series, (uintptr_t)target->delay, target);
-        }
-    }
-    remove_unused_series(record, &used_series);
-    map64_deinit(&used_series);
-
-    if (!is_first || !dispatcher->history)
-        return;
-    struct history_view *view = history_view(dispatcher->history);
-    history_view_visit(view, adopt_outcome, dispatcher);
-    history_view_free(view);
-    history_on_merge(dispatcher->history, adopt_outcome, dispatcher);
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    outcomes->is_restoring = true;
+    outcomes->started_at = outcomes->records_since = wire_time_to_ms(dispatcher->wall);
+    if (dispatcher->history)
+        outcomes->records_since =
+            min_i64(outcomes->started_at, history_extent(dispatcher->history).oldest);
 }
 
 void dispatch_outcomes_loaded(struct dispatch *dispatcher)
 {
+    if (!dispatcher->outcomes.is_restoring)
+        return;
     dispatcher->outcomes.is_restoring = false;
-    for (size_t i = 0; i < OUTCOME_SHARDS; i++)
-        if (dispatcher->outcomes.table.shards[i])
-            review_by(&dispatcher->outcomes, i, dispatcher->now);
+
+    if (dispatcher->history) {
+        struct history_view *view = history_view(dispatcher->history);
+        history_view_visit(view, adopt_event, dispatcher);
+        history_view_free(view);
+        history_on_merge(dispatcher->history, adopt_event, dispatcher);
+    }
+    for (size_t i = 0; i < dispatcher->groups_count; i++)
+        dispatch_outcomes_read_log(dispatcher, dispatcher->groups[i]);
 }
 
-void dispatch_outcomes_init(struct outcomes *record)
+void dispatch_outcomes_deinit(struct dispatch *dispatcher)
 {
-    for (size_t i = 0; i < OUTCOME_SHARDS; i++)
-        record->review_at[i] = MONO_NEVER;
-    record->next_review_at = MONO_NEVER;
-    arena_init(&record->arena, ARENA_NO_LIMIT);
-    arena_init(&record->route_arena, ARENA_NO_LIMIT);
-    arena_init(&record->scratch, ARENA_NO_LIMIT);
-    metric_stats_init(outcome_metrics, outcome_metrics_count, &record->stats);
-}
-
-void dispatch_outcomes_deinit(struct outcomes *record)
-{
-    struct target *target;
-    for (size_t cursor = 0; (target = map64_next(&record->targets, &cursor)) != NULL;)
-        buf_deinit(&target->error);
-    map64_deinit(&record->targets);
-    map_deinit(&record->receivers);
-    outcome_table_deinit(&record->table);
-    buf_deinit(&record->text);
-    arena_deinit(&record->arena);
-    arena_deinit(&record->route_arena);
-    arena_deinit(&record->scratch);
-    metric_stats_deinit(outcome_metrics, outcome_metrics_count, &record->stats);
+    struct outcomes *outcomes = &dispatcher->outcomes;
+    struct incident_record *record;
+    dispatcher->history = NULL;
+    dispatch_outcomes_stop(dispatcher);
+    for (size_t cursor = 0; (record = map64_next(&outcomes->latest, &cursor)) != NULL;) {
+        ASSERT(!record->ended_at && !record->older); /* O2 */
+        free_record(dispatcher, record);
+    }
+    map64_deinit(&outcomes->latest);
+    timer_heap_deinit(&outcomes->endings);
+    arena_deinit(&outcomes->scratch);
 }
 
 /* ---- Readers ---- */
 
-struct outcome_stats *dispatch_outcome_stats(struct dispatch *dispatcher)
+enum outcome_reason dispatch_outcomes_of_group(const struct dispatch *dispatcher,
+                                               const struct group *group,
+                                               const struct destination *to)
 {
-    return &dispatcher->outcomes.stats;
-}
-
-struct outcome_view *dispatch_outcome_view(const struct dispatch *dispatcher)
-{
-    return outcome_table_view(&dispatcher->outcomes.table);
-}
-
-bool dispatch_take_failing_receivers(struct dispatch *dispatcher,
-                                     struct builtin_failing_receivers *out)
-{
-    struct outcomes *record = &dispatcher->outcomes;
-    if (!record->warnings_changed)
-        return false;
-    record->warnings_changed = false;
-
-    out->n = 0;
-    const struct builtin_failing_receiver *receiver;
-    for (size_t cursor = 0; (receiver = map_next(&record->receivers, &cursor)) != NULL;) {
-        const bool has_warning =
-            mono_before(dispatcher->now, receiver->until) || receiver->failing_integrations > 0;
-        if (has_warning && out->n < BUILTIN_RECEIVERS_MAX)
-            out->v[out->n++] = *receiver;
+    enum outcome_reason strongest = REASON_NOT_DUE;
+    struct member_cursor cursor = { 0 };
+    const struct alert_slot *slot;
+    while (strongest != REASON_NOTIFIED &&
+           (slot = group_members_next(&group->members, &cursor)) != NULL) {
+        const struct incident_record *record = open_record_of(dispatcher, slot);
+        const struct incident_delivery *delivery = record ? incident_find(record, &to->name) : NULL;
+        if (delivery && delivery->reason > strongest &&
+            alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED)
+            strongest = delivery->reason;
     }
-    return true;
+    return strongest;
 }
 
-size_t dispatch_failing_integrations(const struct dispatch *dispatcher)
+struct incident_record dispatch_read_incident(const struct dispatch *dispatcher, uint64_t alert,
+                                              struct arena *arena)
 {
-    return dispatcher->outcomes.failing_integrations;
+    const struct incident_record *latest = map64_get(&dispatcher->outcomes.latest, alert);
+    if (!latest)
+        return (struct incident_record){ 0 };
+    struct incident_record copy = *latest;
+    copy.older = NULL;
+    copy.gap = gap_of(&dispatcher->outcomes, latest);
+    if (copy.ended_at && copy.gap == GAP_NONE && dispatcher->outcomes.peers_count > 0)
+        copy.gap = GAP_IN_PROGRESS;
+
+    copy.deliveries = arena_alloc_array(arena, copy.deliveries_count, sizeof *copy.deliveries);
+    for (size_t i = 0; i < copy.deliveries_count; i++) {
+        copy.deliveries[i] = latest->deliveries[i];
+        copy.deliveries[i].to = destination_copy(arena, *latest->deliveries[i].to);
+    }
+    return copy;
 }

@@ -1,95 +1,150 @@
-/* The record of what became of each incident at each integration. internals/outcomes.md has the
- * rules.
+/* The record of an incident: when it began and ended, and who was notified, or why nobody was.
+ * internals/outcomes.md has the rules.
  *
- * The record keeps an entry for each incident that has not been settled, and collects the reasons
- * for its outcome there. An outcome is counted and added to the history exactly once: `notified`
- * at once, and any other after the incident has ended. No decision about a notification reads the
- * record.
- *
- * The dispatcher owns the record and feeds it on the alert thread (outcomes_int.h). This header is
- * for readers, and its functions may be called on any thread. */
+ * The dispatcher collects the evidence (outcomes.c) and writes it to the history. This header has
+ * what it shares with the reports. Its functions may be called on any thread. */
 #ifndef TOCSIN_DISPATCH_OUTCOMES_H
 #define TOCSIN_DISPATCH_OUTCOMES_H
 
 #include "alert/history/history.h"
+#include "base/map.h"
 #include "base/metric.h"
 
-enum outcome_kind {
-    OUTCOME_NOTIFIED,
-    OUTCOME_MUTED,
-    OUTCOME_ENDED_EARLY,
-    OUTCOME_FAILED,
-    OUTCOME_UNKNOWN,
-    OUTCOME_KINDS
-};
+enum outcome { OUTCOME_NOTIFIED, OUTCOME_MUTED, OUTCOME_MISSED, OUTCOME_UNKNOWN, OUTCOMES };
 
-/* The reasons for an outcome. An incident keeps the greatest one that has applied to it. The values
- * are stored in the history. */
+/* Returns the name of an outcome in the API and in metrics. */
+struct str outcome_name(enum outcome outcome);
+
+/* The evidence for an outcome, from the weakest to the strongest. The history stores the values. */
 enum outcome_reason {
-    REASON_NOT_DUE,  /* An escalation step or a fallback has had no reason to notify. */
-    REASON_NO_FLUSH, /* No flush has had to send the alert. */
+    REASON_NOT_DUE, /* The destination has had no reason to notify, and has no outcome. */
+    REASON_DISCARDED,
+    REASON_NO_RECEIVER,
+    REASON_NO_FLUSH,
+    REASON_WAITING,
     REASON_BEHIND_FAILURE,
-    REASON_UNOBSERVED,
-    REASON_ROUTE_REMOVED,
-    REASON_LISTED_EARLIER, /* The receiver still has the previous incident as firing. */
+    REASON_LISTED_EARLIER,
     REASON_TIME_INTERVAL,
     REASON_INHIBITED,
     REASON_SILENCED,
     REASON_FAILED,
     REASON_TRUNCATED,
+    REASON_TOO_LONG,
+    REASON_UNANSWERED,
     REASON_MAYBE_TRUNCATED,
+    REASON_REDIRECTED,
+    REASON_TEMPLATE_ERROR,
     REASON_NOTIFIED,
     OUTCOME_REASONS
 };
 
-/* Return the outcome for a reason, its name in the API and in metrics, and a clause that explains
- * the reason. */
-enum outcome_kind outcome_kind_of(enum outcome_reason reason);
-struct str outcome_kind_name(enum outcome_kind kind);
+/* Returns a clause that explains the reason. */
 const char *outcome_reason_text(enum outcome_reason reason);
 
-/* One incident at one integration. The strings are borrowed. */
-struct outcome {
-    fingerprint fp;
-    enum outcome_reason reason;
-    wall_ms began_at;
+/* Returns true if the reason is that attempts have failed. */
+bool outcome_reason_is_failure(enum outcome_reason reason);
 
-    /* For REASON_NOTIFIED. This is the first notification in an event, and the last one in a
-     * view. */
-    wall_ms notified_at;
+/* Why a record may lack a notification. A merge keeps the lesser value. The history stores it. */
+enum outcome_gap { GAP_NONE, GAP_INTERRUPTED, GAP_BEFORE_RECORDS, GAP_IN_PROGRESS, OUTCOME_GAPS };
 
-    /* The remaining fields are set only in an event. */
-    int64_t delay_ms;       /* From the first report to the notification, or -1 if not known. */
-    struct str integration; /* For example "pager/webhook[0]". */
+/* Returns a clause that explains a gap other than GAP_NONE. */
+const char *outcome_gap_text(enum outcome_gap gap);
+
+struct destination_name {
+    struct str integration; /* Such as "pager/webhook[0]", or "pager/none[0]" if there is none. */
     struct str derivation;  /* See route_derivation_of_key(). */
-    struct str error;       /* For OUTCOME_FAILED, the last error of the integration. */
 };
 
-/* Adds the outcome to the history, as an event of the time `now`. Only the thread that owns the
- * history may call this. */
-void outcome_add_to_history(struct history *history, wall_ms now, const struct outcome *outcome);
+/* Returns a hash that identifies a destination. */
+uint64_t destination_id(struct destination_name name);
 
-/* Decodes an event. Returns false if it is of another kind or malformed. */
-MUST_CHECK bool outcome_from_event(const struct history_event *event, struct outcome *outcome);
+/* Returns a copy of the name and its strings in the arena. */
+struct destination_name *destination_copy(struct arena *arena, struct destination_name name);
 
-/* Identifies an integration on all configured routes, or on derived routes with one derivation. It
- * is a hash, whose rare collisions can only distort the record. */
-typedef uint32_t outcome_target;
-outcome_target outcome_target_of(struct str integration, struct str derivation);
+/* Returns the receiver of a name such as "pager/webhook[0]". It points into that name. */
+struct str destination_receiver(struct str integration);
 
-/* An immutable snapshot of the incidents that have not been settled. */
-struct outcome_view;
+/* What became of an incident at one destination. */
+struct incident_delivery {
+    const struct destination_name *to;
+    enum outcome_reason reason;
+    wall_ms notified_at; /* The first notification, or 0. */
+    const char *error;   /* That of the first attempt that failed for this reason, or NULL. */
+};
 
-/* Finds the latest incident of the alert with this labels_nflog_hash(). Returns false if the view
- * has none. */
-MUST_CHECK bool outcome_view_find(const struct outcome_view *view, uint64_t alert,
-                                  outcome_target target, struct outcome *outcome);
+struct incident_record {
+    fingerprint fp;
+    wall_ms began_at;
+    wall_ms reported_at; /* The first report, or 0 if its time is not known. */
+    wall_ms ended_at;    /* 0 if no end is on record. */
+    struct incident_delivery *deliveries;
+    uint32_t deliveries_count;
+    enum outcome_gap gap;
+    struct incident_record *older; /* The previous incident of the alert, or NULL. */
+};
 
-/* Frees a view, which may be NULL. */
-void outcome_view_free(struct outcome_view *view);
+/* Returns the delivery to a destination, or NULL. */
+struct incident_delivery *incident_find(const struct incident_record *record,
+                                        const struct destination_name *to);
+
+/* Returns the delivery that decides the outcome of the incident, which is the first notification
+ * if there was one. If `receiver` is not empty, only its deliveries count. Returns NULL if there is
+ * none. */
+const struct incident_delivery *incident_deciding(const struct incident_record *record,
+                                                  struct str receiver);
+
+/* Returns the outcome of one of the record's deliveries. */
+enum outcome incident_outcome(const struct incident_record *record,
+                              const struct incident_delivery *delivery);
+
+/* Appends a clause with the reason for that outcome, its error, and the gap if that matters. */
+void incident_write_reason(struct buf *out, const struct incident_record *record,
+                           const struct incident_delivery *delivery);
+
+/* Returns the time from the first report to the notification, or -1 if it is not known. */
+int64_t incident_delay_ms(const struct incident_record *record,
+                          const struct incident_delivery *delivery);
+
+/* Returns true if two records of one alert are about the same incident. */
+bool incident_overlaps(const struct incident_record *a, const struct incident_record *b);
+
+/* Adds the record as an event of the time `now`, on the thread that owns the history. */
+void incident_add_to_history(struct history *history, wall_ms now,
+                             const struct incident_record *record);
+
+/* Decodes an event into the arena. The names point into the event. Returns false if the event is of
+ * another kind or malformed. */
+MUST_CHECK bool incident_from_event(const struct history_event *event, struct arena *arena,
+                                    struct incident_record *record);
+
+/* Merged records. */
+struct incident_set {
+    struct arena *arena;
+    struct map64 latest; /* Maps a fingerprint to the last record of the alert. */
+    struct arena scratch;
+    struct map64 names; /* Maps a destination_id() to the one copy of its name. */
+};
+
+/* The records are allocated in the arena, and remain valid after incident_set_deinit(). */
+void incident_set_init(struct incident_set *set, struct arena *arena);
+void incident_set_deinit(struct incident_set *set);
+
+/* Merges a copy of the record into the set. Older incidents should be added first. */
+void incident_set_add(struct incident_set *set, const struct incident_record *record);
+
+/* Merges the record of an event, if it has one and its fingerprint is a key of `only`. That may be
+ * NULL for all alerts. */
+void incident_set_add_event(struct incident_set *set, const struct history_event *event,
+                            const struct map64 *only);
+
+/* The last attempts of any replica at one integration. A time is 0 if there was none. */
+struct last_attempt {
+    wall_ms sent_at, failed_at;
+    struct str error;
+};
 
 struct outcome_stats {
-    struct metric_vec *incidents, *delay;
+    struct metric_vec *incidents, *undelivered, *delay;
 };
 extern const struct metric_desc outcome_metrics[];
 extern const size_t outcome_metrics_count;

@@ -375,6 +375,7 @@ static bool compile(struct compiler *compiler, const struct route_config *config
 
     if (config->receiver.n)
         route->receiver = arena_str(&compiler->tree->arena, config->receiver);
+    route->names_receiver = parent && (config->receiver.n > 0 || parent->names_receiver);
     set_group_by(compiler, route, config);
     set_matchers(compiler, node, &config->all_matchers);
     set_names(compiler, route, sibling);

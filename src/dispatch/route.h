@@ -44,6 +44,7 @@ struct route {
     size_t group_by_count;
     bool group_by_all;
     bool continues;
+    bool names_receiver; /* The receiver is not merely that of the root. */
     int64_t group_wait_ms, group_interval_ms, repeat_interval_ms;
     struct labels labels; /* Templates, merged over the parent's labels. */
     const struct notify_window *mute, *active;

@@ -97,6 +97,7 @@ struct peer {
     size_t members_count, members_capacity, position;
     struct failed_peer *failed;
     size_t failed_count, failed_capacity, reconnect_cursor;
+    uint64_t deaths_count;
 
     mono_ms now, started_at;
     struct task_times next;
@@ -789,6 +790,8 @@ void peer_step(struct peer *peer, mono_ms now, const struct peer_event *event, s
         break;
     case PEER_MEMBER_LEFT:
         counter_add(&peer->stats->left, 1);
+        if (event->dead)
+            peer->deaths_count++;
         member_left(peer, event->name, event->dead);
         break;
     case PEER_STOP:
@@ -835,6 +838,7 @@ void peer_view_get(struct peer *peer, struct peer_view *view)
         .members = peer->view,
         .members_count = peer->members_count,
         .failed_count = peer->failed_count,
+        .deaths_count = peer->deaths_count,
         .display_names = peer->display_names,
     };
 }

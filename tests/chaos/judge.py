@@ -373,42 +373,40 @@ def check_outcomes(schedule, side):
             for receiver in {INTEGRATIONS[channel].split("/")[0] for channel in channels}:
                 own = [pages[c] for c in channels if INTEGRATIONS[c].startswith(receiver)]
                 count, checks = replica["notified"][name].get(receiver, 0), checks + 1
-                early = sum(any(time < schedule.seconds - 5 for time in times) for times in own)
+                early = any(time < schedule.seconds - 5 for times in own for time in times)
                 if count > sum(map(len, own)) or (is_decidable and count < early):
                     wrong.append(f"{name} has {count} notified at {receiver}, which got {own}")
-            for channel in channels if is_decidable else []:
-                missed = [
-                    m[2:] for m in replica["missed"] if m[:2] == [name, INTEGRATIONS[channel]]
-                ]
+            if is_decidable and channels:
+                missed = [m[1:] for m in replica["missed"] if m[0] == name]
                 checks += len(missed)
-                wrong += check_missed(schedule, subject, channel, pages[channel], missed)
+                wrong += check_missed(schedule, subject, pages, missed)
     return checks, wrong
 
 
-def check_missed(schedule, subject, channel, pages, missed):
-    """`missed` has the outcome, the start and the time of each incident that was not notified."""
-    timers = schedule.timers
-    for outcome, began, recorded in missed:
-        next_start = min((a for a, _ in subject.firings() if a > began + 1), default=recorded)
-        is_muted = overlaps(schedule.mutes(subject, channel), began - 1, recorded)
-        has_outage = overlaps(schedule.outages(subject), began - timers.group_interval, recorded)
-        if (
-            any(began <= time < min(next_start, recorded) for time in pages)
-            or (outcome == "muted" and not is_muted)
-            or (outcome == "failed" and not has_outage)
-            or outcome == "unknown"
-        ):
-            yield f"{subject.labels['id']} is {outcome} at {channel} from {began:.1f}; pages: {pages}"
-
-    # A client reports every incident. Without a page so far, the incident must be listed.
+def check_missed(schedule, subject, pages, missed):
+    """`pages` has the times for each channel. `missed` has the outcome, the start and the end of
+    each incident that is reported to have reached nobody.
+    """
+    timers, name = schedule.timers, subject.labels["id"]
     settled = schedule.lifetime + 3 * max(timers.group_interval, 10) + 3 * timers.peer_timeout
+    times = [time for channel_times in pages.values() for time in channel_times]
+    for outcome, began, ended in missed:
+        has_outage = overlaps(schedule.outages(subject), began - timers.group_interval, ended)
+        if outcome == "unknown":
+            is_wrong = not has_outage and ended + settled < schedule.seconds
+        else:
+            is_wrong = any(began <= time < ended for time in times)
+        if is_wrong:
+            yield f"{name} is {outcome} from {began:.1f}; pages: {pages}"
+
+    # A client reports every incident. Without a page so far, it must be muted or listed.
     firings = subject.firings()
-    for start, end in firings if subject.source == "client" and not pages else []:
+    for start, end in firings if subject.source == "client" and not times else []:
         is_settled = firings[-1][1] + settled < schedule.seconds and end - start > subject.slack
-        if is_settled and not any(
-            began <= end and recorded >= start for _, began, recorded in missed
-        ):
-            yield f"{subject.labels['id']} has no outcome at {channel} from {start}"
+        is_muted = any(overlaps(schedule.mutes(subject, c), 0, end + settled) for c in pages)
+        is_listed = any(began <= end and ended >= start for _, began, ended in missed)
+        if is_settled and not is_muted and not is_listed:
+            yield f"{name} has no outcome from {start}"
 
 
 def describe(verdict, case, sides):

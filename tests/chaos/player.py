@@ -350,17 +350,12 @@ class Player:
         """Returns the missed incidents of a tocsin replica, and its number of notified ones for
         each alert and receiver. Returns None for any other program.
         """
+        seconds = lambda text: datetime.datetime.fromisoformat(text).timestamp() - self.zero
         status, body = node.alerting.request("/api/v2/tocsin/events?kind=missed&limit=5000")
         if status != 200:
             return None
-        seconds = lambda text: datetime.datetime.fromisoformat(text).timestamp() - self.zero
         missed = [
-            (
-                e["labels"].get("id"),
-                e["receiver"],
-                e["outcome"],
-                *map(seconds, (e["beganAt"], e["at"])),
-            )
+            (e["labels"].get("id"), e["outcome"], seconds(e["beganAt"]), seconds(e["endedAt"]))
             for e in json.loads(body)["events"]
         ]
 

@@ -221,7 +221,7 @@ def noise(count):
 
     return {
         "coverage": {"from": at(-168)},
-        "total": {"notifications": count * 2, "incidents": {"notified": 40, "failed": 1}},
+        "total": {"notifications": count * 2, "incidents": {"notified": 40, "missed": 1}},
         "alerts": ranking("KubePodCrashLooping", "DiskFull"),
         "receivers": ranking("on-call", "engineering-managers-europe"),
     }

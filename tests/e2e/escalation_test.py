@@ -92,7 +92,7 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
             wait_for(
                 "the step replicates",
                 lambda n=node, a=name: (
-                    "second/webhook[0] was notified (escalation step 1)" in ctl(n, "why", a)
+                    "second/webhook[0] (escalation step 1) was notified" in ctl(n, "why", a)
                 ),
                 30,
             )

@@ -1,5 +1,7 @@
 """Tests the outcomes of incidents in a cluster. The expected outcome is what the receiver got."""
 
+import http.server
+
 from cluster_lib import Cluster
 from harness import *
 
@@ -59,14 +61,14 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     post(cluster.nodes, "Brief")
     post(cluster.nodes, "Brief", "Outage", "Delivered", ends=time.time())
 
-    expected = [("Brief", "ended_early"), ("Outage", "failed")]
+    expected = [("Brief", "missed"), ("Outage", "missed")]
     for replica in replicas:
         wait_for("both outcomes", lambda r=replica: missed(r) == expected, 120, 0.5)
-        assert counted(replica, "down", "failed") == counted(replica, "pager", "notified") == 1
+        assert counted(replica, "down", "missed") == counted(replica, "pager", "notified") == 1
         out = ctl(replica, "alert", "history", "--missed")
         assert "400" in out and "before the next flush" in out and "Delivered" not in out, out
         out = ctl(replica, "alert", "top")
-        assert "Notified: 33.3% (1 of 3 " in out, out
+        assert "1 notified, 0 muted, 2 missed, 0 unknown" in out, out
 
     replica = replicas[-1]
     replica.stop()
@@ -88,9 +90,61 @@ def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
         "receiver": "down",
         "severity": "warning",
     }
-    assert warning["annotations"]["description"].endswith(": 1.")
     assert warning["generatorURL"].endswith("/#/history?kind=missed&receiver=down")
     assert "secret" not in json.dumps(warning)
+
+
+def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
+    class Service(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            if self.path != "/silent":
+                self.do_GET(302 if self.path == "/protected" else 200)
+
+        def do_GET(self, status=200):
+            self.send_response(status)
+            self.send_header("Location", "/login")
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(b'{"ok": true, "result": {"message_id": 1, "chat": {"id": 1}}}')
+
+    service = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Service)
+    threading.Thread(target=service.serve_forever, daemon=True).start()
+    url = f"http://127.0.0.1:{service.server_port}"
+    telegram = {"api_url": url, "bot_token": "token", "chat_id": 1, "message": "x" * 5000}
+    receivers = {  # Each name is a word of the expected reason.
+        "redirected": {"webhook_configs": [{"url": url + "/protected"}]},
+        "confirmed": {"webhook_configs": [{"url": url + "/silent"}]},
+        "template": {"slack_configs": [{"api_url": url, "title": "{{ .Missing }}"}]},
+        "long": {"telegram_configs": [telegram]},
+    }
+    routes = [{"receiver": name, "continue": True} for name in receivers]
+    config = {
+        "route": {"receiver": "long", "group_wait": "0s", "routes": routes},
+        "receivers": [{"name": name, **settings} for name, settings in receivers.items()],
+    }
+    cluster = Cluster("tocsin", "tocsin", config=json.dumps(config))
+    post(cluster.nodes, "DiskFull", starts=time.time())
+    why = lambda node: get_json(node.port, "/api/v2/tocsin/why?filter=alertname=DiskFull")[0]
+    for node in cluster.nodes:
+        wait_for("all results", lambda n=node: why(n)["summary"].count("[0] ") == 4, 60, 0.1)
+
+    post(cluster.nodes, "DiskFull", ends=time.time())
+
+    for node in cluster.nodes:
+        for delivery in why(node)["incident"]["deliveries"]:
+            assert delivery["receiver"].split("/")[0] in delivery["reason"], delivery
+    service.shutdown()
+
+
+def test_misspelled_alert_name_fails_with_a_suggestion():
+    server = Server(start_sink()[1])
+    post([server], "Delivered")
+
+    url = f"--url=http://127.0.0.1:{server.port}"
+    code, _, errors = run([TOCSINCTL, url, "alert", "why", "Delivred"])
+
+    assert code == 1 and "did you mean Delivered?" in errors, errors
 
 
 def test_reload_removes_only_the_series_of_removed_receivers():

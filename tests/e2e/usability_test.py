@@ -261,8 +261,6 @@ def test_cluster_peers_are_shown_by_host_name(ctl):
     post_alerts(a.port, alert("DiskFull"))
     url = f"127.0.0.1:{b.port}"
     wait_for("the peer's event", lambda: host_a in ctl("alert", "history", "--failed", url=url)[1])
-    why = ctl("alert", "why", "DiskFull", url=url)[1]
-    assert host_a in why or host_b in why, why
 
     show = (f"--alertmanager.url=http://{url}", "cluster", "show", "-o")
     host = f" ({socket.gethostname()})"

@@ -172,7 +172,7 @@ def test_missing_notification_is_explained_with_a_reason():
     true_reason(
         s.port,
         "Waits",
-        "No notification was sent while the alert fired. The alert resolved within",
+        "No notification was sent while the alert fired: the alert ended before the next flush",
     )
 
 
@@ -266,7 +266,7 @@ def test_alert_is_not_shown_as_notified_just_because_its_group_was():
     )
     true_reason(s.port, "Rare", "pager/webhook[0] was notified", "first")
     assert "sent for 1 alert " in str(why(s.port, "Rare", "first"))
-    assert "not in the last notification" in str(why(s.port, "Rare", "quiet"))
+    assert "not notified yet" in str(why(s.port, "Rare", "quiet"))
     post_alerts(s.port, alert("Rare", {"host": "late"}))
     true_reason(
         s.port,
@@ -274,9 +274,7 @@ def test_alert_is_not_shown_as_notified_just_because_its_group_was():
         "No notification was sent. The group for pager is waiting for its next flush at 2",
         "late",
     )
-    true_reason(
-        s.port, "Both", "pager/webhook[0] was notified. The route to strict is active only during"
-    )
+    true_reason(s.port, "Both", "Z. The route to strict is active only during")
     totals = get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
     assert (totals["active"], totals["muted"]) == (1, 0), totals
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
@@ -321,10 +319,10 @@ def test_past_notifications_are_not_explained_by_current_routes():
     true_reason(
         s.port,
         "ToNotify",
-        "was notified that the alert fired (through a route that no longer matches); the resolution was sent",
+        "(through a route that no longer matches) was notified",
         "over",
     )
-    true_reason(s.port, "ToNotify", "was notified (through a route", "on")
+    true_reason(s.port, "ToNotify", "no longer matches) was notified", "on")
 
 
 def test_each_alert_of_a_group_has_its_own_history():
@@ -336,7 +334,7 @@ def test_each_alert_of_a_group_has_its_own_history():
     post_silence(s.port, silence({"host": "b"}))
     post_alerts(s.port, host("c"), host("never", ends=time.time()))
     true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "c")
-    true_reason(s.port, "ToNotify", "was notified earlier", "b")
+    true_reason(s.port, "ToNotify", "Z. pager/webhook[0] was notified at", "b")
     true_reason(s.port, "ToNotify", "No notification was sent while the alert fired", "never")
     assert not events(s.port, "kind=notification&filter=alertname%3DToNotify&filter=host%3Dnever")
     status[0] = 401
@@ -344,7 +342,7 @@ def test_each_alert_of_a_group_has_its_own_history():
     true_reason(
         s.port,
         "ToNotify",
-        "was notified that the alert fired; the resolution was not delivered",
+        "Z; an attempt to send the resolution failed",
         "a",
     )
     true_reason(s.port, "ToNotify", "it was notified of this alert earlier", "c")
@@ -362,20 +360,18 @@ def test_alert_omitted_from_notification_is_not_shown_as_notified():
     post_alerts(
         s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time())
     )
-    true_reason(
-        s.port, "Refused", "was notified that the alert fired; the resolution is not sent", "a"
-    )
-    true_reason(s.port, "ToNotify", "was notified that the alert fired", "h129")
+    true_reason(s.port, "Refused", "Z; the resolution is not sent", "a")
+    true_reason(s.port, "ToNotify", "Z. pager/webhook[0] was notified", "h129")
 
 
-def test_alert_flap_within_group_interval_is_not_a_notification():
+def test_alert_flap_within_group_interval_continues_its_incident():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Rare"))
     true_reason(s.port, "Rare", OUTCOMES["ToNotify"])
     for over in (True, False, True):
         time.sleep(0.005)  # The history has millisecond resolution.
         post_alerts(s.port, alert("Rare", ends=time.time() if over else None))
-    true_reason(s.port, "Rare", "was not notified again")
+    true_reason(s.port, "Rare", "Z. pager/webhook[0] was notified")
 
 
 def test_restarted_replica_knows_when_an_alert_ended():
@@ -396,10 +392,7 @@ def test_restarted_replica_knows_when_an_alert_ended():
     for name in ("ToNotify", "Missed"):
         wait_for(
             "its story",
-            lambda n=name: (
-                "was notified that the alert fired; the resolution was sent"
-                in why(away.port, n)["summary"]
-            ),
+            lambda n=name: "Z; the resolution was sent" in why(away.port, n)["summary"],
             60,
         )
     output = lambda: datetime.datetime.strptime(

@@ -12,6 +12,7 @@ import threading
 
 import receivers
 import targets
+from audit import Audit
 from harness import TOCSIN, Process, free_port, get_json, scratch, wait_for
 from incidents import Incidents
 from judge import MEMORY_LIMIT_MIB
@@ -71,6 +72,7 @@ VALGRIND = [
 class Deployment:
     def __init__(self, seed, mode, judge, cleanup):
         self.seed, self.mode, self.judge, self.cleanup = seed, mode, judge, cleanup
+        self.audit = Audit(judge)
         self.has_metrics = mode != "pod"
         self.directory, self.ending = scratch(), threading.Event()
 

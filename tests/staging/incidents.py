@@ -67,6 +67,7 @@ class Incidents:
         for incident in self.mentioned_in(request):
             if incident.paged_after_s is None:
                 incident.paged_after_s = incident.age_s()
+                self.deployment.audit.record_first_page(incident.name)
             incident.resolved |= b'"status":"resolved"' in request.body
 
     def advance(self):

@@ -60,9 +60,9 @@ class Judge:
         self.statuses = collections.defaultdict(collections.Counter)
         self.secrets, self.logs, self.usage, self.page_delays = {}, [], [], []
 
-    def count(self, topic, name):
+    def count(self, topic, name, times=1):
         with self.lock:
-            self.counts[topic][name] += 1
+            self.counts[topic][name] += times
 
     def fail(self, kind, summary, details=""):
         if self.mode == "valgrind" and kind not in VALGRIND_KINDS:

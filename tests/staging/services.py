@@ -40,6 +40,7 @@ class Service:
 
     def __init__(self, deployment, name, handle):
         self.judge, self.rng, self.handle = deployment.judge, deployment.random(name), handle
+        self.audit = deployment.audit
         self.state, self.connections = "healthy", set()
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
@@ -98,7 +99,9 @@ class HttpService(Service):
         if self.state == "failing":
             return error_page(request, None, self.rng)
         response = self.handle(request)
-        if self.state == "flaky" and self.rng.random() < 0.5:
+        has_fault = self.state == "flaky" and self.rng.random() < 0.5
+        self.audit.record_request(request, is_confirmed=not has_fault)
+        if has_fault:
             fault = self.rng.choice(FAULTS)
             self.judge.count("faults", fault.__name__)
             return fault(request, response, self.rng)

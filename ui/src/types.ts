@@ -39,7 +39,7 @@ export interface States {
 
 export interface Delivery {
   integration: string;
-  result: "sent" | "failed" | "earlier" | "none";
+  result: "sent" | "failed" | "unknown" | "earlier" | "none";
   at?: string;
   error?: string;
   step?: number; // the number of the escalation step

@@ -37,7 +37,9 @@ enum history_kind {
     /* group is the group key, and receiver has the form "pager/webhook[0]". count, list and seconds
      * are set. text is a template error, if any. */
     HISTORY_SENT,
-    HISTORY_FAILED, /* Like HISTORY_SENT, with the error of the failed attempt in text. */
+    /* Like HISTORY_SENT, with the error in text. seconds is 0 unless the request may have
+     * arrived. */
+    HISTORY_FAILED,
     /* group is the silence ID, and text describes it, as in "by ann: being replaced". */
     HISTORY_SILENCED,
     HISTORY_SILENCE_EXPIRED,

@@ -1,5 +1,4 @@
-/* See deliveries_int.h. The index is built at its first use, so a request that matches no alert
- * does not read the history. */
+/* See deliveries_int.h. */
 #include "api/alertmanager/deliveries_int.h"
 
 #include "base/mem.h"
@@ -7,84 +6,19 @@
 
 #define RESULTS_MAX 12
 
-struct last_attempt {
-    wall_ms at;
-    struct str error;
-    bool failed;
-};
-struct integration_status {
-    struct str name; /* For example "pager/webhook[0]". */
-    struct last_attempt last;
-    size_t failing_groups;
-};
-
-struct delivery_index delivery_index_of(struct listing *listing, const struct api_op *op)
+struct delivery_index delivery_index_of(struct listing *listing, struct dispatch_attempts attempts)
 {
-    return (struct delivery_index){ .listing = listing,
-                                    .outcomes = op->outcomes,
-                                    .history = op->history };
+    struct delivery_index index = { .listing = listing, .attempts = attempts };
+    for (size_t i = 0; i < attempts.groups_count; i++)
+        map64_put(&index.by_id, attempts.groups[i].id, &attempts.groups[i]);
+    api_hold(listing->call, index.by_id.capacity * sizeof *index.by_id.slots);
+    return index;
 }
 
 void delivery_index_deinit(struct delivery_index *index)
 {
-    outcome_view_free(index->outcomes);
-    history_view_free(index->history);
-    map64_deinit(&index->attempts);
-    map_deinit(&index->integrations);
-    buf_deinit(&index->group_key);
+    map64_deinit(&index->by_id);
     buf_deinit(&index->text);
-}
-
-/* ---- Building the index ---- */
-
-static uint64_t attempt_key(struct str group_key, struct str integration)
-{
-    return str_hash(integration, str_hash(group_key, 0));
-}
-
-static struct integration_status *status_of(struct delivery_index *index, struct str name)
-{
-    struct integration_status *status = map_get(&index->integrations, name);
-    if (!status) {
-        status = ARENA_NEW(index->listing->arena, struct integration_status);
-        status->name = arena_str(index->listing->arena, name);
-        map_put(&index->integrations, status->name, status);
-    }
-    return status;
-}
-
-static bool add_event(void *arg, const struct history_event *event)
-{
-    struct delivery_index *index = arg;
-    if (event->kind != HISTORY_SENT && event->kind != HISTORY_FAILED)
-        return true;
-
-    const uint64_t key = attempt_key(event->group, event->receiver);
-    struct last_attempt *last = map64_get(&index->attempts, key);
-    if (!last) {
-        last = ARENA_NEW(index->listing->arena, struct last_attempt);
-        map64_put(&index->attempts, key, last);
-    }
-    if (event->at >= last->at) {
-        last->at = event->at;
-        last->failed = event->kind == HISTORY_FAILED;
-        if (last->failed)
-            last->error = keep_text(index->listing->arena, last->error, event->text);
-    }
-
-    struct integration_status *status = status_of(index, event->receiver);
-    if (last->at >= status->last.at)
-        status->last = *last;
-    return !api_cancelled(index->listing->call);
-}
-
-static void build_index(struct delivery_index *index)
-{
-    if (index->is_built)
-        return;
-    index->is_built = true;
-    history_view_visit(index->history, add_event, index);
-    api_hold(index->listing->call, index->attempts.capacity * sizeof *index->attempts.slots);
 }
 
 /* ---- The results of a group ---- */
@@ -98,92 +32,66 @@ struct str delivery_index_name(struct delivery_index *index, const struct route 
     return buf_view(&index->text);
 }
 
-bool delivery_index_is_failing(struct delivery_index *index, struct str group_key,
-                               struct str integration, const struct outcome *outcome)
+/* Returns true if an alert of the group is firing and had begun by a time. */
+static bool has_alert_since(const struct listing *listing, const struct dispatch_group_row *group,
+                            wall_ms time)
 {
-    build_index(index);
-    const struct last_attempt *last =
-        map64_get(&index->attempts, attempt_key(group_key, integration));
-    return last && last->failed && last->at >= outcome->began_at && last->at > outcome->notified_at;
-}
-
-/* The alerts of a group that a result is about. */
-struct group_alerts {
-    const struct dispatch_group_row *group;
-    const struct map64 *only;
-};
-
-/* Returns the group's alert i if it is one of `alerts`, or NULL. */
-static const struct dispatch_alert_row *row_at(const struct listing *listing,
-                                               struct group_alerts alerts, size_t i)
-{
-    const struct dispatch_alert_row *row = &listing->view->alerts[alerts.group->alerts[i]];
-    const bool is_included = alerts.only ? map64_get(alerts.only, row->alert->fp) != NULL
-                                         : wire_time_cmp(row->ends_at, listing->now) >= 0;
-    return is_included ? row : NULL;
-}
-
-/* Returns the greatest reason, the earliest start and the last notification of the alerts. */
-static struct outcome combine_outcomes(const struct delivery_index *index,
-                                       struct group_alerts alerts, outcome_target target)
-{
-    struct outcome combined = { .began_at = INT64_MAX };
-    bool is_final = false;
-    for (size_t i = 0; i < alerts.group->alerts_count && !is_final; i++) {
-        const struct dispatch_alert_row *row = row_at(index->listing, alerts, i);
-        struct outcome outcome;
-        if (!row || !outcome_view_find(index->outcomes, row->alert->nflog_hash, target, &outcome))
-            continue;
-        combined.began_at = min_i64(combined.began_at, outcome.began_at);
-        combined.notified_at = max_i64(combined.notified_at, outcome.notified_at);
-        if (outcome.reason == REASON_NOTIFIED || outcome.reason == REASON_LISTED_EARLIER)
-            combined.reason = outcome.reason > combined.reason ? outcome.reason : combined.reason;
-
-        /* A notified alert that is not muted was in the last notification of its group. */
-        is_final = outcome.notified_at && !row->inhibited && row->silenced_by_count == 0;
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &listing->view->alerts[group->alerts[i]];
+        if (row->incident.began_at <= time && wire_time_cmp(row->ends_at, listing->now) >= 0)
+            return true;
     }
-    return combined;
+    return false;
+}
+
+static struct delivery_result result_of(const struct listing *listing,
+                                        const struct dispatch_group_row *group,
+                                        const struct group_attempt *attempt)
+{
+    if (attempt->last.failed_at && has_alert_since(listing, group, attempt->last.failed_at))
+        return (struct delivery_result){ .state = DELIVERY_STATE_FAILED,
+                                         .at = attempt->last.failed_at,
+                                         .error = attempt->last.error };
+
+    struct delivery_result result = { .at = attempt->last.sent_at };
+    if (attempt->reason == REASON_NOTIFIED) {
+        result.state = DELIVERY_STATE_SENT;
+    } else if (attempt->reason == REASON_LISTED_EARLIER) {
+        result.state = DELIVERY_STATE_EARLIER;
+    } else if (attempt->reason >= REASON_TOO_LONG) {
+        result.state = DELIVERY_STATE_UNKNOWN;
+        result.error = str_c(outcome_reason_text(attempt->reason));
+    } else {
+        result = (struct delivery_result){ .state = DELIVERY_STATE_NONE };
+    }
+    return result;
 }
 
 /* Appends the results of the integrations of one route to `out`, which must have room for them. */
 static void add_route(struct delivery_index *index, const struct route *route,
-                      struct group_alerts alerts, struct group_deliveries *out)
+                      const struct dispatch_group_row *group, struct group_deliveries *out)
 {
+    static const struct group_attempt none;
     const struct notify_receiver *receiver =
         &index->listing->view->receivers->v[route->receiver_index];
     const bool *selected = index->listing->selected.routes;
-    buf_reset(&index->group_key);
-    route_group_key_write(&index->group_key, route, alerts.group->labels);
-    const struct str group_key = buf_view(&index->group_key);
+    buf_reset(&index->text);
+    route_group_key_write(&index->text, route, group->labels);
+    const uint64_t group_id = notification_group_id(buf_view(&index->text), route->receiver);
 
     for (size_t i = 0; i < receiver->n; i++) {
         const struct str name = delivery_index_name(index, route, &receiver->v[i]);
-        const struct outcome outcome = combine_outcomes(
-            index, alerts, outcome_target_of(name, route_derivation_of_key(route->key)));
-        const bool failed = delivery_index_is_failing(index, group_key, name, &outcome);
-        const struct last_attempt *last = map64_get(&index->attempts, attempt_key(group_key, name));
-        if (route->kind != ROUTE_CONFIGURED && !failed && outcome.reason != REASON_NOTIFIED)
+        const struct group_attempt *attempt = map64_get(&index->by_id, str_hash(name, group_id));
+        struct delivery_result result = result_of(index->listing, group, attempt ? attempt : &none);
+        if (route->kind != ROUTE_CONFIGURED && result.state == DELIVERY_STATE_NONE)
             continue;
-
-        struct delivery_result result = { .route = route,
-                                          .integration = &receiver->v[i],
-                                          .state = DELIVERY_STATE_NONE,
-                                          .at = outcome.notified_at,
-                                          .notified_at = outcome.notified_at };
-        if (failed) {
-            result.state = DELIVERY_STATE_FAILED;
-            result.at = last->at;
-            result.error = last->error;
-        } else if (outcome.reason == REASON_NOTIFIED) {
-            result.state = DELIVERY_STATE_SENT;
-        } else if (outcome.reason == REASON_LISTED_EARLIER) {
-            result.state = DELIVERY_STATE_EARLIER;
-            result.at = last && !last->failed ? last->at : 0;
-        }
+        result.route = route;
+        result.integration = &receiver->v[i];
         out->v[out->n++] = result;
 
         /* The failure of a fallback does not matter once its primary has recovered. */
-        out->flags[DELIVERY_UNDELIVERED] |= failed && route->kind != ROUTE_FALLBACK;
+        out->flags[DELIVERY_UNDELIVERED] |=
+            result.state == DELIVERY_STATE_FAILED && route->kind != ROUTE_FALLBACK;
         out->flags[DELIVERY_ESCALATED] |= route->step > 0;
         out->flags[DELIVERY_FALLBACK] |= route->kind == ROUTE_FALLBACK;
         if (selected && selected[route->index])
@@ -192,13 +100,11 @@ static void add_route(struct delivery_index *index, const struct route *route,
 }
 
 const struct group_deliveries *delivery_index_find(struct delivery_index *index,
-                                                   const struct dispatch_group_row *group,
-                                                   const struct map64 *only)
+                                                   const struct dispatch_group_row *group)
 {
     const struct dispatch_view *view = index->listing->view;
     const struct route *route = group->route;
     const uint32_t derived_end = route->derived_first + route->derived_count;
-    const struct group_alerts alerts = { group, only };
 
     size_t capacity = view->receivers->v[route->receiver_index].n;
     for (uint32_t i = route->derived_first; i < derived_end; i++)
@@ -206,9 +112,9 @@ const struct group_deliveries *delivery_index_find(struct delivery_index *index,
     struct group_deliveries *found = ARENA_NEW(index->listing->arena, struct group_deliveries);
     found->v = arena_alloc_array(index->listing->arena, capacity, sizeof *found->v);
 
-    add_route(index, route, alerts, found);
+    add_route(index, route, group, found);
     for (uint32_t i = route->derived_first; i < derived_end; i++)
-        add_route(index, route_tree_at(view->routes, i), alerts, found);
+        add_route(index, route_tree_at(view->routes, i), group, found);
     return found;
 }
 
@@ -217,6 +123,7 @@ const struct group_deliveries *delivery_index_find(struct delivery_index *index,
 static void write_result(struct delivery_index *index, const struct delivery_result *result)
 {
     static const char *const state_names[] = { [DELIVERY_STATE_FAILED] = "failed",
+                                               [DELIVERY_STATE_UNKNOWN] = "unknown",
                                                [DELIVERY_STATE_NONE] = "none",
                                                [DELIVERY_STATE_EARLIER] = "earlier",
                                                [DELIVERY_STATE_SENT] = "sent" };
@@ -226,7 +133,7 @@ static void write_result(struct delivery_index *index, const struct delivery_res
     jw_kv(w, STR("result"), str_c(state_names[result->state]));
     if (result->at)
         api_write_time(w, STR("at"), wire_time_from_ms(result->at));
-    if (result->state == DELIVERY_STATE_FAILED)
+    if (result->state <= DELIVERY_STATE_UNKNOWN)
         jw_kv(w, STR("error"), listing_shorten(index->listing, result->error));
     if (result->route->step)
         jw_kv_u64(w, STR("step"), result->route->step);
@@ -284,42 +191,109 @@ void delivery_index_write_results(struct delivery_index *index,
     mem_free(merged);
 }
 
+struct integration_status {
+    const struct integration_attempt *attempt; /* The last one of any of its destinations. */
+    wall_ms at;
+    size_t failing_groups;
+};
+
 void delivery_index_write_integrations(struct delivery_index *index)
 {
     struct listing *listing = index->listing;
-    const size_t groups_count = listing->view ? listing->view->groups_count : 0;
-    build_index(index);
+    struct map statuses = { 0 };
+    struct integration_status *status;
+    for (size_t i = 0; i < index->attempts.integrations_count; i++) {
+        const struct integration_attempt *attempt = &index->attempts.integrations[i];
+        const wall_ms at = max_i64(attempt->last.sent_at, attempt->last.failed_at);
+        status = map_get(&statuses, attempt->name);
+        if (status && status->at >= at)
+            continue;
+        status = ARENA_NEW(listing->arena, struct integration_status);
+        *status = (struct integration_status){ .attempt = attempt, .at = at };
+        map_put(&statuses, attempt->name, status);
+    }
 
+    const size_t groups_count = listing->view ? listing->view->groups_count : 0;
     for (size_t i = 0; i < groups_count && !api_cancelled(listing->call); i++) {
         const struct group_deliveries *group =
-            delivery_index_find(index, &listing->view->groups[i], /*only=*/NULL);
-        for (size_t k = 0; k < group->n; k++) {
+            delivery_index_find(index, &listing->view->groups[i]);
+        for (size_t k = 0; group->flags[DELIVERY_UNDELIVERED] && k < group->n; k++) {
             const struct delivery_result *result = &group->v[k];
-            if (result->at == 0)
-                continue;
-
-            /* The history lacks the successes of an Alertmanager peer. */
-            struct integration_status *status =
-                status_of(index, delivery_index_name(index, result->route, result->integration));
-            if (result->state != DELIVERY_STATE_FAILED && result->at > status->last.at)
-                status->last = (struct last_attempt){ .at = result->at };
-            if (result->state == DELIVERY_STATE_FAILED && group->flags[DELIVERY_UNDELIVERED])
+            status =
+                map_get(&statuses, delivery_index_name(index, result->route, result->integration));
+            if (status && result->state == DELIVERY_STATE_FAILED)
                 status->failing_groups++;
         }
     }
 
     struct json_writer *w = &listing->json;
-    size_t cursor = 0;
     jw_key_array(w, STR("integrations"));
-    for (size_t i = 0; i < index->integrations.count; i++) {
-        const struct integration_status *status = map_next(&index->integrations, &cursor);
+    for (size_t cursor = 0; (status = map_next(&statuses, &cursor)) != NULL;) {
+        const struct last_attempt *last = &status->attempt->last;
         jw_object(w);
-        jw_kv(w, STR("name"), status->name);
-        api_write_time(w, STR("at"), wire_time_from_ms(status->last.at));
-        jw_kv_bool(w, STR("ok"), !status->last.failed);
-        if (status->last.failed)
-            jw_kv(w, STR("error"), listing_shorten(listing, status->last.error));
+        jw_kv(w, STR("name"), status->attempt->name);
+        api_write_time(w, STR("at"), wire_time_from_ms(status->at));
+        jw_kv_bool(w, STR("ok"), !last->failed_at);
+        if (last->failed_at)
+            jw_kv(w, STR("error"), listing_shorten(listing, last->error));
         jw_kv_u64(w, STR("failingGroups"), status->failing_groups);
+        jw_object_end(w);
+    }
+    jw_array_end(w);
+    map_deinit(&statuses);
+}
+
+/* ---- Records ---- */
+
+struct record_reader {
+    const struct api_call *call;
+    const struct map64 *only;
+    struct incident_set *set;
+};
+
+static bool read_record(void *arg, const struct history_event *event)
+{
+    const struct record_reader *reader = arg;
+    incident_set_add_event(reader->set, event, reader->only);
+    return !api_cancelled(reader->call);
+}
+
+void api_read_incidents(const struct api_op *op, const struct map64 *only, struct incident_set *set)
+{
+    history_view_visit(op->history, read_record, &(struct record_reader){ op->user, only, set });
+    for (size_t i = 0; i < op->incident_alerts_count; i++)
+        if (op->incidents[i].deliveries_count)
+            incident_set_add(set, &op->incidents[i]);
+}
+
+static void write_delivery(struct json_writer *w, const struct incident_record *record,
+                           const struct incident_delivery *delivery)
+{
+    struct buf reason = { 0 };
+    incident_write_reason(&reason, record, delivery);
+    jw_kv(w, STR("receiver"), delivery->to->integration);
+    jw_kv(w, STR("outcome"), outcome_name(incident_outcome(record, delivery)));
+    if (delivery->notified_at)
+        api_write_time(w, STR("notifiedAt"), wire_time_from_ms(delivery->notified_at));
+    else
+        jw_kv(w, STR("reason"), buf_view(&reason));
+    buf_deinit(&reason);
+}
+
+void api_write_incident(struct json_writer *w, const struct incident_record *record,
+                        const struct incident_delivery *deciding)
+{
+    api_write_time(w, STR("beganAt"), wire_time_from_ms(record->began_at));
+    if (record->ended_at)
+        api_write_time(w, STR("endedAt"), wire_time_from_ms(record->ended_at));
+    write_delivery(w, record, deciding);
+
+    jw_key_array(w, STR("deliveries"));
+    for (size_t i = 0; i < record->deliveries_count; i++) {
+        if (record->deliveries[i].reason == REASON_NOT_DUE)
+            continue;
+        jw_object(w);
+        write_delivery(w, record, &record->deliveries[i]);
         jw_object_end(w);
     }
     jw_array_end(w);

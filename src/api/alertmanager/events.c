@@ -2,8 +2,8 @@
  *
  * - filter matches the labels of an alert, and the notifications that included the alert.
  * - fingerprint selects one alert, receiver a receiver by name, and group a group by ID.
- * - kind is alert, group, notification, silence or cluster. The kind missed lists the incidents
- *   that an integration was not notified of, which appear only if it is given.
+ * - kind is alert, group, notification, silence or cluster. The kind missed lists instead the incidents that
+ *   ended as missed or unknown, either for all receivers or for the one that is given.
  * - from and to bound the time, and limit bounds the number of events.
  * - latest=true returns only the last event for each integration of a group.
  * - failed=true returns only failed notifications.
@@ -11,10 +11,11 @@
  *
  * The handler scans a view of the history outside the alert thread, until it has enough events or
  * reaches the end. */
+#include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/events_int.h"
-#include "api/alertmanager/listing_int.h"
 #include "base/json/writer.h"
 #include "base/map.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "model/matcher_effort.h"
 
@@ -37,7 +38,6 @@ static const struct {
     [HISTORY_MUTED] = { "alert", "muted" },
     [HISTORY_CHANGED] = { "alert", "changed" },
     [HISTORY_DUE] = { "group", "flush due" },
-    [HISTORY_OUTCOME] = { "missed", "" },
 };
 
 static const char *const route_kind_suffixes[] = {
@@ -140,18 +140,14 @@ struct event_query {
     /* Fingerprints of the history's alerts that match or do not match the filter. */
     struct map64 wanted, unwanted;
 
-    /* With kind=missed, the struct labels of each missed alert. They are empty if unknown. */
+    /* With kind=missed, all records and the struct labels of each missed alert. */
+    struct incident_set records;
     struct map64 missed;
 };
 
 struct str api_event_receiver(const struct history_event *event)
 {
-    if (event->kind == HISTORY_DUE)
-        return event->receiver;
-    for (size_t end = event->receiver.n; end > 0; end--)
-        if (event->receiver.p[end - 1] == '/')
-            return str_sub(event->receiver, 0, end - 1);
-    return STR_EMPTY;
+    return event->kind == HISTORY_DUE ? event->receiver : destination_receiver(event->receiver);
 }
 
 /* Implements latest=true. Returns false if a newer event for the same group and integration has
@@ -178,8 +174,7 @@ static bool passes_parameters(struct event_query *query, const struct history_ev
     if (query->group &&
         query->group != notification_group_id(event->group, api_event_receiver(event)))
         return false;
-    return is_latest(query, event) &&
-           (!query->failed || event->kind == HISTORY_FAILED || event->kind == HISTORY_OUTCOME);
+    return is_latest(query, event) && (!query->failed || event->kind == HISTORY_FAILED);
 }
 
 bool api_event_labels_match(const struct matchers *matchers, const struct history_event *event,
@@ -247,85 +242,6 @@ static void write_event(struct json_writer *w, const struct history_event *event
     buf_deinit(&text);
 }
 
-/* ---- Missed incidents ---- */
-
-static bool is_missed(const struct history_event *event, struct outcome *outcome)
-{
-    return outcome_from_event(event, outcome) && outcome->reason != REASON_NOTIFIED;
-}
-
-static bool index_missed(void *arg, const struct history_event *event)
-{
-    const struct api_call *call = arg;
-    struct event_query *query = call->op.state;
-    struct outcome outcome;
-    if (event->at >= query->from && is_missed(event, &outcome) &&
-        !map64_get(&query->missed, outcome.fp)) {
-        map64_put(&query->missed, outcome.fp, ARENA_NEW(call->req->arena, struct labels));
-        api_hold(call, 2 * sizeof(struct map64_slot));
-    }
-    return !api_cancelled(call);
-}
-
-/* An outcome has only a fingerprint, so its labels come from the events of the alert. */
-static bool find_missed_labels(void *arg, const struct history_event *event)
-{
-    const struct api_call *call = arg;
-    struct event_query *query = call->op.state;
-    struct labels *labels =
-        event->labels.n ? map64_get(&query->missed, labels_fingerprint(event->labels)) : NULL;
-    if (labels && labels->n == 0)
-        *labels = labels_copy(call->req->arena, event->labels);
-    return !api_cancelled(call);
-}
-
-static void write_missed(struct json_writer *w, const struct history_event *event,
-                         const struct outcome *outcome)
-{
-    const enum outcome_kind kind = outcome_kind_of(outcome->reason);
-    struct buf text = { 0 }, fp = { 0 };
-    fingerprint_write(&fp, outcome->fp);
-    if (event->labels.n)
-        labels_write(&text, event->labels);
-    else
-        buf_printf(&text, "the alert %.*s", STR_ARG(buf_view(&fp)));
-    buf_printf(&text, " %.*s at %.*s%s: %s", STR_ARG(outcome_kind_name(kind)),
-               STR_ARG(outcome->integration),
-               route_kind_suffixes[route_kind_of_key(outcome->derivation)],
-               outcome_reason_text(outcome->reason));
-    if (outcome->error.n)
-        buf_printf(&text, " (%.*s)", STR_ARG(outcome->error));
-
-    jw_object(w);
-    api_write_time(w, STR("at"), wire_time_from_ms(event->at));
-    jw_kv(w, STR("kind"), str_c(event_types[event->kind].kind));
-    jw_kv(w, STR("text"), buf_view(&text));
-    jw_kv_bool(w, STR("ok"), kind != OUTCOME_FAILED);
-    jw_kv(w, STR("outcome"), outcome_kind_name(kind));
-    api_write_time(w, STR("beganAt"), wire_time_from_ms(outcome->began_at));
-    jw_kv(w, STR("receiver"), outcome->integration);
-    jw_kv(w, STR("fingerprint"), buf_view(&fp));
-    api_write_labels(w, STR("labels"), event->labels);
-    jw_object_end(w);
-    buf_deinit(&text);
-    buf_deinit(&fp);
-}
-
-/* Returns true if the event is a missed incident that the query selects, and then adds its
- * labels. */
-static bool select_missed(const struct api_call *call, struct history_event *event,
-                          struct outcome *outcome)
-{
-    struct event_query *query = call->op.state;
-    const struct labels *labels =
-        is_missed(event, outcome) ? map64_get(&query->missed, outcome->fp) : NULL;
-    if (!labels)
-        return false;
-    event->labels = *labels;
-    return passes_parameters(query, event) && api_matches(call, &query->filters, *labels) &&
-           (!query->failed || outcome_kind_of(outcome->reason) == OUTCOME_FAILED);
-}
-
 /* ---- Requests ---- */
 
 static void events_end(void *arg)
@@ -335,6 +251,7 @@ static void events_end(void *arg)
     map64_deinit(&query->wanted);
     map64_deinit(&query->unwanted);
     map64_deinit(&query->missed);
+    incident_set_deinit(&query->records);
     matchers_deinit(&query->filters);
 }
 
@@ -389,6 +306,19 @@ static bool precedes(struct event_position a, struct event_position b)
     return a.at > b.at || (a.at == b.at && a.index < b.index);
 }
 
+/* Ends the response. If it has omitted an event, `next` is the position of that. */
+static void end_page(struct api_op *op, struct json_writer *w, const struct event_position *next)
+{
+    jw_array_end(w);
+    if (next)
+        jw_kv(w, STR("next"),
+              arena_printf(op->arena, "%lld.%lld", (long long)next->at, (long long)next->index));
+    jw_object_end(w);
+    history_view_free(op->history);
+    events_end(op->state);
+    api_body_end_tagged(op->user);
+}
+
 static void write_events(struct api_op *op)
 {
     struct api_call *call = op->user;
@@ -398,12 +328,7 @@ static void write_events(struct api_op *op)
     struct history_event event;
     if (!api_op_ok(op, 503, events_end))
         return;
-    if (str_eq(query->kind, str_c(event_types[HISTORY_OUTCOME].kind))) {
-        history_view_visit(op->history, index_missed, call);
-        history_view_visit(op->history, find_missed_labels, call);
-    } else {
-        select_events(call, op->history);
-    }
+    select_events(call, op->history);
 
     arena_init(&scratch, ARENA_NO_LIMIT);
     api_body_begin(call, &w);
@@ -416,16 +341,8 @@ static void write_events(struct api_op *op)
         if (!history_view_next(op->history, &scratch, &event) || event.at < query->from - SKEW_MS)
             break;
         position = next_position(position, event.at);
-        if (event.kind == HISTORY_OUTCOME) {
-            struct outcome outcome;
-            if (!select_missed(call, &event, &outcome) || precedes(position, query->cursor))
-                continue;
-            found++;
-            if (found <= query->limit)
-                write_missed(&w, &event, &outcome);
-            continue;
-        }
-        if (!passes_parameters(query, &event) || precedes(position, query->cursor))
+        if (event.kind == HISTORY_OUTCOME || !passes_parameters(query, &event) ||
+            precedes(position, query->cursor))
             continue;
 
         struct labels labels = listing_event_labels(&scratch, &event);
@@ -435,18 +352,101 @@ static void write_events(struct api_op *op)
         if (found <= query->limit)
             write_event(&w, &event, labels);
     }
-    jw_array_end(&w);
-    if (found > query->limit)
-        jw_kv(
-            &w, STR("next"),
-            arena_printf(&scratch, "%lld.%lld", (long long)position.at, (long long)position.index));
-    jw_object_end(&w);
-
-    history_view_free(op->history);
-    events_end(query);
     arena_deinit(&scratch);
-    api_body_end_tagged(call);
+    end_page(op, &w, found > query->limit ? &position : NULL);
 }
+
+/* ---- Missed incidents ---- */
+
+/* A record has only a fingerprint, so its labels come from the events of the alert. */
+static bool read_missed_labels(void *arg, const struct history_event *event)
+{
+    const struct api_call *call = arg;
+    struct event_query *query = call->op.state;
+    struct labels *labels =
+        event->labels.n ? map64_get(&query->missed, labels_fingerprint(event->labels)) : NULL;
+    if (labels && labels->n == 0)
+        *labels = labels_copy(call->req->arena, event->labels);
+    return !api_cancelled(call);
+}
+
+/* Applies all parameters except filter. */
+static bool is_missed(const struct event_query *query, const struct incident_record *record)
+{
+    if (!record->ended_at || record->ended_at < query->from || record->ended_at > query->to ||
+        (query->alert && query->alert != record->fp))
+        return false;
+    const struct incident_delivery *deciding = incident_deciding(record, query->receiver);
+    return deciding && incident_outcome(record, deciding) >= OUTCOME_MISSED &&
+           (!query->failed || outcome_reason_is_failure(deciding->reason));
+}
+
+static int by_latest_end(const void *a, const void *b)
+{
+    const struct incident_record *x = a, *y = b;
+    if (x->ended_at != y->ended_at)
+        return x->ended_at > y->ended_at ? -1 : 1;
+    return (x->fp > y->fp) - (x->fp < y->fp);
+}
+
+/* Returns copies of the records that is_missed() selects, latest first, and finds their labels. */
+static struct incident_record *find_missed(struct api_op *op, size_t *count)
+{
+    struct event_query *query = op->state;
+    api_read_incidents(op, /*only=*/NULL, &query->records);
+
+    struct incident_record *missed = NULL;
+    const struct incident_record *record;
+    size_t capacity = 0;
+    for (size_t cursor = 0; (record = map64_next(&query->records.latest, &cursor)) != NULL;) {
+        for (; record; record = record->older) {
+            if (!is_missed(query, record))
+                continue;
+            ARENA_RESERVE(op->arena, missed, capacity, *count + 1);
+            missed[(*count)++] = *record;
+            map64_put(&query->missed, record->fp, ARENA_NEW(op->arena, struct labels));
+        }
+    }
+    mem_sort(missed, *count, sizeof *missed, by_latest_end);
+    if (*count > 0)
+        history_view_visit(op->history, read_missed_labels, op->user);
+    return missed;
+}
+
+static void write_missed(struct api_op *op)
+{
+    struct event_query *query = op->state;
+    if (!api_op_ok(op, 503, events_end))
+        return;
+    size_t count = 0;
+    const struct incident_record *missed = find_missed(op, &count);
+
+    struct json_writer w;
+    api_body_begin(op->user, &w);
+    jw_object(&w);
+    jw_key_array(&w, STR("events"));
+    struct event_position position = { .at = INT64_MAX };
+    int64_t found = 0;
+    for (size_t i = 0; i < count && !api_cancelled(op->user); i++) {
+        const struct labels *labels = map64_get(&query->missed, missed[i].fp);
+        position = next_position(position, missed[i].ended_at);
+        if (precedes(position, query->cursor) || !api_matches(op->user, &query->filters, *labels))
+            continue;
+        found++;
+        if (found > query->limit)
+            break;
+
+        jw_object(&w);
+        api_write_incident(&w, &missed[i], incident_deciding(&missed[i], query->receiver));
+        jw_kv(&w, STR("fingerprint"),
+              arena_printf(op->arena, "%016llx", (unsigned long long)missed[i].fp));
+        api_write_labels(&w, STR("labels"), *labels);
+        jw_object_end(&w);
+    }
+    end_page(op, &w, found > query->limit ? &position : NULL);
+}
+
+/* ---- Parameters ---- */
 
 static bool read_cursor(struct api_call *call, struct event_position *cursor)
 {
@@ -493,5 +493,6 @@ void api_get_events(struct api_call *call)
         return;
 
     call->op.state = query;
-    api_submit(call, API_HISTORY, write_events);
+    incident_set_init(&query->records, call->req->arena);
+    api_submit(call, API_HISTORY, str_eq(query->kind, STR("missed")) ? write_missed : write_events);
 }

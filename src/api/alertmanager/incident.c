@@ -6,9 +6,9 @@
  * notification can use them. Such a link has both alerts and group. It selects the listed alerts
  * and every other alert of the group that is firing now.
  *
- * The handler fetches the groups, the silences, and then the outcomes and the history together
- * with the timers of the members' escalation steps. The history supplies the alerts that have left
- * the store. */
+ * The handler fetches the groups, the silences, the last attempts, and then the records and the
+ * history together with the timers of the members' escalation steps. The history supplies the
+ * alerts that have left the store. */
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/deliveries_int.h"
@@ -26,7 +26,7 @@
 #define PAST_MAX       5000 /* Members that only the history has. */
 
 /* This bounds the work of one request on the alert thread. */
-#define TIMER_LOOKUPS_MAX 20000
+#define LOOKUPS_MAX 20000
 
 /* The response lists the members in this order. */
 enum state { ACTIVE, ACKNOWLEDGED, SILENCED, INHIBITED, MUTED, RESOLVED, STATES };
@@ -78,6 +78,7 @@ struct incident {
     bool is_truncated; /* One of the limits above was reached. */
 
     struct delivery_index index;
+    struct incident_set records;
     struct delivery deliveries[DELIVERIES_MAX];
     size_t deliveries_count;
 };
@@ -88,6 +89,7 @@ static void incident_end(void *arg)
     map64_deinit(&incident->wanted);
     map64_deinit(&incident->by_fingerprint);
     delivery_index_deinit(&incident->index);
+    incident_set_deinit(&incident->records);
     ack_index_free(incident->acks);
     listing_end(&incident->listing);
 }
@@ -244,7 +246,7 @@ static void add_timer_lookups(struct incident *incident, const struct route *ste
             continue;
         incident->has_steps = true;
         if (member->state != ACTIVE || group->muted_by_count > 0 ||
-            !has_room(incident, incident->lookups_count, TIMER_LOOKUPS_MAX))
+            !has_room(incident, incident->lookups_count, LOOKUPS_MAX))
             continue;
 
         struct api_alert_route *lookup = ARENA_NEW(arena, struct api_alert_route);
@@ -292,63 +294,50 @@ static void add_attempt(struct incident *incident, struct delivery attempt)
     }
 }
 
-/* While a member fires, the resolved ones do not show who knows about the problem. */
-static bool shows_deliveries(const struct incident *incident, const struct member *member)
-{
-    return member && (member->state != RESOLVED || incident->firing_count == 0);
-}
-
-/* Adds the state of the incidents that have not been settled. */
-static void read_open_incidents(struct incident *incident)
+/* Adds the integrations for which the group of a firing member is failing. */
+static void add_failures(struct incident *incident)
 {
     const struct dispatch_view *view = incident->listing.view;
-    struct map64 shown = { 0 };
-    for (size_t i = 0; i < incident->members_count; i++)
-        if (shows_deliveries(incident, incident->members[i]))
-            map64_put(&shown, incident->members[i]->fp, incident);
-
     for (size_t i = 0; i < view->groups_count && !api_cancelled(incident->listing.call); i++) {
         const struct dispatch_group_row *group = &view->groups[i];
         bool has_member = false;
-        for (size_t k = 0; !has_member && k < group->alerts_count; k++)
-            has_member = shows_deliveries(incident, member_at(incident, group, k));
+        for (size_t k = 0; !has_member && k < group->alerts_count; k++) {
+            const struct member *member = member_at(incident, group, k);
+            has_member = member && member->state != RESOLVED;
+        }
         if (!has_member)
             continue;
 
-        const struct group_deliveries *found = delivery_index_find(&incident->index, group, &shown);
-        for (const struct delivery_result *r = found->v; r < found->v + found->n; r++) {
-            const bool failed = r->state == DELIVERY_STATE_FAILED;
-            if (failed || r->notified_at)
+        const struct group_deliveries *found = delivery_index_find(&incident->index, group);
+        for (const struct delivery_result *r = found->v; r < found->v + found->n; r++)
+            if (r->state == DELIVERY_STATE_FAILED)
                 add_attempt(incident,
                             (struct delivery){ .integration = delivery_index_name(
                                                    &incident->index, r->route, r->integration),
                                                .kind = r->route->kind,
-                                               .sent_at = r->notified_at,
-                                               .failed_at = failed ? r->at : 0,
+                                               .failed_at = r->at,
                                                .error = r->error });
-        }
     }
-    map64_deinit(&shown);
 }
 
-/* Adds a recorded outcome if it is that of a member's last incident. */
-static bool read_outcome(void *arg, const struct history_event *event)
+/* Adds the notifications of a member's last incident, and its failures if it has ended. */
+static void add_record(struct incident *incident, const struct member *member)
 {
-    struct incident *incident = arg;
-    struct outcome outcome;
-    if (!outcome_from_event(event, &outcome))
-        return true;
-
-    const struct member *member = map64_get(&incident->by_fingerprint, outcome.fp);
-    const bool failed = outcome_kind_of(outcome.reason) == OUTCOME_FAILED;
-    if (shows_deliveries(incident, member) && (failed || outcome.notified_at) &&
-        max_i64(outcome.began_at, outcome.notified_at) >= member->began_at)
-        add_attempt(incident, (struct delivery){ .integration = outcome.integration,
-                                                 .kind = route_kind_of_key(outcome.derivation),
-                                                 .sent_at = outcome.notified_at,
-                                                 .failed_at = failed ? event->at : 0,
-                                                 .error = outcome.error });
-    return !api_cancelled(incident->listing.call);
+    const struct incident_record *record = map64_get(&incident->records.latest, member->fp);
+    if (!record || (record->ended_at && record->ended_at < member->began_at))
+        return;
+    for (size_t i = 0; i < record->deliveries_count; i++) {
+        const struct incident_delivery *delivery = &record->deliveries[i];
+        struct delivery attempt = { .integration = delivery->to->integration,
+                                    .kind = route_kind_of_key(delivery->to->derivation),
+                                    .sent_at = delivery->notified_at };
+        if (delivery->error) {
+            attempt.failed_at = member->resolved_at;
+            attempt.error = str_c(delivery->error);
+        }
+        if (attempt.sent_at || attempt.failed_at)
+            add_attempt(incident, attempt);
+    }
 }
 
 /* Events are read newest first. A past alert therefore becomes a member at its last resolution,
@@ -589,13 +578,18 @@ static void on_history(struct api_op *op)
 {
     struct incident *incident = op->state;
     struct json_writer *w = &incident->listing.json;
-    incident->index = delivery_index_of(&incident->listing, op);
     if (!api_op_ok(op, 503, incident_end))
         return;
 
     read_history(incident, op->history);
-    read_open_incidents(incident);
-    history_view_visit(op->history, read_outcome, incident);
+    api_read_incidents(op, &incident->by_fingerprint, &incident->records);
+    history_view_free(op->history);
+    add_failures(incident);
+
+    /* While a member fires, the resolved ones do not show who knows about the problem. */
+    for (size_t i = 0; i < incident->members_count; i++)
+        if (incident->members[i]->state != RESOLVED || incident->firing_count == 0)
+            add_record(incident, incident->members[i]);
     if (incident->members_count > 1)
         qsort(incident->members, incident->members_count, sizeof *incident->members,
               compare_members);
@@ -611,6 +605,22 @@ static void on_history(struct api_op *op)
     jw_object_end(w);
     incident_end(incident);
     api_body_end_tagged(op->user);
+}
+
+static void on_attempts(struct api_op *op)
+{
+    struct incident *incident = op->state;
+    if (!api_op_ok(op, 503, incident_end))
+        return;
+    incident->index = delivery_index_of(&incident->listing, op->attempts);
+
+    const size_t count = min_size(incident->members_count, LOOKUPS_MAX);
+    uint64_t *alerts = arena_alloc_array(incident->listing.arena, count, sizeof *alerts);
+    for (size_t i = 0; i < count; i++)
+        alerts[i] = incident->members[i]->row->alert->nflog_hash;
+    op->incident_alerts = alerts;
+    op->incident_alerts_count = count;
+    api_submit(op->user, API_DELIVERIES, on_history);
 }
 
 static void on_silences(struct api_op *op)
@@ -632,7 +642,7 @@ static void on_silences(struct api_op *op)
 
     op->alert_routes = incident->lookups;
     op->alert_routes_count = incident->lookups_count;
-    api_submit(op->user, API_DELIVERIES, on_history);
+    api_submit(op->user, API_ATTEMPTS, on_attempts);
 }
 
 static void on_groups(struct api_op *op)
@@ -664,6 +674,7 @@ void api_get_incident(struct api_call *call)
         !listing_begin(call, &incident->listing))
         return;
 
+    incident_set_init(&incident->records, call->req->arena);
     if (!read_wanted(incident, http_param_get(&call->params, STR("alerts")))) {
         incident_end(incident);
         api_respond_bad(call, STR("alerts: expected up to 5000 fingerprints, separated by commas"));

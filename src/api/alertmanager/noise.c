@@ -72,17 +72,9 @@ static void write_row(struct json_writer *w, const struct noise_query *query,
         jw_kv_i64(w, str_c(figure_names[i].key), row->figures[i]);
 
     jw_key_object(w, STR("incidents"));
-    for (enum outcome_kind kind = 0; kind < OUTCOME_KINDS; kind++)
-        jw_kv_i64(w, outcome_kind_name(kind), row->outcomes[kind]);
+    for (enum outcome outcome = 0; outcome < OUTCOMES; outcome++)
+        jw_kv_i64(w, outcome_name(outcome), row->outcomes[outcome]);
     jw_object_end(w);
-    jw_key_array(w, STR("delays"));
-    for (size_t i = 0; row->delays_count && i < NOISE_PERCENTILES; i++) {
-        jw_object(w);
-        jw_kv_u64(w, STR("percentile"), noise_percentiles[i]);
-        jw_kv_i64(w, STR("ms"), row->delay_ms[i]);
-        jw_object_end(w);
-    }
-    jw_array_end(w);
 
     if (row->buckets) {
         jw_key_object(w, STR("series"));
@@ -148,6 +140,10 @@ static void on_history(struct api_op *op)
         jw_kv_i64(&w, STR("stepMs"), query->step_ms);
     }
     jw_kv_i64(&w, STR("partlyAttributed"), report.partly_attributed);
+    if (report.median_delay_ms >= 0) {
+        jw_kv_i64(&w, STR("medianDelayMs"), report.median_delay_ms);
+        jw_kv_i64(&w, STR("longestDelayMs"), report.longest_delay_ms);
+    }
     jw_key(&w, STR("total"));
     write_row(&w, query, &report.total);
     write_table(&w, STR("alerts"), query, &report.alerts);

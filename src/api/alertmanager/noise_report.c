@@ -1,8 +1,9 @@
 /* Computes the noise report in three passes over the history, each from the oldest event:
  *
- * 1. Index the alerts, because a notification lists only their fingerprints.
- * 2. Replay the events and count. Events before the period only establish the state of the alerts.
- * 3. Replay them again to fill the buckets, which only the rows within the limit get. */
+ * 1. Merge the records of incidents, and index the alerts, of which other events have only the
+ * fingerprints. 2. Replay the events and count. Events before the period only establish the state
+ * of the alerts. 3. Replay them again to fill the buckets, which only the rows within the limit
+ * get. */
 #include "api/alertmanager/noise_report.h"
 
 #include "api/alertmanager/events_int.h"
@@ -15,8 +16,6 @@
 
 #define EVENTS_PER_CHECK 256 /* How often a pass checks whether the call is cancelled. */
 
-const unsigned noise_percentiles[NOISE_PERCENTILES] = { 50, 90, 99 };
-
 /* A row while it is being counted. */
 struct tally {
     struct noise_row row;
@@ -25,26 +24,13 @@ struct tally {
     wall_ms firing_since;
     int64_t *ack_delays_ms; /* Has row.figures[NOISE_ACKS] elements. */
     size_t ack_delays_capacity;
-    int64_t *delays_ms; /* Has row.delays_count elements. */
-    size_t delays_capacity;
     int64_t sort_value;
 };
 
-/* An integration that has been notified of an alert. */
-struct recipient {
-    struct recipient *next;
-    struct tally *receiver;
-    outcome_target target;
-    wall_ms notified_at; /* The first notification of its last incident. */
-    bool is_current;     /* That incident is the alert's current firing. */
-};
-
 struct alert_track {
-    struct tally *name; /* NULL if the alert does not match the filter. */
-    struct recipient *recipients;
-    wall_ms fired_at, ended_at; /* 0 if the history has no such event. */
-    bool fired_before_history;
-    bool firing, flapped, acknowledged;
+    struct tally *name;                /* NULL if the alert does not match the filter. */
+    wall_ms ended_at, acknowledged_at; /* 0 if the history has no such event. */
+    bool fired_before_history, firing;
 };
 
 struct replay {
@@ -55,6 +41,9 @@ struct replay {
     struct map64 alerts;         /* Maps fingerprints to struct alert_track. */
     struct map names, receivers; /* Map names to struct tally. */
     struct tally total;
+    struct incident_set records;
+    int64_t *delays_ms;
+    size_t delays_count, delays_capacity;
     int64_t partly_attributed;
     uint64_t event_number;
     size_t held_bytes; /* The memory of the maps that has been charged to the call. */
@@ -79,8 +68,9 @@ static bool begin_event(struct replay *replay)
     if (replay->event_number % EVENTS_PER_CHECK)
         return true;
 
-    const size_t bytes = replay->alerts.capacity * sizeof(struct map64_slot) +
-                         replay->names.capacity * sizeof(struct map_slot);
+    const size_t bytes =
+        (replay->alerts.capacity + replay->records.latest.capacity) * sizeof(struct map64_slot) +
+        replay->names.capacity * sizeof(struct map_slot);
     api_hold(replay->call, bytes - replay->held_bytes);
     replay->held_bytes = bytes;
     return !api_cancelled(replay->call);
@@ -103,9 +93,12 @@ static void index_alert(struct replay *replay, struct labels labels, bool fired_
 
 static bool index_event(void *arg, const struct history_event *event)
 {
+    struct replay *replay = arg;
+    incident_set_add_event(&replay->records, event, /*only=*/NULL);
     if (event->kind == HISTORY_FIRING || event->kind == HISTORY_RESOLVED)
-        index_alert(arg, event->labels, /*fired_before_history=*/event->kind == HISTORY_RESOLVED);
-    return begin_event(arg);
+        index_alert(replay, event->labels,
+                    /*fired_before_history=*/event->kind == HISTORY_RESOLVED);
+    return begin_event(replay);
 }
 
 static void index_current_alerts(struct replay *replay, const struct dispatch_view *current)
@@ -167,30 +160,12 @@ static void set_firing(struct replay *replay, struct alert_track *alert, wall_ms
     }
 }
 
-static void count_firing(const struct replay *replay, struct tally *tally,
-                         const struct alert_track *alert)
+/* previous_end is that of the alert's last firing, or 0. */
+static void count_firing(struct tally *tally, wall_ms at, wall_ms previous_end)
 {
-    if (!alert->fired_at || !in_period(replay, alert->fired_at))
-        return;
     tally->row.figures[NOISE_FIRINGS]++;
-    if (alert->flapped)
+    if (previous_end && at - previous_end <= NOISE_FLAP_WINDOW_MS)
         tally->row.figures[NOISE_FLAPS]++;
-}
-
-/* Counts the current firing for a receiver at its first notification. A report for one receiver
- * counts only such firings. */
-static void count_first_notification(struct replay *replay, const struct alert_track *alert,
-                                     struct tally *receiver)
-{
-    for (const struct recipient *other = alert->recipients; other; other = other->next)
-        if (other->receiver == receiver && other->is_current)
-            return;
-
-    count_firing(replay, receiver, alert);
-    if (replay->query->receiver.n) {
-        count_firing(replay, alert->name, alert);
-        count_firing(replay, &replay->total, alert);
-    }
 }
 
 static void replay_state_change(struct replay *replay, const struct history_event *event)
@@ -204,75 +179,60 @@ static void replay_state_change(struct replay *replay, const struct history_even
     set_firing(replay, alert, event->at, firing);
     if (!firing) {
         alert->ended_at = history_happened_at(event);
-        return;
+    } else if (!replay->query->receiver.n && in_period(replay, event->at)) {
+        count_firing(alert->name, event->at, alert->ended_at);
+        count_firing(&replay->total, event->at, alert->ended_at);
     }
-
-    alert->fired_at = event->at;
-    alert->flapped = alert->ended_at && event->at - alert->ended_at <= NOISE_FLAP_WINDOW_MS;
-    alert->acknowledged = false;
-    if (!replay->query->receiver.n) {
-        count_firing(replay, alert->name, alert);
-        count_firing(replay, &replay->total, alert);
-    }
-
-    for (struct recipient *recipient = alert->recipients; recipient; recipient = recipient->next)
-        recipient->is_current = false;
 }
 
-/* Notes a notified incident. Returns false if it is known already, which happens if a replica has
- * both recorded it and fetched it from a peer. */
-static bool add_recipient(struct replay *replay, struct alert_track *alert, struct tally *receiver,
-                          const struct outcome *outcome)
+/* Counts an incident by its outcome at a receiver, or at all of them if that is empty. It belongs
+ * to the time of its first notification, or else of its end. The firings of a receiver are the
+ * incidents of which it was notified. Returns the delay, or -1. */
+static int64_t count_incident(const struct replay *replay, struct tally *tally,
+                              const struct incident_record *record, struct str receiver)
 {
-    const outcome_target target = outcome_target_of(outcome->integration, outcome->derivation);
-    struct recipient *recipient = alert->recipients;
-    while (recipient && recipient->target != target)
-        recipient = recipient->next;
-    if (recipient && recipient->notified_at >= outcome->began_at)
-        return false;
-    if (!recipient) {
-        recipient = ARENA_NEW(replay->arena, struct recipient);
-        *recipient = (struct recipient){ alert->recipients, receiver, target, 0, false };
-        alert->recipients = recipient;
-    }
-
-    count_first_notification(replay, alert, receiver);
-    recipient->notified_at = outcome->notified_at;
-    recipient->is_current = true;
-    return true;
+    const struct incident_delivery *deciding = incident_deciding(record, receiver);
+    const wall_ms at = deciding && deciding->notified_at ? deciding->notified_at : record->ended_at;
+    if (!deciding || !at || !in_period(replay, at))
+        return -1;
+    tally->row.outcomes[incident_outcome(record, deciding)]++;
+    if (receiver.n && deciding->notified_at)
+        count_firing(tally, record->began_at, record->older ? record->older->ended_at : 0);
+    return incident_delay_ms(record, deciding);
 }
 
-static void count_outcome(const struct replay *replay, struct tally *tally,
-                          const struct outcome *outcome)
+/* Returns the row of a delivery's receiver, or NULL if the query excludes it. */
+static struct tally *receiver_of(struct replay *replay, const struct incident_delivery *delivery)
 {
-    tally->row.outcomes[outcome_kind_of(outcome->reason)]++;
-    if (outcome->delay_ms < 0)
-        return;
-    ARENA_RESERVE(replay->arena, tally->delays_ms, tally->delays_capacity,
-                  (size_t)tally->row.delays_count + 1);
-    tally->delays_ms[tally->row.delays_count++] = outcome->delay_ms;
+    const struct str name = destination_receiver(delivery->to->integration);
+    if (replay->query->receiver.n && !str_eq(replay->query->receiver, name))
+        return NULL;
+    return tally_get(replay, &replay->receivers, name);
 }
 
-static void replay_outcome(struct replay *replay, const struct history_event *event)
+static void replay_record(struct replay *replay, const struct incident_record *record)
 {
-    const struct str receiver_name = api_event_receiver(event);
-    struct outcome outcome;
-    if (!outcome_from_event(event, &outcome) ||
-        (replay->query->receiver.n && !str_eq(replay->query->receiver, receiver_name)))
-        return;
-    struct alert_track *alert = map64_get(&replay->alerts, outcome.fp);
+    const struct alert_track *alert = map64_get(&replay->alerts, record->fp);
     if (alert ? !alert->name : replay->query->filters.n > 0)
         return;
 
-    struct tally *receiver = tally_get(replay, &replay->receivers, receiver_name);
-    if (alert && outcome.notified_at && !add_recipient(replay, alert, receiver, &outcome))
-        return;
-    if (!in_period(replay, event->at))
-        return;
-    count_outcome(replay, receiver, &outcome);
-    count_outcome(replay, &replay->total, &outcome);
     if (alert)
-        count_outcome(replay, alert->name, &outcome);
+        count_incident(replay, alert->name, record, replay->query->receiver);
+    const int64_t delay_ms =
+        count_incident(replay, &replay->total, record, replay->query->receiver);
+    if (delay_ms >= 0) {
+        ARENA_RESERVE(replay->arena, replay->delays_ms, replay->delays_capacity,
+                      replay->delays_count + 1);
+        replay->delays_ms[replay->delays_count++] = delay_ms;
+    }
+
+    for (size_t i = 0; i < record->deliveries_count; i++) {
+        struct tally *receiver = receiver_of(replay, &record->deliveries[i]);
+        if (receiver && receiver->last_event != replay->event_number) {
+            receiver->last_event = replay->event_number;
+            count_incident(replay, receiver, record, receiver->row.name);
+        }
+    }
 }
 
 static void count_notification(const struct replay *replay, struct tally *tally,
@@ -357,20 +317,23 @@ static void replay_ack(struct replay *replay, const struct history_event *event)
         fingerprint fp;
         history_list_at(event, i, &fp);
         struct alert_track *alert = map64_get(&replay->alerts, fp);
+        const struct incident_record *record = map64_get(&replay->records.latest, fp);
+        while (record && record->began_at > event->at)
+            record = record->older;
 
-        /* The first notification of an alert is unknown if it fired before the oldest event. */
-        if (!alert || !alert->fired_at || alert->acknowledged)
+        /* Only the first acknowledgement of an incident counts. */
+        if (!alert || !alert->name || !record || alert->acknowledged_at >= record->began_at ||
+            (record->ended_at && record->ended_at < event->at))
             continue;
-        alert->acknowledged = true;
-        if (!in_period(replay, event->at))
-            continue;
+        alert->acknowledged_at = event->at;
 
-        for (const struct recipient *recipient = alert->recipients; recipient;
-             recipient = recipient->next) {
-            if (!recipient->is_current)
+        for (size_t k = 0; in_period(replay, event->at) && k < record->deliveries_count; k++) {
+            const struct incident_delivery *delivery = &record->deliveries[k];
+            struct tally *receiver = receiver_of(replay, delivery);
+            if (!receiver || !delivery->notified_at || delivery->notified_at > event->at)
                 continue;
-            const int64_t delay_ms = event->at - recipient->notified_at;
-            count_ack(replay, recipient->receiver, delay_ms);
+            const int64_t delay_ms = event->at - delivery->notified_at;
+            count_ack(replay, receiver, delay_ms);
             count_ack(replay, alert->name, delay_ms);
             count_ack(replay, &replay->total, delay_ms);
         }
@@ -389,8 +352,6 @@ static bool replay_event(void *arg, const struct history_event *event)
         replay_state_change(replay, event);
     else if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED)
         replay_notification(replay, event);
-    else if (event->kind == HISTORY_OUTCOME)
-        replay_outcome(replay, event);
     else if (event->kind == HISTORY_SILENCED)
         replay_ack(replay, event);
     return true;
@@ -401,8 +362,6 @@ static bool replay_event(void *arg, const struct history_event *event)
 static void reset_tally(const struct replay *replay, struct tally *tally)
 {
     memset(tally->row.figures, 0, sizeof tally->row.figures);
-    memset(tally->row.outcomes, 0, sizeof tally->row.outcomes);
-    tally->row.delays_count = 0;
     tally->firing = 0;
     tally->firing_since = replay->query->from;
 }
@@ -413,24 +372,19 @@ static int by_delay(const void *a, const void *b)
     return (*x > *y) - (*x < *y);
 }
 
+/* Sorts at least one delay, and returns their median. */
+static int64_t sort_for_median(int64_t *delays, size_t count)
+{
+    qsort(delays, count, sizeof *delays, by_delay);
+    return (delays[(count - 1) / 2] + delays[count / 2]) / 2;
+}
+
 static void finish_tally(const struct replay *replay, struct tally *tally)
 {
     advance_firing(replay, tally, replay->query->to);
-
     const size_t count = (size_t)tally->row.figures[NOISE_ACKS];
-    if (count) {
-        int64_t *delays = tally->ack_delays_ms;
-        qsort(delays, count, sizeof *delays, by_delay);
-        tally->row.figures[NOISE_ACK_MS] = (delays[(count - 1) / 2] + delays[count / 2]) / 2;
-    }
-
-    /* A percentile is the value of the nearest rank. */
-    const size_t delays_count = (size_t)tally->row.delays_count;
-    mem_sort(tally->delays_ms, delays_count, sizeof *tally->delays_ms, by_delay);
-    for (size_t i = 0; delays_count && i < NOISE_PERCENTILES; i++)
-        tally->row.delay_ms[i] =
-            tally->delays_ms[(delays_count * noise_percentiles[i] + 99) / 100 - 1];
-    tally->sort_value = tally->row.figures[replay->query->sort];
+    if (count)
+        tally->row.figures[NOISE_ACK_MS] = sort_for_median(tally->ack_delays_ms, count);
 }
 
 static void for_each_tally(struct replay *replay,
@@ -492,6 +446,7 @@ static struct noise_table select_rows(const struct replay *replay, const struct 
         if (memcmp(tally->row.figures, idle.figures, sizeof idle.figures) != 0 ||
             memcmp(tally->row.outcomes, idle.outcomes, sizeof idle.outcomes) != 0)
             ranked[table.total_count++] = tally;
+        tally->sort_value = tally->row.figures[replay->query->sort];
     }
     if (table.total_count)
         qsort(ranked, table.total_count, sizeof(struct tally *), by_rank);
@@ -510,20 +465,31 @@ struct noise_report noise_report_compute(const struct api_call *call,
 {
     struct replay replay = { .call = call, .query = query, .arena = call->req->arena };
     arena_init(&replay.scratch, ARENA_NO_LIMIT);
+    incident_set_init(&replay.records, replay.arena);
 
     history_view_visit(history, index_event, &replay);
     index_current_alerts(&replay, current);
     replay_history(&replay, history);
+    const struct incident_record *record;
+    for (size_t cursor = 0; (record = map64_next(&replay.records.latest, &cursor)) != NULL;)
+        for (; record && begin_event(&replay); record = record->older)
+            replay_record(&replay, record);
 
-    const struct noise_report report = {
+    struct noise_report report = {
         .total = select_row(&replay, &replay.total),
         .alerts = select_rows(&replay, &replay.names),
         .receivers = select_rows(&replay, &replay.receivers),
         .partly_attributed = replay.partly_attributed,
+        .median_delay_ms = -1,
     };
+    if (replay.delays_count) {
+        report.median_delay_ms = sort_for_median(replay.delays_ms, replay.delays_count);
+        report.longest_delay_ms = replay.delays_ms[replay.delays_count - 1];
+    }
     if (query->buckets_count)
         replay_history(&replay, history);
 
+    incident_set_deinit(&replay.records);
     map64_deinit(&replay.alerts);
     map_deinit(&replay.names);
     map_deinit(&replay.receivers);

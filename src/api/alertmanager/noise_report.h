@@ -46,16 +46,11 @@ struct noise_query {
     size_t buckets_count;
 };
 
-enum { NOISE_PERCENTILES = 3 };
-extern const unsigned noise_percentiles[NOISE_PERCENTILES];
-
 struct noise_row {
     struct str name;
     int64_t figures[NOISE_FIGURES];
-    int64_t outcomes[OUTCOME_KINDS];     /* Incidents, once for each integration. */
-    int64_t delays_count;                /* The notified incidents whose delay is known. */
-    int64_t delay_ms[NOISE_PERCENTILES]; /* For each of noise_percentiles. */
-    struct noise_bucket *buckets;        /* NULL if the query has none. */
+    int64_t outcomes[OUTCOMES];   /* Incidents. In a receiver's row, by their outcome there. */
+    struct noise_bucket *buckets; /* NULL if the query has none. */
 };
 struct noise_table {
     struct noise_row *rows; /* In descending order of the query's figure. */
@@ -65,6 +60,9 @@ struct noise_table {
 struct noise_report {
     struct noise_row total;
     struct noise_table alerts, receivers;
+
+    /* From the first report of an incident to its first notification, or -1 if none is known. */
+    int64_t median_delay_ms, longest_delay_ms;
 
     /* The number of notifications that a row may lack, because some of their alerts are unknown. */
     int64_t partly_attributed;

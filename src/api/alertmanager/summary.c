@@ -56,7 +56,7 @@ struct summary {
     struct map mentioned_acks; /* The IDs that the response has used so far. */
     bool shows_acknowledged;
 
-    bool omits_deliveries; /* The request does not load the outcomes and the history. */
+    bool omits_deliveries; /* The request does not load the last attempts. */
     struct delivery_index deliveries;
     bool required_flags[DELIVERY_FLAGS];
     size_t flag_totals[DELIVERY_FLAGS]; /* Counts of dispatcher groups with a shown alert. */
@@ -237,7 +237,7 @@ static void add_alerts(struct summary *summary, const struct dispatch_group_row 
 
         /* The receiver filter also selects the groups that escalated or fell back to a receiver. */
         if (!deliveries)
-            deliveries = delivery_index_find(&summary->deliveries, row, /*only=*/NULL);
+            deliveries = delivery_index_find(&summary->deliveries, row);
         if (!summary->listing.selected.routes[row->route->index] && !deliveries->last_at)
             return;
 
@@ -861,7 +861,7 @@ static void respond(struct api_op *op)
 static void on_deliveries(struct api_op *op)
 {
     struct summary *summary = op->state;
-    summary->deliveries = delivery_index_of(&summary->listing, op);
+    summary->deliveries = delivery_index_of(&summary->listing, op->attempts);
     if (api_op_ok(op, 500, summary_end))
         respond(op);
 }
@@ -875,7 +875,7 @@ static void on_silences(struct api_op *op)
     if (summary->omits_deliveries)
         respond(op);
     else
-        api_submit(op->user, API_DELIVERIES, on_deliveries);
+        api_submit(op->user, API_ATTEMPTS, on_deliveries);
 }
 
 static void on_view(struct api_op *op)

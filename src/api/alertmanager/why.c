@@ -6,16 +6,17 @@
  * If no firing alert has the labels, the response gives the state of the alerting rule, the history
  * of the last such alert, and the routes that a new one would match.
  *
- * The record of outcomes decides which integrations were notified, regardless of the current
- * routes. The history's notification events only add details: the sender, errors and the
- * resolution.
+ * The record of the incident decides who was notified, regardless of the current routes. The group
+ * supplies its last attempt. The history's events only add details: the last sender, the cause of
+ * muting and the resolution.
  *
- * The handler fetches the groups, then the silences, and then the history twice: first for the
- * times when the alerts fired, and then, with their routes known, together with the outcomes. */
+ * The handler fetches the groups, the silences and the history, in which it finds the alerts. With
+ * their routes known, it then fetches their records. */
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
 #include "base/minmax.h"
+#include "base/spelling.h"
 #include "model/duration.h"
 #include "silence/ack.h"
 
@@ -24,59 +25,46 @@
 #define PATHS_MAX            128
 #define CONFIGURED_PATHS_MAX 32
 
-/* The maximum number of integrations per alert that were notified through a route that no longer
- * matches. */
-#define FORMER_MAX 32
-
 /* What is known about the alert at one integration of one route. */
 struct integration_state {
     struct integration_state *next;
-    struct str group, name; /* The group key, and a name such as "pager/webhook[0]". */
-    outcome_target target;
-    const struct route *route; /* NULL if the alert no longer matches the route. */
-    const struct api_nflog_entry *logged;
-    bool omits_resolved, resolves_muted, is_muted_by_interval;
-    bool is_repeated; /* An earlier route leads to the same integration. */
+    struct destination_name to;
+    const struct route_path *path; /* NULL if the alert no longer matches the route. */
+    struct api_nflog_entry logged;
+    struct incident_delivery delivery; /* Zeroed if the record has none. */
+    bool omits_resolved, resolves_muted;
+    bool is_repeated; /* An earlier route leads to the same destination. */
 
-    struct outcome outcome; /* That of the last incident, or zeroed. */
-    bool is_open;           /* The incident has not been settled. */
-    bool is_failing;
-
-    /* The newest events of each kind. `at` is 0 if there is none. */
-    struct history_event last, failed;       /* For the group, with or without the alert. */
-    struct history_event notified, previous; /* The last two that had the alert as firing. */
-    struct history_event resolved_notified, resolved_unknown, resolved_failed;
+    /* The last two notifications that had the alert as firing, and the last attempt that had it as
+     * resolved. `at` is 0 if there is none. */
+    struct history_event notified, previous, resolution;
 };
 
 /* One route that the alert matches. */
 struct route_path {
     struct api_alert_route lookup;
-    struct str key; /* The group key. */
     struct str
         muted_by_interval; /* Describes the time interval that mutes the route now, if any. */
-    struct integration_state
-        *integrations; /* Parallel to the notification log entries of `lookup`. */
 };
 
 /* One alert, or label set, that the response explains. */
 struct subject {
     const struct dispatch_alert_row *firing; /* NULL if no firing alert has the labels. */
 
-    wall_ms starts_at; /* The start time that the client reported. */
+    wall_ms starts_at; /* The start of its last firing in the history, or 0. */
 
-    /* The arrival at this replica, which may be later than at its peers. */
-    wall_ms arrived_at;
+    /* Its last incident, and the delivery that decides the outcome. Both are NULL if unknown. */
+    const struct incident_record *record;
+    const struct incident_delivery *deciding;
 
     /* When the last alert with the labels resolved, or 0 if it is firing or unknown. */
     wall_ms resolved_at;
-    wall_ms period_start; /* Notifications before this time belong to an earlier firing period. */
-    bool expired;         /* It ended because no client resent it. */
-    struct str no_data;   /* The text of the history if it ended because its data was missing. */
+    bool expired;       /* It ended because no client resent it. */
+    struct str no_data; /* The text of the history if it ended because its data was missing. */
     fingerprint fp;
 
     /* The integrations of the current routes, followed by those of former routes. */
     struct integration_state *integrations, **integrations_end;
-    size_t former_count;
     struct history_event muted_event;
     struct labels labels;
     struct str rule_state;   /* Describes the state of the alerting rule. */
@@ -92,7 +80,10 @@ struct why {
     size_t subjects_count, matching_count;
     fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
     struct silence_view *silences;
-    struct delivery_index deliveries;
+    struct incident_set records;
+    struct map64 by_fingerprint;  /* The subjects. */
+    uint64_t alerts[ALERTS_MAX];  /* Their labels_nflog_hash(). */
+    struct spelling similar_name; /* The known alert name that is closest to that of the filter. */
     bool is_shadow;
 };
 
@@ -242,6 +233,12 @@ static void find_subjects(const struct api_call *call, struct why *why)
     if (why->subjects_count)
         return;
 
+    why->similar_name.word = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
+    why->similar_name.edits_max = 3;
+    for (size_t i = 0; i < view->alerts_count && !api_cancelled(call); i++)
+        spelling_consider(&why->similar_name,
+                          alert_label_value(view->alerts[i].alert, STR("alertname")));
+
     struct why_rule rule = why_rule_find(call, &why->listing);
 
     /* Restrict the history to this alert, and exclude other alerts of the same rule. */
@@ -253,22 +250,6 @@ static void find_subjects(const struct api_call *call, struct why *why)
         rule = (struct why_rule){ .labels = listing_filter_labels(&why->listing) };
     why->subjects[why->subjects_count++] =
         (struct subject){ .labels = rule.labels, .rule_state = rule.description };
-}
-
-static struct integration_state *find_integration(const struct subject *subject,
-                                                  outcome_target target)
-{
-    struct integration_state *integration = subject->integrations;
-    while (integration && integration->target != target)
-        integration = integration->next;
-    return integration;
-}
-
-static void add_integration(struct subject *subject, struct integration_state *integration)
-{
-    integration->is_repeated = find_integration(subject, integration->target) != NULL;
-    *subject->integrations_end = integration;
-    subject->integrations_end = &integration->next;
 }
 
 /* Prepares the lookups of the alert's group and notification log entries on one route. */
@@ -289,31 +270,19 @@ static void route_path_init(struct why *why, struct route_path *path, const stru
                                   .logged_count = receiver->n };
 
     route_group_key_write(&key, route, path->lookup.group);
-    path->key = arena_str_take(why->listing.arena, &key);
+    path->lookup.group_key = arena_str_take(why->listing.arena, &key);
     path->muted_by_interval = describe_time_intervals(why, route);
-    path->integrations = arena_alloc_array(arena, receiver->n, sizeof *path->integrations);
 
     for (size_t i = 0; i < receiver->n; i++) {
-        nflog_key_write(&key, path->key,
+        nflog_key_write(&key, path->lookup.group_key,
                         &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
                                                   receiver->v[i].idx });
         path->lookup.logged[i].key = arena_str_take(why->listing.arena, &key);
-        const struct str name =
-            arena_str(arena, delivery_index_name(&why->deliveries, route, &receiver->v[i]));
-        path->integrations[i] = (struct integration_state){
-            .group = path->key,
-            .name = name,
-            .target = outcome_target_of(name, route_derivation_of_key(route->key)),
-            .route = route,
-            .logged = &path->lookup.logged[i],
-            .omits_resolved = !receiver->v[i].send_resolved,
-            .resolves_muted = receiver->v[i].resolves_muted,
-            .is_muted_by_interval = path->muted_by_interval.n > 0
-        };
+        path->lookup.logged[i].integration = arena_printf(
+            arena, "%.*s/%s[%u]", STR_ARG(receiver->name), receiver->v[i].name, receiver->v[i].idx);
     }
 }
 
-/* Sets the paths of the subject and links their integrations into its list. */
 static void find_routes(struct why *why, struct subject *subject)
 {
     const struct route_tree *tree = why->listing.view->routes;
@@ -336,17 +305,17 @@ static void find_routes(struct why *why, struct subject *subject)
 
     subject->paths =
         arena_alloc_array(why->listing.arena, subject->paths_count, sizeof *subject->paths);
-    subject->fp = labels_fingerprint(subject->labels);
-    subject->integrations_end = &subject->integrations;
-
-    for (size_t i = 0; i < subject->paths_count; i++) {
+    for (size_t i = 0; i < subject->paths_count; i++)
         route_path_init(why, &subject->paths[i], all[i], subject->labels);
-        for (size_t k = 0; k < subject->paths[i].lookup.logged_count; k++)
-            add_integration(subject, &subject->paths[i].integrations[k]);
-    }
 }
 
 /* ---- History: firing periods ---- */
+
+/* Returns a copy of a string of an event, which is `kept` if that is equal. */
+static struct str keep_text(struct arena *arena, struct str kept, struct str text)
+{
+    return str_eq(kept, text) ? kept : arena_str(arena, text);
+}
 
 /* Replaces *kept with the fields of the event that the response needs. */
 static void keep_event(struct why *why, struct history_event *kept,
@@ -388,175 +357,109 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
     subject->labels = labels_copy(why->listing.arena, event->labels);
 }
 
-/* Applies an alert event to the subject. Events arrive newest first, so the first firing event
- * begins the last firing period, and a resolution that is read after it ends the period before. */
-static void update_firing_period(struct why *why, struct subject *subject,
-                                 const struct history_event *event)
-{
-    if (!subject->firing && !subject->resolved_at)
-        adopt_resolved_alert(why, subject, event);
-    if (!labels_eq(event->labels, subject->labels))
-        return;
-
-    if (event->kind == HISTORY_FIRING && !subject->arrived_at) {
-        subject->arrived_at = event->at;
-        subject->starts_at = history_happened_at(event);
-        subject->period_start = subject->starts_at;
-    } else if (event->kind == HISTORY_MUTED && !subject->arrived_at) {
-        keep_event(why, &subject->muted_event, event);
-    } else if (event->kind == HISTORY_RESOLVED && subject->arrived_at) {
-        subject->period_start = max_i64(subject->period_start, history_happened_at(event));
-    }
-}
-
-/* Determines the last firing period of each subject. */
-static void read_firing_periods(struct why *why, struct history_view *history)
+/* Finds the last firing of a subject, and the cause if it was muted. */
+static void read_last_firing(struct why *why, struct subject *subject, struct history_view *history)
 {
     struct history_event event;
-
-    while (history_view_next(history, &why->listing.scratch, &event)) {
-        if (event.labels.n)
-            for (size_t i = 0; i < why->subjects_count; i++)
-                update_firing_period(why, &why->subjects[i], &event);
+    while (!subject->starts_at && history_view_next(history, &why->listing.scratch, &event)) {
+        if (event.labels.n && !subject->firing && !subject->resolved_at)
+            adopt_resolved_alert(why, subject, &event);
+        if (event.kind == HISTORY_FIRING && labels_eq(event.labels, subject->labels))
+            subject->starts_at = history_happened_at(&event);
+        if (event.kind == HISTORY_MUTED && labels_eq(event.labels, subject->labels))
+            keep_event(why, &subject->muted_event, &event);
         arena_reset(&why->listing.scratch);
     }
+    history_view_rewind(history);
 }
 
-/* ---- Outcomes and notifications ---- */
+/* ---- Records and notifications ---- */
 
-static bool is_of_last_firing(const struct subject *subject, const struct outcome *outcome)
+static struct integration_state *find_integration(const struct subject *subject,
+                                                  struct destination_name to)
 {
-    return max_i64(outcome->began_at, outcome->notified_at) >= subject->period_start;
+    struct integration_state *integration = subject->integrations;
+    while (integration && !(str_eq(integration->to.integration, to.integration) &&
+                            str_eq(integration->to.derivation, to.derivation)))
+        integration = integration->next;
+    return integration;
 }
 
-/* Applies a recorded outcome of the subject. Adds its integration if no current route leads
- * there. */
-static void apply_outcome(struct why *why, struct subject *subject, const struct outcome *outcome)
+static struct integration_state *add_integration(struct why *why, struct subject *subject,
+                                                 struct destination_name to)
 {
-    static const struct api_nflog_entry not_logged;
-    const outcome_target target = outcome_target_of(outcome->integration, outcome->derivation);
-    if (!find_integration(subject, target) && is_of_last_firing(subject, outcome) &&
-        subject->former_count < FORMER_MAX) {
-        struct integration_state *former = ARENA_NEW(why->listing.arena, struct integration_state);
-        *former =
-            (struct integration_state){ .name = arena_str(why->listing.arena, outcome->integration),
-                                        .target = target,
-                                        .logged = &not_logged };
-        add_integration(subject, former);
-        subject->former_count++;
+    struct integration_state *integration = ARENA_NEW(why->listing.arena, struct integration_state);
+    const struct incident_delivery *delivery =
+        subject->record ? incident_find(subject->record, &to) : NULL;
+    integration->to = to;
+    integration->is_repeated = find_integration(subject, to) != NULL;
+    if (delivery)
+        integration->delivery = *delivery;
+    *subject->integrations_end = integration;
+    subject->integrations_end = &integration->next;
+    return integration;
+}
+
+/* Sets the record of the subject, and lists the integrations of its routes and of that record. */
+static void find_integrations(struct why *why, struct subject *subject)
+{
+    const struct incident_record *record = map64_get(&why->records.latest, subject->fp);
+    if (record && (!record->ended_at || record->ended_at >= subject->starts_at))
+        subject->deciding = incident_deciding(record, /*receiver=*/STR_EMPTY);
+    if (subject->deciding) {
+        subject->record = record;
+        subject->starts_at = record->began_at;
     }
 
-    for (struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next) {
-        if (integration->target != target || integration->is_open)
-            continue;
-        integration->outcome = (struct outcome){
-            .fp = outcome->fp,
-            .reason = outcome->reason,
-            .began_at = outcome->began_at,
-            .notified_at = outcome->notified_at,
-            .delay_ms = outcome->delay_ms,
-            .error = keep_text(why->listing.arena, integration->outcome.error, outcome->error),
-        };
-    }
-}
-
-static bool read_outcome(void *arg, const struct history_event *event)
-{
-    struct why *why = arg;
-    struct outcome outcome;
-    if (outcome_from_event(event, &outcome))
-        for (size_t i = 0; i < why->subjects_count; i++)
-            if (why->subjects[i].fp == outcome.fp)
-                apply_outcome(why, &why->subjects[i], &outcome);
-    return true;
-}
-
-/* Returns where to keep a notification event as a detail, or NULL if it is of no interest. */
-static struct history_event *detail_of(const struct subject *subject,
-                                       struct integration_state *integration,
-                                       const struct history_event *event, enum history_part part)
-{
-    const bool sent = event->kind == HISTORY_SENT;
-    const bool is_after_end =
-        subject->resolved_at && history_happened_at(event) > subject->resolved_at;
-    if (sent && part == HISTORY_PART_FIRING) {
-        integration->previous = integration->notified;
-        return &integration->notified;
-    }
-    if (sent && part == HISTORY_PART_RESOLVED)
-        return &integration->resolved_notified;
-    if (event->at < subject->period_start)
-        return NULL;
-    if (sent)
-        return part == HISTORY_PART_UNKNOWN && is_after_end ? &integration->resolved_unknown : NULL;
-    if (part == HISTORY_PART_RESOLVED && !subject->firing)
-        return &integration->resolved_failed;
-    return is_after_end && part != HISTORY_PART_FIRING ? NULL : &integration->failed;
-}
-
-/* Keeps a notification event if it lists the subject or belongs to its group. */
-static void keep_details(struct why *why, struct subject *subject,
-                         const struct history_event *event)
-{
-    for (struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next) {
-        if (!str_eq(integration->name, event->receiver))
-            continue;
-        const enum history_part part = history_part_of(event, subject->fp);
-        const bool is_listed = part == HISTORY_PART_FIRING || part == HISTORY_PART_RESOLVED;
-        const bool is_own_group = str_eq(integration->group, event->group);
-        if (!is_own_group &&
-            !(is_listed &&
-              integration->target ==
-                  outcome_target_of(event->receiver, route_derivation_of_key(event->group))))
-            continue;
-
-        struct history_event *detail = detail_of(subject, integration, event, part);
-        if (detail)
-            keep_event(why, detail, event);
-        if (is_own_group && event->kind == HISTORY_SENT)
-            keep_event(why, &integration->last, event);
-    }
-}
-
-static bool read_notification(void *arg, const struct history_event *event)
-{
-    struct why *why = arg;
-    if (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED)
-        for (size_t i = 0; i < why->subjects_count; i++)
-            keep_details(why, &why->subjects[i], event);
-    return true;
-}
-
-/* Reads the outcomes that are not settled, then those in the history, and then the details. */
-static void read_deliveries(struct why *why)
-{
-    struct delivery_index *index = &why->deliveries;
-    for (size_t i = 0; i < why->subjects_count; i++) {
-        const struct subject *subject = &why->subjects[i];
-        for (struct integration_state *integration = subject->integrations; integration;
-             integration = integration->next) {
-            integration->is_open =
-                outcome_view_find(index->outcomes, labels_nflog_hash(subject->labels),
-                                  integration->target, &integration->outcome);
-            integration->is_failing =
-                integration->is_open && subject->firing &&
-                delivery_index_is_failing(index, integration->group, integration->name,
-                                          &integration->outcome);
+    subject->integrations_end = &subject->integrations;
+    for (const struct route_path *path = subject->paths;
+         path < subject->paths + subject->paths_count; path++) {
+        const struct route *route = path->lookup.route;
+        const struct notify_receiver *receiver =
+            &why->listing.view->receivers->v[route->receiver_index];
+        for (size_t i = 0; i < receiver->n; i++) {
+            const struct destination_name to = { path->lookup.logged[i].integration,
+                                                 route_derivation_of_key(route->key) };
+            struct integration_state *integration = add_integration(why, subject, to);
+            integration->path = path;
+            integration->logged = path->lookup.logged[i];
+            integration->omits_resolved = !receiver->v[i].send_resolved;
+            integration->resolves_muted = receiver->v[i].resolves_muted;
         }
     }
-    history_view_visit(index->history, read_outcome, why);
-    history_view_visit(index->history, read_notification, why);
 
-    /* A peer may have sent an alert that never reached this replica, and so has no outcome here. */
-    for (const struct subject *subject = why->subjects;
-         subject < why->subjects + why->subjects_count; subject++)
-        for (struct integration_state *it = subject->integrations; it; it = it->next)
-            if (!it->is_open && it->notified.at > subject->period_start &&
-                (!it->outcome.fp || !is_of_last_firing(subject, &it->outcome)))
-                it->outcome =
-                    (struct outcome){ .reason = REASON_NOTIFIED, .notified_at = it->notified.at };
+    for (size_t i = 0; subject->record && i < record->deliveries_count; i++)
+        if (record->deliveries[i].reason >= REASON_FAILED &&
+            !find_integration(subject, *record->deliveries[i].to))
+            add_integration(why, subject, *record->deliveries[i].to);
+}
+
+/* Keeps an attempt of the last incident that lists a subject. */
+static bool read_attempt(void *arg, const struct history_event *event)
+{
+    struct why *why = arg;
+    const bool was_sent = event->kind == HISTORY_SENT;
+    for (size_t i = 0; (was_sent || event->kind == HISTORY_FAILED) && i < why->subjects_count;
+         i++) {
+        const struct subject *subject = &why->subjects[i];
+        const enum history_part part = history_part_of(event, subject->fp);
+        if (event->at < subject->starts_at || part == HISTORY_PART_NONE)
+            continue;
+        struct integration_state *integration = find_integration(
+            subject,
+            (struct destination_name){ event->receiver, route_derivation_of_key(event->group) });
+        if (!integration)
+            continue;
+
+        if (part == HISTORY_PART_FIRING && was_sent) {
+            integration->previous = integration->notified;
+            keep_event(why, &integration->notified, event);
+            integration->resolution = (struct history_event){ 0 };
+        } else if (part == HISTORY_PART_RESOLVED && integration->resolution.kind != HISTORY_SENT) {
+            keep_event(why, &integration->resolution, event);
+        }
+    }
+    return true;
 }
 
 /* ---- Summary ---- */
@@ -565,77 +468,61 @@ static void read_deliveries(struct why *why)
  * null. */
 enum step_result { STOPS, PASSES, INFORMATIONAL };
 
-/* The result for one integration. The summary lists results in this order. */
-enum verdict { FAILED, NOTIFIED, UNKNOWN, TRUNCATED, NOTIFIED_EARLIER, NOT_NOTIFIED };
-
-static const struct {
-    const char *words;
-    enum step_result step;
-} results[] = {
-    [FAILED] = { "could not be notified", STOPS },
-    [NOTIFIED] = { "was notified", PASSES },
-    [UNKNOWN] = { "is not known to have been notified", INFORMATIONAL },
-    [TRUNCATED] = { "was not notified: max_alerts removed the alert from the notification", STOPS },
-    [NOTIFIED_EARLIER] = { "was not notified again: its last notification already had the alert as "
-                           "firing",
-                           INFORMATIONAL },
-    [NOT_NOTIFIED] = { "was not notified", INFORMATIONAL },
-};
-
-/* An open incident continues if its alert ends and fires again between two flushes. */
-static bool is_current(const struct subject *subject, const struct integration_state *integration)
+/* Returns the time of the first notification, or 0. Where the record has no result, the event of a
+ * peer is evidence too. */
+static wall_ms notified_at(const struct integration_state *integration)
 {
-    return (subject->firing && integration->is_open) ||
-           is_of_last_firing(subject, &integration->outcome);
+    const enum outcome_reason reason = integration->delivery.reason;
+    if (reason < REASON_TOO_LONG || reason == REASON_UNANSWERED)
+        return integration->notified.at;
+    return integration->delivery.notified_at;
 }
 
-static bool was_notified(const struct subject *subject, const struct integration_state *integration)
+static bool is_failing(const struct subject *subject, const struct integration_state *integration)
 {
-    return integration->outcome.reason == REASON_NOTIFIED && is_current(subject, integration);
+    return subject->firing && integration->logged.last.failed_at > subject->starts_at;
 }
 
-/* Returns what to report for an integration. A failure that is still going on takes precedence. */
-static enum verdict result_of(const struct subject *subject,
-                              const struct integration_state *integration)
+/* Returns true if there is more to say about the integration than that it waits or is muted. */
+static bool has_result(const struct subject *subject, const struct integration_state *integration)
 {
-    const enum outcome_reason reason = integration->outcome.reason;
-    if (integration->is_failing)
-        return FAILED;
-    if (was_notified(subject, integration))
-        return NOTIFIED;
-    if (reason == REASON_NOTIFIED && !subject->firing && integration->route &&
-        integration->route->kind == ROUTE_CONFIGURED &&
-        (integration->resolved_notified.at < integration->outcome.notified_at ||
-         integration->resolved_notified.at >= subject->period_start))
-        return NOTIFIED_EARLIER;
-    if (!integration->is_open && !is_current(subject, integration))
-        return NOT_NOTIFIED;
-
-    if (reason == REASON_TRUNCATED)
-        return TRUNCATED;
-    if (reason == REASON_LISTED_EARLIER)
-        return NOTIFIED_EARLIER;
-    if (outcome_kind_of(reason) == OUTCOME_UNKNOWN)
-        return UNKNOWN;
-    if (outcome_kind_of(reason) == OUTCOME_FAILED && !(subject->firing && integration->route))
-        return FAILED;
-    return NOT_NOTIFIED;
+    const enum outcome_reason reason = integration->delivery.reason;
+    return is_failing(subject, integration) || notified_at(integration) ||
+           reason >= REASON_FAILED || reason == REASON_LISTED_EARLIER || (!subject->firing && integration->resolution.at);
 }
 
-static struct str error_of(const struct integration_state *integration)
+/* Describes whether the integration was notified of the alert, and returns the result of that
+ * step. */
+static enum step_result describe_delivery(const struct subject *subject,
+                                          const struct integration_state *integration,
+                                          struct buf *text)
 {
-    if (integration->failed.at)
-        return integration->failed.text;
-    return integration->outcome.error.n ? integration->outcome.error
-                                        : str_c(outcome_reason_text(integration->outcome.reason));
-}
+    const struct incident_delivery *delivery = &integration->delivery;
+    if (is_failing(subject, integration)) {
+        buf_printf(text, "could not be notified: %.*s", STR_ARG(integration->logged.last.error));
+        append_time(text, ", last attempt at ", integration->logged.last.failed_at);
+        if (notified_at(integration))
+            append_time(text, "; it was notified of this alert earlier, at ",
+                        notified_at(integration));
+        return STOPS;
+    }
+    if (notified_at(integration)) {
+        append_time(text, "was notified at ", notified_at(integration));
+        return PASSES;
+    }
+    if (delivery->reason == REASON_NOT_DUE) {
+        buf_c(text, "is not known to have been notified");
+        return INFORMATIONAL;
+    }
 
-static bool has_resolution(const struct subject *subject,
-                           const struct integration_state *integration)
-{
-    return integration->resolved_notified.at &&
-           integration->resolved_notified.at >=
-               max_i64(subject->period_start, integration->notified.at);
+    const bool is_unknown = incident_outcome(subject->record, delivery) == OUTCOME_UNKNOWN;
+    if (subject->firing && !has_result(subject, integration)) {
+        buf_c(text, is_unknown ? "has no notification on record" : "was not notified yet");
+        return INFORMATIONAL;
+    }
+    buf_c(text, is_unknown ? "is not known to have been notified: " : "was not notified: ");
+    incident_write_reason(text, subject->record, delivery);
+    return is_unknown || delivery->reason < REASON_FAILED ? INFORMATIONAL : STOPS;
 }
 
 /* The event of a delivered notification has a text only if one of its templates failed to
@@ -650,113 +537,102 @@ static void append_template_error(struct buf *text, const struct history_event *
 static bool awaits_resolution(const struct integration_state *integration)
 {
     return integration->resolves_muted &&
-           (integration->logged->has_alert || integration->logged->is_unresolved);
+           (integration->logged.has_alert || integration->logged.is_unresolved);
 }
 
 /* Describes whether the resolution was sent, and returns the result of that step. */
-static enum step_result describe_resolution(const struct subject *subject,
-                                            const struct integration_state *integration,
+static enum step_result describe_resolution(const struct integration_state *integration,
                                             struct buf *text)
 {
-    if (has_resolution(subject, integration)) {
-        append_time(text, "the resolution was sent at ", integration->resolved_notified.at);
-        append_template_error(text, &integration->resolved_notified);
-
-        /* The text is a template error, with which the step does not count as passed. */
-        return integration->resolved_notified.text.n ? INFORMATIONAL : PASSES;
+    const struct history_event *resolution = &integration->resolution;
+    if (resolution->kind == HISTORY_SENT) {
+        append_time(text, "the resolution was sent at ", resolution->at);
+        append_template_error(text, resolution);
+        return resolution->text.n ? INFORMATIONAL : PASSES;
     }
-    if (integration->resolved_unknown.at) {
-        buf_c(text, "it is unknown whether the resolution was sent");
-    } else if (integration->resolved_failed.at) {
-        buf_printf(text, "the resolution was not delivered: %.*s",
-                   STR_ARG(integration->resolved_failed.text));
+    if (resolution->kind == HISTORY_FAILED) {
+        buf_printf(text, "an attempt to send the resolution failed: %.*s",
+                   STR_ARG(resolution->text));
         return STOPS;
-    } else if (awaits_resolution(integration)) {
+    }
+
+    if (awaits_resolution(integration))
         buf_c(text, "the resolution is pending, and waits while the notified alerts that still "
                     "fire in its group are all muted (mute_action)");
-    } else {
-        buf_c(text, integration->omits_resolved
-                        ? "the resolution is not sent (send_resolved: false)"
-                        : "no notification of the resolution is recorded");
-    }
+    else if (integration->omits_resolved)
+        buf_c(text, "the resolution is not sent (send_resolved: false)");
+    else
+        buf_c(text, "no notification of the resolution is recorded");
     return INFORMATIONAL;
 }
 
 static bool reports_resolution(const struct subject *subject,
                                const struct integration_state *integration)
 {
-    return !subject->firing &&
-           (was_notified(subject, integration) || has_resolution(subject, integration) ||
-            integration->resolved_failed.at);
+    return !subject->firing && !integration->is_repeated &&
+           (notified_at(integration) || integration->resolution.at);
 }
 
 static void describe_result(const struct subject *subject,
-                            const struct integration_state *integration, enum verdict result,
-                            struct buf *text)
+                            const struct integration_state *integration, struct buf *text)
 {
-    buf_printf(text, "%.*s %s", STR_ARG(integration->name), results[result].words);
-    if (!subject->firing && (result == NOTIFIED || result == NOT_NOTIFIED))
-        buf_c(text, " that the alert fired");
-    if (!integration->route)
-        buf_c(text, " (through a route that no longer matches)");
-    else if (integration->route->kind == ROUTE_ESCALATION)
-        buf_printf(text, " (escalation step %u)", integration->route->step);
-    else if (integration->route->kind == ROUTE_FALLBACK)
-        buf_printf(text, " (as the fallback for %.*s)",
-                   STR_ARG(integration->route->primary->receiver));
-    if (result == FAILED)
-        buf_printf(text, ": %.*s%s", STR_ARG(error_of(integration)),
-                   was_notified(subject, integration) ? "; it was notified of this alert earlier"
-                                                      : "");
-    if (result == UNKNOWN)
-        buf_printf(text, ": %s", outcome_reason_text(integration->outcome.reason));
-    if (result == NOTIFIED)
-        append_template_error(text, &integration->notified);
+    const struct route *route = integration->path ? integration->path->lookup.route : NULL;
+    buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
+    if (!route)
+        buf_c(text, "(through a route that no longer matches) ");
+    else if (route->kind == ROUTE_ESCALATION)
+        buf_printf(text, "(escalation step %u) ", route->step);
+    else if (route->kind == ROUTE_FALLBACK)
+        buf_printf(text, "(as the fallback for %.*s) ", STR_ARG(route->primary->receiver));
+
+    describe_delivery(subject, integration, text);
+    append_template_error(text, &integration->notified);
     if (reports_resolution(subject, integration)) {
         buf_c(text, "; ");
-        describe_resolution(subject, integration, text);
+        describe_resolution(integration, text);
     }
     buf_c(text, ". ");
 }
 
-/* Explains why no integration was notified, if neither the resolution nor the routes explain it. */
-static void describe_past_delay(const struct subject *subject, struct buf *text)
+/* Explains an incident for which no integration has a result. */
+static void describe_no_result(const struct subject *subject, struct buf *text)
 {
-    bool has_usable_route = false, ended_before_flush = false;
-    for (const struct route_path *path = subject->paths;
-         path < subject->paths + subject->paths_count; path++)
-        if (path->lookup.route->kind == ROUTE_CONFIGURED && path->lookup.logged_count &&
-            !path->muted_by_interval.n) {
-            const struct integration_state *first = path->integrations;
-            has_usable_route = true;
-            ended_before_flush |= first->outcome.reason == REASON_NO_FLUSH &&
-                                  (first->is_open || is_current(subject, first));
-        }
+    if (!subject->record) {
+        buf_c(text, "It is unknown whether anybody was notified: this replica has no record of the "
+                    "incident. ");
+        return;
+    }
 
-    if (has_usable_route && subject->firing && subject->muted_event.at)
+    const bool is_unknown = incident_outcome(subject->record, subject->deciding) == OUTCOME_UNKNOWN;
+    if (subject->firing && is_unknown) {
+        buf_printf(text, "No notification is on record, but %s",
+                   outcome_gap_text(subject->record->gap));
+    } else if (subject->firing) {
+        buf_c(text, "No notification was sent");
+    } else {
+        buf_c(text, is_unknown ? "It is unknown whether anybody was notified: "
+                               : "No notification was sent while the alert fired: ");
+        incident_write_reason(text, subject->record, subject->deciding);
+    }
+    buf_c(text, ". ");
+    if (subject->firing && subject->muted_event.at)
         buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
-    else if (subject->resolved_at && ended_before_flush && !subject->muted_event.at)
-        buf_c(text, "The alert resolved within its group's group_wait or group_interval. ");
 }
 
-/* Writes one sentence per integration with a relevant attempt, or a single sentence if there is
- * none. */
+/* Writes one sentence for each integration with a result, beginning with those that fail. */
 static void describe_attempts(const struct subject *subject, struct buf *text)
 {
-    size_t before = text->n;
-    for (enum verdict result = FAILED; result <= NOT_NOTIFIED; result++)
-        for (const struct integration_state *integration = subject->integrations; integration;
-             integration = integration->next)
-            if (result_of(subject, integration) == result &&
-                (result == FAILED || !integration->is_repeated) &&
-                (result != NOT_NOTIFIED || reports_resolution(subject, integration)))
-                describe_result(subject, integration, result, text);
-
-    if (text->n > before)
-        return;
-    buf_printf(text, "No notification was sent%s. ",
-               subject->firing ? "" : " while the alert fired");
-    describe_past_delay(subject, text);
+    const size_t before = text->n;
+    const struct integration_state *integration;
+    for (integration = subject->integrations; integration; integration = integration->next)
+        if (is_failing(subject, integration))
+            describe_result(subject, integration, text);
+    for (integration = subject->integrations; integration; integration = integration->next)
+        if (has_result(subject, integration) && !is_failing(subject, integration) &&
+            !integration->is_repeated)
+            describe_result(subject, integration, text);
+    if (text->n == before)
+        describe_no_result(subject, text);
 }
 
 /* Returns true if there is evidence that the alert fired. A peer's notification counts even if this
@@ -765,16 +641,17 @@ static bool is_known_to_have_fired(const struct subject *subject)
 {
     for (const struct integration_state *integration = subject->integrations; integration;
          integration = integration->next)
-        if (integration->notified.at || integration->resolved_notified.at)
+        if (integration->notified.at || integration->resolution.at)
             return true;
-    return subject->firing || subject->resolved_at;
+    return subject->firing || subject->resolved_at || subject->record;
 }
 
 /* Returns true if a derived route has sent the alert, or has tried to. */
 static bool was_used(const struct subject *subject, const struct route_path *path)
 {
-    for (size_t i = 0; i < path->lookup.logged_count; i++)
-        if (result_of(subject, &path->integrations[i]) != NOT_NOTIFIED)
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (integration->path == path && has_result(subject, integration))
             return true;
     return false;
 }
@@ -819,7 +696,7 @@ static void describe_route_delay(struct why *why, const struct subject *subject,
     bool waits = false;
     for (size_t i = 0; i < path->lookup.logged_count; i++)
         if (subject->firing && !path->lookup.logged[i].has_alert &&
-            result_of(subject, &path->integrations[i]) != FAILED)
+            path->lookup.logged[i].last.failed_at <= subject->starts_at)
             waits = true;
 
     if (path->lookup.logged_count == 0) {
@@ -853,10 +730,10 @@ static void describe_muted_resolutions(const struct subject *subject, struct buf
     for (const struct integration_state *integration = subject->integrations; integration;
          integration = integration->next)
         if (awaits_resolution(integration) &&
-            (subject->muted_by.n || integration->is_muted_by_interval))
+            (subject->muted_by.n || integration->path->muted_by_interval.n))
             buf_printf(text,
                        "%.*s gets the resolution even while the alert is muted (mute_action). ",
-                       STR_ARG(integration->name));
+                       STR_ARG(integration->to.integration));
 }
 
 /* Writes the summary, most important fact first. Every sentence ends with a space. */
@@ -873,8 +750,8 @@ static void write_summary(struct why *why, const struct subject *subject, struct
                    STR_ARG(subject->muted_by));
         for (const struct integration_state *integration = subject->integrations; integration;
              integration = integration->next)
-            if (was_notified(subject, integration) && !integration->is_repeated)
-                buf_printf(text, "%.*s was notified earlier. ", STR_ARG(integration->name));
+            if (notified_at(integration) && !integration->is_repeated)
+                describe_result(subject, integration, text);
         describe_muted_resolutions(subject, text);
         return;
     }
@@ -942,12 +819,12 @@ static void append_event(struct buf *text, const char *prefix, const struct hist
 /* Returns true if two replicas sent the same notification within one group interval. */
 static bool has_duplicate(const struct integration_state *integration)
 {
-    return integration->resolved_notified.at < integration->previous.at && integration->route &&
+    return integration->previous.at && integration->path &&
            str_eq(integration->previous.group, integration->notified.group) &&
            !str_eq(integration->previous.node, integration->notified.node) &&
            integration->previous.count == integration->notified.count &&
            integration->notified.at - integration->previous.at <
-               integration->route->group_interval_ms;
+               integration->path->lookup.route->group_interval_ms;
 }
 
 /* Writes the steps for one integration: sent, and if applicable duplicate and resolved. */
@@ -955,49 +832,41 @@ static void write_integration(const struct subject *subject,
                               const struct integration_state *integration, struct json_writer *out,
                               struct buf *text)
 {
-    enum verdict result = result_of(subject, integration);
-    buf_printf(text, "%.*s: ", STR_ARG(integration->name));
-    if (result == FAILED) {
-        buf_str(text, error_of(integration));
-        if (integration->failed.at)
-            append_event(text, ", last attempt at ", &integration->failed);
-        if (was_notified(subject, integration))
-            append_time(text, "; notified earlier at ", integration->outcome.notified_at);
-    } else if (result == NOTIFIED && integration->notified.at &&
-               integration->notified.at >= integration->outcome.began_at) {
-        buf_c(text, "notification sent");
+    buf_printf(text, "%.*s ", STR_ARG(integration->to.integration));
+    const enum step_result result = describe_delivery(subject, integration, text);
+    if (integration->notified.at) {
+        buf_c(text, "; last sent");
         listing_event_counts(text, &integration->notified);
         append_event(text, " at ", &integration->notified);
         append_template_error(text, &integration->notified);
-    } else if (result == NOTIFIED) {
-        append_time(text, "notified, according to the notification log, at ",
-                    integration->outcome.notified_at);
-    } else if (result == NOTIFIED_EARLIER && integration->notified.at) {
-        append_event(text, "notified of an earlier firing at ", &integration->notified);
-    } else if (result != NOT_NOTIFIED) {
-        buf_c(text, results[result].words);
-    } else if (subject->firing && integration->last.at) {
-        append_event(text, "the alert was not in the last notification of its group at ",
-                     &integration->last);
-    } else {
-        buf_c(text, subject->firing ? "not notified yet" : "not notified");
     }
+    write_step(out, "sent", result, text);
 
-    /* A delivery whose event has a text had a template error, and does not count as passed. */
-    write_step(out, "sent",
-               result == NOTIFIED && integration->notified.text.n ? INFORMATIONAL
-                                                                  : results[result].step,
-               text);
-    if ((result == NOTIFIED || result == NOTIFIED_EARLIER) && has_duplicate(integration)) {
-        buf_str(text, integration->name);
+    if (has_duplicate(integration)) {
+        buf_str(text, integration->to.integration);
         append_event(text, ": also notified at ", &integration->previous);
         buf_c(text, "; replicas send duplicates if they cannot reach each other in time");
         write_step(out, "duplicate", INFORMATIONAL, text);
     }
-
     if (reports_resolution(subject, integration)) {
-        buf_printf(text, "%.*s: ", STR_ARG(integration->name));
-        write_step(out, "resolved", describe_resolution(subject, integration, text), text);
+        buf_printf(text, "%.*s: ", STR_ARG(integration->to.integration));
+        write_step(out, "resolved", describe_resolution(integration, text), text);
+    }
+}
+
+/* Writes the steps for the integrations of a path. With NULL, they are those of former routes. */
+static void write_integrations(const struct subject *subject, const struct route_path *path,
+                               struct json_writer *out, struct buf *text)
+{
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next) {
+        if (integration->path != path)
+            continue;
+        if (!path) {
+            buf_c(text, "of a route that no longer matches");
+            write_step(out, "group", INFORMATIONAL, text);
+        }
+        write_integration(subject, integration, out, text);
     }
 }
 
@@ -1033,8 +902,8 @@ static void write_route(struct why *why, const struct subject *subject,
                     path->lookup.next_flush);
     write_step(out, "group", PASSES, text);
 
-    for (size_t i = 0; is_known_to_have_fired(subject) && i < path->lookup.logged_count; i++)
-        write_integration(subject, &path->integrations[i], out, text);
+    if (is_known_to_have_fired(subject))
+        write_integrations(subject, path, out, text);
 }
 
 /* Writes the step for an escalation step or a fallback, and those of its integrations if it was
@@ -1068,8 +937,8 @@ static void write_derived_route(struct why *why, const struct subject *subject,
         buf_c(text, "; not needed now");
     write_step(out, is_fallback ? "fallback" : "escalation", used ? PASSES : INFORMATIONAL, text);
 
-    for (size_t i = 0; used && i < path->lookup.logged_count; i++)
-        write_integration(subject, &path->integrations[i], out, text);
+    if (used)
+        write_integrations(subject, path, out, text);
 }
 
 /* Writes the step for a firing alert, and another one if it is stale. */
@@ -1109,10 +978,21 @@ static void write_subject(struct why *why, const struct subject *subject, struct
     buf_reset(&text);
     api_write_labels(out, STR("labels"), subject->labels);
 
+    /* A firing alert has an outcome only once it is notified. */
+    if (subject->record && (!subject->firing || subject->deciding->notified_at)) {
+        jw_key_object(out, STR("incident"));
+        api_write_incident(out, subject->record, subject->deciding);
+        jw_object_end(out);
+    } else if (!is_known_to_have_fired(subject) && !subject->rule_state.n) {
+        jw_kv_bool(out, STR("notFound"), true);
+        if (why->similar_name.edits > 0)
+            jw_kv(out, STR("similarName"), why->similar_name.best);
+    }
+
     jw_key_array(out, STR("steps"));
     if (subject->firing) {
         write_firing(why, subject, out, &text);
-    } else if (subject->resolved_at && subject->arrived_at) {
+    } else if (subject->resolved_at && subject->starts_at) {
         append_time(&text, "from ", subject->starts_at);
         append_time(&text, " until ", subject->resolved_at);
         write_step(out, "fired", PASSES, &text);
@@ -1139,15 +1019,7 @@ static void write_subject(struct why *why, const struct subject *subject, struct
             write_route(why, subject, &subject->paths[i], out, &text);
         else
             write_derived_route(why, subject, &subject->paths[i], out, &text);
-    for (const struct integration_state *integration = subject->integrations; integration;
-         integration = integration->next)
-        if (!integration->route) {
-            const struct str key = integration->notified.group;
-            buf_printf(&text, "%.*s, from a route that no longer matches",
-                       STR_ARG(key.n ? key : integration->name));
-            write_step(out, "group", INFORMATIONAL, &text);
-            write_integration(subject, integration, out, &text);
-        }
+    write_integrations(subject, /*path=*/NULL, out, &text);
 
     if (why->matching_count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
         buf_printf(&text, "%zu alerts match, and %d of them are shown; add more matchers",
@@ -1166,7 +1038,8 @@ static void why_end(void *arg)
 {
     struct why *why = arg;
     silence_view_release(why->silences);
-    delivery_index_deinit(&why->deliveries);
+    incident_set_deinit(&why->records);
+    map64_deinit(&why->by_fingerprint);
     listing_end(&why->listing);
 }
 
@@ -1175,14 +1048,16 @@ static void on_deliveries(struct api_op *op)
     struct api_call *call = op->user;
     struct why *why = op->state;
     struct json_writer out;
-    delivery_index_deinit(&why->deliveries);
-    why->deliveries = delivery_index_of(&why->listing, op);
     if (!api_op_ok(op, 503, why_end))
         return;
 
-    read_deliveries(why);
-    for (size_t i = 0; i < why->subjects_count; i++)
+    api_read_incidents(op, &why->by_fingerprint, &why->records);
+    for (size_t i = 0; i < why->subjects_count; i++) {
+        find_integrations(why, &why->subjects[i]);
         why->subjects[i].muted_by = describe_muting(why, &why->subjects[i], op->inhibited_by);
+    }
+    history_view_visit(op->history, read_attempt, why);
+    history_view_free(op->history);
     why->is_shadow = call->api->write_shadow_report != NULL;
 
     api_body_begin(call, &out);
@@ -1194,7 +1069,7 @@ static void on_deliveries(struct api_op *op)
     api_body_end_tagged(call);
 }
 
-/* Completes the subjects, and then requests their outcomes together with the state of their
+/* Completes the subjects, and then requests their records together with the state of their
  * routes. */
 static void on_firing_history(struct api_op *op)
 {
@@ -1202,7 +1077,8 @@ static void on_firing_history(struct api_op *op)
     if (!api_op_ok(op, 503, why_end))
         return;
 
-    read_firing_periods(why, op->history);
+    for (size_t i = 0; i < why->subjects_count; i++)
+        read_last_firing(why, &why->subjects[i], op->history);
     history_view_free(op->history);
     op->history = NULL;
     if (!why->subjects[0].firing)
@@ -1213,12 +1089,16 @@ static void on_firing_history(struct api_op *op)
     struct ack_index *acks = ack_index_new(why->silences, why->listing.now);
     for (struct subject *subject = why->subjects; subject < why->subjects + why->subjects_count;
          subject++) {
+        subject->fp = labels_fingerprint(subject->labels);
+        map64_put(&why->by_fingerprint, subject->fp, subject);
+        why->alerts[op->incident_alerts_count++] = labels_nflog_hash(subject->labels);
         subject->acknowledged = describe_ack(why, acks, subject);
         find_routes(why, subject);
         for (size_t i = 0; i < subject->paths_count; i++)
             op->alert_routes[op->alert_routes_count++] = &subject->paths[i].lookup;
     }
     ack_index_free(acks);
+    op->incident_alerts = why->alerts;
     api_submit(op->user, API_DELIVERIES, on_deliveries);
 }
 
@@ -1265,6 +1145,7 @@ void api_get_why(struct api_call *call)
 {
     struct why *why = ARENA_NEW(call->req->arena, struct why);
     call->op.state = why;
+    incident_set_init(&why->records, call->req->arena);
     if (!http_param_has(&call->params, STR("filter")))
         api_respond_bad(call, STR("filter: matchers for the labels of an alert are required"));
     else if (listing_param_id(call, STR("fingerprint"), &why->wanted_fp) &&

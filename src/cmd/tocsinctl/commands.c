@@ -109,7 +109,7 @@ static const struct flag alert_history_flags[] = {
              "List only the events of the receiver with this name.", .placeholder = "NAME"),
     CTL_FLAG(BOOL, alert.failed, "failed", 0, "false", "List only notifications that failed."),
     CTL_FLAG(BOOL, alert.missed, "missed", 0, "false",
-             "List the incidents that an integration was not notified of, with the reason."),
+             "List the incidents that reached nobody, or not --receiver, with the reason."),
 };
 
 static const struct flag alert_top_flags[] = {

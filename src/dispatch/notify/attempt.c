@@ -134,6 +134,9 @@ void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
     notify_delivery_set_state(delivery,
                               result->outcome == SEND_DONE ? DELIVERY_RECORDING : DELIVERY_WAITING);
     delivery->attempt.rejected = result->outcome == SEND_FAIL;
+    if (result->is_unanswered)
+        delivery->attempt.unanswered_s =
+            (double)max_i64(call->now.ms - delivery->attempt.started_at.ms, 1) / 1000;
     notify_load_attempt_ended(call, delivery, result);
     notify_health_attempt_ended(call, delivery, result);
     if (result->outcome == SEND_DONE) {

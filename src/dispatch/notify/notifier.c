@@ -92,6 +92,7 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
     effect->notice.integration = arena_printf(&out->arena, "%s[%u]", delivery->integration->name,
                                               (unsigned)delivery->integration->idx);
     effect->notice.attempts = delivery->attempt.number;
+    effect->notice.seconds = delivery->attempt.unanswered_s;
     effect->notice.alerts = delivery->notification
                                 ? delivery->notification->alerts_count
                                 : flush->unmuted_count; /* Excludes muted alerts. */
@@ -411,20 +412,23 @@ static void delivery_finish(struct stage_call *call, struct delivery *delivery,
     delivery_closed(call, delivery->flush);
 }
 
-static void observe_failure(const struct delivery *delivery, struct str error)
+static void observe_failure(const struct delivery *delivery, const struct notify_result *result)
 {
     const struct notify_flush *flush = delivery->flush;
     const struct notify_observer *observer = &flush->notifier->options.observer;
     const struct notify_failed_attempt attempt = {
         .group_key = flush->group_key,
-        .error = error,
+        .error = result->error,
         .receiver = { flush->receiver->name, str_c(delivery->integration->name),
                       delivery->integration->idx },
         .alerts = flush->alerts,
         .alerts_count = flush->alerts_count,
         .flush_timeout_ms = flush->timeout_ms,
+        .started_at = wire_time_to_ms(delivery->attempt.started_wall),
+        .is_unanswered = result->is_unanswered,
+        .was_cancelled = result->reason == SEND_REASON_CANCELED,
     };
-    if (observer->failed)
+    if (observer->failed && (attempt.is_unanswered || !attempt.was_cancelled))
         observer->failed(observer->arg, &attempt);
 }
 
@@ -946,8 +950,8 @@ static void handle_failure(struct stage_call *call, struct delivery *delivery,
         delivery->flush->failure =
             (struct notification_failure){ delivery->integration->name, failure_cause(result) };
         notify_report_progress(flush, NOTIFY_PROGRESS_FAILED);
-        observe_failure(delivery, result->error);
     }
+    observe_failure(delivery, result);
     if (is_permanent)
         notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
 

@@ -99,6 +99,7 @@ struct delivery_attempt {
     bool superseded; /* Another delivery has sent, or will send, the same alerts. */
     mono_ms started_at;
     struct wire_time started_wall;
+    double unanswered_s; /* Its duration, if it has ended with notify_result.is_unanswered. */
 };
 
 enum health_state { HEALTH_OK, HEALTH_SUSPECT, HEALTH_FAILING };

@@ -63,6 +63,7 @@ struct attempt_state {
     uint32_t requests;
     bool uses_request_timeout; /* The request's timeout_ms ends before the deadline. */
     bool in_call;
+    bool may_have_arrived;  /* A request was sent, and the receiver has not refused it. */
     bool withdrawn;         /* No further request may follow the one that was sent. */
     struct str style_error; /* Why the actionable message failed, if the default one replaced it. */
 };
@@ -227,6 +228,7 @@ static void report_result(struct active_attempt *attempt, enum send_outcome outc
         .data_count = attempt->state->send.data_count,
         .seconds = seconds,
         .requests = attempt->state->requests,
+        .is_unanswered = outcome != SEND_DONE && attempt->state->may_have_arrived,
     };
     attempt->io->options.result(attempt->io->options.arg, &result);
 }
@@ -297,6 +299,10 @@ static void http_done(void *arg, const struct http_result *result)
             err_set(&response->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
                     SEND_PARSED_RESPONSE_BYTES_MAX);
 
+    if (result->lost_body)
+        send_data_set(&attempt->state->send, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_REDIRECTED));
+    attempt->state->may_have_arrived |= result->was_sent && !response->arrived;
+
     /* Credentials are listed only for a test notification, which has a report. */
     for (size_t i = 0; i < result->credentials_count; i++)
         test_report_secret(attempt->report, result->credentials[i]);
@@ -318,6 +324,7 @@ static void smtp_done(void *arg, const struct smtp_result *result)
     struct active_attempt *attempt = arg;
     struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
     attempt->state->in_call = false;
+    attempt->state->may_have_arrived |= result->is_unanswered;
     *response = (struct send_response){ .arrived = result->delivered,
                                         .smtp_retry = result->retry,
                                         .err = result->err };
@@ -519,7 +526,10 @@ static bool may_reject_style(const struct active_attempt *attempt,
     if (response->arrived && (reason == SEND_REASON_CLIENT || response->status == 403))
         return response->status != 429;
 
-    /* Other errors are usually temporary, so the actionable message is retried once first. */
+    /* Other errors are usually temporary, so the actionable message is retried once first. A
+     * service that is unavailable then gets the default message only once. */
+    if (response->status >= 502 && response->status <= 504)
+        return attempt->spec.number == 2;
     const bool is_server_error = request->smtp ? !response->arrived : response->status / 100 == 5;
     return is_server_error && attempt->spec.number > 1;
 }
@@ -571,6 +581,9 @@ static void step_attempt(struct active_attempt *attempt, const struct send_respo
         mask_request_secrets(&attempt->arena, &answered, &why.err);
 
     const bool has_failed = outcome == SEND_RETRY || outcome == SEND_FAIL;
+
+    /* An integration retries after a success status only if it cannot read the response. */
+    state->may_have_arrived |= outcome == SEND_RETRY && response && response->status / 100 == 2;
     if (has_failed && response && may_reject_style(attempt, &answered, response, why.reason)) {
         restart_in_default_style(attempt, &why.err);
         return;
@@ -656,12 +669,11 @@ static void begin_attempt(struct active_attempt *attempt)
                                          .arena = &attempt->arena };
     state->send.is_actionable = spec->receiver->is_actionable && state->send.type->styled_fields;
 
-    state->send.data_count = spec->notification->data_count;
     state->send.data = arena_alloc_array(&attempt->arena, spec->notification->data_count,
                                          sizeof *state->send.data);
-    if (spec->notification->data_count)
-        memcpy(state->send.data, spec->notification->data,
-               spec->notification->data_count * sizeof *state->send.data);
+    for (size_t i = 0; i < spec->notification->data_count; i++)
+        if (!str_eq(spec->notification->data[i].key, STR(SEND_DEFECT_KEY)))
+            state->send.data[state->send.data_count++] = spec->notification->data[i];
 
     struct file_source sources[SEND_FILES_MAX];
     send_list_files(&state->send);
@@ -722,6 +734,7 @@ void notify_io_cancel(struct notify_io *io, uint64_t id)
     if (!attempt || (!attempt->state->in_call && !attempt->state->files))
         return;
 
+    attempt->state->may_have_arrived |= http_call_was_sent(&attempt->state->http);
     if (attempt->state->files)
         file_set_free(attempt->state->files);
     else if (attempt->state->request.smtp)

@@ -142,7 +142,7 @@ struct notify_notice {
     const struct notify_listed *listed;
     size_t listed_count;
     uint32_t attempts;
-    double seconds;
+    double seconds; /* The duration of a successful or unanswered attempt, and otherwise 0. */
     struct str err;
 };
 enum notify_effect_kind {
@@ -184,8 +184,9 @@ struct notify_result {
     struct str error;
     const struct nflog_value *data; /* On success, receiver data for the log entry. */
     size_t data_count;
-    double seconds;    /* Duration of the attempt. */
-    uint32_t requests; /* Number of HTTP requests made; 0 counts as one. */
+    double seconds;     /* Duration of the attempt. */
+    uint32_t requests;  /* Number of HTTP requests made; 0 counts as one. */
+    bool is_unanswered; /* The failed request was sent, and the receiver has not refused it. */
 };
 
 /* ---- Deduplication ---- */
@@ -236,6 +237,9 @@ struct notify_failed_attempt {
     const struct notify_alert *alerts; /* Those of the flush. */
     size_t alerts_count;
     int64_t flush_timeout_ms;
+    wall_ms started_at;
+    bool is_unanswered; /* See struct notify_result. */
+    bool was_cancelled; /* Such an attempt is reported only if it is unanswered. */
 };
 
 /* Optional callbacks that report deliveries, also those of abandoned flushes. They must not change

@@ -148,6 +148,13 @@ struct send_attempt {
     struct str template_error, template_error_field;
 };
 
+/* Receiver data which says that an accepted message may not have had the alerts. It is evidence for
+ * the outcome of their incidents, and does not affect notifications. */
+#define SEND_DEFECT_KEY        "tocsin_defect"
+#define SEND_DEFECT_TOO_LONG   "too_long"
+#define SEND_DEFECT_REDIRECTED "redirected"
+#define SEND_DEFECT_TEMPLATE   "template"
+
 struct receiver_defaults; /* Defined in receivers_config.h. */
 
 /* A default template that `message_style: actionable` replaces. */

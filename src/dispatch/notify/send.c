@@ -140,8 +140,10 @@ static struct str render_template(struct send_render *render, struct str text, b
         buf_reset(&b);
     }
 
-    if (render->failed)
+    if (render->failed) {
         send_record_template_error(render->attempt, field_of(render->attempt, text), &render->err);
+        send_data_set(render->attempt, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_TEMPLATE));
+    }
     if (!render->failed && data.alerts_count < render->data.alerts_count)
         log_warn("Rendered notification template with fewer alerts because it exceeded a limit",
                  LOG_STR("receiver", render->attempt->notification->receiver),

@@ -692,6 +692,8 @@ static void deliver_result(struct http_call_state *state)
         .body = buf_view(call->body_into ? call->body_into : &state->response.body),
         .body_truncated = state->response.truncated,
         .url = state->request.url_text,
+        .was_sent = state->request.was_sent,
+        .lost_body = state->request.redirects > 0 && state->request.body.n < call->body.n,
         .timed_out = state->timed_out,
         .err = state->err,
         .head_status = failed ? (int)state->response.head_status : 0,

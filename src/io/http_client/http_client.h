@@ -84,6 +84,8 @@ struct http_result {
     size_t credentials_count;
 
     struct str url; /* The last URL requested, after redirects. */
+    bool was_sent;  /* See http_call_was_sent(). */
+    bool lost_body; /* A redirect has replaced the request with one without a body. */
     bool timed_out;
     bool token_was_stale; /* An OAuth token from the cache got status 401. */
     struct err err;       /* Set if no response arrived or its body was incomplete. */

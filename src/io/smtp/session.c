@@ -280,6 +280,8 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
 {
     const enum smtp_state state = session->state;
     const bool is_accepted = session->code / 10 == REPLY_OK / 10;
+    if (state == SMTP_MESSAGE)
+        session->result.is_unanswered = false;
     if (state == SMTP_GREETING && session->code == REPLY_READY) {
         send_hello(session, SMTP_EHLO, out);
     } else if ((state == SMTP_EHLO || state == SMTP_HELO) && is_accepted) {
@@ -297,6 +299,7 @@ static void handle_reply(struct smtp_session *session, struct buf *out)
         send_recipient_or_data(session, out);
     } else if (state == SMTP_DATA && session->code == REPLY_SEND_MESSAGE) {
         session->state = SMTP_MESSAGE;
+        session->result.is_unanswered = true;
         session->unsent = session->job->message;
         send_message_part(session, out);
     } else if (state == SMTP_MESSAGE && is_accepted && session->unsent.n == 0) {

@@ -37,7 +37,8 @@ struct smtp_job {          /* borrowed until the delivery is over */
 };
 struct smtp_result {
     bool delivered;
-    bool retry; /* Another attempt might succeed. */
+    bool is_unanswered; /* The message was being sent, and no reply has followed. */
+    bool retry;         /* Another attempt might succeed. */
     struct err err;
 };
 

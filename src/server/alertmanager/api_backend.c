@@ -256,7 +256,7 @@ static void get_nodes(struct alert_thread *thread, struct engine_time now, struc
 /* Fills in the next flush of an alert's group and, for each integration, whether the receiver has
  * the alert as firing. */
 static void fill_notification_state(struct alert_thread *thread, struct engine_time now,
-                                    struct api_alert_route *route)
+                                    struct api_alert_route *route, struct arena *request_arena)
 {
     struct nflog *log = alert_engine_nflog(thread->engine);
     struct arena arena;
@@ -281,6 +281,8 @@ static void fill_notification_state(struct alert_thread *thread, struct engine_t
         struct api_nflog_entry *logged = &route->logged[i];
         struct nflog_entry entry;
 
+        logged->last = dispatch_last_attempt(alert_engine_dispatch(thread->engine),
+                                             route->group_key, logged->integration, request_arena);
         if (!nflog_read(log, &arena, logged->key, &entry))
             continue;
         for (size_t k = 0; k < entry.firing_count; k++)
@@ -295,9 +297,11 @@ static void get_deliveries(struct alert_thread *thread, struct engine_time now, 
 {
     struct dispatch *dispatch = alert_engine_dispatch(thread->engine);
     op->history = history_log_view(thread->history, wire_time_to_ms(now.wall));
-    op->outcomes = dispatch_outcome_view(dispatch);
+    op->incidents = arena_alloc_array(op->arena, op->incident_alerts_count, sizeof *op->incidents);
+    for (size_t i = 0; i < op->incident_alerts_count; i++)
+        op->incidents[i] = dispatch_read_incident(dispatch, op->incident_alerts[i], op->arena);
     for (size_t i = 0; i < op->alert_routes_count; i++)
-        fill_notification_state(thread, now, op->alert_routes[i]);
+        fill_notification_state(thread, now, op->alert_routes[i], op->arena);
     if (op->new_alert.n)
         (void)dispatch_would_inhibit(dispatch, now.wall, op->new_alert, &op->inhibited_by);
     respond(op, /*ok=*/true);
@@ -356,6 +360,10 @@ void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
             get_nflog(thread, op);
         else
             get_alert_snapshot(thread, op);
+        return;
+    case API_ATTEMPTS:
+        op->attempts = dispatch_list_attempts(alert_engine_dispatch(thread->engine), op->arena);
+        respond(op, /*ok=*/true);
         return;
     case API_DELIVERIES:
         get_deliveries(thread, now, op);

@@ -208,9 +208,12 @@ static void finish_job(struct sender_pool *pool, struct job *job, struct notify_
 static void fail_job(struct sender_pool *pool, struct job *job, enum send_reason reason,
                      struct str error)
 {
-    struct notify_result result = {
-        .attempt = job->attempt.id, .outcome = SEND_RETRY, .reason = reason, .error = error
-    };
+    /* A sender may have made the request before it failed. */
+    struct notify_result result = { .attempt = job->attempt.id,
+                                    .outcome = SEND_RETRY,
+                                    .reason = reason,
+                                    .error = error,
+                                    .is_unanswered = reason == SEND_REASON_OTHER };
     if (job->report)
         job->report->error = arena_str(job->report->arena, error);
     finish_job(pool, job, &result);

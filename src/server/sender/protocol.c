@@ -65,6 +65,7 @@ enum {
     RESULT_VALUE,
     RESULT_SECONDS,
     RESULT_REQUESTS,
+    RESULT_UNANSWERED,
     RESULT_FIELDS
 };
 enum {
@@ -386,6 +387,7 @@ void sender_result_write(struct buf *out, const struct notify_result *result)
     write_values(out, RESULT_VALUE, result->data, result->data_count);
     pb_write_f64(out, RESULT_SECONDS, result->seconds);
     pb_write_u64(out, RESULT_REQUESTS, result->requests);
+    pb_write_bool(out, RESULT_UNANSWERED, result->is_unanswered);
 }
 
 bool sender_result_read(struct arena *arena, struct str message, struct notify_result *result)
@@ -408,6 +410,7 @@ bool sender_result_read(struct arena *arena, struct str message, struct notify_r
         .error = fields[RESULT_ERROR].bytes,
         .seconds = pb_f64(&fields[RESULT_SECONDS]),
         .requests = (uint32_t)pb_u64(&fields[RESULT_REQUESTS]),
+        .is_unanswered = pb_u64(&fields[RESULT_UNANSWERED]) != 0,
     };
     result->data = read_values(arena, message, RESULT_VALUE, &result->data_count);
     return result->retry_after_ms >= 0 && isfinite(result->seconds);

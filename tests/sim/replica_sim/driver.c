@@ -300,33 +300,50 @@ void driver_on_alert(struct sim *sim, const struct alert *alert)
         sim->fingerprints[index_of(alert)] = alert->fp;
 }
 
+static unsigned reported_kind(const struct incident_record *record,
+                              const struct incident_delivery *delivery)
+{
+    static const unsigned kinds[OUTCOMES] = { [OUTCOME_NOTIFIED] = REPORTED_NOTIFIED,
+                                              [OUTCOME_MUTED] = REPORTED_MUTED,
+                                              [OUTCOME_MISSED] = REPORTED_ENDED_EARLY,
+                                              [OUTCOME_UNKNOWN] = REPORTED_UNKNOWN };
+    const enum outcome outcome = incident_outcome(record, delivery);
+    if (outcome == OUTCOME_MISSED && outcome_reason_is_failure(delivery->reason))
+        return REPORTED_FAILED;
+    return kinds[outcome];
+}
+
+/* Collects a notification when it is first recorded, and any other outcome when it is final. */
 static bool collect_outcome(void *arg, const struct history_event *event)
 {
-    static const int kinds[OUTCOME_KINDS] = { [OUTCOME_NOTIFIED] = REPORTED_NOTIFIED,
-                                              [OUTCOME_MUTED] = REPORTED_MUTED,
-                                              [OUTCOME_ENDED_EARLY] = REPORTED_ENDED_EARLY,
-                                              [OUTCOME_FAILED] = REPORTED_FAILED,
-                                              [OUTCOME_UNKNOWN] = REPORTED_UNKNOWN };
     struct node *node = arg;
     struct sim *sim = node->sim;
-    struct outcome outcome;
-    if (!outcome_from_event(event, &outcome))
+    struct incident_record record;
+    if (!incident_from_event(event, &sim->arena, &record))
         return true;
+    size_t alert = 0;
+    while (alert < ALERTS && sim->fingerprints[alert] != record.fp)
+        alert++;
 
-    struct reported_outcome reported = {
-        .receiver = receiver_of(outcome.integration, str_ends(outcome.integration, STR("[0]"))),
-        .kind = (unsigned)kinds[outcome_kind_of(outcome.reason)],
-        .began_ms = outcome.began_at - node_clock(sim, node) + sim->now_ms,
-        .recorded_ms = sim->now_ms,
-    };
-    while (reported.alert < ALERTS && sim->fingerprints[reported.alert] != outcome.fp)
-        reported.alert++;
-    if (reported.alert == ALERTS)
-        return true;
-    TRACE_ALERTS(sim, node, BIT(reported.alert), "records %s at %.*s since %.3f: %s",
-                 sim->history.alerts[reported.alert].name, STR_ARG(outcome.integration),
-                 (double)reported.began_ms / 1000, outcome_reason_text(outcome.reason));
-    LIST_APPEND(&sim->arena, sim->history.machines[node->index].outcomes, reported);
+    for (size_t i = 0; alert < ALERTS && i < record.deliveries_count; i++) {
+        const struct incident_delivery *delivery = &record.deliveries[i];
+        const struct str name = delivery->to->integration;
+        const bool is_final = record.gap != GAP_IN_PROGRESS;
+        if (is_final == (delivery->notified_at != 0) || str_ends(name, STR("/none[0]")))
+            continue;
+
+        const struct reported_outcome reported = {
+            .alert = alert,
+            .receiver = receiver_of(name, str_ends(name, STR("[0]"))),
+            .kind = reported_kind(&record, delivery),
+            .began_ms = record.began_at - node_clock(sim, node) + sim->now_ms,
+            .recorded_ms = sim->now_ms,
+        };
+        TRACE_ALERTS(sim, node, BIT(alert), "records %s at %.*s since %.3f: %s",
+                     sim->history.alerts[alert].name, STR_ARG(name),
+                     (double)reported.began_ms / 1000, outcome_reason_text(delivery->reason));
+        LIST_APPEND(&sim->arena, sim->history.machines[node->index].outcomes, reported);
+    }
     return true;
 }
 

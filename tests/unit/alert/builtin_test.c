@@ -347,12 +347,12 @@ static void repaired_configuration_resolves_its_alert_at_once(void **state)
 static void failing_receiver_has_an_alert_until_its_warning_ends(void **state)
 {
     (void)state;
-    fixture.inputs.failing = (struct builtin_failing_receivers){
-        .v = { { .name = STR("pager"), .until.ms = 10000, .missed_count = 3 } }, .n = 1
-    };
+    fixture.inputs.failing =
+        (struct builtin_failing_receivers){ .v = { { .name = STR("pager"), .until.ms = 10000 } },
+                                            .n = 1 };
 
     run_for_s(9);
-    assert_only_alert("TocsinNotificationsFailing", "without a notification: 3.");
+    assert_only_alert("TocsinNotificationsFailing", "pager have failed");
     assert_str(labels_get(fixture.sent[0].labels, STR("receiver")), "pager");
     assert_str(labels_get(fixture.sent[0].labels, STR("severity")), "warning");
     assert_str(fixture.sent[0].generator_url, "http://east/#/history?kind=missed&receiver=pager");

@@ -6,50 +6,86 @@
 
 #define GROUP_OF_A "{}:{alertname=\"A\"}"
 
-/* Returns the number of outcomes of a kind in the history. */
-static size_t count_outcomes(const char *kind)
+static bool add_event(void *set, const struct history_event *event)
 {
+    incident_set_add_event(set, event, /*only=*/NULL);
+    return true;
+}
+
+/* The incidents in the history that are notified or have ended. */
+struct report {
+    size_t counts[OUTCOMES];
+    const struct incident_record *latest; /* The one that began last. */
+};
+
+static struct report read_report(void)
+{
+    struct incident_set set;
     struct history_view *view = history_view(history);
-    struct history_event event;
-    struct outcome outcome;
-    size_t count = 0;
-    while (history_view_next(view, &replica.arena, &event))
-        if (outcome_from_event(&event, &outcome))
-            count += str_eq(outcome_kind_name(outcome_kind_of(outcome.reason)), str_c(kind));
+    incident_set_init(&set, &replica.arena);
+    history_view_visit(view, add_event, &set);
     history_view_free(view);
-    return count;
+
+    struct report report = { 0 };
+    const struct incident_record *record;
+    for (size_t cursor = 0; (record = map64_next(&set.latest, &cursor)) != NULL;) {
+        for (; record; record = record->older) {
+            const struct incident_delivery *deciding = incident_deciding(record, STR_EMPTY);
+            if (!deciding->notified_at && !record->ended_at)
+                continue;
+            report.counts[incident_outcome(record, deciding)]++;
+            if (!report.latest || record->began_at > report.latest->began_at)
+                report.latest = record;
+        }
+    }
+    incident_set_deinit(&set);
+    return report;
 }
 
 struct outcome_counts {
-    size_t notified, muted, ended_early, failed, unknown;
+    size_t notified, muted, missed, unknown;
 };
+
+static const char *format_counts(size_t notified, size_t muted, size_t missed, size_t unknown)
+{
+    return FORMAT("%zu notified, %zu muted, %zu missed, %zu unknown", notified, muted, missed,
+                  unknown);
+}
 
 static void expect_outcomes(struct outcome_counts expected)
 {
-    assert_int_equal(count_outcomes("notified"), expected.notified);
-    assert_int_equal(count_outcomes("muted"), expected.muted);
-    assert_int_equal(count_outcomes("ended_early"), expected.ended_early);
-    assert_int_equal(count_outcomes("failed"), expected.failed);
-    assert_int_equal(count_outcomes("unknown"), expected.unknown);
+    const struct report report = read_report();
+    assert_string_equal(
+        format_counts(report.counts[OUTCOME_NOTIFIED], report.counts[OUTCOME_MUTED],
+                      report.counts[OUTCOME_MISSED], report.counts[OUTCOME_UNKNOWN]),
+        format_counts(expected.notified, expected.muted, expected.missed, expected.unknown));
 }
 #define EXPECT_OUTCOMES(...) expect_outcomes((struct outcome_counts){ __VA_ARGS__ })
 #define EXPECT_NO_OUTCOMES() EXPECT_OUTCOMES(0)
 
-/* Returns the newest outcome in the history, with copies of its strings. */
-static struct outcome latest_outcome(void)
+static const struct incident_record *latest_record(void)
 {
-    struct history_view *view = history_view(history);
-    struct history_event event;
-    struct outcome outcome;
-    do {
-        assert_true(history_view_next(view, &replica.arena, &event));
-    } while (!outcome_from_event(&event, &outcome));
+    const struct incident_record *record = read_report().latest;
+    assert_non_null(record);
+    return record;
+}
 
-    outcome.integration = arena_str(&replica.arena, outcome.integration);
-    outcome.derivation = arena_str(&replica.arena, outcome.derivation);
-    outcome.error = arena_str(&replica.arena, outcome.error);
-    history_view_free(view);
-    return outcome;
+static const struct incident_delivery *latest_outcome(void)
+{
+    return incident_deciding(latest_record(), /*receiver=*/STR_EMPTY);
+}
+
+static int64_t latest_delay_ms(void)
+{
+    return incident_delay_ms(latest_record(), latest_outcome());
+}
+
+/* Returns tocsin_incidents_total for the webhook of a receiver. */
+static uint64_t counted(const char *receiver, const char *outcome)
+{
+    const struct str labels[] = { str_c(receiver), STR("webhook"), str_c(outcome) };
+    return counter_get(
+        metric_vec_counter(dispatch_outcome_stats(replica.dispatcher)->incidents, labels));
 }
 
 static wall_ms unix_ms_at(const char *time)
@@ -85,12 +121,12 @@ static void notified_outcome_has_its_times_in_history_and_metrics(void **state)
     FIRE("alertname=A", .starts_at = "-10s");
     run_until("1m");
 
-    const struct outcome outcome = latest_outcome();
-    assert_int_equal(outcome.fp, fingerprint_of("alertname=A"));
-    assert_int_equal(outcome.began_at, unix_ms_at("-10s"));
-    assert_int_equal(outcome.notified_at, unix_ms_at("31s"));
-    assert_int_equal(outcome.delay_ms, to_ms("31s")); /* It counts from the arrival of the alert. */
-    ASSERT_STR(outcome.integration, "primary/webhook[0]");
+    assert_int_equal(latest_record()->fp, fingerprint_of("alertname=A"));
+    assert_int_equal(latest_record()->began_at, unix_ms_at("-10s"));
+    assert_int_equal(latest_outcome()->notified_at, unix_ms_at("31s"));
+    assert_int_equal(latest_delay_ms(),
+                     to_ms("31s")); /* It counts from the arrival of the alert. */
+    ASSERT_STR(latest_outcome()->to->integration, "primary/webhook[0]");
 
     enum { BUCKET_15S_TO_35S = 3 };
     const struct outcome_stats *metrics = dispatch_outcome_stats(replica.dispatcher);
@@ -112,9 +148,9 @@ static void incident_between_two_flushes_ends_early(void **state)
     FIRE("alertname=A,name=brief", .ends_at = "2m");
     run_until("7m");
 
-    EXPECT_OUTCOMES(.notified = 1, .ended_early = 1);
-    assert_int_equal(latest_outcome().reason, REASON_NO_FLUSH);
-    assert_int_equal(latest_outcome().delay_ms, -1);
+    EXPECT_OUTCOMES(.notified = 1, .missed = 1);
+    assert_int_equal(latest_outcome()->reason, REASON_NO_FLUSH);
+    assert_int_equal(latest_delay_ms(), -1);
     const bool warns_about_receiver = dispatch_take_failing_receivers(
         replica.dispatcher, &(struct builtin_failing_receivers){ 0 });
     assert_false(warns_about_receiver);
@@ -134,10 +170,10 @@ static void incident_that_begins_while_a_resolution_is_sent_counts(void **state)
     run_until("11m");
 
     EXPECT_OUTCOMES(.notified = 2);
-    assert_int_equal(latest_outcome().delay_ms, to_ms("10m40s") - to_ms("5m35s"));
+    assert_int_equal(latest_delay_ms(), to_ms("10m40s") - to_ms("5m35s"));
 }
 
-/* The first firing of the flapping alert ends within group_wait ("ended early"). Its second firing
+/* The first firing of the flapping alert ends within group_wait ("missed"). Its second firing
  * and the steady alert are notified. */
 static void unsent_incident_that_refires_during_its_flush_counts_twice(void **state)
 {
@@ -152,7 +188,7 @@ static void unsent_incident_that_refires_during_its_flush_counts_twice(void **st
     FIRE("alertname=A,name=flapping");
     run_until("6m");
 
-    EXPECT_OUTCOMES(.notified = 2, .ended_early = 1);
+    EXPECT_OUTCOMES(.notified = 2, .missed = 1);
 }
 
 static void muted_incident_is_recorded_at_its_end_with_the_cause(void **state)
@@ -177,14 +213,15 @@ static void muted_incident_is_recorded_at_its_end_with_the_cause(void **state)
         /* The silence and the inhibition end before the flush that finds the resolution. */
         silence_for("name=silenced", "20m");
         FIRE("severity=critical", .ends_at = "20m");
+        run_until("1s");
 
         FIRE(cases[i].labels, .ends_at = "20m");
         run_until("20m");
         EXPECT_NO_OUTCOMES();
 
         run_until("25m");
-        EXPECT_OUTCOMES(.muted = 1);
-        assert_int_equal(latest_outcome().reason, cases[i].reason);
+        EXPECT_OUTCOMES(.muted = 2); /* The route of the critical alert discards it. */
+        assert_int_equal(latest_outcome()->reason, cases[i].reason);
     }
 }
 
@@ -215,10 +252,10 @@ static void resolved_alerts_count_towards_max_alerts(void **state)
     FIRE("alertname=A,name=c", .ends_at = "1m");
     run_until("10m");
 
-    assert_int_equal(count_outcomes("notified"), 1); /* Only a and b were sent. */
+    EXPECT_OUTCOMES(.notified = 1, .muted = 1); /* Only a and b were sent. */
 }
 
-/* The primary and the secondary each have an outcome. The alert ends before the second step. */
+/* The alert ends before the second step. */
 static void escalation_step_has_an_outcome_only_if_it_was_reached(void **state)
 {
     (void)state;
@@ -229,8 +266,11 @@ static void escalation_step_has_an_outcome_only_if_it_was_reached(void **state)
     FIRE("alertname=A", .ends_at = "10m");
     run_until("2h");
 
-    EXPECT_OUTCOMES(.notified = 2);
-    ASSERT_STR(latest_outcome().derivation, "/escalation{to=\"secondary\"}");
+    EXPECT_OUTCOMES(.notified = 1);
+    ASSERT_STR(latest_outcome()->to->integration, "primary/webhook[0]");
+    assert_int_equal(latest_record()->deliveries_count, 2);
+    assert_int_equal(counted("secondary", "notified"), 1);
+    assert_int_equal(counted("tertiary", "missed"), 0);
 }
 
 /* The second alert fires and ends while the page for the first is being retried. It is never
@@ -249,9 +289,9 @@ static void incidents_during_an_outage_fail_with_the_last_error(void **state)
     primary_receiver.outcome = SEND_DONE;
     run_until("12m");
 
-    EXPECT_OUTCOMES(.failed = 2);
-    assert_int_equal(latest_outcome().reason, REASON_BEHIND_FAILURE);
-    ASSERT_STR(latest_outcome().error, "unexpected status code 500");
+    EXPECT_OUTCOMES(.missed = 2);
+    assert_int_equal(latest_outcome()->reason, REASON_BEHIND_FAILURE);
+    assert_string_equal(latest_outcome()->error, "unexpected status code 500");
 }
 
 /* ---- Warnings about failing receivers ---- */
@@ -260,7 +300,7 @@ static void incidents_during_an_outage_fail_with_the_last_error(void **state)
 static struct builtin_failing_receivers last_report;
 
 /* Returns the receivers for which the built-in alert TocsinNotificationsFailing, the "warning",
- * would fire now. Its missed_count counts the alerts that ended without being delivered. */
+ * would fire now. */
 static struct builtin_failing_receivers failing_receivers(void)
 {
     (void)dispatch_take_failing_receivers(replica.dispatcher, &last_report);
@@ -288,45 +328,16 @@ static void failed_incident_warns_for_five_minutes(void **state)
     run_until("2m");
     assert_int_equal(failing_receivers().n, 0);
 
-    run_until("5m30s"); /* This flush finds that both alerts have ended. */
+    run_until("5m32s"); /* The flush has given up at 5m30s. */
     assert_int_equal(failing_receivers().n, 1);
     ASSERT_STR(failing_receivers().v[0].name, "primary");
-    assert_int_equal(failing_receivers().v[0].missed_count, 2);
     const bool changed_again = dispatch_take_failing_receivers(replica.dispatcher, &last_report);
     assert_false(changed_again);
 
-    run_until("10m29s999ms");
+    run_until("10m29s");
     assert_int_equal(failing_receivers().n, 1);
-    run_until("10m30s");
+    run_until("10m32s");
     assert_int_equal(failing_receivers().n, 0);
-}
-
-/* The warning about the failing receiver that First causes has expired by 20m. In the next one,
- * only Second can count as missed, and only if it has ended undelivered. */
-static void new_warning_counts_missed_incidents_from_zero(void **state)
-{
-    (void)state;
-    static const struct {
-        const char *second_ends_at;
-        uint64_t missed;
-    } cases[] = {
-        { .second_ends_at = "21m", .missed = 1 },
-        { .second_ends_at = "1h", .missed = 0 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        reset_fixture();
-        enable_history();
-        CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
-        start_outage(SEND_FAIL);
-        FIRE("alertname=First", .ends_at = "1m");
-        run_until("20m");
-
-        FIRE("alertname=Second", .ends_at = cases[i].second_ends_at);
-        run_until("26m");
-
-        assert_int_equal(failing_receivers().n, 1);
-        assert_int_equal(failing_receivers().v[0].missed_count, cases[i].missed);
-    }
 }
 
 static void five_minutes_of_failures_warn(void **state)
@@ -411,14 +422,22 @@ static void builtin_alerts_raise_no_warning(void **state)
     FIRE("alertname=TocsinNotificationsFailing", .ends_at = "20m");
     run_until("21m");
 
-    EXPECT_OUTCOMES(.failed = 1);
+    EXPECT_OUTCOMES(.missed = 1);
     assert_int_equal(failing_receivers().n, 0);
 }
 
 /* ---- Peers ---- */
 
+static void lose_peer(void)
+{
+    const struct sender_member self = { .name = STR("self") };
+    const struct sender_members alone = { .v = &self, .n = 1 };
+    SEND_EVENT(.kind = DISPATCH_PEERS, .members = &alone, .settled = true, .any_unreachable = true,
+               .deaths_count = 1);
+}
+
 /* Both alerts end within this replica's group_wait. A peer pages a, so only b has the outcome
- * "ended early", which means that it ended before anybody was notified. */
+ * "missed", which means that it ended before anybody was notified. */
 static void late_delivery_by_a_peer_counts(void **state)
 {
     (void)state;
@@ -428,17 +447,17 @@ static void late_delivery_by_a_peer_counts(void **state)
     FIRE("alertname=A,name=a", .ends_at = "10s");
     FIRE("alertname=A,name=b", .ends_at = "20s");
     run_until("1m20s");
-    EXPECT_NO_OUTCOMES(); /* The peer may still be sending them. */
+    EXPECT_OUTCOMES(.unknown = 2); /* The peer may still be sending them. */
 
     PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A,name=a" });
     run_until("6m20s");
 
-    EXPECT_OUTCOMES(.notified = 1, .ended_early = 1);
+    EXPECT_OUTCOMES(.notified = 1, .missed = 1);
 }
 
 /* The flush at 5m30s finds the alert resolved. It fires again during the peer wait, and the peer
- * repeats the page. The receiver has thus seen one incident. */
-static void flush_that_a_peer_overtakes_ends_no_incident(void **state)
+ * repeats the page. As for an acknowledgement, that flush has ended the first incident. */
+static void page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait(void **state)
 {
     (void)state;
     enable_history();
@@ -452,7 +471,7 @@ static void flush_that_a_peer_overtakes_ends_no_incident(void **state)
     PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A" });
     run_until("30m");
 
-    EXPECT_OUTCOMES(.notified = 1);
+    EXPECT_OUTCOMES(.notified = 2);
 }
 
 /* A peer may retry for group_interval after its peer wait of 15s, and its log entry gets 5s to
@@ -468,10 +487,10 @@ static void unsent_incident_is_settled_when_no_peer_can_still_send_it(void **sta
     reload_same_config(); /* This does not affect the wait. */
 
     run_until("5m29s");
-    EXPECT_NO_OUTCOMES();
+    EXPECT_OUTCOMES(.unknown = 1);
 
     run_until("5m31s");
-    EXPECT_OUTCOMES(.ended_early = 1);
+    EXPECT_OUTCOMES(.missed = 1);
 }
 
 static void notification_before_the_incident_does_not_count(void **state)
@@ -486,8 +505,8 @@ static void notification_before_the_incident_does_not_count(void **state)
     FIRE("alertname=A", .ends_at = "21m");
     run_until("26m");
 
-    EXPECT_OUTCOMES(.ended_early = 1);
-    assert_int_equal(latest_outcome().reason, REASON_LISTED_EARLIER);
+    EXPECT_OUTCOMES(.missed = 1);
+    assert_int_equal(latest_outcome()->reason, REASON_LISTED_EARLIER);
 }
 
 /* A peer pages the alert after its start, but before this replica receives it. */
@@ -503,8 +522,8 @@ static void log_entry_that_arrives_before_its_alert_counts(void **state)
     run_until("1m");
 
     EXPECT_OUTCOMES(.notified = 1);
-    assert_int_equal(latest_outcome().notified_at, unix_ms_at("0s"));
-    assert_int_equal(latest_outcome().delay_ms, -1); /* Unknown. */
+    assert_int_equal(latest_outcome()->notified_at, unix_ms_at("0s"));
+    assert_int_equal(latest_delay_ms(), -1); /* Unknown. */
 }
 
 /* The alert fires twice. The peer's page is dated 5s, so it belongs to the first firing. */
@@ -521,7 +540,7 @@ static void delayed_log_entry_counts_for_the_incident_of_its_time(void **state)
     PEER_NOTIFIES(.group_key = GROUP_OF_A, .at = "5s", .firing = { "alertname=A" });
 
     EXPECT_OUTCOMES(.notified = 1);
-    assert_int_equal(latest_outcome().began_at, unix_ms_at("0s"));
+    assert_int_equal(latest_record()->began_at, unix_ms_at("0s"));
 }
 
 /* The peer's page at 50s precedes the start that this replica knew (1m), but not that of server
@@ -539,8 +558,8 @@ static void earlier_start_from_a_peer_lets_its_notification_count(void **state)
     PEER_NOTIFIES(.group_key = GROUP_OF_A, .at = "50s", .firing = { "alertname=A" });
 
     EXPECT_OUTCOMES(.notified = 1);
-    assert_int_equal(latest_outcome().began_at, unix_ms_at("20s"));
-    assert_int_equal(latest_outcome().notified_at, unix_ms_at("50s"));
+    assert_int_equal(latest_record()->began_at, unix_ms_at("20s"));
+    assert_int_equal(latest_outcome()->notified_at, unix_ms_at("50s"));
 }
 
 /* The peer's log entry lists four alerts, of which it sent two. Alert a was sent (notified), and c
@@ -581,7 +600,8 @@ static void false_resolution_by_a_peer_does_not_begin_a_new_incident(void **stat
     EXPECT_OUTCOMES(.notified = 1);
 }
 
-static void flap_that_only_a_peer_has_notified_begins_a_new_incident(void **state)
+/* An Alertmanager peer has sent the resolution, but no flush of tocsin has found it. */
+static void flap_between_two_flushes_continues_the_incident(void **state)
 {
     (void)state;
     enable_history();
@@ -594,8 +614,8 @@ static void flap_that_only_a_peer_has_notified_begins_a_new_incident(void **stat
     FIRE("alertname=A");
     run_until("6m");
 
-    EXPECT_OUTCOMES(.notified = 2);
-    assert_int_equal(latest_outcome().began_at, unix_ms_at("3m"));
+    EXPECT_OUTCOMES(.notified = 1);
+    assert_int_equal(latest_record()->began_at, unix_ms_at("0s"));
 }
 
 /* This replica never pages the short alert, but its peer may. After each fault, the peer's
@@ -603,8 +623,8 @@ static void flap_that_only_a_peer_has_notified_begins_a_new_incident(void **stat
 static void outcome_is_unknown_if_a_peer_entry_may_have_been_missed(void **state)
 {
     (void)state;
-    enum { PEER_LEAVES, PROCESS_IS_SUSPENDED, PROCESS_STOPS };
-    for (int fault = PEER_LEAVES; fault <= PROCESS_STOPS; fault++) {
+    enum { PEER_FAILS, PROCESS_IS_SUSPENDED, PROCESS_STOPS };
+    for (int fault = PEER_FAILS; fault <= PROCESS_STOPS; fault++) {
         reset_fixture();
         enable_history();
         CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
@@ -612,8 +632,8 @@ static void outcome_is_unknown_if_a_peer_entry_may_have_been_missed(void **state
         FIRE("alertname=A", .ends_at = "10s");
         run_until("1m");
 
-        if (fault == PEER_LEAVES)
-            SET_CLUSTER(.peers = 0, .settled = true);
+        if (fault == PEER_FAILS)
+            lose_peer();
         else if (fault == PROCESS_IS_SUSPENDED)
             SEND_EVENT(.kind = DISPATCH_PAUSED, .paused_at = unix_ms_at("55s"));
         else
@@ -621,7 +641,7 @@ static void outcome_is_unknown_if_a_peer_entry_may_have_been_missed(void **state
         run_until("10m");
 
         EXPECT_OUTCOMES(.unknown = 1);
-        assert_int_equal(latest_outcome().reason, REASON_UNOBSERVED);
+        assert_int_equal(latest_record()->gap, GAP_INTERRUPTED);
     }
 }
 
@@ -638,7 +658,7 @@ static void suspension_without_peers_leaves_the_outcome_known(void **state)
     SEND_EVENT(.kind = DISPATCH_PAUSED, .paused_at = unix_ms_at("15s"));
     run_until("1m");
 
-    EXPECT_OUTCOMES(.ended_early = 1);
+    EXPECT_OUTCOMES(.missed = 1);
 }
 
 /* ---- Reloads and restarts ---- */
@@ -664,27 +684,7 @@ static void restart_and_reload_count_nothing_twice(void **state)
     run_until("2h");
 
     EXPECT_OUTCOMES(.notified = 1);
-}
-
-/* Peers that lost sight of the alert have recorded its end, before and after the notification. */
-static void restart_reads_past_the_end_of_an_alert_that_still_fires(void **state)
-{
-    (void)state;
-    enable_history();
-    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
-    FIRE("alertname=A", .ends_at = "1h");
-    const struct outcome ended = { .fp = fingerprint_of("alertname=A"),
-                                   .reason = REASON_NO_FLUSH,
-                                   .began_at = unix_ms_at("0s"),
-                                   .integration = STR("primary/webhook[0]") };
-    outcome_add_to_history(history, unix_ms_at("0s"), &ended);
-    run_until("1m");
-    outcome_add_to_history(history, unix_ms_at("1m"), &ended);
-
-    restart_with_history();
-    run_until("2h");
-
-    assert_int_equal(count_outcomes("notified"), 1);
+    assert_int_equal(counted("primary", "notified"), 0);
 }
 
 static void outcome_of_an_earlier_incident_is_not_restored_for_a_new_one(void **state)
@@ -710,6 +710,7 @@ static void load_from_disk(struct alert_spec spec)
     const struct alert_update *update = update_of_spec(&replica.arena, &spec);
     struct alert_reports *reports = (struct alert_reports *)(uintptr_t)update->reports;
     reports->local.fired_at = 0; /* The time of arrival is not saved. */
+    reports->incident.period.began_at = wire_time_to_ms(spec.starts_at);
 
     struct alert_slot *alert;
     alert_store_merge(replica.alerts, wall_now(), update, ALERT_FROM_DISK, &alert);
@@ -728,20 +729,6 @@ static void restored_incident_that_ended_without_an_outcome_is_unknown(void **st
     EXPECT_OUTCOMES(.unknown = 1);
 }
 
-/* The delay is the alert's age of 10s at startup, plus group_wait. */
-static void delay_of_incident_restored_in_group_wait_counts_from_start(void **state)
-{
-    (void)state;
-    LOAD_FROM_DISK("alertname=A", .starts_at = "-10s");
-    primary_receiver.response_time = "0s";
-
-    enable_history();
-    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
-    run_until("1m");
-
-    assert_int_equal(latest_outcome().delay_ms, to_ms("40s"));
-}
-
 static void reload_keeps_the_open_incidents_of_a_remaining_route(void **state)
 {
     (void)state;
@@ -755,7 +742,7 @@ static void reload_keeps_the_open_incidents_of_a_remaining_route(void **state)
     EXPECT_OUTCOMES(.notified = 1);
 }
 
-static void removed_route_settles_its_incidents_as_unknown(void **state)
+static void route_that_is_removed_before_its_flush_has_no_outcome(void **state)
 {
     (void)state;
     enable_history();
@@ -763,76 +750,137 @@ static void removed_route_settles_its_incidents_as_unknown(void **state)
     FIRE("alertname=A");
 
     CONFIGURE(.receiver = "secondary", .group_wait = "30s");
-    run_until("1s");
-    assert_int_equal(latest_outcome().reason, REASON_ROUTE_REMOVED);
-
+    RESOLVE("alertname=A");
     run_until("1m");
-    EXPECT_OUTCOMES(.notified = 1, .unknown = 1);
+
+    assert_int_equal(latest_record()->deliveries_count, 1);
+    ASSERT_STR(latest_outcome()->to->integration, "secondary/webhook[0]");
 }
 
-/* ---- Views and events ---- */
-
-/* An outcome view is a snapshot of the open incidents. Three are taken: during group_wait, after
- * the page (the receiver responds in 2ms), and after the alert has ended. */
-static void view_is_unaffected_by_later_changes(void **state)
+static void page_is_on_record_after_the_history_has_dropped_it(void **state)
 {
     (void)state;
-    const uint64_t alert = labels_nflog_hash(alert_fixture_labels(&replica, "alertname=A"));
-    const outcome_target webhook =
-        outcome_target_of(STR("primary/webhook[0]"), /*derivation=*/STR_EMPTY);
     enable_history();
     CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
-
-    FIRE("alertname=A", .ends_at = "2m");
-    struct outcome_view *waiting = dispatch_outcome_view(replica.dispatcher);
+    FIRE("alertname=A", .ends_at = "1h");
     run_until("1m");
-    struct outcome_view *notified = dispatch_outcome_view(replica.dispatcher);
-    run_until("1h");
-    struct outcome_view *ended = dispatch_outcome_view(replica.dispatcher);
+    silence_for("alertname=A", "2h");
 
-    struct outcome outcome;
-    assert_true(outcome_view_find(waiting, alert, webhook, &outcome));
-    assert_int_equal(outcome.reason, REASON_NO_FLUSH);
-    assert_int_equal(outcome.notified_at, 0);
-    assert_true(outcome_view_find(notified, alert, webhook, &outcome));
-    assert_int_equal(outcome.notified_at, unix_ms_at("30s2ms"));
-    assert_false(outcome_view_find(ended, alert, webhook, &outcome));
-    outcome_view_free(waiting);
-    outcome_view_free(notified);
-    outcome_view_free(ended);
+    history_drop_before(history, INT64_MAX);
+    run_until("2h");
+
+    EXPECT_OUTCOMES(.notified = 1);
+    assert_int_equal(latest_outcome()->notified_at, unix_ms_at("30s2ms"));
 }
 
-/* The payload is a fingerprint, the reason and the age of the incident, which cannot exceed the
- * time of the event. REASON_NOTIFIED needs two more fields: the age and the delay of the
- * notification. OUTCOME_REASONS is the first invalid reason. See
- * docs/developers/formats/history.md. */
+static void silenced_incident_from_before_the_records_is_unknown(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    silence_for("alertname=A", "2h");
+
+    FIRE("alertname=A", .starts_at = "-10h", .ends_at = "1m");
+    run_until("10m");
+
+    EXPECT_OUTCOMES(.unknown = 1);
+}
+
+static void no_miss_is_claimed_during_a_partition(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    SET_CLUSTER(.peers = 1, .settled = true);
+    lose_peer();
+    run_until("1m");
+
+    FIRE("alertname=A", .ends_at = "1m10s");
+    run_until("10m");
+    EXPECT_OUTCOMES(.unknown = 1);
+
+    SET_CLUSTER(.peers = 1, .settled = true);
+    run_until("11m");
+    FIRE("alertname=B", .ends_at = "11m10s");
+    run_until("20m");
+    EXPECT_OUTCOMES(.unknown = 1, .missed = 1);
+}
+
+/* ---- Routes ---- */
+
+static void empty_receiver_is_a_miss_unless_a_child_route_names_it(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.receiver = "blackhole", .group_wait = "30s", .group_interval = "5m",
+              .routes = "[{matchers: [alertname=Watchdog], receiver: blackhole},"
+                        " {matchers: [team=db], routes: [{matchers: [severity=critical], receiver: "
+                        "primary}]}]");
+
+    FIRE("alertname=Watchdog", .ends_at = "1m");
+    FIRE("alertname=A", .ends_at = "1m");
+    FIRE("alertname=B,team=db,severity=Critical", .ends_at = "1m");
+    run_until("10m");
+
+    EXPECT_OUTCOMES(.muted = 1, .missed = 2);
+    last_report.n = 0;
+    assert_int_equal(failing_receivers().n, 0);
+}
+
+static void group_knows_its_latest_retry(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    primary_receiver.outcome = SEND_RETRY;
+
+    FIRE("alertname=A");
+    run_until("4m");
+
+    const struct last_attempt last = dispatch_last_attempt(
+        replica.dispatcher, STR(GROUP_OF_A), STR("primary/webhook[0]"), &replica.arena);
+    assert_true(last.failed_at > unix_ms_at("2m"));
+    ASSERT_STR(last.error, "unexpected status code 500");
+}
+
+/* ---- Events ---- */
+
+/* The fields follow the fingerprint, as in docs/developers/formats/history.md. */
 static void malformed_outcome_event_is_rejected(void **state)
 {
     (void)state;
-    enum { EVENT_TIME_MS = 100 };
+    enum { EVENT_TIME_MS = 100, VERSION = 64 };
     static const struct {
-        char fields[4];
-        size_t count;
-        bool is_valid;
+        const char *problem;
+        char version, gap, began, reason, notified;
+        size_t missing_bytes;
     } cases[] = {
-        { .fields = { REASON_FAILED, EVENT_TIME_MS }, .count = 2, .is_valid = true },
-        { .fields = { REASON_FAILED, EVENT_TIME_MS + 1 }, .count = 2, .is_valid = false },
-        { .fields = { REASON_FAILED }, .count = 1, .is_valid = false },
-        { .fields = { OUTCOME_REASONS, 0 }, .count = 2, .is_valid = false },
-        { .fields = { REASON_NOTIFIED, 0, 0, 0 }, .count = 4, .is_valid = true },
-        { .fields = { REASON_NOTIFIED, 0, 0 }, .count = 3, .is_valid = false },
-        { .count = 0, .is_valid = false },
+        { NULL, VERSION, .reason = REASON_NOTIFIED, .notified = 1 },
+        { "earlier format", .version = 12 },
+        { "unknown gap", VERSION, .gap = OUTCOME_GAPS },
+        { "start before 1970", VERSION, .began = EVENT_TIME_MS + 1 },
+        { "unknown reason", VERSION, .reason = OUTCOME_REASONS },
+        { "notified without a time", VERSION, .reason = REASON_NOTIFIED },
+        { "truncated", VERSION, .missing_bytes = 1 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        char payload[sizeof(fingerprint) + sizeof cases[i].fields] = { 0 };
-        memcpy(payload + sizeof(fingerprint), cases[i].fields, cases[i].count);
+        const char payload[] = { [sizeof(fingerprint)] = cases[i].version,
+                                 cases[i].gap,
+                                 cases[i].began,
+                                 /*reported=*/0,
+                                 /*ended=*/0,
+                                 /*integration=*/0,
+                                 /*derivation=*/0,
+                                 cases[i].reason,
+                                 cases[i].notified,
+                                 /*error=*/0 };
         const struct history_event event = { .kind = HISTORY_OUTCOME,
                                              .at = EVENT_TIME_MS,
-                                             .list = str_of(payload,
-                                                            sizeof(fingerprint) + cases[i].count) };
+                                             .list = str_of(payload, sizeof payload -
+                                                                         cases[i].missing_bytes) };
 
-        struct outcome outcome;
-        assert_int_equal(outcome_from_event(&event, &outcome), cases[i].is_valid);
+        struct incident_record record;
+        assert_int_equal(incident_from_event(&event, &replica.arena, &record), !cases[i].problem);
     }
 }
 
@@ -850,14 +898,13 @@ int main(void)
         TEST(escalation_step_has_an_outcome_only_if_it_was_reached),
         TEST(incidents_during_an_outage_fail_with_the_last_error),
         TEST(failed_incident_warns_for_five_minutes),
-        TEST(new_warning_counts_missed_incidents_from_zero),
         TEST(five_minutes_of_failures_warn),
         TEST(any_failure_extends_a_warning),
         TEST(success_between_two_failures_prevents_the_warning),
         TEST(brief_failures_of_two_groups_raise_no_warning),
         TEST(builtin_alerts_raise_no_warning),
         TEST(late_delivery_by_a_peer_counts),
-        TEST(flush_that_a_peer_overtakes_ends_no_incident),
+        TEST(page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait),
         TEST(unsent_incident_is_settled_when_no_peer_can_still_send_it),
         TEST(notification_before_the_incident_does_not_count),
         TEST(log_entry_that_arrives_before_its_alert_counts),
@@ -865,17 +912,19 @@ int main(void)
         TEST(earlier_start_from_a_peer_lets_its_notification_count),
         TEST(max_alerts_applies_to_the_notification_of_a_peer),
         TEST(false_resolution_by_a_peer_does_not_begin_a_new_incident),
-        TEST(flap_that_only_a_peer_has_notified_begins_a_new_incident),
+        TEST(flap_between_two_flushes_continues_the_incident),
         TEST(outcome_is_unknown_if_a_peer_entry_may_have_been_missed),
         TEST(suspension_without_peers_leaves_the_outcome_known),
         TEST(restart_and_reload_count_nothing_twice),
-        TEST(restart_reads_past_the_end_of_an_alert_that_still_fires),
         TEST(outcome_of_an_earlier_incident_is_not_restored_for_a_new_one),
         TEST(restored_incident_that_ended_without_an_outcome_is_unknown),
-        TEST(delay_of_incident_restored_in_group_wait_counts_from_start),
         TEST(reload_keeps_the_open_incidents_of_a_remaining_route),
-        TEST(removed_route_settles_its_incidents_as_unknown),
-        TEST(view_is_unaffected_by_later_changes),
+        TEST(route_that_is_removed_before_its_flush_has_no_outcome),
+        TEST(page_is_on_record_after_the_history_has_dropped_it),
+        TEST(silenced_incident_from_before_the_records_is_unknown),
+        TEST(no_miss_is_claimed_during_a_partition),
+        TEST(empty_receiver_is_a_miss_unless_a_child_route_names_it),
+        TEST(group_knows_its_latest_retry),
         TEST(malformed_outcome_event_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,6 +9,8 @@ const isDerived = (delivery: Delivery) => !!(delivery.step || delivery.fallbackF
 /* Shortens a delivery error, so that its status code fits on a narrow line. */
 export const briefError = (error = "") => error.replace("unexpected status code", "status");
 
+const MARKS = { sent: "✓", failed: "✖", unknown: "?", none: "" };
+
 function Result({ delivery: { integration, result, at, error } }: { delivery: Delivery }) {
   const name = destinationName(integration);
   if (!at) return <>{name}, not notified yet</>;
@@ -20,11 +22,9 @@ function Result({ delivery: { integration, result, at, error } }: { delivery: De
     );
   return (
     <>
-      <span class={result === "sent" ? "health up" : undefined}>
-        {result === "sent" ? "✓" : "✖"}
-      </span>{" "}
-      {name}, <Time at={at} />
-      {result === "failed" && `: ${briefError(error)}`}
+      <span class={result === "sent" ? "health up" : undefined}>{MARKS[result]}</span> {name},{" "}
+      <Time at={at} />
+      {error && `: ${briefError(error)}`}
     </>
   );
 }

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { get, useLive, useTocsinApi } from "../api";
 import { Empty, Loaded, Time, ServerText } from "../parts";
 import { type Place, withParams } from "../router";
-import { DAY_MS, formatIso, now, parseDuration } from "../time";
+import { DAY_MS, formatDuration, formatIso, now, parseDuration } from "../time";
 import type { HistoryEvent } from "../types";
 import {
   type Report,
@@ -186,8 +186,19 @@ function Timeline({ place, span }: { place: Place; span: string }) {
   );
 }
 
+interface MissedIncident {
+  beganAt: string;
+  endedAt: string;
+  outcome: "missed" | "unknown";
+  receiver: string;
+  reason: string;
+  fingerprint: string;
+  labels: Record<string, string>;
+}
+
+/* The page has incidents if it was requested with kind=missed. */
 interface EventPage {
-  events: HistoryEvent[];
+  events: HistoryEvent[] | MissedIncident[];
   next?: string;
 }
 
@@ -237,6 +248,26 @@ const EventRow = ({ event, times, since }: Run) => (
   </tr>
 );
 
+const MissedRow = ({ incident }: { incident: MissedIncident }) => (
+  <tr class={incident.outcome === "missed" ? "bad" : ""}>
+    <td>
+      <Time at={incident.beganAt} seconds />
+    </td>
+    <td>{incident.outcome}</td>
+    <td>
+      <b>{incident.labels.alertname ?? incident.fingerprint}</b>
+      <br />
+      {incident.receiver}: {shortened(incident.reason)}
+    </td>
+    <td class="dim">
+      lasted {formatDuration(Date.parse(incident.endedAt) - Date.parse(incident.beganAt))}
+    </td>
+  </tr>
+);
+
+const areMissed = (events: EventPage["events"]): events is MissedIncident[] =>
+  "outcome" in events[0];
+
 function Events({ place, span }: { place: Place; span: string }) {
   const kind = place.params.get("kind");
   const load = (signal: AbortSignal) => {
@@ -270,9 +301,9 @@ function Events({ place, span }: { place: Place; span: string }) {
             {page.events.length ? (
               <table class="events">
                 <tbody>
-                  {runsOf(page.events).map((run) => (
-                    <EventRow {...run} />
-                  ))}
+                  {areMissed(page.events)
+                    ? page.events.map((incident) => <MissedRow incident={incident} />)
+                    : runsOf(page.events).map((run) => <EventRow {...run} />)}
                 </tbody>
               </table>
             ) : (

@@ -21,8 +21,7 @@ export interface Row {
   firingMs: number;
   acks: number;
   medianAckMs: number;
-  incidents: Record<"notified" | "muted" | "ended_early" | "failed" | "unknown", number>;
-  delays: { percentile: number; ms: number }[];
+  incidents: Record<"notified" | "muted" | "missed" | "unknown", number>;
   series: { notifications: number[]; failures: number[]; firing: number[] };
 }
 export interface Ranking {
@@ -34,6 +33,8 @@ export interface Report {
   seriesStart: string;
   stepMs: number;
   partlyAttributed: number;
+  medianDelayMs?: number;
+  longestDelayMs?: number;
   total: Row;
   alerts: Ranking;
   receivers: Ranking;

@@ -87,30 +87,36 @@ const FIRING_TIME: Column = {
   text: (row) => formatOptional(row.firingMs),
 };
 
-/* The share is rounded down, so that it is 100% only if nothing was missed. */
-function Outcomes({ place, total }: { place: Place; total: Row }) {
-  const { notified, muted, ended_early, failed, unknown } = total.incidents;
-  const unmuted = notified + ended_early + failed + unknown;
-  if (unmuted + muted === 0) return null;
+const formatDelay = (ms: number) => (ms < 1000 ? "< 1s" : formatOptional(ms));
+
+function Outcomes({ place, report }: { place: Place; report: Report }) {
+  const { notified, muted, missed, unknown } = report.total.incidents;
+  const missedLink = selectionLink("history", place, { kind: "missed" });
   return (
-    <ul class="noise-totals noise-outcomes">
+    <ul class="noise-totals">
       <li class="history-panel">
-        Notified <b>{unmuted ? `${Math.floor((1000 * notified) / unmuted) / 10}%` : "–"}</b>{" "}
-        <small class="dim">of {formatCount(unmuted)} unmuted incidents</small>
+        Notified <b>{formatCount(notified)}</b>{" "}
+        <small class="dim">incidents, in {formatCount(report.total.notifications)} messages</small>
       </li>
       <li class="history-panel">
-        <a href={selectionLink("history", place, { kind: "missed" })}>Missed</a>{" "}
-        <b>{formatCount(unmuted - notified)}</b>{" "}
-        <small class="dim">
-          {formatCount(failed)} failed; {formatCount(muted)} more were muted
-        </small>
+        Muted <b>{formatCount(muted)}</b> <small class="dim">on purpose</small>
       </li>
-      {total.delays.map(({ percentile, ms }) => (
+      <li class="history-panel">
+        <a href={missedLink}>Missed</a> <b>{formatCount(missed)}</b>{" "}
+        <small class="dim">reached nobody</small>
+      </li>
+      {unknown > 0 && (
         <li class="history-panel">
-          Delay, p{percentile} <b>{ms < 1000 ? "< 1s" : formatOptional(ms)}</b>{" "}
-          <small class="dim">to the first notification</small>
+          <a href={missedLink}>Unknown</a> <b>{formatCount(unknown)}</b>{" "}
+          <small class="dim">evidence is missing</small>
         </li>
-      ))}
+      )}
+      {report.medianDelayMs !== undefined && (
+        <li class="history-panel">
+          First notified after <b>{formatDelay(report.medianDelayMs)}</b>{" "}
+          <small class="dim">median; longest {formatDelay(report.longestDelayMs!)}</small>
+        </li>
+      )}
     </ul>
   );
 }
@@ -274,15 +280,7 @@ export default function NoisePage({ place }: { place: Place }) {
         {(report) => (
           <>
             <Coverage report={report} />
-            <Outcomes place={place} total={report.total} />
-            <ul class="noise-totals">
-              {COLUMNS.map((column) => (
-                <li class="history-panel">
-                  {column.title} <b>{column.text(report.total)}</b>{" "}
-                  <small class="dim">{column.meaning}</small>
-                </li>
-              ))}
-            </ul>
+            <Outcomes place={place} report={report} />
             {report.total.notifications ? (
               <Chart place={place} report={report} />
             ) : (

@@ -6,6 +6,7 @@
 #include "base/url/url.h"
 #include "config/template_error.h"
 #include "io/os/clock_io.h"
+#include "model/duration.h"
 
 #define PAGE_EVENTS_MAX 5000 /* The largest limit that the API accepts. */
 
@@ -33,8 +34,8 @@ static bool print_events(struct ctl *ctl, const json_t *events)
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, /*columns=*/3);
     ctl_table_cell(&table, STR("Time"));
-    ctl_table_cell(&table, ctl->flags.alert.missed ? STR("Began") : STR("Replica"));
-    ctl_table_cell(&table, ctl->flags.alert.missed ? STR("Outcome") : STR("Event"));
+    ctl_table_cell(&table, STR("Replica"));
+    ctl_table_cell(&table, STR("Event"));
 
     for (size_t i = json_array_size(events); i-- > 0;) {
         const json_t *event = json_array_get(events, i);
@@ -45,13 +46,42 @@ static bool print_events(struct ctl *ctl, const json_t *events)
         const struct str replica = host.n ? host : js_str(event, "node");
 
         ctl_table_date(ctl, &table, &time);
-        if (!ctl->flags.alert.missed)
-            ctl_table_cell(&table, replica.n ? ctl_one_line(ctl->arena, replica) : STR("-"));
-        else if (ctl_json_time(event, "beganAt", &time, &ctl->err))
-            ctl_table_date(ctl, &table, &time);
-        else
-            return false;
+        ctl_table_cell(&table, replica.n ? ctl_one_line(ctl->arena, replica) : STR("-"));
         ctl_table_cell(&table, template_error_reword(ctl->arena, js_str(event, "text")));
+    }
+    ctl_table_print(ctl, &table);
+    return true;
+}
+
+/* Appends one row for each incident. */
+static bool print_missed(struct ctl *ctl, const json_t *incidents)
+{
+    static const char *const titles[] = { "Began", "Lasted", "Outcome", "Alert", "Reason" };
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, ARRAY_LEN(titles));
+    for (size_t i = 0; i < ARRAY_LEN(titles); i++)
+        ctl_table_cell(&table, str_c(titles[i]));
+
+    for (size_t i = json_array_size(incidents); i-- > 0;) {
+        const json_t *incident = json_array_get(incidents, i);
+        struct go_time began, ended;
+        if (!ctl_json_time(incident, "beganAt", &began, &ctl->err) ||
+            !ctl_json_time(incident, "endedAt", &ended, &ctl->err))
+            return false;
+        struct buf lasted = { 0 };
+        duration_write(&lasted, (ended.t.s - began.t.s) * 1000);
+        const struct labels labels = ctl_json_labels(ctl->arena, incident, "labels");
+
+        ctl_table_date(ctl, &table, &began);
+        ctl_table_take(&table, &lasted);
+        ctl_table_cell(&table, js_str(incident, "outcome"));
+        ctl_table_cell(&table,
+                       labels.n ? ctl_one_line(ctl->arena, alerts_labels_text(ctl->arena, labels))
+                                : js_str(incident, "fingerprint"));
+        const struct str reason =
+            arena_printf(ctl->arena, "%.*s: %.*s", STR_ARG(js_str(incident, "receiver")),
+                         STR_ARG(js_str(incident, "reason")));
+        ctl_table_cell(&table, ctl_one_line(ctl->arena, reason));
     }
     ctl_table_print(ctl, &table);
     return true;
@@ -99,7 +129,7 @@ int ctl_alert_history(struct ctl *ctl)
         buf_str(&ctl->out, js_format(ctl->arena, events));
         buf_byte(&ctl->out, '\n');
     } else if (ok) {
-        ok = print_events(ctl, events);
+        ok = ctl->flags.alert.missed ? print_missed(ctl, events) : print_events(ctl, events);
     }
     json_decref(events);
     return ok ? 0 : ctl_fail(ctl);

@@ -62,34 +62,18 @@ static bool print_coverage(struct ctl *ctl, const json_t *coverage)
     return true;
 }
 
-/* The share is rounded down, so that it is 100% only if nothing was missed. */
-static void print_outcomes(struct ctl *ctl, const json_t *total)
+static void print_outcomes(struct ctl *ctl, const json_t *report)
 {
-    const json_t *incidents = js_at(total, "incidents"), *delays = js_at(total, "delays");
-    const long long notified = js_i64(incidents, "notified"), failed = js_i64(incidents, "failed");
-    const long long early = js_i64(incidents, "ended_early");
-    const long long unknown = js_i64(incidents, "unknown"), muted = js_i64(incidents, "muted");
-    const long long unmuted = notified + failed + early + unknown;
-    if (unmuted > 0) {
-        const long long per_mille = notified * 1000 / unmuted;
-        buf_printf(&ctl->out,
-                   "Notified: %lld.%lld%% (%lld of %lld incidents that were not muted)\n",
-                   per_mille / 10, per_mille % 10, notified, unmuted);
-    }
-    if (unmuted + muted > notified)
-        buf_printf(&ctl->out,
-                   "Missed: %lld failed, %lld ended early, %lld unknown, %lld muted "
-                   "(see alert history --missed)\n",
-                   failed, early, unknown, muted);
-
-    for (size_t i = 0; i < json_array_size(delays); i++) {
-        const json_t *delay = json_array_get(delays, i);
-        buf_printf(&ctl->out, "%sp%lld %.1fs",
-                   i ? ", " : "Delay: ", (long long)js_i64(delay, "percentile"),
-                   (double)js_i64(delay, "ms") / 1000);
-    }
-    if (json_array_size(delays) > 0)
-        buf_byte(&ctl->out, '\n');
+    const json_t *incidents = js_at(js_at(report, "total"), "incidents");
+    const long long notified = js_i64(incidents, "notified"), muted = js_i64(incidents, "muted");
+    const long long missed = js_i64(incidents, "missed"), unknown = js_i64(incidents, "unknown");
+    buf_printf(&ctl->out, "Incidents: %lld notified, %lld muted, %lld missed, %lld unknown%s\n",
+               notified, muted, missed, unknown,
+               missed + unknown > 0 ? " (see alert history --missed)" : "");
+    if (json_object_get(report, "medianDelayMs"))
+        buf_printf(&ctl->out, "Time to the first notification: median %.1fs, longest %.1fs\n",
+                   (double)js_i64(report, "medianDelayMs") / 1000,
+                   (double)js_i64(report, "longestDelayMs") / 1000);
 }
 
 static void add_row(struct ctl_table *table, struct str name, const json_t *row,
@@ -139,7 +123,7 @@ static bool print_report(struct ctl *ctl, const json_t *report)
 {
     if (!print_coverage(ctl, js_at(report, "coverage")))
         return false;
-    print_outcomes(ctl, js_at(report, "total"));
+    print_outcomes(ctl, report);
 
     print_ranking(ctl, STR("Alert name"), js_at(report, "alerts"), js_at(report, "total"),
                   ctl->flags.receiver.n ? RECEIVER_COLUMNS : ARRAY_LEN(columns));

@@ -124,16 +124,23 @@ int ctl_alert_why(struct ctl *ctl)
     if (!request_explanations(ctl, &query, &body))
         return ctl_fail(ctl);
 
+    json_t *explanations = js_parse(body, &ctl->err);
+    bool ok = explanations && js_expect(explanations, JSON_ARRAY, &ctl->err);
     if (str_eq(ctl->flags.output, STR("json"))) {
         buf_str(&ctl->out, body);
-        return 0;
+    } else {
+        ctl->wraps_output = true;
+        for (size_t i = 0; i < json_array_size(explanations); i++)
+            print_explanation(ctl, json_array_get(explanations, i));
     }
 
-    ctl->wraps_output = true;
-    json_t *explanations = js_parse(body, &ctl->err);
-    const bool ok = explanations && js_expect(explanations, JSON_ARRAY, &ctl->err);
-    for (size_t i = 0; i < json_array_size(explanations); i++)
-        print_explanation(ctl, json_array_get(explanations, i));
+    const json_t *first = json_array_get(explanations, 0);
+    const struct str similar = ctl_one_line(ctl->arena, js_str(first, "similarName"));
+    if (similar.n)
+        ok = err_set(&ctl->err, ERR_NOT_FOUND, "no such alert is known; did you mean %.*s?",
+                     STR_ARG(similar));
+    else if (js_bool(first, "notFound"))
+        ok = err_set(&ctl->err, ERR_NOT_FOUND, "no such alert is firing or in the history");
     json_decref(explanations);
     return ok ? 0 : ctl_fail(ctl);
 }

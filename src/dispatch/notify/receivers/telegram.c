@@ -206,8 +206,10 @@ static struct str render_message(struct send_attempt *attempt, const struct tele
     const struct str text = send_main_text(render, format_of(config), config->message);
     if (format_of(config) != MESSAGE_TELEGRAM_HTML)
         return send_cut_runes(attempt, text, MESSAGE_RUNES_MAX, "message");
-    const bool fits = text.n <= HTML_BYTES_MAX && visible_length(text) <= MESSAGE_RUNES_MAX;
-    return fits ? text : STR(TOO_LONG);
+    if (text.n <= HTML_BYTES_MAX && visible_length(text) <= MESSAGE_RUNES_MAX)
+        return text;
+    send_data_set(attempt, STR(SEND_DEFECT_KEY), STR(SEND_DEFECT_TOO_LONG));
+    return STR(TOO_LONG);
 }
 
 static struct str build_body(struct send_attempt *attempt, const struct telegram_config *config,

@@ -22,7 +22,7 @@ static struct {
     struct api_v1 v1;
     const struct config *config;
     struct history *history;
-    struct history *fetched; /* The dispatcher adopts the outcomes that are merged into it. */
+    struct history *fetched; /* The dispatcher adopts the events that are merged into it. */
     struct rule_list *rules;
     struct rng ids;
     int silences;
@@ -97,10 +97,13 @@ static void look_up(struct api_alert_route *way)
     mono_ms next =
         dispatch_next_flush(w.fixture.dispatcher, way->route, labels_fingerprint(way->group));
     way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_FIXTURE_START : 0;
-    for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++)
+    for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++) {
+        l->last = dispatch_last_attempt(w.fixture.dispatcher, way->group_key, l->integration,
+                                        scenario_arena());
         for (size_t i = 0; i < w.logged_count; i++)
             if (str_ends(l->key, w.logged[i].key))
-                *l = (struct api_nflog_entry){ .key = l->key, .has_alert = w.logged[i].has_alert };
+                l->has_alert = w.logged[i].has_alert;
+    }
 }
 
 static bool respond(struct api_op *q)
@@ -135,9 +138,15 @@ static bool respond(struct api_op *q)
     case API_HISTORY:
         q->history = history_view(w.history);
         break;
+    case API_ATTEMPTS:
+        q->attempts = dispatch_list_attempts(w.fixture.dispatcher, q->arena);
+        break;
     case API_DELIVERIES:
         q->history = history_view(w.history);
-        q->outcomes = dispatch_outcome_view(w.fixture.dispatcher);
+        q->incidents = arena_alloc_array(q->arena, q->incident_alerts_count, sizeof *q->incidents);
+        for (size_t i = 0; i < q->incident_alerts_count; i++)
+            q->incidents[i] =
+                dispatch_read_incident(w.fixture.dispatcher, q->incident_alerts[i], q->arena);
         for (size_t i = 0; i < q->alert_routes_count; i++)
             look_up(q->alert_routes[i]);
         if (q->new_alert.n)
@@ -280,33 +289,42 @@ static bool merge_fetched(void *arg, const struct history_event *event)
     return true;
 }
 
-/* outcome KIND AT FINGERPRINT [--to=INTEGRATION] [--took=] [--text=] [--times=N]: records an
- * incident that began --took earlier. With --times, repetition i goes to INTEGRATION[i]. */
+/* outcome KIND AT FINGERPRINT [--to=INTEGRATION] [--took=] [--text=] [--times=N] [--ended] [--gap]:
+ * records an incident that began --took earlier. It ends at AT, unless it is notified then and has
+ * no --ended. With --times, repetition i goes to INTEGRATION[i]. */
 static void outcome(void)
 {
     static const char *const names[OUTCOME_REASONS] = {
-        [REASON_NO_FLUSH] = "early",      [REASON_UNOBSERVED] = "unknown",
+        [REASON_NO_FLUSH] = "early",      [REASON_UNANSWERED] = "unanswered",
         [REASON_SILENCED] = "silenced",   [REASON_FAILED] = "failed",
         [REASON_TRUNCATED] = "truncated", [REASON_NOTIFIED] = "notified",
     };
     const wall_ms at = EPOCH_MS + scenario_ms(scenario_word(2));
     const struct str to = scenario_has("to") ? scenario_option("to") : STR("pager/webhook[0]");
-    struct outcome added = { .began_at = at - scenario_span("took", 0),
-                             .notified_at = at,
-                             .delay_ms = scenario_span("took", 0),
-                             .integration = to,
-                             .error = scenario_option("text") };
+    struct destination_name name = { .integration = to };
+    struct incident_delivery added = { .to = &name,
+                                       .error =
+                                           arena_str(scenario_arena(), scenario_option("text")).p };
+    struct incident_record record = { .began_at = at - scenario_span("took", 0),
+                                      .reported_at = at - scenario_span("took", 0),
+                                      .gap = scenario_has("gap") ? GAP_INTERRUPTED : GAP_NONE,
+                                      .deliveries = &added,
+                                      .deliveries_count = 1 };
     while (!names[added.reason] || !str_eq(scenario_word(1), str_c(names[added.reason])))
         assert_true(++added.reason < OUTCOME_REASONS);
-    assert_true(num_parse_u64(scenario_word(3), 16, &added.fp));
+    assert_true(num_parse_u64(scenario_word(3), 16, &record.fp));
+    if (added.reason == REASON_NOTIFIED)
+        added.notified_at = at;
+    if (added.reason != REASON_NOTIFIED || scenario_has("ended"))
+        record.ended_at = at;
 
     struct history *alone = history_new(0);
     for (int64_t i = 0; i < scenario_number("times", 1); i++) {
         if (scenario_has("times"))
-            added.integration =
+            name.integration =
                 arena_printf(scenario_arena(), "%.*s[%lld]", STR_ARG(to), (long long)i);
-        outcome_add_to_history(w.history, at, &added);
-        outcome_add_to_history(alone, at, &added);
+        incident_add_to_history(w.history, at, &record);
+        incident_add_to_history(alone, at, &record);
     }
     history_visit_page(alone, /*since=*/0, merge_fetched, NULL);
     history_free(alone);
@@ -350,6 +368,8 @@ static void event(void)
             e.receiver =
                 arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
         history_add(w.history, &e);
+        if (e.kind == HISTORY_SENT || e.kind == HISTORY_FAILED)
+            merge_fetched(NULL, &e);
     }
     buf_deinit(&list);
 }
