@@ -199,11 +199,6 @@ static uint32_t key_of_alert(fingerprint fp)
     return (uint32_t)(fp ^ fp >> 32);
 }
 
-static uint32_t key_of_group(struct str group_key)
-{
-    return (uint32_t)str_hash(group_key, 0);
-}
-
 /* Hashes a name up to its first character that quoting could change. A name that is quoted in a
  * group key then has the same key without being parsed. */
 static uint32_t key_of_name(struct str text)
@@ -233,7 +228,7 @@ static bool any_key(const struct history_event *event, bool (*test)(void *arg, u
     while (rest.n && str_split(&rest, '"', &head))
         if (str_ends(head, STR("alertname=")) && test(arg, key_of_name(rest)))
             return true;
-    return event->group.n && test(arg, key_of_group(event->group));
+    return false;
 }
 
 static bool add_key(void *set, uint32_t key)
@@ -917,11 +912,6 @@ void history_view_select_alert(struct history_view *view, fingerprint fp)
 void history_view_select_name(struct history_view *view, struct str alertname)
 {
     add_key(&view->selected, key_of_name(alertname));
-}
-
-void history_view_select_group(struct history_view *view, struct str group_key)
-{
-    add_key(&view->selected, key_of_group(group_key));
 }
 
 static bool selects_block(const struct history_view *view, const struct block *block)

@@ -181,15 +181,13 @@ void history_view_free(struct history_view *view);
  * view has all events. After one or more calls, it has those that any of the calls selected:
  *
  * - select_alert: the events with the alert's labels, those that list it, and its outcomes. A
- *   notification lists only its first alerts, so select the group as well to get all of them.
+ *   notification lists only its first alerts.
  * - select_name: the events whose labels or group key have this alertname.
- * - select_group: the events that have this key in `group`.
  *
  * A few other events may remain, so the reader must still check each one. Call the functions before
  * reading, or between two passes. The arguments are borrowed for the call. */
 void history_view_select_alert(struct history_view *view, fingerprint fp);
 void history_view_select_name(struct history_view *view, struct str alertname);
-void history_view_select_group(struct history_view *view, struct str group_key);
 
 /* Decodes the next older event, or returns false at the end. Its strings and labels are
  * allocated in the arena. */

@@ -260,6 +260,8 @@ static bool read_record(void *arg, const struct history_event *event)
 
 void api_read_incidents(const struct api_op *op, const struct map64 *only, struct incident_set *set)
 {
+    for (size_t cursor = 0; only && map64_next(only, &cursor);)
+        history_view_select_alert(op->history, map64_key_at(only, cursor));
     history_view_visit(op->history, read_record, &(struct record_reader){ op->user, only, set });
     for (size_t i = 0; i < op->incident_alerts_count; i++)
         if (op->incidents[i].deliveries_count)

@@ -366,6 +366,9 @@ static void read_alert_event(struct incident *incident, const struct history_eve
 static void read_history(struct incident *incident, struct history_view *history)
 {
     struct listing *listing = &incident->listing;
+    for (size_t cursor = 0; map64_next(&incident->wanted, &cursor);)
+        history_view_select_alert(history, map64_key_at(&incident->wanted, cursor));
+
     struct history_event event;
     while (!api_cancelled(listing->call) && history_view_next(history, &listing->scratch, &event)) {
         if (event.kind == HISTORY_FIRING || event.kind == HISTORY_RESOLVED)

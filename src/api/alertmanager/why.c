@@ -360,6 +360,14 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
 /* Finds the last firing of a subject, and the cause if it was muted. */
 static void read_last_firing(struct why *why, struct subject *subject, struct history_view *history)
 {
+    const struct str name = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
+    if (subject->firing)
+        history_view_select_alert(history, subject->firing->alert->fp);
+    else if (why->wanted_fp)
+        history_view_select_alert(history, why->wanted_fp);
+    else if (name.n)
+        history_view_select_name(history, name);
+
     struct history_event event;
     while (!subject->starts_at && history_view_next(history, &why->listing.scratch, &event)) {
         if (event.labels.n && !subject->firing && !subject->resolved_at)
@@ -488,7 +496,8 @@ static bool has_result(const struct subject *subject, const struct integration_s
 {
     const enum outcome_reason reason = integration->delivery.reason;
     return is_failing(subject, integration) || notified_at(integration) ||
-           reason >= REASON_FAILED || reason == REASON_LISTED_EARLIER || (!subject->firing && integration->resolution.at);
+           reason >= REASON_FAILED || reason == REASON_LISTED_EARLIER ||
+           (!subject->firing && integration->resolution.at);
 }
 
 /* Describes whether the integration was notified of the alert, and returns the result of that

@@ -2,6 +2,7 @@
  * server returns the newest events first. The table reverses them, so that it reads like a log. */
 #include "cmd/tocsinctl/alert/alerts_int.h"
 
+#include "alert/naming.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
 #include "config/template_error.h"
@@ -75,9 +76,9 @@ static bool print_missed(struct ctl *ctl, const json_t *incidents)
         ctl_table_date(ctl, &table, &began);
         ctl_table_take(&table, &lasted);
         ctl_table_cell(&table, js_str(incident, "outcome"));
-        ctl_table_cell(&table,
-                       labels.n ? ctl_one_line(ctl->arena, alerts_labels_text(ctl->arena, labels))
-                                : js_str(incident, "fingerprint"));
+        ctl_table_cell(&table, labels.n
+                                   ? ctl_one_line(ctl->arena, naming_alert_text(ctl->arena, labels))
+                                   : js_str(incident, "fingerprint"));
         const struct str reason =
             arena_printf(ctl->arena, "%.*s: %.*s", STR_ARG(js_str(incident, "receiver")),
                          STR_ARG(js_str(incident, "reason")));

@@ -864,8 +864,6 @@ static void selection_finds_its_events_in_compressed_blocks(void **state)
     assert_selected(0);
     history_view_select_name(view, name.value);
     assert_selected(1 + 2 + 32);
-    history_view_select_group(view, STR("{}:{}"));
-    assert_selected(1 + 2 + 8 + 32);
 
     restart();
     history_view_free(view);
