@@ -1,6 +1,6 @@
 # Alerts on the health of tocsin itself. Load them into a server that scrapes every replica with
 # job="tocsin". A cluster that is completely down cannot report that, so also evaluate them elsewhere.
-# Every alert has a runbook in docs/guides/runbooks.md.
+# Every alert has a runbook in docs/guides/runbooks.md. A rule with the same cause as a built-in alert has its name.
 groups:
 - name: tocsin-availability
   rules:
@@ -52,7 +52,7 @@ groups:
 
 - name: tocsin-configuration
   rules:
-  - alert: TocsinConfigRejected
+  - alert: TocsinConfigInvalid
     expr: >-
       alertmanager_config_last_reload_successful{job="tocsin"} == 0
       or prometheus_config_last_reload_successful{job="tocsin"} == 0
@@ -87,28 +87,24 @@ groups:
       summary: "{{ $value | humanizePercentage }} of the last day's incidents never reached {{ $labels.receiver }}."
       description: Use tocsinctl alert history --missed to list them.
 
-  # This counter rises only after the retries of a notification have ended. It also rises on a
-  # replica that keeps failing while a peer delivers for it.
-  - alert: TocsinNotificationsAbandoned
-    expr: >-
-      sum by (job, instance, integration, reason) (
-        increase(alertmanager_notifications_failed_total{job="tocsin"}[15m])
-      ) > 0
-    labels: {severity: warning}
+  # The first part is critical: attempts have been failing for 10 minutes, and almost none has succeeded
+  # on any replica. The second is a warning: a replica has given up, even if a peer delivered for it.
+  - alert: TocsinNotificationsFailing
+    expr: |-
+      (
+        sum by (job, integration) (increase(alertmanager_notification_requests_failed_total{job="tocsin"}[10m]))
+        > 0.95 * sum by (job, integration) (increase(alertmanager_notification_requests_total{job="tocsin"}[10m]))
+        and on (job, integration) increase(alertmanager_notification_requests_failed_total{job="tocsin"}[10m] offset 10m) > 0
+      )
+      or on (job, integration)
+      sum by (job, instance, integration, reason) (increase(alertmanager_notifications_failed_total{job="tocsin"}[15m])) > 0
+    labels:
+      severity: '{{ if $labels.instance }}warning{{ else }}critical{{ end }}'
     annotations:
-      summary: "{{ $labels.instance }} gave up on a {{ $labels.integration }} notification ({{ $labels.reason }})."
-      description: Its log names the receiver and the error. Use tocsinctl alert why to check whether a peer delivered it.
-
-  # Attempts are summed over the replicas, because any one of them can deliver for the cluster.
-  - alert: TocsinIntegrationDown
-    expr: >-
-      sum by (job, integration) (increase(alertmanager_notification_requests_failed_total{job="tocsin"}[10m]))
-      > 0.95 * sum by (job, integration) (increase(alertmanager_notification_requests_total{job="tocsin"}[10m]))
-    for: 10m
-    labels: {severity: critical}
-    annotations:
-      summary: Almost every {{ $labels.integration }} delivery attempt of {{ $labels.job }} fails.
-      description: Check the credentials and the service. Route this alert through a different integration.
+      summary: >-
+        {{ if $labels.instance }}{{ $labels.instance }} gave up on a {{ $labels.integration }} notification ({{ $labels.reason }}).
+        {{- else }}Almost every {{ $labels.integration }} delivery attempt of {{ $labels.job }} fails.{{ end }}
+      description: The log names the receiver and the error. Route this alert through a different integration.
 
 - name: tocsin-resources
   rules:
@@ -137,7 +133,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.instance }} is rejecting {{ $labels.work }} because it is short of memory."
-      description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.
+      description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise TOCSIN_MEMORY_LIMIT.
 
 - name: tocsin-object-storage
   rules:

@@ -87,9 +87,9 @@ tests:
   - series: 'prometheus_config_last_reload_successful{job="tocsin", instance="b"}'
     values: '1x29 0x30'
   alert_rule_test:
-  - {eval_time: 25m, alertname: TocsinConfigRejected}
+  - {eval_time: 25m, alertname: TocsinConfigInvalid}
   - eval_time: 40m
-    alertname: TocsinConfigRejected
+    alertname: TocsinConfigInvalid
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, instance: a}
       exp_annotations:
@@ -123,14 +123,14 @@ tests:
   - series: 'alertmanager_notifications_failed_total{job="tocsin", instance="a", integration="webhook", reason="serverError"}'
     values: '0x9 1x50'
   alert_rule_test:
-  - {eval_time: 30m, alertname: TocsinNotificationsAbandoned}
+  - {eval_time: 30m, alertname: TocsinNotificationsFailing}
   - eval_time: 12m
-    alertname: TocsinNotificationsAbandoned
+    alertname: TocsinNotificationsFailing
     exp_alerts:
     - exp_labels: {severity: warning, job: tocsin, instance: a, integration: webhook, reason: serverError}
       exp_annotations:
         summary: a gave up on a webhook notification (serverError).
-        description: Its log names the receiver and the error. Use tocsinctl alert why to check whether a peer delivered it.
+        description: The log names the receiver and the error. Route this alert through a different integration.
 
 - name: failed incidents count against the objective, and muted or brief ones do not
   interval: 1m
@@ -153,9 +153,11 @@ tests:
         summary: 20% of the last day's incidents never reached pager.
         description: Use tocsinctl alert history --missed to list them.
 
-- name: one replica that delivers is enough
+- name: an outage on all replicas is critical, and replaces their warnings
   interval: 1m
   input_series:
+  - series: 'alertmanager_notifications_failed_total{job="tocsin", instance="b", integration="webhook", reason="serverError"}'
+    values: '0x34 1+1x25'
   - series: 'alertmanager_notification_requests_total{job="tocsin", instance="a", integration="webhook"}'
     values: '0+6x60'
   - series: 'alertmanager_notification_requests_failed_total{job="tocsin", instance="a", integration="webhook"}'
@@ -165,14 +167,14 @@ tests:
   - series: 'alertmanager_notification_requests_failed_total{job="tocsin", instance="b", integration="webhook"}'
     values: '0x29 1+1x30'
   alert_rule_test:
-  - {eval_time: 25m, alertname: TocsinIntegrationDown}
+  - {eval_time: 25m, alertname: TocsinNotificationsFailing}
   - eval_time: 55m
-    alertname: TocsinIntegrationDown
+    alertname: TocsinNotificationsFailing
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, integration: webhook}
       exp_annotations:
         summary: Almost every webhook delivery attempt of tocsin fails.
-        description: Check the credentials and the service. Route this alert through a different integration.
+        description: The log names the receiver and the error. Route this alert through a different integration.
 
 - name: both hanging and failing journal writes fire
   interval: 1m
@@ -273,7 +275,7 @@ tests:
     - exp_labels: {severity: critical, job: tocsin, instance: a, work: series}
       exp_annotations:
         summary: a is rejecting series because it is short of memory.
-        description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise --memory.limit.
+        description: Alerts that depend on the rejected work cannot fire. Find what uses the memory, or raise TOCSIN_MEMORY_LIMIT.
 
 - name: a delayed status message is ignored, lasting clock skew fires
   interval: 1m

@@ -212,9 +212,11 @@ static void report_conditions(void *arg)
     arena_init(&arena, ARENA_NO_LIMIT);
     struct builtin_conditions conditions = prometheus_get_conditions(app->prometheus, &arena);
 
-    /* Only this process knows all jobs. The main process reports the file's other mistakes. */
+    /* Only this process knows all jobs. The main process reports the file's other mistakes.
+     * A skipped rule file raises the same alert and is more urgent. */
     const struct config *config = reload_config(app->process.reload);
-    conditions.text[BUILTIN_CONFIG_INVALID] = config->extensions.unresolved;
+    if (conditions.text[BUILTIN_CONFIG_INVALID].n == 0)
+        conditions.text[BUILTIN_CONFIG_INVALID] = config->extensions.unresolved;
     app->process.alerting->set_conditions(app->process.alerting->arg, &conditions);
     config_release(config);
     arena_deinit(&arena);

@@ -445,7 +445,7 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
     with open(os.path.join(DEPLOY, "mixin", "tests.yml"), encoding="utf-8") as f:
         tested = f.read()
     for name in re.findall(r"- alert: (\w+)", texts[0]):
-        assert tested.count(f"alertname: {name}") == 2, f"{name} is not tested both ways"
+        assert tested.count(f"alertname: {name}") in (2, 4), f"{name} is not tested both ways"
     bucket = f"{{type: FILESYSTEM, config: {{directory: {scratch()}}}}}"
     server = Server(
         "global: {external_labels: {a: b}}\nroute: {receiver: r}\n"

@@ -379,7 +379,7 @@ def test_server_with_alertmanager_starts_despite_bad_files():
     assert node.write(__name__="trouble")[0] == 204
     node.wait_for_notification()
     node.wait_for_notification("TocsinBlockQuarantined")
-    node.wait_for_notification("TocsinRuleFileSkipped")
+    node.wait_for_notification("TocsinConfigInvalid")
     assert list(node.rule_errors()) == ["Trouble"]
     assert not block.exists() and (Path(f"{block}.1.quarantined") / "index").exists()
     metrics = samples(node.port)

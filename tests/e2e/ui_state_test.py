@@ -345,13 +345,13 @@ def with_invalid_rules():
 def test_banner_shows_a_built_in_alert_until_it_is_silenced(b, with_invalid_rules):
     port = with_invalid_rules.port
     b.load(port, "query")
-    b.find(".banner", "TocsinRuleFileSkipped An invalid rule file was skipped")
+    b.find(".banner", "TocsinConfigInvalid A component could not load its configuration")
     assert_usable(b)
 
-    id = post_silence(port, silence({"alertname": "TocsinRuleFileSkipped"}))
-    b.load(port, "#/alerts?filter=alertname%3DTocsinRuleFileSkipped")
+    id = post_silence(port, silence({"alertname": "TocsinConfigInvalid"}))
+    b.load(port, "#/alerts?filter=alertname%3DTocsinConfigInvalid")
     b.see("Not shown: 1 silenced")
-    assert "TocsinRuleFileSkipped" not in b.texts(".banner")[0]
+    assert "TocsinConfigInvalid" not in b.texts(".banner")[0]
     call(port, "DELETE", f"/api/v2/silence/{id}")
 
 

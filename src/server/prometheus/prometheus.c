@@ -228,7 +228,7 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
     const uint64_t rule_files_skipped = (uint64_t)gauge_get(&prom->stats.rule_files_skipped);
     struct builtin_conditions conditions = { 0 };
     if (rule_files_skipped)
-        conditions.text[BUILTIN_RULE_FILE_SKIPPED] =
+        conditions.text[BUILTIN_CONFIG_INVALID] =
             arena_printf(a,
                          "Invalid rule files that were skipped at startup: %llu. Their rules are "
                          "not evaluated. The log names the files and the errors.",

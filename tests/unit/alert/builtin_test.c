@@ -201,14 +201,14 @@ static void crash_loop_and_long_restart_are_one_alert(void **state)
 static void condition_lasts_while_metrics_process_is_not_ready(void **state)
 {
     (void)state;
-    fixture.inputs.metrics.text[BUILTIN_RULE_FILE_SKIPPED] = STR("Skipped.");
+    fixture.inputs.metrics.text[BUILTIN_BLOCK_QUARANTINED] = STR("Corrupt.");
     run_for_s(1);
 
     fixture.inputs = (struct builtin_inputs){ 0 };
     run_for_s(2 * KEEP_FIRING_S);
 
     assert_int_equal(fixture.resolutions, 0);
-    assert_only_alert("TocsinRuleFileSkipped", "Skipped.");
+    assert_only_alert("TocsinBlockQuarantined", "Corrupt.");
 
     fixture.inputs.metrics_ready = true;
     run_for_s(KEEP_FIRING_S);

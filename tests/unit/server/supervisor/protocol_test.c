@@ -51,7 +51,7 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
 static void conditions_between_processes_round_trip_as_valid_utf8(void **state)
 {
     (void)state;
-    const struct builtin_conditions sent = { .text[BUILTIN_RULE_FILE_SKIPPED] = STR("Invalid."),
+    const struct builtin_conditions sent = { .text[BUILTIN_CONFIG_INVALID] = STR("Invalid."),
                                              .text[BUILTIN_DISK_NEARLY_FULL] = STR("\xff") };
     struct buf message = { 0 };
     struct arena a;
@@ -59,7 +59,7 @@ static void conditions_between_processes_round_trip_as_valid_utf8(void **state)
     protocol_conditions_write(&message, &sent);
 
     const struct builtin_conditions got = protocol_conditions_read(&a, buf_view(&message));
-    assert_true(str_eq(got.text[BUILTIN_RULE_FILE_SKIPPED], STR("Invalid.")));
+    assert_true(str_eq(got.text[BUILTIN_CONFIG_INVALID], STR("Invalid.")));
     assert_true(str_eq(got.text[BUILTIN_DISK_NEARLY_FULL], STR("\xef\xbf\xbd")));
     assert_int_equal(got.text[BUILTIN_LOAD_SHEDDING].n, 0);
     buf_deinit(&message);
