@@ -68,11 +68,14 @@ alertmanager:
       requests: { cpu: 100m, memory: 64Mi }
     configMaps: [tocsin-extensions]
     secrets: [tocsin-access, tocsin-gossip]
-    additionalArgs:
-    - { name: config.extensions-file, value: /etc/alertmanager/configmaps/tocsin-extensions/extensions.yml }
-    - { name: web.access-file, value: /etc/alertmanager/secrets/tocsin-access/access.yml }
-    # Without a key, any pod could bypass the roles through the gossip port.
-    - { name: cluster.secret-key-file, value: /etc/alertmanager/secrets/tocsin-gossip/keys }
+    # The operator merges this into its container. Unlike flags, variables can stay after a rollback.
+    containers:
+    - name: alertmanager
+      env:
+      - { name: TOCSIN_CONFIG_EXTENSIONS_FILE, value: /etc/alertmanager/configmaps/tocsin-extensions/extensions.yml }
+      - { name: TOCSIN_WEB_ACCESS_FILE, value: /etc/alertmanager/secrets/tocsin-access/access.yml }
+      # Without a key, any pod could bypass the roles through the gossip port.
+      - { name: TOCSIN_CLUSTER_SECRET_KEY_FILE, value: /etc/alertmanager/secrets/tocsin-gossip/keys }
 
   serviceMonitor:
     bearerTokenFile: /etc/prometheus/secrets/tocsin-prometheus/token

@@ -633,8 +633,9 @@ bool memory_wait(struct memory_reservation *reservation, int64_t *wait_ms, const
 bool memory_reject(const struct memory_reservation *reservation, const char *what, struct err *err)
 {
     memory_count_rejection(reservation->policy, reservation->class);
-    return err_set(err, ERR_LIMIT,
-                   "not enough memory: %s needs at least %zu bytes%s (limited by --memory.limit)",
-                   what, reservation->refused_bytes,
-                   reservation->refusal == MEMORY_WAIT ? ", which other work is using" : "");
+    return err_set(
+        err, ERR_LIMIT,
+        "not enough memory: %s needs at least %zu bytes%s (limited by TOCSIN_MEMORY_LIMIT)", what,
+        reservation->refused_bytes,
+        reservation->refusal == MEMORY_WAIT ? ", which other work is using" : "");
 }

@@ -4,14 +4,35 @@
 #include "base/glob.h"
 #include "config/lint_int.h"
 #include "config/listed_targets.h"
+#include "config/template_error.h"
 #include "model/duration.h"
 #include "rules/rule_file.h"
 
 /* ---- Rule files ---- */
 
-/* Reports each rule that has the name and the labels of an earlier rule of the file. */
-static void check_duplicate_rules(struct str path, struct rule_file *file,
-                                  const struct config_check_options *options)
+/* Reports the labels or annotations of an alerting rule that fail to render. `finding` has the
+ * place of the rule. It is a warning, because the alert still fires. */
+static void check_rule_templates(struct arena *arena, struct config_finding finding,
+                                 const char *noun, struct labels templates,
+                                 const struct config_check_options *options)
+{
+    finding.kind = FINDING_FAILING_RULE_TEMPLATE;
+    finding.remedy = "correct the template; a rule has $labels, $externalLabels, $externalURL and "
+                     "the floating-point number $value";
+    for (size_t i = 0; i < templates.n; i++) {
+        struct err err = { 0 };
+        if (rule_template_try(templates.v[i].value, &err))
+            continue;
+        const struct str error = template_error_reword(arena, err_text(&err));
+        finding.message = arena_printf(arena, "rendering %s %s fails: %.*s", noun,
+                                       bind_quote(templates.v[i].name).text, STR_ARG(error));
+        options->report(options->arg, &finding);
+    }
+}
+
+/* Reports failing templates, and each rule that has the name and the labels of an earlier one. */
+static void review_rules(struct str path, struct rule_file *file,
+                         const struct config_check_options *options)
 {
     struct map first_by_identity = { 0 };
     for (size_t i = 0; i < file->groups_count; i++) {
@@ -19,6 +40,18 @@ static void check_duplicate_rules(struct str path, struct rule_file *file,
             rule_file_spec(file, i, path, /*interval_default_ms=*/0, &file->arena);
         for (size_t k = 0; k < group.rules_count; k++) {
             struct rule_file_rule *rule = &file->groups[i].rules[k];
+            struct config_finding finding = {
+                .file = path,
+                .line = rule->line,
+                .field = arena_printf(&file->arena, "groups[%zu].rules[%zu]", i, k),
+            };
+            if (group.rules[k].is_alert) {
+                check_rule_templates(&file->arena, finding, "label", group.rules[k].labels,
+                                     options);
+                check_rule_templates(&file->arena, finding, "annotation",
+                                     group.rules[k].annotations, options);
+            }
+
             struct buf text = { 0 };
             buf_str(&text, group.rules[k].name);
             labels_write(&text, group.rules[k].labels);
@@ -29,29 +62,23 @@ static void check_duplicate_rules(struct str path, struct rule_file *file,
                 map_put(&first_by_identity, identity, rule);
                 continue;
             }
-            const struct config_finding finding = {
-                .kind = FINDING_DUPLICATE_RULE,
-                .file = path,
-                .line = rule->line,
-                .field = arena_printf(&file->arena, "groups[%zu].rules[%zu]", i, k),
-                .message = arena_printf(
-                    &file->arena, "the rule at line %u has the same name and labels", first->line),
-                .remedy = "remove one of them, or add a label that distinguishes their results",
-            };
+            finding.kind = FINDING_DUPLICATE_RULE;
+            finding.message = arena_printf(
+                &file->arena, "the rule at line %u has the same name and labels", first->line);
+            finding.remedy = "remove one of them, or add a label that distinguishes their results";
             options->report(options->arg, &finding);
         }
     }
     map_deinit(&first_by_identity);
 }
 
-static void check_rules(struct str path, struct str text, enum name_validation names,
+static void check_rules(struct str path, struct str text, struct rule_file_options file_options,
                         const struct config_check_options *options)
 {
     struct rule_file file;
-    const struct rule_file_options file_options = { .names = names,
-                                                    .features = options->promql_features };
+    file_options.features = options->promql_features;
     if (rule_file_parse(&file, text, &file_options))
-        check_duplicate_rules(path, &file, options);
+        review_rules(path, &file, options);
 
     for (size_t i = 0; i < file.errors_count; i++) {
         const struct config_finding finding =
@@ -71,7 +98,17 @@ static void check_rules(struct str path, struct str text, enum name_validation n
 void config_check_rule_file(struct str path, struct str text,
                             const struct config_check_options *options)
 {
-    check_rules(path, text, NAMES_UTF8, options);
+    check_rules(path, text, (struct rule_file_options){ .names = NAMES_UTF8 }, options);
+}
+
+void config_check_rule_resource(struct str path, const struct yaml_node *spec,
+                                const struct config_check_options *options)
+{
+    /* The operator passes partial_response_strategy to a ruler, and removes it for Prometheus. */
+    const struct rule_file_options file_options = { .names = NAMES_UTF8,
+                                                    .of_ruler = true,
+                                                    .root = spec };
+    check_rules(path, /*text=*/STR_EMPTY, file_options, options);
 }
 
 /* ---- References ---- */
@@ -80,10 +117,12 @@ static void follow_rule_file(const struct config *config, struct str path,
                              const struct config_check_options *options)
 {
     const bool is_legacy = str_eq(config->global.prometheus.scrape.validation, STR("legacy"));
+    const struct rule_file_options file_options = { .names =
+                                                        is_legacy ? NAMES_LEGACY : NAMES_UTF8 };
     struct buf text = { 0 };
     struct err err = { 0 };
     if (fs_read_file(options->fs, path, YAML_BYTES_MAX, &text, &err))
-        check_rules(path, buf_view(&text), is_legacy ? NAMES_LEGACY : NAMES_UTF8, options);
+        check_rules(path, buf_view(&text), file_options, options);
     else
         config_report_errors(path, err_text(&err), options->report, options->arg);
     buf_deinit(&text);
@@ -170,6 +209,24 @@ static void check_targets(const struct config *config, const struct config_check
     arena_deinit(&arena);
 }
 
+/* ---- The whole configuration ---- */
+
+static void check_any_integration(const struct config *config,
+                                  const struct config_check_options *options)
+{
+    for (size_t i = 0; i < config->receivers_count; i++)
+        if (config->receivers[i].used &&
+            config_integrations_count(config, config->receivers[i].name))
+            return;
+
+    struct linter linter = { .config = config, .report = options->report, .arg = options->arg };
+    const struct yaml_node *section = lint_enter_section(&linter, "receivers");
+    lint_report_as(&linter, FINDING_NOTIFIES_NOBODY, section ? section->line : 0,
+                   "add an integration, such as webhook_configs, to the receiver of a route",
+                   "no route leads to an integration, so no notification is ever sent");
+    buf_deinit(&linter.field);
+}
+
 void config_check_files(const struct config *config, const struct config_check_options *options)
 {
     struct config_review_options review = {
@@ -185,6 +242,8 @@ void config_check_files(const struct config *config, const struct config_check_o
     review.reviews = CONFIG_REVIEW_ENVIRONMENT;
     if (options->environment)
         config_review(config, &review, options->report, options->arg);
+    if (config->route)
+        check_any_integration(config, options);
 
     follow_files(config, config->templates, CONFIG_REFERENCE_TEMPLATES, options);
     follow_files(config, config->prometheus.rule_files, CONFIG_REFERENCE_RULES, options);

@@ -37,4 +37,8 @@ void config_check_files(const struct config *config, const struct config_check_o
 void config_check_rule_file(struct str path, struct str text,
                             const struct config_check_options *options);
 
+/* Like config_check_rule_file(), for the `spec` of a PrometheusRule resource in that file. */
+void config_check_rule_resource(struct str path, const struct yaml_node *spec,
+                                const struct config_check_options *options);
+
 #endif

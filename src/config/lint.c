@@ -239,9 +239,9 @@ static void review_key(const struct linter *linter, const struct bind_type *pare
     if ((parent == &config_bind && !lint_find_entry(&alertmanager_config_bind, key->text)) ||
         (parent == &global_config_bind &&
          !lint_find_entry(&alertmanager_global_config_bind, key->text)))
-        remedy = "move it to a prometheus.yml, and pass that as a second --config.file";
+        remedy = "move it to a prometheus.yml, which Prometheus must load after a rollback";
     else if (config_is_alerting_extension(entry))
-        remedy = "move it to the file of --config.extensions-file, or remove it";
+        remedy = "move it to an extensions file, and set TOCSIN_CONFIG_EXTENSIONS_FILE to its path";
 
     if (remedy)
         lint_report_as(linter, FINDING_BLOCKS_ROLLBACK, key->line, remedy,

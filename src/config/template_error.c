@@ -21,6 +21,9 @@ static const struct wording types[] = {
     { "[]string", "a list of strings" },
     { "template.HTML", "HTML text" },
     { "template.URL", "a URL" },
+    { "struct { Labels map[string]string; ExternalLabels map[string]string; ExternalURL string; "
+      "Value interface {} }",
+      "the data of a rule" },
     { "*template.sample", "a sample" },
     { "template.queryResult", "a query result" },
     { "*histogram.FloatHistogram", "a histogram" },

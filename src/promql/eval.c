@@ -30,7 +30,7 @@ static bool out_of_memory(struct eval *ev)
     const bool has_flag = ev->run->memory && ev->run->memory_class == MEMORY_QUERIES;
     memory_count_rejection(ev->run->memory, ev->run->memory_class);
     return err_set(ev->err, ERR_LIMIT, "query needs more than %zu bytes of memory%s",
-                   ev->memory_max, has_flag ? " (limited by --query.max-memory)" : "");
+                   ev->memory_max, has_flag ? " (limited by TOCSIN_QUERY_MAX_MEMORY)" : "");
 }
 
 /* Checks that the arenas of the query can grow by `more` bytes, and reserves that much from the

@@ -306,18 +306,22 @@ static void read_groups(struct check *check, struct str text)
 {
     struct rule_file *file = check->file;
     struct err err = { 0 };
-    if (!yaml_parse_v3(&file->doc, text, &err)) {
+    if (!check->options->root && !yaml_parse_v3(&file->doc, text, &err)) {
         bind_error_add_syntax(&check->binding, &err);
-    } else if (check->options->is_group) {
+        return;
+    }
+
+    const struct yaml_node *root = check->options->root ? check->options->root : file->doc.root;
+    if (check->options->is_group) {
         file->groups = ARENA_NEW(&file->arena, struct rule_file_group);
         file->groups_count = 1;
-        bind_read_document(&check->binding, &group_bind, file->doc.root, file->groups);
+        bind_read_document(&check->binding, &group_bind, root, file->groups);
     } else {
         /* The binder zeroes its target, so it cannot write to the struct that holds the arena. */
         struct rule_file decoded = { 0 };
         bind_read_document(&check->binding,
-                           check->options->of_ruler ? &rule_file_bind : &server_file_bind,
-                           file->doc.root, &decoded);
+                           check->options->of_ruler ? &rule_file_bind : &server_file_bind, root,
+                           &decoded);
         file->groups = decoded.groups;
         file->groups_count = decoded.groups_count;
     }

@@ -56,6 +56,9 @@ struct rule_file_options {
     bool ignores_unknown; /* Ignore unknown fields instead of rejecting them. */
     bool is_group;        /* The text is a single group without the enclosing `groups` list. */
     bool of_ruler;        /* Groups may set `partial_response_strategy` to warn or abort. */
+
+    /* If set, this mapping is read instead of the text. It must outlive the rule_file. */
+    const struct yaml_node *root;
 };
 extern const struct bind_type rule_file_bind;
 
@@ -68,6 +71,10 @@ extern const struct bind_type rule_file_bind;
 MUST_CHECK bool rule_file_parse(struct rule_file *file, struct str text,
                                 const struct rule_file_options *options);
 void rule_file_deinit(struct rule_file *file);
+
+/* Renders a label or an annotation of an alerting rule with a sample alert. Fails with ERR_INVALID
+ * for a mistake that does not depend on the data, such as an unknown field or a wrong type. */
+MUST_CHECK bool rule_template_try(struct str text, struct err *err);
 
 /* Appends one group to `out` as a YAML document, formatted as Prometheus formats it. */
 void rule_file_write_group(const struct rule_file *file, size_t group, struct buf *out);

@@ -14,6 +14,7 @@
 #include "rules/rules_int.h"
 
 #include "base/minmax.h"
+#include "rules/rule_file.h"
 
 #define ALLOWANCE_STEPS 4096
 #define QUERY_STEPS     1024 /* The cost of one query, in steps. */
@@ -251,4 +252,57 @@ struct labels rule_templates_expand_annotations(struct rule_eval *eval,
                                                 const struct rule_element *element)
 {
     return render_all(eval, element, eval->rule->spec.annotations, eval->rule->annotation_texts);
+}
+
+/* ---- Trying a template without data ---- */
+
+/* Answers every query with the sample at `arg`. */
+static bool query_sample(void *arg, struct tval_call *call, struct str text, struct tval *out,
+                         struct err *err)
+{
+    (void)call;
+    (void)text;
+    (void)err;
+    *out = tval_ref(&template_vector_class, arg, 1);
+    return true;
+}
+
+/* A function may reject the sample and accept real values, as in `$labels.size | humanize`. A
+ * comparison fails only because of its types, as in `gt $value 1`. */
+static bool depends_on_data(const struct err *err)
+{
+    const struct str text = err_text(err);
+    return err->code != ERR_INVALID || (str_contains(text, STR(": error calling ")) &&
+                                        !str_contains(text, STR(" for comparison")));
+}
+
+bool rule_template_try(struct str text, struct err *err)
+{
+    if (!str_contains(text, STR("{{")))
+        return true;
+
+    /* Only the template shows whether its author expects a native histogram. */
+    static const struct float_histogram histogram = { .count = 1, .sum = 1 };
+    struct alert_data data = { .v = 1 };
+    if (str_contains(text, STR(".Count")) || str_contains(text, STR(".Sum")))
+        data.h = &histogram;
+    struct template_sample sample = { 0 };
+    get_value(&data, &sample.value);
+
+    const struct template_hooks hooks = { .arg = &sample, .query = query_sample };
+    const struct template_run run = { .data = tval_ref(&data_class, &data, 0),
+                                      .hooks = &hooks,
+                                      .steps_max = ALLOWANCE_STEPS };
+    struct template_set *functions = template_set_new(TEMPLATE_PROMETHEUS);
+    struct template_renderer *renderer = template_renderer_new(functions);
+    struct buf source = { 0 }, out = { 0 };
+    buf_c(&source, TEMPLATE_VARIABLES);
+    buf_str(&source, text);
+    const bool ok = template_render_text(renderer, &run, buf_view(&source), &out, err);
+
+    buf_deinit(&source);
+    buf_deinit(&out);
+    template_renderer_free(renderer);
+    template_set_release(functions);
+    return ok || depends_on_data(err);
 }

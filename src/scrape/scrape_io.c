@@ -543,7 +543,7 @@ static void parse_next_slice(void *arg)
         if (appender->counts.capped)
             err_set(&scrape->run.err, ERR_LIMIT,
                     "not enough memory: %llu series were rejected because the target creates "
-                    "too many (limited by --memory.limit); its other series are stored",
+                    "too many (limited by TOCSIN_MEMORY_LIMIT); its other series are stored",
                     (unsigned long long)appender->counts.capped);
         finish_scrape(scrape, &appender->counts);
         return;

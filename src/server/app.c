@@ -336,7 +336,7 @@ static bool bind_listeners(struct app *app, struct err *err)
         return false;
     if (web_access_has_roles(app->http.access) && app->options.web.user_header.n)
         log_warn("--web.user-header has no effect while roles are enabled",
-                 LOG_STR("see", STR("access_control.proxy in the web configuration")));
+                 LOG_STR("see", STR("access_control.proxy in the access file")));
 
     /* The timeout is rounded up to milliseconds, because 0 would disable it. */
     int64_t timeout_ns = max_i64(app->options.web.timeout_ns, 0);

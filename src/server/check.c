@@ -95,7 +95,7 @@ static bool check_cluster(const struct config *config, const struct options *fla
     if (!may_share)
         fprintf(stderr, "warning: alerts are not shared with peers, because the cluster has no "
                         "secret and the web configuration or --cluster.require-secret requires "
-                        "one; set --cluster.secret-key-file or --cluster.tls-config\n");
+                        "one; set TOCSIN_CLUSTER_SECRET_KEY_FILE or --cluster.tls-config\n");
     gossip_options_release(&io);
     return may_share || compiled_config_check_without_secret(config, err);
 }

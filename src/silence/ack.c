@@ -119,7 +119,8 @@ bool ack_check_submitted(const struct silence_spec *spec, struct wire_time now, 
         return err_set(err, ERR_INVALID, "annotation " ANNOTATION_CREATED " is in the future");
     return wire_time_cmp(expires_at, wire_time_add_ms(created_at, max_age_ms)) <= 0 ||
            err_set(err, ERR_INVALID,
-                   "annotation " ANNOTATION_EXPIRES " is later than --alerts.ack-max-age permits");
+                   "annotation " ANNOTATION_EXPIRES
+                   " is later than TOCSIN_ALERTS_ACK_MAX_AGE permits");
 }
 
 bool ack_decode(const struct silence *silence, struct ack *ack)

@@ -828,7 +828,7 @@ static bool make_room(struct silence_store *store, struct wire_time now,
         memory_count_rejection(store->options.memory, MEMORY_WRITES);
         return err_set(err, ERR_LIMIT,
                        "no memory for a silence of %zu bytes: the silences use %zu bytes, and "
-                       "those of this author %zu; expire some or raise --memory.limit",
+                       "those of this author %zu; expire some or raise TOCSIN_MEMORY_LIMIT",
                        silence->bytes, store->bytes, author_bytes(store, silence));
     }
 

@@ -50,7 +50,7 @@ def run(*command, stdin=None):
 
 
 def has_flag(program, flag):
-    usage = subprocess.run([program, "--help"], capture_output=True, text=True)
+    usage = subprocess.run([program, "--help-long"], capture_output=True, text=True)
     return flag in usage.stdout + usage.stderr
 
 

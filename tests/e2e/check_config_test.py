@@ -1,6 +1,7 @@
 """`tocsinctl check`, its aliases, --config.check and the server's warnings. The expected results
 follow from docs/guides/check-config.md and from what the real amtool accepts."""
 
+import base64
 import json
 import re
 from pathlib import Path
@@ -28,7 +29,7 @@ def write_config(text):
 def check(directory, files, *argv):
     """Writes the files and runs the check. Returns its exit code and "place name" for each finding."""
     for name, text in files.items():
-        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(text)
     code, out, errors = run([TOCSINCTL, "-o", "json", "check", *argv], cwd=directory)
     assert out, errors
@@ -156,7 +157,7 @@ def test_routing_tests_apply_to_the_configuration_in_their_directory(tmp_path):
         "prod/tests.yml": KINDS["routing-tests"][0] % "pager",
         "lab/a.yml": "route: {receiver: none}\nreceivers: [{name: none}]",
     }
-    assert check(tmp_path, files, *files) == (0, [])
+    assert check(tmp_path, files, *files) == (0, ["lab/a.yml:2 notifies-nobody"])
     assert check(tmp_path, files, "lab/a.yml", "prod/tests.yml")[0] == 1
 
 
@@ -166,6 +167,98 @@ def test_unreadable_file_is_an_error_and_the_others_are_still_checked(tmp_path):
         1,
         ["absent.yml:0 invalid-file", "torn.yml:2 invalid-file", "r.yml:5 duplicate-rule"],
     )
+
+
+def manifest(kind, **members):
+    """Returns a resource on one line."""
+    return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "n"}, **members})
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def test_directory_names_what_it_skips_and_fails_if_that_is_everything(tmp_path):
+    skipped = {
+        "rules/chart/Chart.yaml": "apiVersion: v2\nname: c",
+        "rules/chart/templates/a.yaml": "a: {{ if }}: [",
+        "rules/promtail.yml": "server: {}\nclients: []\nscrape_configs: []",
+        "rules/rules.yml.tmpl": RULES % "{{ $expression }}",
+        "rules/service.yaml": manifest("Service"),
+        "rules/sops.yaml": manifest("Secret", data={"a.yml": "ENC[x]"}, sops={}),
+    }
+    ignored = {"rules/.git/a.yml": "[", "rules/README.md": "["}
+    assert check(tmp_path, skipped | ignored, "rules/") == (1, [":0 nothing-checked"])
+    out = run([TOCSINCTL, "check", "."], cwd=tmp_path)[1]
+    assert out.count("skipped: ") == len(skipped) and "rules/service.yaml:1: Service n" in out
+
+    (tmp_path / "rules/loop").symlink_to(".")
+    assert check(tmp_path, {"rules/a/r.yml": RULES % "up"}, "--strict", "rules/") == (0, [])
+    broken = {"rules/a/r.yml": RULES % "up ==", "rules/torn.yml": "route: ["}
+    expected = ["rules/a/r.yml:4 invalid-rule", "rules/torn.yml:2 invalid-file"]
+    assert check(tmp_path, broken, "rules/") == (1, expected)
+
+
+def test_every_document_is_checked_at_its_own_lines(tmp_path):
+    def resource(expression):
+        rules = [{"alert": "A", "expr": expression}]
+        group = {"name": "g", "partial_response_strategy": "warn", "rules": rules}
+        return manifest("PrometheusRule", spec={"groups": [group]})
+
+    listed = manifest("List", items=[json.loads(resource("(("))])
+    documents = ["# Empty", resource("up"), "a: b: c", resource("up =="), listed]
+    expected = ["m:5 invalid-file", "m:7 invalid-rule", "m:9 invalid-rule"]
+    assert check(tmp_path, {"m": "\n---\n".join(documents)}, "m") == (1, expected)
+
+    plain = {"r": RULES % "up" + "---\n" + RULES % "up =="}
+    assert check(tmp_path, plain, "r") == (1, ["r:9 invalid-rule", "r:0 ignored-setting"])
+
+
+@pytest.mark.parametrize(
+    "kind, member, encode",
+    [("Secret", "data", encoded), ("Secret", "stringData", str), ("ConfigMap", "data", str)],
+)
+def test_embedded_configuration_finds_embedded_files(tmp_path, kind, member, encode):
+    config = CONFIG % '{{ template "t" . }}' + "templates: [/t/*.tmpl]\nrule_files: [/r/empty]"
+    values = {"a.yml": encode(config), "empty": encode("{}"), "password": encode("[")}
+    for field, expected in (("Status", []), ("Typo", ["s.yaml:1[a.yml]:4 failing-template"])):
+        template = '{{ define "t" }}{{ .' + field + " }}{{ end }}"
+        files = {
+            "s.yaml": manifest(kind, **{member: values}),
+            "t.yaml": manifest("ConfigMap", data={"t.tmpl": template}),
+        }
+        assert check(tmp_path, files, ".") == (len(expected), expected)
+
+    torn = {"s.yaml": manifest(kind, **{member: {"a.yml": encode("route: a: b")}})}
+    assert check(tmp_path, torn, ".") == (1, ["s.yaml:1[a.yml]:1 invalid-file"])
+
+
+def test_rule_template_is_reported_only_if_no_data_can_render_it(tmp_path):
+    failing = [".CommonLabels.job", "gt $value 1", "$value | toUpper", 'template "absent"']
+    working = [
+        "gt $value 1.0",
+        "$labels.size | humanize",
+        "slice $labels.commit 0 8",
+        "$value.Count",
+        '(index (query "up") 1).Labels.job',
+        'query "up" | sortByLabel "job" | first | value | humanize',
+    ]
+    text = "groups:\n- name: g\n  rules:\n"
+    for i, action in enumerate(failing + working):
+        rule = {"alert": f"A{i}", "expr": "up", "annotations": {"a": "{{ " + action + " }}"}}
+        text += f"  - {json.dumps(rule)}\n"
+    expected = [f"r:{4 + i} failing-rule-template" for i in range(len(failing))]
+    assert check(tmp_path, {"r": text}, "r") == (0, expected)
+
+
+@pytest.mark.parametrize("first_line", ["http_server_config: {}\n", "basic_auth_users: {}\n"])
+def test_rollback_covers_the_web_configuration(tmp_path, first_line):
+    origins = "allowed_origins: [https://karma.example]"
+    files = {"web.yml": first_line, "access.yml": origins}
+    assert check(tmp_path, files, "--rollback", *files) == (0, [])
+    files = {"web.yml": first_line + origins}
+    assert check(tmp_path, files, "web.yml") == (0, [])
+    assert check(tmp_path, files, "--rollback", "web.yml") == (1, ["web.yml:2 blocks-rollback"])
 
 
 def test_manual_lists_every_finding():

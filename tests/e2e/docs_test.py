@@ -407,7 +407,7 @@ def test_links_between_documentation_pages_resolve():
 
 def test_documented_flags_exist():
     known = set()
-    roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help"])[1], re.M)
+    roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help-long"])[1], re.M)
     assert "compact" in roles
     for program in [[TOCSIN], [TOCSINCTL]] + [[TOCSIN, role] for role in roles]:
         code, text, _ = run(program + ["--help-long"], env={"HOME": "/nonexistent"})

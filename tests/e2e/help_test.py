@@ -57,3 +57,16 @@ def test_server_help_has_topics_and_valid_examples(path, tmp_path):
     check_page(TOCSIN, path, page, tmp_path)
     assert not sections(page, "Global flags"), "a flag precedes the first topic heading"
     assert sections(page, "HTTP server")
+
+
+def test_short_help_leaves_the_rare_flags_to_the_long_help():
+    short, long = (run([TOCSIN, flag])[1] for flag in ("--help", "--help-long"))
+    assert len(short.splitlines()) <= 100 and "\n  --cluster.peer=" in short
+    for flag in ("--query.timeout", "--auto-gomemlimit.ratio"):
+        assert flag in long and flag not in short
+
+
+def test_alerting_commands_come_first():
+    names = [line.split()[0] for line in sections(run([TOCSINCTL, "--help"])[1], "Commands")]
+    assert names[:3] == ["alert", "silence", "check"] and "check-config" not in names
+    assert names.index("restore") < names.index("bucket")

@@ -114,12 +114,12 @@ def test_plugin_under_sandbox_is_a_configuration_error(api_url):
     for flags in ["--sandbox"], ["--sandbox", "--config.check"]:
         code, out, err = run([*setup.argv, *flags])
         assert code != 0
-        assert "kubeconfig" in out + err and "--no-sandbox" in out + err, out + err
+        assert "kubeconfig" in out + err and "TOCSIN_SANDBOX=false" in out + err, out + err
 
     setup.set_user({"token": "2"})
     Process([*setup.argv, "--sandbox"])
     setup.wait_for_jobs("nodes", "static")
     setup.set_user({"exec": {"apiVersion": VERSION, "command": "./plugin"}})
     status, _, body = call(setup.port, "POST", "/-/reload")
-    assert status == 500 and b"--no-sandbox" in body, body
+    assert status == 500 and b"TOCSIN_SANDBOX=false" in body, body
     assert not setup.runs.exists()

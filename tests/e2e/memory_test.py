@@ -176,7 +176,9 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     targets.pages.update(bomb=lambda: bomb, metadata=lambda: help_texts)
     for job in "bomb", "metadata":
         wait_for(job, lambda: "the response needs" in node.target_errors()[job], PATIENCE)
-    wait_for("a failed rule", lambda: "--memory.limit" in node.rule_errors()["expensive"], PATIENCE)
+    wait_for(
+        "a failed rule", lambda: "TOCSIN_MEMORY_LIMIT" in node.rule_errors()["expensive"], PATIENCE
+    )
     wait_for(
         "a growing rule",
         lambda: "no room for a new series" in node.rule_errors()["growing"],
@@ -184,14 +186,14 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     )
 
     status, _, body = node.query(EXPENSIVE)
-    assert status == 422 and b"--memory.limit" in body, body
+    assert status == 422 and b"TOCSIN_MEMORY_LIMIT" in body, body
 
     # A snappy block starts with its length: 14 MiB could fit later, and 30 MiB never.
     for length, expected in (b"\x80\x80\x80\x07", 503), (b"\x80\x80\x80\x0f", 413):
         status, _, body = call(
             node.port, "POST", "/api/v1/write", length, {"Content-Encoding": "snappy"}
         )
-        assert status == expected and b"--memory.limit" in body, body
+        assert status == expected and b"TOCSIN_MEMORY_LIMIT" in body, body
 
     # New series of other sources are still accepted, and their alert is notified.
     # A sender retries after status 503, which it gets while a scrape holds the memory.

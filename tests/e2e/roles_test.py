@@ -1008,7 +1008,7 @@ def test_truncated_access_file_does_not_remove_passwords():
         ("# Nothing.\n", "", r"access\.yml.*empty"),
         ("audit_log: true\nacces_control: {}\n", "", r"access\.yml.*2.*acces_control"),
         ("basic_auth_users: {ann: secret}", "", r"access\.yml.*bcrypt"),
-        (with_tokens(), with_tokens(), r"web\.yml.*access_control.*--web\.access-file"),
+        (with_tokens(), with_tokens(), r"web\.yml.*access_control.*the access file"),
     ],
 )
 def test_invalid_access_file_prevents_the_start(content, web, error):

@@ -101,7 +101,7 @@ def test_preview_sends_nothing_and_send_delivers_the_reported_body():
 def test_sending_without_roles_needs_a_flag():
     server, received = start(flags=[])
     status, _, text = call(server.port, "POST", PATH, {"receiver": "hook", "send": True})
-    assert (status, received) == (403, []) and b"--web.enable-admin-api" in text
+    assert (status, received) == (403, []) and b"TOCSIN_WEB_ENABLE_ADMIN_API=true" in text
     assert report(server, "hook")[0]["result"] == "rendered"
 
 
@@ -236,3 +236,23 @@ def test_command_prints_the_report_and_exits_with_the_result():
     assert code == 1 and "Response status: 403" in out and "SECRET" not in out
     code, out, _ = run([*ctl, "hook", "--send", "-o", "json"])
     assert code == 0 and json.loads(out)["integrations"][0]["result"] == "sent"
+
+
+def test_command_tests_a_file_without_a_server():
+    server, received = start()
+    expected = [(i["name"], i["result"]) for i in report(server, "all", send=True)]
+    server.stop()
+    received.clear()
+    command = [TOCSINCTL, "receiver", "test", f"--config.file={server.config_path}"]
+
+    assert (run([*command, "hook"])[0], received) == (0, [])
+    assert run([*command, "unused", "--send", "--web.external-url=https://a.example"])[0] == 0
+    [(path, body)] = received
+    assert (path, json.loads(body)["externalURL"]) == ("/unused", "https://a.example")
+
+    out = run([*command, "all", "--send", "-o", "json"])[1]
+    assert [(i["name"], i["result"]) for i in json.loads(out)["integrations"]] == expected
+    assert "SECRET" not in out
+    for name, message in (("denied", "403"), ("mail", "refused"), ("hok", 'Did you mean "hook"')):
+        code, out, errors = run([*command, name, "--send"])
+        assert code == 1 and message in out + errors

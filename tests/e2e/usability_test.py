@@ -214,16 +214,17 @@ def test_config_check_explains_passwords_and_unused_peers(tmp_path):
         files = ["--config.file=c.yml", "--web.config.file=web.yml", "--cluster.peer=b:9094"]
         return run([TOCSIN, "--config.check", *files, *flags], cwd=tmp_path)[::2]
 
-    code, errors = check(ROUTE, "hunter2")
+    route = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: 'http://a/'}]}]\n"
+    code, errors = check(route, "hunter2")
     assert code == 1 and errors.startswith("error: web.yml: ") and "hunter2" not in errors
     assert "basic_auth_users.ann" in errors and "htpasswd" in errors
 
     hashed = "$2y$04$" + "a" * 53
     (tmp_path / "keys").write_text("A" * 43 + "=\n")
-    assert check(ROUTE, hashed, "--cluster.secret-key-file=keys") == (0, "")
+    assert check(route, hashed, "--cluster.secret-key-file=keys") == (0, "")
     for config, flags, warning in (
-        (ROUTE, [], "alerts are not shared"),
-        (ROUTE, ["--cluster.listen-address="], "--cluster.peer has no effect"),
+        (route, [], "alerts are not shared"),
+        (route, ["--cluster.listen-address="], "--cluster.peer has no effect"),
         ("scrape_configs: []", [], "--cluster.peer has no effect"),
     ):
         code, errors = check(config, hashed, *flags)

@@ -8,7 +8,6 @@
 #include "api/api.h"
 #include "base/json/reader.h"
 #include "base/metric_global.h"
-#include "dispatch/notify/test_report.h"
 
 #define TESTS_RUNNING_MAX 4
 
@@ -102,14 +101,15 @@ static const struct route *route_for(struct arena *arena, const struct route_tre
 
 /* The group key differs from that of any real group. Services such as PagerDuty identify an
  * incident by it, so a test could otherwise resolve a real incident. */
-static struct notification *notification_of(const struct test_request *request,
-                                            const struct dispatch_view *view, struct wire_time now)
+struct notification *test_request_notification(const struct test_request *request,
+                                               const struct route_tree *routes,
+                                               struct str external_url, struct wire_time now)
 {
     struct notification *notification = notification_new();
-    const struct route *route = route_for(&notification->arena, view->routes, request);
+    const struct route *route = route_for(&notification->arena, routes, request);
     const struct alert_spec spec = { .labels = request->labels,
                                      .annotations = request->annotations,
-                                     .generator_url = view->receivers->external_url,
+                                     .generator_url = external_url,
                                      .starts_at = wire_time_add_ms(now, -60 * 1000) };
     struct notification_alert *alert = ARENA_NEW(&notification->arena, struct notification_alert);
     *alert = (struct notification_alert){ .alert = alert_new(/*schemas=*/NULL, &spec),
@@ -125,7 +125,7 @@ static struct notification *notification_of(const struct test_request *request,
     notification->reason = request->resolved ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_FIRST;
     notification->origin =
         notification_origin_copy(&notification->arena, route_notification_origin(route));
-    notification->external_url = arena_str(&notification->arena, view->receivers->external_url);
+    notification->external_url = arena_str(&notification->arena, external_url);
     notification->now = now;
 
     struct buf key = { 0 };
@@ -133,6 +133,24 @@ static struct notification *notification_of(const struct test_request *request,
     route_group_key_write(&key, route, notification->group_labels);
     notification->group_key = arena_str_take(&notification->arena, &key);
     return notification;
+}
+
+void test_response_write(struct json_writer *writer, const struct notify_receiver *receiver,
+                         const struct test_report *reports)
+{
+    jw_object(writer);
+    jw_key_array(writer, STR("integrations"));
+    for (size_t i = 0; i < receiver->n; i++) {
+        const struct notify_integration *integration = &receiver->v[i];
+        jw_object(writer);
+        jw_kv(writer, STR("name"),
+              arena_printf(reports[i].arena, "%s[%u]", integration->name, integration->idx));
+        jw_kv_bool(writer, STR("sendResolved"), integration->send_resolved);
+        test_report_write(&reports[i], writer);
+        jw_object_end(writer);
+    }
+    jw_array_end(writer);
+    jw_object_end(writer);
 }
 
 /* Counts one finished report, or the end of the submission, and responds after the last. */
@@ -144,19 +162,7 @@ static void finish_part(struct api_call *call)
 
     struct json_writer w;
     api_body_begin(call, &w);
-    jw_object(&w);
-    jw_key_array(&w, STR("integrations"));
-    for (size_t i = 0; i < state->receiver->n; i++) {
-        const struct notify_integration *integration = &state->receiver->v[i];
-        jw_object(&w);
-        jw_kv(&w, STR("name"),
-              arena_printf(call->req->arena, "%s[%u]", integration->name, integration->idx));
-        jw_kv_bool(&w, STR("sendResolved"), integration->send_resolved);
-        test_report_write(&state->reports[i], &w);
-        jw_object_end(&w);
-    }
-    jw_array_end(&w);
-    jw_object_end(&w);
+    test_response_write(&w, state->receiver, state->reports);
 
     notify_receivers_release(state->receivers);
     atomic_fetch_sub(&call->api->tests_running, 1);
@@ -220,7 +226,8 @@ static void on_view(struct api_op *op)
         api_respond_string(call, 429, STR("too many receiver tests are running"));
     } else {
         state->receivers = notify_receivers_retain(view->receivers);
-        submit_attempts(call, notification_of(&state->request, view, op->now));
+        submit_attempts(call, test_request_notification(&state->request, view->routes,
+                                                        view->receivers->external_url, op->now));
     }
     dispatch_view_release(view);
 }
@@ -238,8 +245,9 @@ void api_post_receiver_test(struct api_call *call)
     api_audit_detail(call, "send", state->request.send ? STR("true") : STR("false"));
     if (state->request.send && !access_has_roles(&call->access) && !call->api->admin_enabled) {
         api_respond_string(call, 403,
-                           STR("sending a test notification needs --web.enable-admin-api, or roles "
-                               "in the web configuration"));
+                           STR("the server sends a test notification only if it has roles or runs "
+                               "with TOCSIN_WEB_ENABLE_ADMIN_API=true; to send it without the "
+                               "server, add --config.file to tocsinctl receiver test"));
         return;
     }
 

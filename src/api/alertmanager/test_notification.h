@@ -1,9 +1,12 @@
-/* The request body of POST /api/v2/tocsin/receivers/test. */
+/* The request, the notification and the response of POST /api/v2/tocsin/receivers/test. tocsinctl
+ * also uses them to test a receiver without a server. */
 #ifndef TOCSIN_API_ALERTMANAGER_TEST_NOTIFICATION_H
 #define TOCSIN_API_ALERTMANAGER_TEST_NOTIFICATION_H
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "dispatch/dispatch.h"
+#include "dispatch/notify/test_report.h"
 #include "model/labels.h"
 
 #define TEST_REQUEST_BYTES_MAX (64 * 1024)
@@ -18,5 +21,16 @@ struct test_request {
  * name of the member, or with ERR_LIMIT. It may be called on any thread. */
 MUST_CHECK bool test_request_parse(struct arena *arena, struct str body,
                                    struct test_request *request, struct err *err);
+
+/* Returns a notification with the request's alert, grouped as a route to its receiver would. It
+ * copies its inputs, and the caller releases it. It may be called on any thread. */
+struct notification *test_request_notification(const struct test_request *request,
+                                               const struct route_tree *routes,
+                                               struct str external_url, struct wire_time now);
+
+/* Writes the response from the finished reports, one for each integration of the receiver. It may
+ * be called on any thread. */
+void test_response_write(struct json_writer *writer, const struct notify_receiver *receiver,
+                         const struct test_report *reports);
 
 #endif

@@ -920,9 +920,10 @@ static bool authorize(const struct web *web, struct api_call *call, const struct
     if (is_write && access_is_cross_site(&call->access, call->req, web->origin) &&
         !is_granted_by_cors(web, call)) {
         counter_add_shared(&cross_site, 1);
-        http_respond_error(call->res, 403,
-                           STR("Cross-site requests are not allowed. To allow this origin, "
-                               "add it to allowed_origins in the web configuration."));
+        http_respond_error(
+            call->res, 403,
+            STR("Cross-site requests are not allowed. To allow this origin, "
+                "add it to allowed_origins in the file that TOCSIN_WEB_ACCESS_FILE names."));
         return false;
     }
     return true;

@@ -46,12 +46,18 @@ static struct str subcommand_hint(struct arena *arena, struct str word)
 
 static const char description[] =
     "Highly available alerting server, compatible with Alertmanager and Prometheus.\n\n"
-    "The configuration file selects the components that run. The sections of alertmanager.yml "
-    "start the Alertmanager "
-    "component, which groups, silences and delivers alerts. The sections of prometheus.yml start "
-    "the Prometheus component, "
-    "which scrapes targets, stores samples and evaluates rules. One file may contain both, or "
-    "--config.file may be repeated.\n";
+    "The sections of alertmanager.yml start the Alertmanager component, and those of "
+    "prometheus.yml the Prometheus component.\n\n"
+    "An environment variable can set each flag, such as TOCSIN_WEB_ACCESS_FILE for "
+    "--web.access-file. Use variables for the flags that Alertmanager lacks, so that you can roll "
+    "back by changing only the program.\n";
+
+static const char long_description[] =
+    "\nThe command line takes precedence over a variable. In a variable, a switch is true or "
+    "false, "
+    "and commas separate the values of a repeatable flag. The variables of the two storage paths "
+    "only replace their defaults. Other variables that start with TOCSIN_ are ignored.\n\n"
+    "These subcommands replace Thanos components. Each has its own --help:\n\n";
 
 /* The servers that tocsin can replace. When invoked under one of these names, tocsin uses that
  * program's default configuration file and reports its version. */
@@ -75,37 +81,15 @@ static const struct alias *find_alias(const char *path)
     return NULL;
 }
 
-/* Reads the default of a flag from the environment. Service units and container images use these
- * variables because a flag cannot be repeated, so users could not override a preset argument. */
-static bool default_from_environment(void *arg, struct str flag, struct str *value)
-{
-    (void)arg;
-    static const struct {
-        const char *flag, *variable;
-    } defaults[] = {
-        { "config.file", "TOCSIN_CONFIG_FILE" },
-        { "storage.path", "TOCSIN_STORAGE_PATH" },
-        { "storage.tsdb.path", "TOCSIN_STORAGE_TSDB_PATH" },
-        { "sandbox", "TOCSIN_SANDBOX" },
-    };
-
-    for (size_t i = 0; i < ARRAY_LEN(defaults); i++) {
-        const char *text = getenv(defaults[i].variable);
-        if (text && str_eq(flag, str_c(defaults[i].flag))) {
-            *value = str_c(text);
-            return true;
-        }
-    }
-    return false;
-}
-
 static int show_help(const struct command_line *line)
 {
     struct buf out = { 0 }, about = { 0 };
     buf_c(&about, description);
-    buf_c(&about, "\nThese subcommands replace Thanos components. Each has its own --help:\n\n");
+    if (line->help_long || line->help_man) {
+        buf_c(&about, long_description);
+        roles_write(&about);
+    }
 
-    roles_write(&about);
     command_line_help(line, "tocsin", about.p, &out);
     fwrite(out.p, 1, out.n, stdout);
     buf_deinit(&out);
@@ -194,14 +178,14 @@ int main(int argc, char **argv)
     arena_init(&arena, ARENA_NO_LIMIT);
     struct command_line line = { .arena = &arena,
                                  .values = &options,
-                                 .source = default_from_environment };
+                                 .variable_prefix = FLAG_VARIABLE_PREFIX };
     const struct alias *alias = find_alias(argc > 0 ? argv[0] : "");
     int code;
     const bool expanded = command_line_expand(&arena, &argc, &argv, &err);
     const struct role *role = expanded ? role_find(&arena, argc, argv) : NULL;
 
     if (role) {
-        code = role_main(role, &arena, argc, argv, default_from_environment);
+        code = role_main(role, &arena, argc, argv);
     } else if (!expanded || !command_line_parse(&line, &tocsin_command, argc, argv, &err)) {
         if (line.rejected_word.n)
             line.hint = subcommand_hint(&arena, line.rejected_word);
@@ -219,7 +203,8 @@ int main(int argc, char **argv)
         options.alerting.storage_path_on_command_line =
             command_line_given(&line, STR("storage.path"));
         options.tsdb.path_on_command_line = command_line_given(&line, STR("storage.tsdb.path"));
-        options.web.cors_origin_given = command_line_given(&line, STR("web.cors.origin"));
+        options.web.cors_origin_given =
+            command_line_given(&line, STR("web.cors.origin")) || getenv("TOCSIN_WEB_CORS_ORIGIN");
 
         if (options.agent.enabled)
             apply_agent_options(&options);

@@ -81,14 +81,20 @@ void roles_setup_logging(const struct command_line *line, struct str level_name,
     log_configure(level, format);
     log_queue_enable();
 
+    /* The process list does not show these settings. Their values may be secret. */
+    struct buf variables = { 0 };
+    buf_join(&variables, line->variables, ",");
+    if (variables.n)
+        log_info("Using flags from the environment", LOG_STR("variables", buf_view(&variables)));
+    buf_deinit(&variables);
+
     for (const struct flag *flag = line->path[0]->flags;
          flag < line->path[0]->flags + line->path[0]->flags_count; flag++)
         if (flag->inactive && command_line_given(line, str_c(flag->name)))
             log_warn("Ignoring flag that has no effect in tocsin", LOG_CSTR("flag", flag->name));
 }
 
-int role_main(const struct role *role, struct arena *arena, int argc, char **argv,
-              flag_source *defaults)
+int role_main(const struct role *role, struct arena *arena, int argc, char **argv)
 {
     struct err err = { 0 };
     struct buf out = { 0 };
@@ -102,7 +108,7 @@ int role_main(const struct role *role, struct arena *arena, int argc, char **arg
 
     struct command_line line = { .arena = arena,
                                  .values = arena_alloc(arena, role->options_bytes),
-                                 .source = defaults };
+                                 .variable_prefix = FLAG_VARIABLE_PREFIX };
     if (!command_line_parse(&line, &program, argc, argv, &err)) {
         code = roles_usage_error(name.p, &line, &err);
     } else if (line.help || line.help_long || line.help_man) {

@@ -6,14 +6,14 @@
 #include "base/str.h"
 #include "thanos/role.h"
 
+#define FLAG_VARIABLE_PREFIX "TOCSIN_" /* See struct command_line. */
+
 /* Returns the role that argv names, or NULL if it names none. Flags that all roles accept may
  * precede the name. Parsing allocates from the arena. */
 const struct role *role_find(struct arena *arena, int argc, char **argv);
 
-/* Parses argv, in which role_find() found the role, and runs the role. `defaults` supplies the
- * values of flags that argv lacks. Returns the exit code. */
-int role_main(const struct role *role, struct arena *arena, int argc, char **argv,
-              flag_source *defaults);
+/* Parses argv, in which role_find() found the role, and runs the role. Returns the exit code. */
+int role_main(const struct role *role, struct arena *arena, int argc, char **argv);
 
 /* Appends one line with the name and summary of each role, for --help. */
 void roles_write(struct buf *out);

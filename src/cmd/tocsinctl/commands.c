@@ -203,7 +203,8 @@ static const struct command alert_commands[] = {
         ARGS(matcher_args),
         .help = "Acknowledge firing alerts to stop their repeated notifications.\n\n"
                 "The acknowledgement covers only the alerts that match now. It ends for each alert "
-                "when that alert resolves, or after the server's --alerts.ack-max-age. The command "
+                "when that alert resolves, or after the server's TOCSIN_ALERTS_ACK_MAX_AGE. The "
+                "command "
                 "prints its ID.\n\n" MATCHER_SYNTAX,
         .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
     },
@@ -559,6 +560,13 @@ static const struct command template_commands[] = {
 /* ---- receiver ---- */
 
 static const struct flag receiver_test_flags[] = {
+    CTL_FLAG(EXISTING_FILE, config_file, "config.file", 0, NULL,
+             "Test the receiver in this file from this host, without a server."),
+    CTL_FLAG(EXISTING_FILE, extensions_file, "config.extensions-file", 0, NULL,
+             "Add this extensions file to --config.file."),
+    CTL_FLAG(STR, receiver_test.external_url, "web.external-url", 0, "http://localhost:9093",
+             "With --config.file, the URL that links in the notification start with.",
+             .placeholder = "URL"),
     CTL_FLAG(BOOL, receiver_test.send, "send", 0, "false",
              "Send the notification instead of only printing it."),
     CTL_FLAG(BOOL, receiver_test.resolved, "resolved", 0, "false",
@@ -567,8 +575,7 @@ static const struct flag receiver_test_flags[] = {
              .placeholder = "NAME=VALUE"),
 };
 static const struct command_arg receiver_test_args[] = {
-    ARG(receiver, "receiver", /*repeated=*/false,
-        "Name of a receiver in the server's configuration.", .required = true),
+    ARG(receiver, "receiver", /*repeated=*/false, "Name of the receiver.", .required = true),
     ARG(matchers, "label", /*repeated=*/true, "Label of the alert, as name=value."),
 };
 static const struct command receiver_commands[] = {
@@ -586,13 +593,14 @@ static const struct command receiver_commands[] = {
         .run = ctl_receiver_test,
         FLAGS(receiver_test_flags),
         ARGS(receiver_test_args),
-        .help = "Preview or send a test notification.\n\n"
-                "The server renders a notification with one made-up alert for each integration of "
-                "the receiver. With --send it makes one attempt to deliver each and reports the "
-                "responses. Secrets are redacted. The command needs the admin role, and exits with "
-                "1 if an integration or a template fails.",
+        .help =
+            "Preview or send a test notification.\n\n"
+            "The command renders a notification with one made-up alert for each integration of "
+            "the receiver. With --send it makes one attempt to deliver each and reports the "
+            "responses. Secrets are redacted. Without --config.file, the server does this, "
+            "which needs the admin role. The exit code is 1 if an integration or a template fails.",
         .examples = "% receiver test on-call severity=critical\n"
-                    "% receiver test on-call --send",
+                    "% receiver test on-call --config.file=alertmanager.yml --send",
     },
 };
 
@@ -701,7 +709,7 @@ static const struct command token_commands[] = {
         ARGS(token_create_args),
         .help = "Generate a bearer token and its hash.\n\n"
                 "The command prints a random token, and an entry for access_control.tokens in the "
-                "web configuration that contains only its hash. It does not contact a server. With "
+                "access file that contains only its hash. It does not contact a server. With "
                 "-o json it prints one object with the name, the hash, the roles and the token.",
         .examples = "% token create grafana --role=read",
     },
@@ -760,6 +768,7 @@ static const struct command commands[] = {
     {
         .name = "check-config",
         .run = ctl_check_config,
+        .is_unlisted = true,
         FLAGS(check_config_flags),
         ARGS(check_config_args),
         .help =
@@ -807,7 +816,7 @@ static const struct command commands[] = {
         .name = "receiver",
         COMMANDS(receiver_commands),
         .is_extension = true,
-        .help = "List and test the receivers of the server.",
+        .help = "List and test receivers.",
         .examples = "% receiver test on-call",
     },
     {

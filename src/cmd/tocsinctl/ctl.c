@@ -508,6 +508,7 @@ static struct command without_extensions(struct arena *arena, const struct comma
     struct command copy = *command,
                    *kept = arena_alloc_array(arena, command->commands_count, sizeof *kept);
     copy.aliases = NULL;
+    copy.is_unlisted = false;
     copy.commands = kept;
     copy.commands_count = 0;
     for (size_t i = 0; i < command->commands_count; i++)
@@ -516,17 +517,34 @@ static struct command without_extensions(struct arena *arena, const struct comma
     return copy;
 }
 
-/* Returns amtool's command table with promtool's commands appended. */
+/* Returns the commands of amtool and promtool in one table, which starts with those for
+ * alerting. */
 static struct command combined_program(struct arena *arena)
 {
-    size_t amtool_count = amtool_program.commands_count,
-           promtool_count = promtool_program.commands_count;
-    struct command program = amtool_program,
-                   *all = arena_alloc_array(arena, amtool_count + promtool_count, sizeof *all);
-    memcpy(all, amtool_program.commands, amtool_count * sizeof *all);
-    memcpy(all + amtool_count, promtool_program.commands, promtool_count * sizeof *all);
+    static const char *const leading[] = { "alert",    "silence",  "check",  "config",
+                                           "receiver", "template", "listen", "heartbeat",
+                                           "cluster",  "shadow",   "reload", "token",
+                                           "backup",   "restore",  NULL };
+    static const struct command *const tables[] = { &amtool_program, &promtool_program };
+    struct command *all = arena_alloc_array(
+        arena, amtool_program.commands_count + promtool_program.commands_count, sizeof *all);
+    size_t count = 0;
+
+    for (const char *const *name = leading; *name; name++) {
+        for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
+            const struct command *command = command_line_find_child(tables[i], str_c(*name));
+            if (command)
+                all[count++] = *command;
+        }
+    }
+    for (size_t i = 0; i < ARRAY_LEN(tables); i++)
+        for (size_t k = 0; k < tables[i]->commands_count; k++)
+            if (!str_is_one_of(str_c(tables[i]->commands[k].name), leading))
+                all[count++] = tables[i]->commands[k];
+
+    struct command program = amtool_program;
     program.commands = all;
-    program.commands_count = amtool_count + promtool_count;
+    program.commands_count = count;
     return program;
 }
 

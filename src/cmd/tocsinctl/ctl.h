@@ -103,6 +103,7 @@ struct ctl_flags {
     } backup;
     struct {
         bool resolved, send;
+        struct str external_url;
     } receiver_test;
     struct {
         bool all_rules;

@@ -47,7 +47,7 @@ static const struct flag check_files_flags[] = {
              "Also report what Alertmanager would reject or fail to render."),
 };
 static const struct command_arg check_files_args[] = {
-    ARG(files, "file", /*repeated=*/true, "File of any kind, or - for standard input.",
+    ARG(files, "file", /*repeated=*/true, "File of any kind, a directory, or - for standard input.",
         .required = true),
 };
 static const struct flag check_sd_flags[] = {
@@ -98,11 +98,12 @@ static const struct command check_commands[] = {
         ARGS(check_files_args),
         .help = "Find errors and likely mistakes in any file.\n\n"
                 "The command recognizes configurations, rules, templates, extensions, web and "
-                "access files, silences, and tests of rules and routes. It follows their "
-                "references and runs the tests. Each finding has a name, a place and a remedy. "
-                "The exit code is 1 if there is an error.",
+                "access files, silences, and tests of rules and routes, also in PrometheusRule "
+                "resources, Secrets and ConfigMaps. It follows their references and runs the "
+                "tests. Each finding has a name, a place and a remedy. The exit code is 1 if there "
+                "is an error, or nothing to check.",
         .examples = "% check alertmanager.yml prometheus.yml\n"
-                    "% check --strict --ignore=unused-receiver *.yml\n"
+                    "% check --strict --ignore=unused-receiver monitoring/\n"
                     "% check files rules.yml\n"
                     "% check --path-map=/etc/alertmanager/config=templates alertmanager.yml",
     },

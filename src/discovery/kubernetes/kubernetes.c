@@ -201,7 +201,7 @@ static bool check_sandbox(const void *object, struct fs *fs, struct err *err)
         err_set(err, ERR_INVALID,
                 "kubeconfig_file %.*s uses the credential plugin %.*s, but the sandbox forbids "
                 "starting programs: give the kubeconfig user a token, tokenFile or client "
-                "certificate instead of exec, or start the server with --no-sandbox",
+                "certificate instead of exec, or start the server with TOCSIN_SANDBOX=false",
                 STR_ARG(config->kubeconfig_file), STR_ARG(client.plugin->arguments.v[0]));
 
     arena_deinit(&arena);

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
 #define ARGS_FILE_MAX  (1024 * 1024)
@@ -495,6 +496,36 @@ bool command_line_expand(struct arena *arena, int *argc, char ***argv, struct er
     return true;
 }
 
+/* Returns the name of the flag's environment variable if that is set, and otherwise NULL. */
+static const char *find_variable(const struct command_line *line, const struct flag *flag)
+{
+    if (!line->variable_prefix)
+        return NULL;
+
+    struct buf name = { 0 };
+    buf_c(&name, line->variable_prefix);
+    for (const char *c = flag->name; *c; c++)
+        buf_byte(&name, *c == '.' || *c == '-' ? '_' : ascii_upper(*c));
+    const char *found = getenv(name.p) ? arena_cstr(line->arena, buf_view(&name)) : NULL;
+    buf_deinit(&name);
+    return found;
+}
+
+static bool set_from_variable(struct command_line *line, const struct flag *flag,
+                              const char *variable, struct err *err)
+{
+    struct str rest = arena_str(line->arena, str_c(getenv(variable))), value;
+    bool ok = true;
+    if (flag->kind != FLAG_STRS || rest.n == 0)
+        ok = set_value(line, flag, rest, err);
+    else
+        while (ok && str_split(&rest, ',', &value))
+            ok = set_value(line, flag, arena_str(line->arena, str_trim(value)), err);
+
+    list_add(line->arena, &line->variables, str_c(variable));
+    return ok || err_wrap(err, "%s", variable);
+}
+
 /* Applies defaults to the unset flags on the path. A missing required flag is an error unless
  * lenient is set. */
 static bool fill_defaults(struct parser *parser, bool lenient)
@@ -506,6 +537,12 @@ static bool fill_defaults(struct parser *parser, bool lenient)
             const struct flag *flag = &command->flags[i];
             if (flag->kind == FLAG_HEADING || command_line_given(line, str_c(flag->name)))
                 continue;
+            const char *variable = find_variable(line, flag);
+            if (variable) {
+                if (!set_from_variable(line, flag, variable, parser->err))
+                    return false;
+                continue;
+            }
             struct str value;
             if (line->source && (level == 0 || level == line->depth - 1) &&
                 line->source(line->source_arg, str_c(flag->name), &value)) {

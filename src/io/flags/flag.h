@@ -51,6 +51,7 @@ struct flag {
     bool any_case;
     bool takes_units; /* A FLAG_I64 counts bytes, and also accepts a size such as 4Mi. */
     bool required, hidden;
+    bool common;   /* If a program marks any flags as common, --help lists only those. */
     bool secret;   /* The value may contain passwords and is never displayed. */
     bool inactive; /* The flag is validated but has no effect. Using it logs one warning. */
 };
@@ -81,6 +82,7 @@ struct command {
     size_t commands_count;
     bool is_default;           /* selected if no subcommand of its parent is named */
     bool is_extension;         /* the program that this one can replace has no such command */
+    bool is_unlisted;          /* the list of its parent's commands leaves it out */
     int (*run)(struct ctl *c); /* runs a leaf command and returns the exit code */
 };
 
@@ -97,6 +99,11 @@ struct command_line {
     flag_source *source;
     void *source_arg;
 
+    /* Optional. With "APP_", the environment variable APP_LOG_LEVEL is the default of --log.level.
+     * Commas separate the values of a repeatable flag. Variables that belong to no flag are never
+     * read, because Kubernetes defines some with the same prefix for each service. */
+    const char *variable_prefix;
+
     /* Reject two mistakes that kingpin passes on as an argument: a misspelled subcommand next to a
      * default one, and the value in --boolean=value. */
     bool rejects_typos;
@@ -110,7 +117,8 @@ struct command_line {
 
     /* The program has commands but none was named, so help should be printed. */
     bool nothing_named;
-    struct str_list given; /* names of the flags that were given */
+    struct str_list given;     /* names of the flags that were given */
+    struct str_list variables; /* names of the environment variables that were used */
     bool help, help_long, help_man, version;
 
     /* The word that selected a default subcommand by being its first argument, or empty. */

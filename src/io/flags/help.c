@@ -21,13 +21,17 @@ struct page {
     struct buf *out;
     const char *program; /* the name that usage lines and examples show */
     bool man;            /* man(7) source instead of plain text */
+    bool only_common;    /* flags that are not marked as common are left out */
 };
 
 static const struct flag built_in_flags[] = {
-    { .name = "help", .letter = 'h', .help = "Print the help for the program or a command." },
-    { .name = "help-long", .help = "Print the help for the program and all its commands." },
-    { .name = "help-man", .help = "Print the complete help as a man page." },
-    { .name = "version", .help = "Print the version and build details." },
+    { .name = "help",
+      .letter = 'h',
+      .help = "Print the help for the program or a command.",
+      .common = true },
+    { .name = "help-long", .help = "Print the help with all flags and commands.", .common = true },
+    { .name = "help-man", .help = "Print the complete help as a man page.", .common = true },
+    { .name = "version", .help = "Print the version and build details.", .common = true },
 };
 
 static const struct command_arg help_args[] = {
@@ -249,6 +253,8 @@ static void page_flags(const struct page *page, const struct command *command, c
                 pending_heading = flag->help;
             if (flag->kind == FLAG_HEADING || flag->hidden || flag->inactive != inactive)
                 continue;
+            if (page->only_common && !flag->common)
+                continue;
 
             if (pending_heading)
                 page_heading(page, pending_heading);
@@ -334,6 +340,9 @@ static void page_subcommands(const struct page *page, const struct command *comm
         page_heading(page, "Commands");
     for (size_t i = 0; i < command->commands_count; i++) {
         const struct command *sub = &command->commands[i];
+        if (sub->is_unlisted)
+            continue;
+
         struct buf term = { 0 }, text = { 0 };
         buf_printf(&term, "%s%s", sub->name, sub->is_default ? " (default)" : "");
         buf_str(&text, help_summary(sub->help));
@@ -398,7 +407,14 @@ static void page_named(const struct page *page, const struct command_line *line,
         page_flags(page, line->path[level], heading.p);
         buf_deinit(&heading);
     }
-    page_program_flags(page, line->path[0]);
+
+    const struct command *program = line->path[0];
+    struct page brief = *page;
+    for (size_t i = 0; i < program->flags_count; i++)
+        brief.only_common |= program->flags[i].common;
+    page_program_flags(&brief, program);
+    if (brief.only_common)
+        page_document(page, "\nThese are the most common flags. --help-long lists all of them.");
 }
 
 /* --help-long and --help-man: the program, its flags, and then every command. */

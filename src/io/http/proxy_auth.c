@@ -46,7 +46,7 @@ bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from
             return err_wrap(err, "--web.trusted-proxies");
     }
     return auth->from.n > 0 || err_set(err, ERR_INVALID,
-                                       "--web.user-header requires --web.trusted-proxies: the "
+                                       "--web.user-header requires TOCSIN_WEB_TRUSTED_PROXIES: the "
                                        "header is accepted only from trusted proxies");
 }
 

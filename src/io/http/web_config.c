@@ -432,7 +432,7 @@ bool web_config_add_access_file(struct arena *arena, struct web_config *config,
                                 struct err *err)
 {
     if (config->access_key.n)
-        return err_set(err, ERR_INVALID, "%.*s: move this key to the file of --web.access-file",
+        return err_set(err, ERR_INVALID, "%.*s: move this key to the access file",
                        STR_ARG(config->access_key));
 
     struct str_pair *users =

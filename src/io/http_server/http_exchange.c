@@ -1064,7 +1064,7 @@ static bool read_headers(struct exchange *exchange, const char *method, const ch
         reject_request(exchange, 431,
                        arena_printf(&exchange->arena,
                                     "431 Request Header Fields Too Large: the limit is %zu bytes "
-                                    "(--web.max-header-size)",
+                                    "(TOCSIN_WEB_MAX_HEADER_SIZE)",
                                     exchange->server->config.limits.header_bytes_max));
         return false;
     }

@@ -102,7 +102,7 @@ struct str append_status_text(enum append_status s)
             STR_INIT("label length for exemplar exceeds maximum of 128 UTF-8 characters"),
         [APPEND_STORAGE_FULL] = STR_INIT(
             "storage takes no samples: the disk is full and the bound on memory is reached"),
-        [APPEND_SERIES_CAPPED] = STR_INIT("no room for a new series within --memory.limit"),
+        [APPEND_SERIES_CAPPED] = STR_INIT("no room for a new series within TOCSIN_MEMORY_LIMIT"),
         [APPEND_MEMORY_BUSY] = STR_INIT("other work is using the memory for a new series"),
     };
     ASSERT((size_t)s < ARRAY_LEN(texts));

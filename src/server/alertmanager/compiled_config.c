@@ -242,7 +242,7 @@ bool compiled_config_check_without_secret(const struct config *config, struct er
         err, ERR_INVALID,
         "%.*s:%u: heartbeats cannot be replicated without a gossip secret while the HTTP port "
         "requires authentication or --cluster.require-secret is set; set "
-        "--cluster.secret-key-file, or disable clustering with --cluster.listen-address=\"\"",
+        "TOCSIN_CLUSTER_SECRET_KEY_FILE, or disable clustering with --cluster.listen-address=\"\"",
         STR_ARG(path), config->heartbeats[0].line);
 }
 

@@ -145,7 +145,7 @@ static void log_unauthenticated(const struct gossip_thread *gossip)
                  "notification log",
            LOG_STR("component", STR("cluster")),
            LOG_STR("address", gossip->process->options->cluster.listen_address),
-           LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
+           LOG_STR("see", STR("TOCSIN_CLUSTER_SECRET_KEY_FILE, --cluster.tls-config")));
 }
 
 /* Binds the gossip port and connects its events to the replica's port. */

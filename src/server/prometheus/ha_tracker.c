@@ -237,12 +237,12 @@ static bool open_gossip(struct ha_service *service, struct err *err)
     if (!may_share_state(service))
         log_warn("The cluster has no secret: HA tracker elections are not shared with peers",
                  LOG_STR("component", STR("ha-tracker")),
-                 LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
+                 LOG_STR("see", STR("TOCSIN_CLUSTER_SECRET_KEY_FILE, --cluster.tls-config")));
     else if (!io.authenticated && !is_local)
         log_warn("The cluster has no secret: anyone who can reach its port can change HA tracker "
                  "elections",
                  LOG_STR("component", STR("ha-tracker")), LOG_STR("address", io.bind),
-                 LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
+                 LOG_STR("see", STR("TOCSIN_CLUSTER_SECRET_KEY_FILE, --cluster.tls-config")));
     gossip_io_start(service->gossip.io);
     return true;
 }

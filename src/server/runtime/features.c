@@ -21,7 +21,7 @@ static const struct {
     { "utf8-strict-mode", FEATURE_UTF8_STRICT_MODE,
       "Matchers are parsed with the UTF-8 syntax only" },
     { "auto-gomemlimit", FEATURE_AUTO_GOMEMLIMIT,
-      "The feature auto-gomemlimit has no effect; use --memory.limit" },
+      "The feature auto-gomemlimit has no effect; use TOCSIN_MEMORY_LIMIT" },
     { "event-recorder", FEATURE_EVENT_RECORDER, "Event recorder enabled" },
     { "exemplar-storage", FEATURE_EXEMPLAR_STORAGE, "Exemplars are kept in memory (experimental)" },
     { "promql-experimental-functions", FEATURE_PROMQL_EXPERIMENTAL_FUNCTIONS,

@@ -21,16 +21,16 @@ static const struct flag flags[] = {
     F(STRS, config_files, "config.file", "alertmanager.yml",
       "Configuration file to load. It may contain the sections of alertmanager.yml, of "
       "prometheus.yml, or of both. Repeat the flag to combine files.",
-      .placeholder = "FILE"),
+      .placeholder = "FILE", .common = true),
     F(STR, config_extensions_file, "config.extensions-file", NULL,
       "File with the settings that only tocsin has, such as escalation steps, so that "
       "--config.file "
       "stays valid for Alertmanager and Prometheus. Changes take effect without a reload.",
-      .placeholder = "FILE"),
+      .placeholder = "FILE", .common = true),
     F(BOOL, config_check, "config.check", NULL,
       "Validate the configuration with its rule files and templates, print which components would "
-      "start, and exit."),
-    F(BOOL, config_check, "dry-run", NULL, "Alias of --config.check."),
+      "start, and exit.",
+      .aliases = "dry-run", .common = true),
     F(BOOL, config_auto_reload, "config.auto-reload", "false",
       "Reload automatically when a configuration file, or a file that it refers to, changes."),
     F(PROM_DURATION, config_auto_reload_interval_ms, "config.auto-reload-interval", "30s",
@@ -42,20 +42,19 @@ static const struct flag flags[] = {
     F(STRS, web.listen_addresses, "web.listen-address", NULL,
       "Address on which to serve the APIs and the web UI. Repeatable. By default the Alertmanager "
       "component opens :9093 and the Prometheus component opens :9090.",
-      .placeholder = "HOST:PORT"),
+      .placeholder = "HOST:PORT", .common = true),
     F(BOOL, web.systemd_socket, "web.systemd-socket", "false",
       "Serve on the sockets that systemd passes to the process, and ignore --web.listen-address."),
-    F(STR, web.config_file, "web.config.file", "",
-      "YAML file with the TLS settings, users and roles of the HTTP server.",
-      .placeholder = "FILE"),
+    F(STR, web.config_file, "web.config.file", "", "YAML file with TLS settings and passwords.",
+      .placeholder = "FILE", .common = true),
     F(STR, web.access_file, "web.access-file", "",
       "YAML file with users, roles and the silence policy, which keeps them out of "
       "--web.config.file. While it is invalid, its last valid version applies.",
-      .placeholder = "FILE"),
+      .placeholder = "FILE", .common = true),
     F(STR, web.external_url, "web.external-url", "",
       "URL that users open to reach this server, for example through a reverse proxy. Links in "
       "notifications start with it, and its path is the default route prefix.",
-      .placeholder = "URL"),
+      .placeholder = "URL", .common = true),
     F(STR, web.route_prefix, "web.route-prefix", "",
       "Serve every endpoint below this path. Set it when a reverse proxy rewrites the path of "
       "--web.external-url.",
@@ -63,7 +62,7 @@ static const struct flag flags[] = {
     F(STR, web.user_header, "web.user-header", "",
       "Request header in which an authenticating proxy passes the user name. That user becomes the "
       "author of silences. Requires --web.trusted-proxies. With roles, use access_control.proxy in "
-      "the web configuration instead.",
+      "the access file instead.",
       .placeholder = "NAME"),
     F(STR, web.trusted_proxies, "web.trusted-proxies", "",
       "Addresses or networks of the authenticating proxy, separated by commas. --web.user-header "
@@ -96,10 +95,9 @@ static const struct flag flags[] = {
 
     FLAGS_HEADING("Alerts and silences"),
     F(STR, alerting.storage_path, "storage.path", "data/",
-      "Directory for silences, alerts, the notification log and their journal. In combined mode it "
-      "also holds the TSDB, unless --storage.tsdb.path is given, or this directory has no TSDB and "
-      "the default of that flag has one. Set both flags to be independent of existing data.",
-      .placeholder = "DIR"),
+      "Directory for silences, alerts and the notification log. In combined mode, also set "
+      "--storage.tsdb.path.",
+      .placeholder = "DIR", .common = true),
     F(GO_DURATION, alerting.data_retention_ns, "data.retention", "120h",
       "How long expired silences and notification log entries are kept. The entry of a group that "
       "still fires is kept until its next repeat."),
@@ -142,18 +140,18 @@ static const struct flag flags[] = {
     FLAGS_HEADING("Cluster"),
     F(STR, cluster.listen_address, "cluster.listen-address", "0.0.0.0:9094",
       "TCP and UDP address for gossip between replicas. An empty value turns clustering off.",
-      .placeholder = "HOST:PORT"),
+      .placeholder = "HOST:PORT", .common = true),
     F(STR, cluster.advertise_address, "cluster.advertise-address", "",
       "Address at which peers reach this replica. Set it behind NAT or on a host with several "
       "interfaces.",
-      .placeholder = "HOST:PORT"),
+      .placeholder = "HOST:PORT", .common = true),
     F(BOOL, cluster.allow_insecure_public,
       "cluster.allow-insecure-public-advertise-address-discovery", "false",
       "Without --cluster.advertise-address, fall back to a public IP address when this host has no "
       "private one."),
     F(STRS, cluster.peers, "cluster.peer", NULL,
       "Address of a replica to join. A host name may resolve to several replicas. Repeatable.",
-      .placeholder = "HOST:PORT"),
+      .placeholder = "HOST:PORT", .common = true),
     F(STR, cluster.peer_name, "cluster.peer-name", "",
       "Unique name of this replica. Replicas notify in the order of their names. By default a name "
       "is generated at each start."),
@@ -212,7 +210,7 @@ static const struct flag flags[] = {
       "joining, "
       "sends nothing, and reports which notifications would have differed. A host name may resolve "
       "to several members. Repeatable.",
-      .placeholder = "HOST:PORT"),
+      .placeholder = "HOST:PORT", .common = true),
     F(PROM_DURATION, shadow.poll_interval_ms, "shadow.poll-interval", "10s",
       "How often a shadow fetches the silences and the notification log from each peer."),
 
@@ -220,7 +218,8 @@ static const struct flag flags[] = {
     F(STR, tsdb.path, "storage.tsdb.path", "data/",
       "Directory for the TSDB: its blocks, head chunks and WAL. In combined mode it holds all "
       "data, unless --storage.path is given, or this directory has no silences and the default of "
-      "that flag has them.",
+      "that flag has them. The same applies to --storage.path and an existing TSDB. Set both flags "
+      "to be independent of existing data.",
       .placeholder = "DIR"),
     F(PROM_DURATION, tsdb.retention_ms, "storage.tsdb.retention.time", NULL,
       "Delete blocks that are older than this. If neither retention flag is set, blocks are kept "
@@ -414,7 +413,7 @@ static const struct flag flags[] = {
       "files. Uses Landlock and seccomp where the kernel supports them."),
     F(ENUM, log_level, "log.level", "info",
       "Lowest severity to log. With debug, --version also lists the bundled packages.",
-      .choices = "debug,info,warn,error", .choice = "log level", .any_case = true),
+      .choices = "debug,info,warn,error", .choice = "log level", .any_case = true, .common = true),
     F(ENUM, log_format, "log.format", "logfmt", "Encoding of log lines.", .choices = "logfmt,json",
       .choice = "log format"),
 

@@ -122,7 +122,7 @@ static enum grpc_status authorize(void *arg, const struct grpc_caller *caller, s
     counter_add_shared(&denied, 1);
     *why = is_authenticated ? "this call requires the read role"
                             : "the client needs a valid token, or an entry in access_control.grpc "
-                              "in the server's web configuration";
+                              "in the server's access file or web configuration";
     return is_authenticated ? GRPC_PERMISSION_DENIED : GRPC_UNAUTHENTICATED;
 }
 

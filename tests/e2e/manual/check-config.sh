@@ -40,6 +40,11 @@ tests:
 END
 run '--coverage'
 
+mkdir monitoring
+cp alertmanager.yml rules.yml monitoring
+run 'check monitoring/'
+expect '1 configuration, 1 rule file'
+
 serve
 sed 's/{url:/{send_resolved: false, url:/' alertmanager.yml >new.yml
 fails run 'config diff'

@@ -48,3 +48,6 @@ for host in 1 2 3; do
     eventually prints 'Created in tocsin' tocsinctl --url=http://127.0.0.$host:9093 silence list
 done
 [ "$(grep -c NOTIFICATION notifications)" = 1 ]
+
+run 'receiver test'
+expect 'webhook.0.: sent'

@@ -15,7 +15,7 @@ echo 'basic_auth: {username: ann, password: secret}' >ann.yml
 block 'silence_policy' >access.yml
 block 'allowed_origins' >>access.yml
 block 'admin: ' | sed -n '/basic_auth_users/,$p' >web.yml # three-hosts.sh covers TLS.
-start '--web.access-file' 2>tocsin.log
+start 'TOCSIN_WEB_ACCESS_FILE' 2>tocsin.log
 wait_ready
 
 tocsinctl --http.config.file=prometheus.yml alert add DiskFull

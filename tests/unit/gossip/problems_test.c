@@ -52,7 +52,8 @@ static void encrypted_stream_without_a_key_is_reported(void **state)
     (void)state;
     receive_request(host(2), STR(TYPE_ENCRYPT));
 
-    assert_contains(gossip_problem(local.gossip, GOSSIP_PROBLEM_KEY), "--cluster.secret-key-file");
+    assert_contains(gossip_problem(local.gossip, GOSSIP_PROBLEM_KEY),
+                    "TOCSIN_CLUSTER_SECRET_KEY_FILE");
 }
 
 /* Such a record may describe the previous process at this address. */

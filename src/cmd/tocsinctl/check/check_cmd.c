@@ -1,4 +1,4 @@
-/* The subcommand `check FILE...`, which finds the mistakes in every kind of file.
+/* The subcommand `check PATH...`, which finds the mistakes in every kind of file.
  *
  * Each configuration is loaded on its own. An extensions file or a file of routing tests does not
  * name its configuration, so it applies to those in its directory, or to all if there is none.
@@ -21,9 +21,12 @@
 #include "io/os/fs_posix.h"
 #include "io/os/zones.h"
 
+#include <fnmatch.h>
+#include <sys/stat.h>
+
 static const struct {
     const char *name, *noun; /* For JSON and for the summary. */
-} kinds[FILE_KINDS] = {
+} kinds[FILE_OTHER] = {
     [FILE_CONFIG] = { "configuration", "configuration" },
     [FILE_EXTENSIONS] = { "extensions", "extensions file" },
     [FILE_RULES] = { "rules", "rule file" },
@@ -39,7 +42,13 @@ static const struct {
 struct file {
     struct str path, text; /* The text is empty for a file that was only referred to. */
     enum file_kind kind;
-    bool was_applied; /* It was checked together with a configuration. */
+    struct str resource; /* See struct document. */
+    bool is_checked;     /* It was checked while it was read, or together with a configuration. */
+};
+
+struct documents {
+    struct document *v;
+    size_t n, capacity;
 };
 
 struct check {
@@ -51,12 +60,14 @@ struct check {
     /* The files of the command line come first. */
     struct file *files;
     size_t named_count, files_count, files_capacity;
+    struct documents skipped, embedded;
 
     struct config_finding *findings;
     size_t findings_count, findings_capacity;
     size_t errors, ignored;
 
-    struct map seen_files, seen_findings; /* The keys are clean paths and the texts of findings. */
+    /* The keys are clean paths and the texts of findings. */
+    struct map read_paths, seen_files, seen_findings;
 };
 
 /* ---- Collecting ---- */
@@ -66,7 +77,8 @@ static void add_finding(void *arg, const struct config_finding *finding)
     struct check *check = arg;
     struct arena *arena = check->ctl->arena;
     struct config_finding copy = *finding;
-    copy.file = arena_str(arena, http_path_clean(arena, finding->file));
+    if (finding->file.n)
+        copy.file = arena_str(arena, http_path_clean(arena, finding->file));
     copy.field = arena_str(arena, finding->field);
     copy.message = arena_str(arena, finding->message);
     if (!fs_exists(fs_posix(), copy.file))
@@ -110,42 +122,112 @@ static void take_notices(struct check *check, struct str path, struct notices *n
     notices_deinit(notices);
 }
 
-/* Adds a file to the list, unless it is there already. */
 static void add_file(struct check *check, struct file file)
 {
-    struct arena *arena = check->ctl->arena;
-    file.path = arena_str(arena, http_path_clean(arena, file.path));
-    if (map_put(&check->seen_files, file.path, check))
-        return;
-    ARENA_RESERVE(arena, check->files, check->files_capacity, check->files_count + 1);
+    map_put(&check->seen_files, file.path, check);
+    ARENA_RESERVE(check->ctl->arena, check->files, check->files_capacity, check->files_count + 1);
     check->files[check->files_count++] = file;
 }
 
 static void add_reference(void *arg, enum config_reference kind, struct str path)
 {
     struct check *check = arg;
-    add_file(check,
-             (struct file){ .path = path_map_apply(&check->paths, path),
-                            .kind = kind == CONFIG_REFERENCE_RULES ? FILE_RULES : FILE_TEMPLATES });
+    struct arena *arena = check->ctl->arena;
+    const struct file file = {
+        .path = arena_str(arena, http_path_clean(arena, path_map_apply(&check->paths, path))),
+        .kind = kind == CONFIG_REFERENCE_RULES ? FILE_RULES : FILE_TEMPLATES,
+    };
+    if (!map_get(&check->seen_files, file.path))
+        add_file(check, file);
 }
 
-/* Reads a file of the command line. Its kind is recognized if `kind` is FILE_UNKNOWN. */
-static void read_file(struct check *check, struct str path, enum file_kind kind)
+static void append_document(struct arena *arena, struct documents *list,
+                            const struct document *document)
 {
-    struct file file = { .path = path, .kind = FILE_UNKNOWN };
-    struct err err = { 0 };
-    if (!ctl_read_file(check->ctl, path, &file.text, &err)) {
-        add_finding(check, &(struct config_finding){ .kind = FINDING_INVALID_FILE,
-                                                     .file = path,
-                                                     .message = err_text(&err),
-                                                     .remedy = "name a file that you can read" });
-    } else {
-        file.kind = kind == FILE_UNKNOWN ? file_kind_of(path, file.text, &err) : kind;
-        if (file.kind == FILE_UNKNOWN)
-            add_errors(check, path, &err);
+    ARENA_RESERVE(arena, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = *document;
+}
+
+static void add_document(void *arg, const struct document *document)
+{
+    struct check *check = arg;
+    if (document->key.n)
+        append_document(check->ctl->arena, &check->embedded, document);
+    if (document->kind == FILE_OTHER) {
+        append_document(check->ctl->arena, &check->skipped, document);
+        return;
     }
-    add_file(check, file);
-    check->named_count = check->files_count;
+
+    if (document->kind == FILE_UNKNOWN)
+        config_report_errors(document->path, document->note, add_finding, check);
+    if (document->rules)
+        config_check_rule_resource(document->path, document->rules, &check->options);
+    add_file(check, (struct file){ .path = document->path,
+                                   .text = document->text,
+                                   .kind = document->kind,
+                                   .resource = document->resource,
+                                   .is_checked = document->rules != NULL });
+}
+
+/* ---- Reading ---- */
+
+static void add_unreadable(struct check *check, struct str path, const struct err *err)
+{
+    add_finding(check, &(struct config_finding){ .kind = FINDING_INVALID_FILE,
+                                                 .file = path,
+                                                 .message = err_text(err),
+                                                 .remedy = "name a file that you can read" });
+    add_file(check, (struct file){ .path = path, .kind = FILE_UNKNOWN });
+}
+
+/* Reads a file once. Its contents are recognized if `kind` is FILE_UNKNOWN. */
+static void read_file(struct check *check, struct str path, enum file_origin origin,
+                      enum file_kind kind)
+{
+    struct arena *arena = check->ctl->arena;
+    struct file file = { .path = http_path_clean(arena, path), .kind = kind };
+    struct err err = { 0 };
+    if (map_put(&check->read_paths, file.path, check))
+        return;
+
+    if (!ctl_read_file(check->ctl, path, &file.text, &err))
+        add_unreadable(check, file.path, &err);
+    else if (kind == FILE_UNKNOWN)
+        documents_visit(arena, file.path, file.text, origin, add_document, check);
+    else
+        add_file(check, file);
+}
+
+/* Reads the files below a directory, without hidden entries. Links to directories are not followed,
+ * so the length of a path bounds the recursion. */
+static void read_directory(struct check *check, struct str directory)
+{
+    struct arena *arena = check->ctl->arena;
+    struct buf names = { 0 };
+    struct err err = { 0 };
+    if (!fs_posix()->list(fs_posix(), directory, &names, &err))
+        add_unreadable(check, directory, &err);
+    const bool is_chart =
+        fs_exists(fs_posix(), arena_printf(arena, "%.*s/Chart.yaml", STR_ARG(directory)));
+
+    for (struct str rest = buf_view(&names), name; rest.n && str_split(&rest, '\0', &name);) {
+        if (name.p[0] == '.')
+            continue;
+        const struct str path = arena_printf(arena, "%.*s/%.*s", STR_ARG(directory), STR_ARG(name));
+        struct stat status;
+        if (is_chart && str_eq(name, STR("templates"))) {
+            const struct document chart = { .kind = FILE_OTHER,
+                                            .path = http_path_clean(arena, path),
+                                            .note =
+                                                STR("a chart; check the output of helm template") };
+            add_document(check, &chart);
+        } else if (lstat(path.p, &status) == 0 && S_ISDIR(status.st_mode)) {
+            read_directory(check, path);
+        } else if (file_name_is_checkable(name)) {
+            read_file(check, path, FILE_FOUND, FILE_UNKNOWN);
+        }
+    }
+    buf_deinit(&names);
 }
 
 /* ---- Configurations ---- */
@@ -181,7 +263,7 @@ static bool extend(struct check *check, struct config *config, struct str path)
         if (!ok)
             add_errors(check, file->path, &err);
         take_notices(check, file->path, &notices);
-        file->was_applied = true;
+        file->is_checked = true;
         return ok;
     }
     return true;
@@ -207,7 +289,34 @@ static void run_route_tests(struct check *check, const struct config *config, st
             add_errors(check, path, &err);
         }
         route_tree_release(tree);
-        file->was_applied = true;
+        file->is_checked = true;
+    }
+}
+
+/* Resolves patterns of an embedded configuration with the values of the manifests in its directory.
+ * Only the pod says where those are mounted, so their keys are matched with the last element of the
+ * pattern. Patterns that --path-map covers are left alone. */
+static void mount_values(struct check *check, const struct file *config, struct str_list patterns,
+                         enum file_kind kind)
+{
+    for (size_t i = 0; i < patterns.n; i++) {
+        const struct str pattern = patterns.v[i];
+        const struct str name = arena_str(check->ctl->arena, fs_name_of(pattern));
+        if (!str_eq(path_map_apply(&check->paths, pattern), pattern))
+            continue;
+
+        /* Of several values with one key, that of the configuration's own resource comes first. */
+        for (int pass = 0; pass < 2; pass++) {
+            for (size_t k = 0; k < check->embedded.n; k++) {
+                const struct document *value = &check->embedded.v[k];
+                const bool is_near = pass == 0
+                                         ? str_eq(value->resource, config->resource)
+                                         : str_eq(fs_dir_of(value->path), fs_dir_of(config->path));
+                const bool matches = value->kind == kind && fnmatch(name.p, value->key.p, 0) == 0;
+                if (is_near && (matches || str_eq(name, value->key)))
+                    path_map_mount(&check->paths, fs_dir_of(pattern), value);
+            }
+        }
     }
 }
 
@@ -228,7 +337,12 @@ static void check_config(struct check *check, struct file file)
     buf_deinit(&errors);
 
     if (config && extend(check, config, file.path)) {
+        if (file.resource.n) {
+            mount_values(check, &file, config->templates, FILE_TEMPLATES);
+            mount_values(check, &file, config->prometheus.rule_files, FILE_RULES);
+        }
         config_check_files(config, &check->options);
+        check->paths.mounts_count = 0;
         run_route_tests(check, config, file.path);
     }
     config_release(config);
@@ -248,6 +362,34 @@ bool check_web_config(struct ctl *ctl, struct fs *fs, struct str path, struct st
     struct tls_server *tls = web_tls_load(fs, &web.tls, err);
     tls_server_release(tls);
     return tls != NULL;
+}
+
+/* Reports the keys that tocsin adds to a valid web configuration. Without TLS settings, such a file
+ * is also a valid access file, which Alertmanager never reads. Only the name tells them apart. */
+static void check_web_rollback(struct check *check, const struct file *file)
+{
+    static const char *const upstream_keys[] = { "tls_server_config", "http_server_config",
+                                                 "basic_auth_users", "rate_limit", NULL };
+    if (file->kind == FILE_ACCESS && str_contains(fs_name_of(file->path), STR("access")))
+        return;
+
+    struct yaml_doc doc;
+    const bool is_parsed = yaml_parse(&doc, file->text, &(struct err){ 0 });
+    for (size_t i = 0; is_parsed && i < doc.root->n; i++) {
+        const struct yaml_node *key = doc.root->pairs[i].key;
+        const struct config_finding finding = {
+            .kind = FINDING_BLOCKS_ROLLBACK,
+            .file = file->path,
+            .line = key->line,
+            .field = key->text,
+            .message = STR("Alertmanager rejects a web configuration with this key"),
+            .remedy =
+                "move it to a file named access.yml, and set TOCSIN_WEB_ACCESS_FILE to its path",
+        };
+        if (!str_is_one_of(key->text, upstream_keys))
+            add_finding(check, &finding);
+    }
+    yaml_doc_deinit(&doc);
 }
 
 static bool check_silences(struct ctl *ctl, const struct file *file, struct err *err)
@@ -291,7 +433,7 @@ static void check_other(struct check *check, const struct file *file)
     bool ok = true;
     notices_init(&notices);
 
-    switch (file->was_applied ? FILE_CONFIG : file->kind) {
+    switch (file->is_checked ? FILE_CONFIG : file->kind) {
     case FILE_RULES:
         config_check_rule_file(file->path, file->text, &check->options);
         break;
@@ -321,12 +463,15 @@ static void check_other(struct check *check, const struct file *file)
         break;
     case FILE_CONFIG:
     case FILE_UNKNOWN:
+    case FILE_OTHER:
     case FILE_KINDS:
         break;
     }
 
     if (!ok)
         add_errors(check, file->path, &err);
+    else if (check->options.rollback && (file->kind == FILE_WEB || file->kind == FILE_ACCESS))
+        check_web_rollback(check, file);
     take_notices(check, file->path, &notices);
 }
 
@@ -365,15 +510,19 @@ static void print_text(const struct check *check)
     for (size_t i = 0; i < check->files_count; i++)
         counts[check->files[i].kind]++;
     const char *separator = " in ";
-    for (size_t kind = 0; kind < FILE_KINDS; kind++) {
+    for (size_t kind = 0; kind < ARRAY_LEN(kinds); kind++) {
         if (counts[kind] == 0)
             continue;
         buf_c(out, separator);
         write_count(out, counts[kind], kinds[kind].noun);
         separator = ", ";
     }
-    buf_c(out, check->findings_count ? ".\n\n" : ".\n");
+    buf_c(out, check->findings_count || check->skipped.n ? ".\n\n" : ".\n");
 
+    /* The findings come last, where a long list of skipped manifests cannot hide them. */
+    for (size_t i = 0; i < check->skipped.n; i++)
+        buf_printf(out, "skipped: %.*s: %.*s\n", STR_ARG(check->skipped.v[i].path),
+                   STR_ARG(check->skipped.v[i].note));
     for (size_t i = 0; i < check->findings_count; i++)
         config_finding_write(out, &check->findings[i]);
 }
@@ -392,6 +541,15 @@ static void print_json(const struct check *check)
         jw_object(&writer);
         jw_kv(&writer, STR("path"), check->files[i].path);
         jw_kv(&writer, STR("kind"), str_c(kinds[check->files[i].kind].name));
+        jw_object_end(&writer);
+    }
+    jw_array_end(&writer);
+
+    jw_key_array(&writer, STR("skipped"));
+    for (size_t i = 0; i < check->skipped.n; i++) {
+        jw_object(&writer);
+        jw_kv(&writer, STR("path"), check->skipped.v[i].path);
+        jw_kv(&writer, STR("reason"), check->skipped.v[i].note);
         jw_object_end(&writer);
     }
     jw_array_end(&writer);
@@ -459,11 +617,26 @@ static bool check_init(struct check *check, struct ctl *ctl)
 static int check_finish(struct check *check)
 {
     struct ctl *ctl = check->ctl;
+    check->named_count = check->files_count;
+    if (check->named_count == 0)
+        add_finding(
+            check, &(struct config_finding){
+                       .kind = FINDING_NOTHING_CHECKED,
+                       .message = STR("no file was found that can be checked"),
+                       .remedy = "name configurations or rules, or the manifests that hold them" });
     for (size_t i = 0; i < check->named_count; i++)
         if (check->files[i].kind == FILE_CONFIG)
             check_config(check, check->files[i]);
     for (size_t i = 0; i < check->named_count; i++)
         check_other(check, &check->files[i]);
+
+    /* A file that was not recognized has been checked after all if a configuration refers to it. */
+    size_t skipped_count = 0;
+    for (size_t i = 0; i < check->skipped.n; i++)
+        if (!map_get(&check->seen_files, check->skipped.v[i].path))
+            check->skipped.v[skipped_count++] = check->skipped.v[i];
+    check->skipped.n = skipped_count;
+    map_deinit(&check->read_paths);
     map_deinit(&check->seen_files);
     map_deinit(&check->seen_findings);
 
@@ -480,8 +653,14 @@ int ctl_check(struct ctl *ctl)
     struct check check;
     if (!check_init(&check, ctl))
         return ctl_fail(ctl);
-    for (size_t i = 0; i < ctl->flags.files.n; i++)
-        read_file(&check, ctl->flags.files.v[i], FILE_UNKNOWN);
+    for (size_t i = 0; i < ctl->flags.files.n; i++) {
+        const struct str path = ctl->flags.files.v[i];
+        struct fs_stat status;
+        if (fs_posix()->stat(fs_posix(), path, &status, &(struct err){ 0 }) && status.is_dir)
+            read_directory(&check, path);
+        else
+            read_file(&check, path, FILE_NAMED, FILE_UNKNOWN);
+    }
     return check_finish(&check);
 }
 
@@ -492,8 +671,8 @@ int check_configs_strictly(struct ctl *ctl, struct str_list paths)
     if (!check_init(&check, ctl))
         return ctl_fail(ctl);
     for (size_t i = 0; i < paths.n; i++)
-        read_file(&check, paths.v[i], FILE_CONFIG);
+        read_file(&check, paths.v[i], FILE_NAMED, FILE_CONFIG);
     if (ctl->flags.extensions_file.n)
-        read_file(&check, ctl->flags.extensions_file, FILE_EXTENSIONS);
+        read_file(&check, ctl->flags.extensions_file, FILE_NAMED, FILE_EXTENSIONS);
     return check_finish(&check);
 }

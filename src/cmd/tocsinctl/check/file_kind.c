@@ -2,7 +2,8 @@
  * file with a mistake is still recognized and gets the errors of its own format. */
 #include "cmd/tocsinctl/check/check_int.h"
 
-#include "base/yaml/doc.h"
+#include "config/config.h"
+#include "io/http/web_config.h"
 
 static bool has_suffix(struct str text, const char *const *suffixes)
 {
@@ -58,6 +59,10 @@ static bool is_extensions(const struct yaml_node *root)
 static enum file_kind kind_of_mapping(const struct yaml_node *root)
 {
     static const char *const config_keys[] = { "route", "scrape_configs", NULL };
+    static const char *const other_config_keys[] = {
+        "receivers",    "inhibit_rules",       "rule_files", "alerting",
+        "remote_write", "scrape_config_files", NULL
+    };
     static const char *const web_keys[] = { "tls_server_config", "http_server_config", "rate_limit",
                                             NULL };
     static const char *const access_keys[] = { "access_control",
@@ -85,28 +90,93 @@ static enum file_kind kind_of_mapping(const struct yaml_node *root)
         return FILE_WEB;
     if (count_keys(root, access_keys))
         return FILE_ACCESS;
-    return yaml_get(root, STR("basic_auth_users")) ? FILE_WEB : FILE_CONFIG;
+    if (yaml_get(root, STR("basic_auth_users")))
+        return FILE_WEB;
+    return count_keys(root, other_config_keys) ? FILE_CONFIG : FILE_OTHER;
 }
 
-enum file_kind file_kind_of(struct str path, struct str text, struct err *err)
+static bool has_field(const struct bind_type *type, struct str key)
 {
-    static const char *const template_suffixes[] = { ".tmpl", ".tpl", ".gotmpl", NULL };
-    static const char *const yaml_suffixes[] = { ".yml", ".yaml", ".json", NULL };
-    if (has_suffix(path, template_suffixes) || str_starts(str_trim(text), STR("{{")))
-        return FILE_TEMPLATES;
+    for (size_t i = 0; i < type->fields_count; i++) {
+        const struct bind *field = &type->fields[i];
+        if (field->kind == BIND_KIND_INLINE ? has_field(field->type, key)
+                                            : str_eq(str_c(field->key), key))
+            return true;
+    }
+    return false;
+}
+
+/* Files of other programs share single keys with tocsin's, such as Promtail's scrape_configs or
+ * the route in a chart's values. Unlike a file with a mistake, they have mostly unknown keys. */
+static bool is_foreign(const struct yaml_node *root)
+{
+    static const char *const other_keys[] = {
+        "groups", "silences", "tests", "evaluation_interval", "group_eval_order", NULL
+    };
+    size_t known = count_keys(root, other_keys);
+    for (size_t i = 0; i < root->n; i++) {
+        const struct str key = root->pairs[i].key->text;
+        if (has_field(&config_bind, key) || has_field(&web_config_bind, key))
+            known++;
+    }
+    return known * 2 < root->n || yaml_get(root, STR("apiVersion"));
+}
+
+/* Returns true if a line starts with a key that is typical of configurations or rules. */
+static bool has_typical_line(struct str text)
+{
+    static const char *const keys[] = { "route",     "receivers",     "scrape_configs", "groups",
+                                        "\"route\"", "\"receivers\"", "\"groups\"",     NULL };
+    for (struct str line, key; str_split(&text, '\n', &line);)
+        if (str_split(&line, ':', &key) && str_is_one_of(key, keys))
+            return true;
+    return false;
+}
+
+static bool defines_templates(struct str text)
+{
+    return str_contains(text, STR("{{ define ")) || str_contains(text, STR("{{- define ")) ||
+           str_contains(text, STR("{{define "));
+}
+
+bool file_name_is_template(struct str name)
+{
+    static const char *const suffixes[] = { ".tmpl", ".tpl", ".gotmpl", NULL };
+    return has_suffix(name, suffixes);
+}
+
+static bool file_name_is_yaml(struct str name)
+{
+    static const char *const suffixes[] = { ".yml", ".yaml", ".json", NULL };
+    return has_suffix(name, suffixes);
+}
+
+bool file_name_is_checkable(struct str name)
+{
+    return file_name_is_yaml(name) || file_name_is_template(name) || str_ends(name, STR(".rules"));
+}
+
+enum file_kind file_kind_of(struct str path, struct str text, enum file_origin origin,
+                            struct err *err)
+{
+    if (file_name_is_template(path) || str_starts(str_trim(text), STR("{{"))) {
+        /* A file such as rules.yml.tmpl is the input of a deployment tool. */
+        const bool generates_yaml = file_name_is_yaml(str_sub(path, 0, str_rfind_byte(path, '.')));
+        const bool is_meant = origin == FILE_NAMED && !generates_yaml;
+        return is_meant || defines_templates(text) ? FILE_TEMPLATES : FILE_OTHER;
+    }
 
     struct yaml_doc doc;
-    enum file_kind kind = FILE_UNKNOWN;
+    enum file_kind kind = FILE_OTHER;
     const bool is_yaml = yaml_parse(&doc, text, err);
     const bool is_mapping = is_yaml && doc.root && doc.root->kind == YAML_MAPPING;
-    if (is_yaml)
-        kind = is_mapping ? kind_of_mapping(doc.root) : FILE_CONFIG;
+    if (is_mapping && (origin == FILE_NAMED || !is_foreign(doc.root)))
+        kind = kind_of_mapping(doc.root);
     yaml_doc_deinit(&doc);
 
-    const bool defines_templates = str_contains(text, STR("{{ define ")) ||
-                                   str_contains(text, STR("{{- define ")) ||
-                                   str_contains(text, STR("{{define "));
-    if (!is_mapping && defines_templates && !has_suffix(path, yaml_suffixes))
+    if (!is_mapping && defines_templates(text) && !file_name_is_yaml(path))
         return FILE_TEMPLATES;
-    return kind;
+    if (!is_yaml)
+        return origin != FILE_EMBEDDED || has_typical_line(text) ? FILE_UNKNOWN : FILE_OTHER;
+    return kind == FILE_OTHER && origin == FILE_NAMED ? FILE_CONFIG : kind;
 }

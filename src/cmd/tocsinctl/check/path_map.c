@@ -1,11 +1,36 @@
 /* Implements --path-map. A configuration often names directories that exist only in the container
- * of the server, whereas a repository has their files elsewhere. */
+ * of the server, whereas a repository has their files elsewhere, or in Kubernetes manifests. */
 #include "cmd/tocsinctl/check/check_int.h"
 
+#include "base/url/url.h"
 #include "io/os/fs_posix.h"
+
+static struct path_mount *find_mount(const struct path_map *map, struct str path)
+{
+    path = http_path_clean(map->arena, path);
+    for (size_t i = 0; i < map->mounts_count; i++)
+        if (str_eq(map->mounts[i].path, path))
+            return &map->mounts[i];
+    return NULL;
+}
+
+void path_map_mount(struct path_map *map, struct str directory, const struct document *document)
+{
+    const struct str path =
+        arena_printf(map->arena, "%.*s/%.*s", STR_ARG(directory), STR_ARG(document->key));
+    if (find_mount(map, path))
+        return;
+    ARENA_RESERVE(map->arena, map->mounts, map->mounts_capacity, map->mounts_count + 1);
+    map->mounts[map->mounts_count++] =
+        (struct path_mount){ http_path_clean(map->arena, path), document->path, document->text };
+}
 
 struct str path_map_apply(const struct path_map *map, struct str path)
 {
+    const struct path_mount *mount = find_mount(map, path);
+    if (mount)
+        return mount->document_path;
+
     const struct label *best = NULL;
     for (size_t i = 0; i < map->directories.n; i++) {
         const struct label *entry = &map->directories.v[i];
@@ -21,25 +46,89 @@ struct str path_map_apply(const struct path_map *map, struct str path)
 }
 
 /* The interface is the first member of the map. */
-static struct str local_path(const struct fs *fs, struct str path)
+static const struct path_map *map_of(const struct fs *fs)
 {
-    return path_map_apply((const struct path_map *)fs, path);
+    return (const struct path_map *)fs;
+}
+
+/* The handle of a mounted file is its mount. Returns NULL for a real file. */
+static const struct path_mount *mount_of(const struct fs *fs, const struct fs_file *file)
+{
+    const struct path_map *map = map_of(fs);
+    for (size_t i = 0; i < map->mounts_count; i++)
+        if ((const void *)file == &map->mounts[i])
+            return &map->mounts[i];
+    return NULL;
 }
 
 static bool mapped_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **file,
                         struct err *err)
 {
-    return fs_posix()->open(fs_posix(), local_path(fs, path), flags, file, err);
+    *file = (struct fs_file *)find_mount(map_of(fs), path);
+    return *file ||
+           fs_posix()->open(fs_posix(), path_map_apply(map_of(fs), path), flags, file, err);
+}
+
+static void mapped_close(struct fs *fs, struct fs_file *file)
+{
+    if (!mount_of(fs, file))
+        fs_posix()->close(fs_posix(), file);
+}
+
+static bool mapped_size(struct fs *fs, struct fs_file *file, uint64_t *size, struct err *err)
+{
+    const struct path_mount *mount = mount_of(fs, file);
+    if (!mount)
+        return fs_posix()->size(fs_posix(), file, size, err);
+    *size = mount->text.n;
+    return true;
+}
+
+static bool mapped_read(struct fs *fs, struct fs_file *file, uint64_t at, void *out, size_t size,
+                        size_t *got, struct err *err)
+{
+    const struct path_mount *mount = mount_of(fs, file);
+    if (!mount)
+        return fs_posix()->read(fs_posix(), file, at, out, size, got, err);
+
+    const struct str part = str_sub(mount->text, (size_t)at, size);
+    if (part.n)
+        memcpy(out, part.p, part.n);
+    *got = part.n;
+    return true;
+}
+
+/* Returns true if values are mounted in the directory. Appends their names unless out is NULL. */
+static bool list_mounts(const struct path_map *map, struct str directory, struct buf *out)
+{
+    bool found = false;
+    directory = http_path_clean(map->arena, directory);
+    for (size_t i = 0; i < map->mounts_count; i++) {
+        if (!str_eq(fs_dir_of(map->mounts[i].path), directory))
+            continue;
+        found = true;
+        if (out) {
+            buf_str(out, fs_name_of(map->mounts[i].path));
+            buf_byte(out, '\0');
+        }
+    }
+    return found;
 }
 
 static bool mapped_stat(struct fs *fs, struct str path, struct fs_stat *stat, struct err *err)
 {
-    return fs_posix()->stat(fs_posix(), local_path(fs, path), stat, err);
+    const struct path_mount *mount = find_mount(map_of(fs), path);
+    if (!mount && !list_mounts(map_of(fs), path, /*out=*/NULL))
+        return fs_posix()->stat(fs_posix(), path_map_apply(map_of(fs), path), stat, err);
+    *stat = (struct fs_stat){ .is_dir = !mount, .size_bytes = mount ? mount->text.n : 0 };
+    return true;
 }
 
+/* As in a container, mounted values hide the other contents of their directory. */
 static bool mapped_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
-    return fs_posix()->list(fs_posix(), local_path(fs, path), out, err);
+    return list_mounts(map_of(fs), path, out) ||
+           fs_posix()->list(fs_posix(), path_map_apply(map_of(fs), path), out, err);
 }
 
 static struct str without_final_slashes(struct str path)
@@ -63,10 +152,11 @@ bool path_map_init(struct path_map *map, struct arena *arena, struct str_list te
                                      without_final_slashes(str_from(text, equals + 1)) };
     }
 
-    /* The operations on open files have no state in the interface, so they can be copied. */
-    *map =
-        (struct path_map){ .fs = *fs_posix(), .arena = arena, .directories = { entries, texts.n } };
+    *map = (struct path_map){ .arena = arena, .directories = { entries, texts.n } };
     map->fs.open = mapped_open;
+    map->fs.close = mapped_close;
+    map->fs.size = mapped_size;
+    map->fs.read = mapped_read;
     map->fs.stat = mapped_stat;
     map->fs.list = mapped_list;
     return true;

@@ -121,8 +121,7 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     return ctl_load_config_dump(ctl, original, extensions);
 }
 
-/* Loads --config.file if it is given, and the server's configuration otherwise. */
-static struct config *load_file_or_running(struct ctl *ctl)
+struct config *ctl_load_file_or_running(struct ctl *ctl)
 {
     ctl->no_blank_line = true;
     if (ctl->flags.extensions_file.n && ctl->flags.config_file.n == 0) {
@@ -176,7 +175,7 @@ static bool shows_route_details(const struct ctl *ctl)
 
 int ctl_routes_show(struct ctl *ctl)
 {
-    struct config *config = load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     int code = tree ? 0 : ctl_fail(ctl);
     if (tree && !shows_route_details(ctl)) {
@@ -235,7 +234,7 @@ static int test_routes_from_files(struct ctl *ctl)
         return ctl_failf(ctl,
                          "--test-file cannot be used with labels, --verify.receivers or --tree");
 
-    struct config *config = load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     const bool ok = tree && run_test_files(ctl, config, tree);
     route_tree_release(tree);
@@ -248,7 +247,7 @@ int ctl_routes_test(struct ctl *ctl)
     if (ctl->flags.test_files.n)
         return test_routes_from_files(ctl);
 
-    struct config *config = load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     struct labels labels;
     bool ok = tree && parse_labels(ctl, &labels);

@@ -34,6 +34,14 @@ MUST_CHECK bool ctl_extend_config(struct ctl *ctl, struct config *config, struct
  * ctl->err on failure. */
 struct config *ctl_load_running_config(struct ctl *ctl);
 
+/* Loads --config.file with its extensions if it is given, and the server's configuration otherwise.
+ * Returns NULL and sets ctl->err on failure. */
+struct config *ctl_load_file_or_running(struct ctl *ctl);
+
+/* Does what POST /api/v2/tocsin/receivers/test does, in this process and with --config.file. `body`
+ * and *response are the JSON texts of that endpoint. Sets ctl->err if the test cannot start. */
+MUST_CHECK bool ctl_test_receiver_locally(struct ctl *ctl, struct str body, struct str *response);
+
 /* Runs the comparison of `config diff` between the current server and `proposed`, which is the
  * configuration of another server. Appends the result in the format of --output. Returns 0 if they
  * are equal, 1 if they differ, and 2 with ctl->err set on failure. */

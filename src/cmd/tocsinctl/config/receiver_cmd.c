@@ -1,5 +1,5 @@
 /* The subcommands `receiver list`, which reads the server's configuration, and `receiver test`,
- * which prints the server's report of a test notification. */
+ * which prints the report of a test notification. */
 #include "cmd/tocsinctl/config/config_int.h"
 #include "cmd/tocsinctl/ctl.h"
 
@@ -181,10 +181,16 @@ int ctl_receiver_test(struct ctl *ctl)
     jw_kv_bool(&writer, STR("send"), ctl->flags.receiver_test.send);
     jw_object_end(&writer);
 
+    const struct str request_body = arena_str_take(ctl->arena, &request);
     struct str body;
-    if (!ctl_api_ok(ctl, "POST", STR("/tocsin/receivers/test"),
-                    arena_str_take(ctl->arena, &request), "/tocsin/receivers/test", "testReceiver",
-                    &body)) {
+
+    /* A config.file among the defaults of amtool must not replace the test of a server. */
+    if (command_line_given(ctl->line, STR("config.file")) || ctl->flags.extensions_file.n ||
+        ctl->flags.urls.n == 0) {
+        if (!ctl_test_receiver_locally(ctl, request_body, &body))
+            return ctl_fail(ctl);
+    } else if (!ctl_api_ok(ctl, "POST", STR("/tocsin/receivers/test"), request_body,
+                           "/tocsin/receivers/test", "testReceiver", &body)) {
         /* Replace the error if a misspelled name has caused it. */
         if (ctl->err.code == ERR_NOT_FOUND && !ctl_check_receiver(ctl, CTL_RECEIVER_NAME))
             return 1;

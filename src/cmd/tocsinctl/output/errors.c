@@ -65,7 +65,7 @@ static const struct {
     { "bad_response: ", "the response is invalid: ", NULL },
     { "with status 401", NULL, "The server requires credentials. Put them in --http.config.file." },
     { "with status 403", NULL,
-      "Check that the web configuration gives these credentials the required role." },
+      "Check that the server's access_control gives these credentials the required role." },
     { "/api/v2/api/v2/", NULL, "--url takes the base URL of the server, without /api/v2." },
     { "with status 404", NULL,
       "Check the path in --url, and that the server runs the Alertmanager component. Commands that "

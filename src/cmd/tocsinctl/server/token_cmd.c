@@ -70,7 +70,7 @@ int ctl_token_create(struct ctl *ctl)
     if (!is_json)
         buf_printf(&ctl->out,
                    "Give this token to the client. It is not stored anywhere:\n\n%.*s\n\n"
-                   "Add this entry to access_control.tokens in the web configuration:\n\n- ",
+                   "Add this entry to access_control.tokens in TOCSIN_WEB_ACCESS_FILE:\n\n- ",
                    STR_ARG(token));
 
     /* JSON is valid YAML, and it quotes any name correctly. */

@@ -168,7 +168,7 @@ static void help_page_groups_flags_by_heading(void **state)
                 "  --old=N                   Not needed\n\n"
                 "Help and version:\n"
                 "  -h, --help                Print the help for the program or a command.\n"
-                "  --help-long               Print the help for the program and all its commands.\n"
+                "  --help-long               Print the help with all flags and commands.\n"
                 "  --help-man                Print the complete help as a man page.\n"
                 "  --version                 Print the version and build details.\n");
 }

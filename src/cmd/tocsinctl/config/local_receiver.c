@@ -1,0 +1,134 @@
+/* Implements `receiver test --config.file`. It compiles the file and sends with the server's own
+ * code, so that delivery can be tested before any server runs tocsin. */
+#include "cmd/tocsinctl/config/config_int.h"
+
+#include "api/alertmanager/test_notification.h"
+#include "base/version.h"
+#include "dispatch/notify/notify_io.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "server/alertmanager/compiled_config.h"
+
+#include <limits.h>
+#include <unistd.h>
+
+/* Marks the receiver as used, so that it is compiled even if no route leads to it yet. Sets
+ * ctl->err if it does not exist. */
+static bool select_receiver(struct ctl *ctl, struct config *config, struct str name)
+{
+    if (!config->route)
+        return err_set(&ctl->err, ERR_INVALID, "the configuration has no receivers");
+
+    struct str *names = arena_alloc_array(ctl->arena, config->receivers_count, sizeof *names);
+    for (size_t i = 0; i < config->receivers_count; i++) {
+        names[i] = config->receivers[i].name;
+        if (str_eq(names[i], name)) {
+            config->receivers[i].used = true;
+            return true;
+        }
+    }
+    return ctl_unknown_name(ctl, "receiver", name,
+                            (struct str_list){ names, config->receivers_count });
+}
+
+static struct compiled_config *compile_file(struct ctl *ctl, struct str receiver)
+{
+    struct config *config = ctl_load_file_or_running(ctl);
+    if (!config || !select_receiver(ctl, config, receiver)) {
+        config_release(config);
+        return NULL;
+    }
+
+    /* The checks are left out because they would need the certificates of all other receivers. */
+    char host[HOST_NAME_MAX + 1] = "";
+    const struct compiled_config_options options = {
+        .external_url = ctl_server_url(ctl, ctl->flags.receiver_test.external_url),
+        .hostname = gethostname(host, sizeof host - 1) == 0 ? str_c(host) : STR("localhost"),
+        .fs = fs_posix(),
+        .is_checked = true,
+    };
+    return compiled_config_new(config, &options, &ctl->err);
+}
+
+static const struct receiver_env *env_of(struct notify_receivers *receivers)
+{
+    return &compiled_config_of(receivers)->env;
+}
+
+struct progress {
+    struct loop *loop;
+    size_t unfinished;
+};
+
+static void on_report(struct test_report *report)
+{
+    struct progress *progress = report->arg;
+    progress->unfinished--;
+    if (progress->unfinished == 0)
+        loop_stop(progress->loop);
+}
+
+/* Makes one attempt for each integration, and returns their reports when all have ended. */
+static struct test_report *run_attempts(struct ctl *ctl, struct compiled_config *compiled,
+                                        const struct notify_receiver *receiver,
+                                        const struct test_request *request)
+{
+    struct progress progress = { .loop = loop_new("ctl"), .unfinished = receiver->n };
+    const struct notify_io_options options = { .user_agent =
+                                                   STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
+                                               .env = env_of };
+    struct notify_io *io = notify_io_new(progress.loop, &options);
+    struct notification *notification = test_request_notification(
+        request, compiled->routes, compiled->receivers.external_url, clock_wall());
+
+    mono_ms deadline = { INT64_MAX };
+    if (ctl->flags.timeout_ns > 0)
+        deadline = mono_add(clock_mono(), ctl->flags.timeout_ns / CTL_NS_PER_MS);
+
+    struct test_report *reports = arena_alloc_array(ctl->arena, receiver->n, sizeof *reports);
+    for (size_t i = 0; i < receiver->n; i++) {
+        reports[i] = (struct test_report){
+            .arena = ctl->arena, .preview = !request->send, .done = on_report, .arg = &progress
+        };
+        const struct notify_attempt attempt = {
+            .id = i + 1,
+            .notification = notification_retain(notification),
+            .receivers = notify_receivers_retain(&compiled->receivers),
+            .receiver = receiver,
+            .integration = &receiver->v[i],
+            .deadline = deadline,
+            .number = 1,
+        };
+        notify_io_attempt(io, &attempt, &reports[i]);
+    }
+    if (progress.unfinished > 0)
+        loop_run(progress.loop);
+
+    notification_release(notification);
+    notify_io_free(io);
+    loop_free(progress.loop);
+    return reports;
+}
+
+bool ctl_test_receiver_locally(struct ctl *ctl, struct str body, struct str *response)
+{
+    struct test_request request;
+    if (!test_request_parse(ctl->arena, body, &request, &ctl->err))
+        return false;
+    struct compiled_config *compiled = compile_file(ctl, request.receiver);
+    if (!compiled)
+        return false;
+
+    const struct notify_receiver *receiver = compiled->receivers.v;
+    while (!str_eq(receiver->name, request.receiver))
+        receiver++;
+
+    struct buf out = { 0 };
+    struct json_writer writer;
+    json_writer_init(&writer, &out);
+    test_response_write(&writer, receiver, run_attempts(ctl, compiled, receiver, &request));
+    buf_byte(&out, '\n');
+    *response = arena_str_take(ctl->arena, &out);
+    compiled_config_release(compiled);
+    return true;
+}
