@@ -62,6 +62,7 @@ nav:
   - guides/long-term-storage.md
   - guides/scale-out.md
 - Reference:
+  - reference/glossary.md
   - reference/configuration.md
   - reference/web-configuration.md
   - reference/flags.md
@@ -80,6 +81,7 @@ nav:
   - compatibility/prometheus.md
   - compatibility/thanos.md
   - compatibility/server.md
+  - compatibility/protocols.md
 - For developers:
   - developers/README.md
   - Internals:
@@ -97,7 +99,6 @@ nav:
     - developers/internals/queries.md
     - developers/internals/head-snapshot.md
     - developers/internals/failure-modes.md
-    - developers/internals/protocols.md
     - developers/internals/testing.md
     - developers/internals/simulation.md
     - developers/internals/security-tests.md
