@@ -343,11 +343,11 @@ def test_tocsinctl_reports_replica_that_never_joined():
     )
     wait_for(
         "the warning",
-        lambda: "has never reached 1 of its peers" in ctl([s], "-v", "cluster")[2],
+        lambda: "has never reached 1 of its peers" in ctl([s], "cluster")[2],
         60,
         0.2,
     )
-    assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
+    assert ctl([s], "cluster")[0] == 0 and ctl([s], "check", "healthy")[0] == 0
 
 
 def test_labels_cannot_inject_terminal_escapes_into_tocsinctl():

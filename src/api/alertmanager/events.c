@@ -2,8 +2,8 @@
  *
  * - filter matches the labels of an alert, and the notifications that included the alert.
  * - fingerprint selects one alert, receiver a receiver by name, and group a group by ID.
- * - kind is alert, group, notification, silence or cluster. The kind missed lists instead the incidents that
- *   ended as missed or unknown, either for all receivers or for the one that is given.
+ * - kind is alert, group, notification, silence or cluster. The kind missed lists instead the
+ *   incidents that ended as missed or unknown, either for all receivers or for the given one.
  * - from and to bound the time, and limit bounds the number of events.
  * - latest=true returns only the last event for each integration of a group.
  * - failed=true returns only failed notifications.
