@@ -133,7 +133,7 @@ export function Coverage({ report }: { report: Report }) {
       <span class="warn">
         {shortened &&
           full &&
-          "Older events were dropped because the history is full (--history.max-size). "}
+          "Older events were dropped because the history is full (TOCSIN_HISTORY_MAX_SIZE). "}
         {catchingUp && "This replica is still fetching missed events from its peers. "}
         {report.partlyAttributed > 0 &&
           `The counts may be too low: the history lacks some alerts for ${formatCount(report.partlyAttributed)} of the notifications.`}

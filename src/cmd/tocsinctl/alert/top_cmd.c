@@ -53,9 +53,9 @@ static bool print_coverage(struct ctl *ctl, const json_t *coverage)
         buf_c(&ctl->out, "This is less than the requested ");
         duration_write(&ctl->out, ctl->flags.within_ns / CTL_NS_PER_MS);
         if (js_bool(coverage, "full"))
-            buf_c(&ctl->out, ": the history is full (see --history.max-size).\n");
+            buf_c(&ctl->out, ": the history is full (see TOCSIN_HISTORY_MAX_SIZE).\n");
         else
-            buf_c(&ctl->out, ": the history has no older events (see --history.retention).\n");
+            buf_c(&ctl->out, ": the history has no older events (see TOCSIN_HISTORY_RETENTION).\n");
     }
     if (js_bool(coverage, "catchingUp"))
         buf_c(&ctl->out, "The replica is still fetching missed events from its peers.\n");
