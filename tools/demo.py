@@ -4,7 +4,8 @@
 Without --config.file, the replicas use config/tocsin.yml and the program demonstrates failover. It
 kills one replica, stops a node exporter, starts the exporter again, and checks that the webhook
 receives exactly one firing and one resolved notification. On a terminal the cluster then keeps
-running until Ctrl-C. Otherwise the program exits, with status 1 if the demonstration failed.
+running until Ctrl-C, with the alerts of an example Kubernetes cluster to explore. Otherwise the
+program exits, with status 1 if the demonstration failed.
 
 With --config.file, the replicas use your files and run until Ctrl-C. There is no demonstration, so
 your receivers get only the alerts of your own rules and clients.
@@ -14,6 +15,7 @@ removed on exit.
 """
 
 import argparse
+import contextlib
 import ctypes
 import http.client
 import http.server
@@ -32,6 +34,8 @@ import time
 import urllib.parse
 from pathlib import Path
 
+import example_cluster as example
+
 ROOT = Path(__file__).resolve().parent.parent
 CONFIG_DIR = ROOT / "config"
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -39,6 +43,7 @@ HOST = "127.0.0.1"
 WEB_PORTS = (9090, 9091, 9092)
 ALERTMANAGER_PORT = 9093
 NODE_EXPORTER_PORT = 9100
+EXAMPLE_PATH = "/example/"  # The receivers of the example alerts post below this path.
 
 # Without coordination, the next replica would send a notification this much later than the first.
 PEER_TIMEOUT_SECONDS = 2
@@ -69,6 +74,15 @@ def http_get(port, path):
         return None, ""
     finally:
         connection.close()
+
+
+def http_post(port, path, body):
+    """Posts the body as JSON, and raises DemoError if the server rejects it."""
+    with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=30)) as connection:
+        connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        if response.status != 200:
+            raise DemoError(f"POST {path} failed: {response.read().decode(errors='replace')}")
 
 
 class Ports:
@@ -239,8 +253,8 @@ class Cluster:
 
 
 class QuietHandler(http.server.BaseHTTPRequestHandler):
-    def respond(self, body=b""):
-        self.send_response(200)
+    def respond(self, body=b"", status=200):
+        self.send_response(status)
         self.send_header("Content-Type", "text/plain; version=0.0.4")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -252,17 +266,24 @@ class QuietHandler(http.server.BaseHTTPRequestHandler):
 
 class WebhookHandler(QuietHandler):
     def do_POST(self):
-        self.server.record(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-        self.respond()
+        notification = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.path.startswith(EXAMPLE_PATH):
+            self.server.examples.update(a["labels"]["alertname"] for a in notification["alerts"])
+        else:
+            self.server.record(notification)
+        self.respond(status=401 if self.path == EXAMPLE_PATH + example.FAILING_RECEIVER else 200)
 
 
 class Webhook(http.server.ThreadingHTTPServer):
-    """Prints each notification and records its status and alert name in `received`."""
+    """Prints each notification and records its status and alert name in `received`. For the
+    example alerts, it only collects the alert names in `examples`.
+    """
 
     def __init__(self, port, replicas):
         super().__init__((HOST, port), WebhookHandler)
         self.senders = {replica.url: replica.name for replica in replicas}
         self.received = []
+        self.examples = set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def record(self, notification):
@@ -296,16 +317,27 @@ def make_exporter(port, directory):
     return Child("The node exporter", command, directory / "node-exporter.log")
 
 
+def example_sections(webhook):
+    """Returns the text that replaces the line "receivers:", which follows the root route."""
+    route = {"matchers": ['cluster="example"'], **example.ROUTE}
+    receivers = example.receivers(f"http://{HOST}:{webhook.server_port}{EXAMPLE_PATH}")
+    return (
+        f"  routes: {json.dumps([route])}\n"
+        f"inhibit_rules: {json.dumps(example.INHIBIT_RULES)}\n"
+        "receivers:\n" + "\n".join(f"- {json.dumps(receiver)}" for receiver in receivers)
+    )
+
+
 def write_example_config(path, replacements):
-    """Copies config/tocsin.yml and its rule file, and replaces the addresses in the copy."""
+    """Copies config/tocsin.yml and its rule file, and makes the replacements in the copy."""
     text = (CONFIG_DIR / "tocsin.yml").read_text()
-    for address in replacements:
-        if address not in text:
+    for original in replacements:
+        if original not in text:
             raise DemoError(
-                f"config/tocsin.yml does not mention {address}; to run a modified "
+                f"config/tocsin.yml does not mention {original}; to run a modified "
                 "file, pass it with --config.file"
             )
-    pattern = "|".join(re.escape(address) for address in replacements)
+    pattern = "|".join(re.escape(original) for original in replacements)
     path.write_text(re.sub(pattern, lambda match: replacements[match[0]], text))
     shutil.copy(CONFIG_DIR / "rules.yml", path.parent)
 
@@ -348,6 +380,38 @@ def demonstrate_failover(cluster, webhook, exporter, target):
     log("Success: the webhook received exactly one firing and one resolved notification.")
 
 
+def fire_examples(cluster, webhook):
+    first, alerts = cluster.replicas[0].web_port, example.alerts()
+    http_post(first, "/api/v2/silences", example.silence())
+    for replica in cluster.replicas:
+        http_post(replica.web_port, "/api/v2/alerts", alerts)
+    cluster.wait_until(
+        "the notifications of the examples",
+        lambda: {example.ACKNOWLEDGED, example.UNDELIVERED} <= webhook.examples,
+    )
+    current = json.loads(http_get(first, "/api/v2/alerts")[1])
+    http_post(first, "/api/v2/tocsin/acks", example.acknowledgement(current))
+    log(f'{len(alerts)} example alerts with the label cluster="example" are firing.')
+
+
+def print_suggestions(cluster):
+    url = cluster.replicas[0].url
+    program = os.path.relpath(Path(cluster.replicas[0].command[0]).with_name("tocsinctl"))
+    tocsinctl = shlex.join([os.path.join(".", program), f"--url={url}"])
+    print(
+        f"""
+Three things to try, in another terminal and in a browser:
+
+  1. Find out why an alert paged nobody. {example.INHIBITED} and {example.UNDELIVERED} have other reasons.
+     {tocsinctl} alert why {example.SILENCED}
+  2. Silence one of two full disks. The form shows what it mutes before you confirm.
+     {url}/#/alerts?search=NodeFilesystem
+  3. List what is affected, and which alerts are acknowledged or cannot be delivered.
+     {tocsinctl} alert list
+"""
+    )
+
+
 def run_example(cluster, ports, config_path):
     exporter_port = ports.allocate(NODE_EXPORTER_PORT)
     exporter = make_exporter(exporter_port, cluster.directory)
@@ -369,6 +433,7 @@ def run_example(cluster, ports, config_path):
             ),
             "localhost:9100": ", ".join(node_targets),
             "127.0.0.1:5001": f"{HOST}:{webhook.server_port}",
+            "receivers:": example_sections(webhook),
         },
     )
     demonstrate_failover(cluster, webhook, exporter, target)
@@ -377,9 +442,11 @@ def run_example(cluster, ports, config_path):
 
     cluster.start()
     log(f"Restarted {cluster.replicas[0].name}.")
+    fire_examples(cluster, webhook)
     cluster.print_replicas()
+    print_suggestions(cluster)
     print(
-        f"""Notifications appear below. To repeat the experiment, run this in another terminal:
+        f"""Notifications of real alerts appear below. To repeat the failover:
 
   kill -9 {cluster.replicas[0].process.pid}  # kill {cluster.replicas[0].name}
   kill {exporter.process.pid}  # stop the node exporter; NodeDown fires

@@ -444,6 +444,20 @@ def read_until(terminal, text):
     return output
 
 
+def check_demo_examples(port, output):
+    def counts():
+        page = get_json(port, "/api/v2/tocsin/groups?filter=cluster=example")
+        return page["totals"], page["deliveryTotals"]["undelivered"]
+
+    states = {"active": 37, "acknowledged": 1, "silenced": 1, "inhibited": 1, "muted": 0}
+    wait_for("the states of the examples", lambda: counts() == (states, 1), DEADLINE)
+
+    why, listing = re.findall(r"^ +(.*tocsinctl.* --url=.*\S)", output, re.M)
+    assert why[why.index("alert why") :] in Path(ROOT, "README.md").read_text()
+    assert "Rebuilding the standby" in run(["sh", "-c", why])[1]
+    assert "KubeSchedulerDown" in run(["sh", "-c", listing])[1]
+
+
 def test_demo_cluster_stays_up_on_a_terminal():
     terminal, output_end = pty.openpty()
     with occupied(9090, 9091, 9092):
@@ -460,6 +474,7 @@ def test_demo_cluster_stays_up_on_a_terminal():
 
             replicas = replicas_in(output)
             assert len(replicas) == 3
+            check_demo_examples(replicas[0][0], output)
             post_alerts(replicas[0][0], alert("Later"))
             read_until(terminal, "FIRING Later")
 
