@@ -7,6 +7,7 @@ import email.policy
 from xml.etree import ElementTree
 
 from email_test import SmtpServer
+from example_lib import example, start_example
 from harness import *
 from shadow_test import report, start_member, start_shadow
 
@@ -126,17 +127,50 @@ def test_every_service_gets_the_summary_and_the_links():
         offers = ("ackURL", "silenceURL") if name == "webhook" else ("Acknowledge", "Silence")
         for text in ("Nothing is free", "db1", RUNBOOK, EXTERNAL + "/notification?", *offers):
             assert text in str(message), (name, text)
-    assert messages["email"]["Subject"] == "[FIRING:1] Disk is full (db1)"
+    assert messages["email"]["Subject"] == "[FIRING:1] Disk on db1: Disk is full"
     assert RUNBOOK in messages["email"]["plain"]
 
     resolved = preview(server, "all", resolved=True)
-    assert "[RESOLVED] Disk is full" in resolved["slack[0]"] and "Acknowledge" not in str(resolved)
+    assert "[RESOLVED] TestNotification: Disk is full" in resolved[
+        "slack[0]"
+    ] and "Acknowledge" not in str(resolved)
 
     invalid = ["see wiki", "/a", "javascript:a", "http://", "http://a b/", "http://u:p@a/"]
     for url in [*invalid, RUNBOOK + "a" * 9000]:
         bodies = str(preview(server, "all", annotations={"runbook_url": url}))
         assert "Acknowledge" in bodies and not re.search("Runbook|runbookURL", bodies), url
     assert server.stop() == 0
+
+
+@pytest.mark.parametrize("group_by", ["namespace", "alertname", "..."])
+def test_example_groups_have_distinct_titles_that_say_what_is_affected(group_by):
+    routes = [route | {"receiver": "on-call"} for route in example.ROUTE["routes"]]
+    _, sink = start_example(group_by=[group_by], routes=routes)
+
+    def notified():
+        return {
+            a["fingerprint"]
+            for n in sink.bodies()
+            for a in n["alerts"]
+            if a["labels"]["alertname"] != example.INHIBITED
+        }
+
+    wait_for(
+        "all alerts but the inhibited one",
+        lambda: len(notified()) == len(example.alerts()) - 1,
+        60,
+        0.1,
+    )
+    groups = {n["groupKey"]: n for n in sink.bodies()}.values()
+    # A lock screen shows only the start of a title, and the status does not identify a group.
+    titles = [n["tocsin"]["title"].split("] ", 1)[1][:80] for n in groups]
+    assert len(set(titles)) == len(groups)
+    for title, group in zip(titles, groups):
+        assert any(
+            title.startswith(labels["alertname"])
+            and all(value in title for value in example.affected_values(labels))
+            for labels in (a["labels"] for a in group["alerts"])
+        ), title
 
 
 def test_message_leads_with_the_most_severe_alert_and_keeps_all_annotations():
@@ -153,7 +187,7 @@ def test_message_leads_with_the_most_severe_alert_and_keeps_all_annotations():
     post_alerts(server.port, *alerts)
     messages = services.wait("FIRING:14")
     for name in ("slack", "discord", "pagerduty", "opsgenie", "email"):
-        assert "[FIRING:14] Level Error (+13 more) (db8)" in str(messages[name]), name
+        assert "[FIRING:14] Disk on db8 (Error, +13 more): Level Error" in str(messages[name]), name
     check_acceptable(messages)
     for text in (messages["discord"]["embeds"][0]["description"], messages["email"]["html"]):
         assert " ".join(re.findall(r"hint: Try (\d+)", text)) == "13 12 11 0 1 2 3 4 5 6 7 8 9 10"
@@ -171,14 +205,14 @@ def test_message_names_the_alert_that_joined_or_resolved():
     assert "New:" not in str(services.wait("FIRING:400"))
 
     post_alerts(server.port, alert("Down", {"host": "payments"}))
-    messages = services.wait("New: payments")
+    messages = services.wait("New: Down on payments")
     check_acceptable(messages)
     assert messages["discord"]["embeds"][0]["description"].startswith("• New: host=payments\n")
 
     post_alerts(
         server.port, {**alert("Down", {"host": "app399"}), "endsAt": "2020-01-01T00:00:00Z"}
     )
-    wait_for("the resolution", lambda: "Resolved: app399" in services.latest["discord"], 30)
+    wait_for("the resolution", lambda: "Resolved: Down on app399" in services.latest["discord"], 30)
     assert server.stop() == 0
 
 
@@ -253,7 +287,7 @@ receivers:
     assert chat["fallback"] == {"from": "pager", "integration": "webhook", "cause": "access denied"}
     assert "delivery to pager failed (webhook: access denied)" in services.latest["slack"]
     assert manager["escalation"] == {"from": "pager", "step": 1, "afterSeconds": 1}
-    assert manager["title"] == "[FIRING:1, ESCALATED] Disk is full"
+    assert manager["title"] == "[FIRING:1, ESCALATED] Disk: Disk is full"
     assert "fallback" not in manager and "escalation" not in chat
     assert "not acknowledged after 1s" in preview(server, "manager")["webhook[0]"]
 

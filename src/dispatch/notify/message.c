@@ -2,20 +2,25 @@
  *
  * What all alerts share is stated once, and the list of alerts has only their differences. The
  * alerts that caused the notification come first, and so do the labels that say what is affected.
- * The first firing alert supplies the summary.
+ * The first firing alert supplies the name and the summary in the title.
  *
  * Labels and annotations can hold anything, so every text is cleaned. It is cut only beyond what
  * any service could show, which bounds the work. message_fit() decides what is shown. */
 #include "dispatch/notify/message.h"
 
+#include "alert/naming.h"
 #include "base/mem.h"
 #include "base/utf8.h"
 #include "model/duration.h"
 #include "model/severity.h"
 
 /* These sizes are in bytes. They leave room in the title for what follows. */
-#define TITLE_SUMMARY_MAX 180
-#define TITLE_CHANGE_MAX  80
+#define TITLE_NAME_MAX   150
+#define TITLE_CHANGE_MAX 100
+#define TITLE_VALUE_MAX  64
+
+/* A route can group by all labels, which would fill the title. */
+#define TITLE_GROUP_LABELS_MAX 3
 
 /* ---- Texts ---- */
 
@@ -48,57 +53,48 @@ static struct str short_line(struct arena *arena, struct str text, size_t bytes_
 
 /* ---- Labels ---- */
 
-/* The labels that say what is affected and how badly. Workloads precede `pod` and `instance`,
- * because those two name the exporter in the metrics about a workload. */
-static const char *const key_labels[] = {
-    "alertname",
-    "persistentvolumeclaim",
-    "persistentvolume",
-    "deployment",
-    "statefulset",
-    "daemonset",
-    "job_name",
-    "pod",
-    "node",
-    "host",
-    "hostname",
-    "instance",
-    "service",
-    "namespace",
-    "cluster",
-    "severity",
-    NULL,
-};
-
-/* Returns the labels that `excluded` does not have: the key labels, and then the others by name. */
-static struct labels labels_by_importance(struct arena *arena, struct labels labels,
-                                          struct labels excluded)
+/* Appends name=value, after a comma unless the text is empty. */
+static void append_label(struct buf *text, struct label label)
 {
-    struct label *ordered = arena_alloc_array(arena, labels.n, sizeof *ordered);
-    size_t count = 0;
-    for (const char *const *key = key_labels; *key; key++) {
-        const struct str name = str_c(*key);
-        if (labels_has(labels, name) && !labels_has(excluded, name))
-            ordered[count++] = (struct label){ name, labels_get(labels, name) };
-    }
-    for (size_t i = 0; i < labels.n; i++)
-        if (!str_is_one_of(labels.v[i].name, key_labels) && !labels_has(excluded, labels.v[i].name))
-            ordered[count++] = labels.v[i];
-    return (struct labels){ ordered, count };
+    buf_c(text, text->n > 0 ? ", " : "");
+    append_clean(text, label.name, ' ');
+    buf_byte(text, '=');
+    append_clean(text, label.value, ' ');
 }
 
-/* Returns the labels that `excluded` does not have, as "a=1, b=2". */
-static struct str labels_text(struct arena *arena, struct labels labels, struct labels excluded)
+/* Returns the common labels other than alertname as "a=1, b=2", ranked as those of `alert`. */
+static struct str common_labels_text(struct arena *arena, const struct render_alert *alert,
+                                     struct labels common)
 {
-    const struct labels ordered = labels_by_importance(arena, labels, excluded);
+    const struct ranked_labels ranked = naming_rank_labels(arena, alert->labels);
     struct buf text = { 0 };
-    for (size_t i = 0; i < ordered.n && text.n <= MESSAGE_SIZE_MAX; i++) {
-        buf_c(&text, i > 0 ? ", " : "");
-        append_clean(&text, ordered.v[i].name, ' ');
-        buf_byte(&text, '=');
-        append_clean(&text, ordered.v[i].value, ' ');
-    }
+    for (size_t i = 0; i < ranked.n && text.n <= MESSAGE_SIZE_MAX; i++)
+        if (labels_has(common, ranked.v[i].name))
+            append_label(&text, ranked.v[i]);
     return arena_str_take(arena, &text);
+}
+
+/* Divides the labels that are not common between the name of a listed alert and its details. The
+ * name has what is affected, or else the first label that differs. */
+static void name_listed_alert(struct arena *arena, struct message_alert *item, struct labels labels,
+                              struct labels common)
+{
+    const struct ranked_labels ranked = naming_rank_labels(arena, labels);
+    struct buf name = { 0 }, first = { 0 }, rest = { 0 };
+    if (!labels_has(common, STR("alertname")))
+        append_clean(&name, labels_get(labels, STR("alertname")), ' ');
+
+    for (size_t i = 0; i < ranked.n && rest.n <= MESSAGE_SIZE_MAX; i++) {
+        const bool is_first = i < ranked.affected_count || name.n + first.n == 0;
+        if (!labels_has(common, ranked.v[i].name))
+            append_label(is_first ? &first : &rest, ranked.v[i]);
+    }
+    buf_c(&name, name.n > 0 && first.n > 0 ? " on " : "");
+    buf_str(&name, arena_str_take(arena, &first));
+    if (name.n == 0)
+        append_clean(&name, naming_alert_text(arena, labels), ' ');
+    item->name = arena_str_take(arena, &name);
+    item->labels = arena_str_take(arena, &rest);
 }
 
 /* ---- One alert ---- */
@@ -115,8 +111,7 @@ static struct str annotation(const struct render_alert *alert, const char *name)
 
 static struct str summary_of(const struct render_alert *alert)
 {
-    const struct str summary = annotation(alert, "summary");
-    return summary.n > 0 ? summary : labels_get(alert->labels, STR("alertname"));
+    return annotation(alert, "summary");
 }
 
 static struct str description_of(const struct render_alert *alert)
@@ -247,82 +242,78 @@ static struct str status_text(struct arena *arena, const struct render_data *dat
                         data->origin.failed_receiver.n > 0 ? ", FALLBACK" : "");
 }
 
-static struct str summary_text(struct arena *arena, const struct render_data *data,
-                               const struct survey *survey)
+/* Names the lead alert. The parentheses have its severity, the grouping labels that the name lacks,
+ * so that groups have different titles, and the number of further alerts. */
+static struct str name_text(struct arena *arena, const struct render_data *data,
+                            const struct survey *survey)
 {
-    struct str summary = short_line(arena, summary_of(survey->lead), TITLE_SUMMARY_MAX);
-    if (summary.n == 0)
-        summary = STR("Alert");
+    const struct labels labels = survey->lead->labels;
+    const struct ranked_labels ranked = naming_rank_labels(arena, labels);
+    struct buf notes = { 0 };
+    buf_str(&notes, short_line(arena, labels_get(labels, STR("severity")), TITLE_VALUE_MAX));
+    for (size_t i = 0, shown = 0; i < ranked.n && shown < TITLE_GROUP_LABELS_MAX; i++) {
+        const struct label label = ranked.v[i];
+        if (!labels_has(data->group_labels, label.name) || str_eq(label.name, STR("severity")) ||
+            naming_shows_label(&ranked, label.name))
+            continue;
+        append_label(&notes, (struct label){ short_line(arena, label.name, TITLE_VALUE_MAX),
+                                             short_line(arena, label.value, TITLE_VALUE_MAX) });
+        shown++;
+    }
 
     const size_t count = survey->firing_count > 0 ? survey->firing_count : data->alerts_count;
-    if (!survey->summaries_differ || count == 1)
-        return summary;
-    return arena_printf(arena, "%.*s (+%zu more)", STR_ARG(summary), count - 1);
+    if (count > 1)
+        buf_printf(&notes, "%s+%zu more", notes.n > 0 ? ", " : "", count - 1);
+    const struct str name = short_line(arena, naming_alert_text(arena, labels), TITLE_NAME_MAX);
+    const struct str text = arena_str_take(arena, &notes);
+    return text.n > 0 ? arena_printf(arena, "%.*s (%.*s)", STR_ARG(name), STR_ARG(text)) : name;
 }
 
-/* Names the first change by the values of the labels that tell it apart, and counts the others of
- * its kind. */
+/* Names the first change, and counts the others of its kind. */
 static struct str change_text(struct arena *arena, const struct render_data *data,
                               const struct survey *survey)
 {
     if (data->alerts_count < 2 || !survey->ranked[0].alert->is_change)
         return STR_EMPTY;
     const struct render_alert *first = survey->ranked[0].alert;
-    const struct labels own = labels_by_importance(arena, first->labels, data->common_labels);
     struct buf text = { 0 };
-    buf_c(&text, is_firing(first) ? "New:" : "Resolved:");
-    for (size_t i = 0; i < own.n && text.n <= TITLE_CHANGE_MAX; i++) {
-        buf_byte(&text, ' ');
-        append_clean(&text, own.v[i].value, ' ');
-    }
-    if (own.n == 0)
-        buf_c(&text, " 1 alert");
-    const struct str name = short_line(arena, arena_str_take(arena, &text), TITLE_CHANGE_MAX);
+    buf_c(&text, is_firing(first) ? "New: " : "Resolved: ");
+    buf_str(&text, short_line(arena, naming_alert_text(arena, first->labels), TITLE_CHANGE_MAX));
 
     size_t others = 0;
     for (size_t i = 1; i < data->alerts_count; i++)
         if (survey->ranked[i].alert->is_change &&
             is_firing(survey->ranked[i].alert) == is_firing(first))
             others++;
-    return others > 0 ? arena_printf(arena, "%.*s and %zu more", STR_ARG(name), others) : name;
+    if (others > 0)
+        buf_printf(&text, " and %zu more", others);
+    return arena_str_take(arena, &text);
 }
 
-/* Returns a text such as "Disk is full (db1 prod)", with the values of the common labels that fit.
- * A pager or a lock screen may show only the title, which must therefore say what is affected. */
+/* Returns a text such as "DiskFull on db1 (critical): The disk is full". A pager or a lock screen
+ * may show only its start, so the summary, which many alerts share, comes last. */
 static struct str subject_text(struct arena *arena, const struct message *message,
-                               const struct survey *survey, struct labels common)
+                               const struct survey *survey)
 {
     struct buf text = { 0 };
-    if (message->change.n > 0)
-        buf_printf(&text, "%.*s · ", STR_ARG(message->change));
-    if (message->change.n > 0 && message->is_firing && !is_firing(survey->ranked[0].alert))
-        buf_c(&text, "Still firing: ");
-    buf_str(&text, message->summary);
-
-    const size_t start = text.n, runes_max = MESSAGE_TITLE_MAX - message->status.n - strlen("[] )");
-    const struct labels ordered = labels_by_importance(arena, common, (struct labels){ 0 });
-    for (size_t i = 0; i < ordered.n; i++) {
-        if (str_eq(ordered.v[i].name, STR("alertname")))
-            continue;
-        const size_t before = text.n;
-        buf_c(&text, before == start ? " (" : " ");
-        append_clean(&text, ordered.v[i].value, ' ');
-        if (utf8_count(buf_view(&text)) > runes_max) {
-            buf_truncate(&text, before);
-            break;
-        }
-    }
-    if (text.n > start)
-        buf_byte(&text, ')');
+    if (message->change.n > 0 && is_firing(survey->ranked[0].alert))
+        buf_c(&text, "New: ");
+    else if (message->change.n > 0 && message->is_firing)
+        buf_printf(&text, "%.*s · Still firing: ", STR_ARG(message->change));
+    buf_str(&text, message->name);
+    if (message->summary.n > 0)
+        buf_printf(&text, ": %.*s", STR_ARG(message->summary));
     return arena_str_take(arena, &text);
 }
 
 /* Returns the description that all alerts share. A summary that is too long for the title precedes
  * it. */
-static struct str description_text(struct arena *arena, const struct survey *survey)
+static struct str description_text(struct arena *arena, const struct survey *survey,
+                                   struct str title)
 {
+    const struct str summary = clean_text(arena, summary_of(survey->lead), ' ');
     struct buf text = { 0 };
-    if (!survey->summaries_differ && summary_of(survey->lead).n > TITLE_SUMMARY_MAX) {
+    if (!survey->summaries_differ && summary.n > 0 && !str_ends(title, summary)) {
         append_clean(&text, summary_of(survey->lead), '\n');
         buf_byte(&text, '\n');
     }
@@ -403,13 +394,13 @@ static void add_alerts(struct arena *arena, struct message *message, const struc
     for (size_t i = 0; i < data->alerts_count && names_size <= MESSAGE_SIZE_MAX; i++) {
         const struct render_alert *alert = survey->ranked[i].alert;
         struct message_alert item = { .is_resolved = !is_firing(alert),
-                                      .is_change = alert->is_change,
-                                      .labels =
-                                          labels_text(arena, alert->labels, data->common_labels) };
-        const bool has_details = details_size <= MESSAGE_SIZE_MAX;
-        if (item.labels.n == 0 || (has_details && survey->summaries_differ))
-            item.summary = clean_text(arena, summary_of(alert), ' ');
-        if (has_details) {
+                                      .is_change = alert->is_change };
+        name_listed_alert(arena, &item, alert->labels, data->common_labels);
+        if (details_size > MESSAGE_SIZE_MAX) {
+            item.labels = STR_EMPTY;
+        } else {
+            if (survey->summaries_differ)
+                item.summary = clean_text(arena, summary_of(alert), ' ');
             if (survey->descriptions_differ)
                 item.description = clean_text(arena, description_of(alert), ' ');
             item.annotations =
@@ -419,9 +410,9 @@ static void add_alerts(struct arena *arena, struct message *message, const struc
                 item.runbook_url = STR_EMPTY;
         }
 
-        names_size += strlen("• \n") + item.labels.n;
-        details_size +=
-            item.summary.n + item.description.n + item.annotations.n + item.runbook_url.n;
+        names_size += strlen("• \n") + item.name.n;
+        details_size += item.summary.n + item.description.n + item.annotations.n +
+                        item.runbook_url.n + item.labels.n;
         ARENA_RESERVE(arena, message->alerts, capacity, i + 1);
         message->alerts[message->alerts_count++] = item;
     }
@@ -435,18 +426,19 @@ const struct message *message_build(struct arena *arena, const struct render_dat
     *message = (struct message){
         .is_firing = survey.firing_count > 0,
         .status = status_text(arena, data, &survey),
-        .summary = summary_text(arena, data, &survey),
+        .name = name_text(arena, data, &survey),
+        .summary = short_line(arena, summary_of(survey.lead), MESSAGE_TITLE_MAX),
         .change = change_text(arena, data, &survey),
-        .description = description_text(arena, &survey),
-        .labels = labels_text(arena, data->common_labels, /*excluded=*/(struct labels){ 0 }),
+        .labels = common_labels_text(arena, survey.lead, data->common_labels),
         .annotations = annotations_text(arena, survey.lead, data->common_annotations,
                                         /*excluded=*/(struct labels){ 0 }, "\n"),
         .period = period_text(arena, data, &survey),
         .origin = data->origin,
     };
-    message->subject = subject_text(arena, message, &survey, data->common_labels);
+    message->subject = subject_text(arena, message, &survey);
     message->title =
         message_title(arena, MESSAGE_PLAIN, message->status, message->subject, MESSAGE_TITLE_MAX);
+    message->description = description_text(arena, &survey, message->title);
     if (message->is_firing)
         message->reason = reason_text(arena, &data->origin);
 
@@ -496,6 +488,7 @@ struct tval message_template_value(struct arena *arena, const struct message *fu
             { STR("Annotations"), text_value(item->annotations) },
             { STR("Description"), text_value(item->description) },
             { STR("Labels"), text_value(item->labels) },
+            { STR("Name"), text_value(item->name) },
             { STR("New"), tval_bool(item->is_change && !item->is_resolved) },
             { STR("Resolved"), tval_bool(item->is_resolved) },
             { STR("RunbookURL"), text_value(item->runbook_url) },
@@ -512,6 +505,7 @@ struct tval message_template_value(struct arena *arena, const struct message *fu
         { STR("GroupURL"), text_value(message->group_url) },
         { STR("Labels"), text_value(message->labels) },
         { STR("Links"), tval_ref(&tval_list_class, links, links_count) },
+        { STR("Name"), text_value(message->name) },
         { STR("Omitted"), tval_int((int64_t)message->omitted_count) },
         { STR("Period"), text_value(message->period) },
         { STR("Reason"), text_value(message->reason) },

@@ -18,19 +18,22 @@
 enum { MESSAGE_LINK_PAGE, MESSAGE_LINK_RUNBOOK, MESSAGE_LINK_SILENCE, MESSAGE_LINK_SOURCE };
 #define MESSAGE_LINKS 4
 
-/* What distinguishes an alert from the others of its message. Each string may be empty. */
+/* What distinguishes an alert from the others of its message. Only `name` is never empty. */
 struct message_alert {
     bool is_resolved, is_change;
-    struct str labels, summary, description, annotations, runbook_url;
+    struct str name;   /* The alert name and the first labels, without what all alerts share. */
+    struct str labels; /* The other labels in which it differs. */
+    struct str summary, description, annotations, runbook_url;
 };
 
 /* All texts are valid UTF-8 without markup. Each URL is empty or a result of message_url(). */
 struct message {
     bool is_firing;
     struct str status;  /* For example, "FIRING:3, ESCALATED". */
-    struct str summary; /* One line; never empty. */
-    struct str change;  /* For example, "New: db3 and 2 more". It is empty if no alert is marked. */
-    struct str subject; /* The summary, the change and the values of the common labels. */
+    struct str name;    /* Of the first alert, such as "Down on db1 (critical, +2 more)". */
+    struct str summary; /* Of the same alert, as one line. It may be empty. */
+    struct str change;  /* Such as "New: Down on db3 and 2 more", or empty if no alert is marked. */
+    struct str subject; /* The kind of change, the name and the summary. */
     struct str title;   /* "[status] subject", within MESSAGE_TITLE_MAX. */
     struct str reason; /* Explains an escalation or a fallback while an alert fires, or is empty. */
     struct str description, labels; /* What all alerts have in common. */

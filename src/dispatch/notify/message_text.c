@@ -6,7 +6,7 @@
  *  1. The title, the reason, the first alert, the links and what all alerts have in common each get
  *     a share of the budget. The first alert is a change if there is one.
  *  2. The other alerts are listed by the labels that tell them apart, for as long as they fit.
- *  3. Their summaries, descriptions and annotations share what is left.
+ *  3. Their summaries, descriptions, annotations and further labels share what is left.
  *  4. All parts grow to their full size in the same order, until the budget is used. */
 #include "dispatch/notify/message.h"
 
@@ -115,30 +115,21 @@ static const char *alert_marker(const struct message_alert *alert)
     return alert->is_change ? "• New: " : "• ";
 }
 
-/* Returns the text that identifies an alert in the list. */
-static struct str *alert_name(struct message_alert *alert)
-{
-    return alert->labels.n > 0 ? &alert->labels : &alert->summary;
-}
-
 /* Lists an alert by its name. Returns false and changes nothing if too little of it would fit. */
 static bool add_alert(struct fitter *fitter, struct message_alert *alert, size_t share)
 {
     const size_t line_size = size_of(fitter, alert_marker(alert)) + fitter->layout.alert_size +
                              size_of(fitter, fitter->layout.line_break);
-    struct str *name = alert_name(alert);
-    if (line_size + min_size(name->n, SHARE_MIN) > fitter->left)
+    if (line_size + min_size(alert->name.n, SHARE_MIN) > fitter->left)
         return false;
 
     fitter->left -= line_size;
-    add_part(fitter, (struct part){ .shown = name }, share);
+    add_part(fitter, (struct part){ .shown = &alert->name }, share);
     return true;
 }
 
-/* Adds the other parts of a listed alert, which get `share` together. `original` is the alert
- * before it was listed. */
-static void add_alert_details(struct fitter *fitter, struct message_alert *alert,
-                              const struct message_alert *original, size_t share)
+/* Adds the other parts of a listed alert, which get `share` together. */
+static void add_alert_details(struct fitter *fitter, struct message_alert *alert, size_t share)
 {
     const size_t markup_size = size_of(fitter, SEPARATOR), before = fitter->left;
     const struct part parts[] = {
@@ -146,9 +137,9 @@ static void add_alert_details(struct fitter *fitter, struct message_alert *alert
         { .shown = &alert->description, .markup_size = markup_size },
         { .shown = &alert->runbook_url, .markup_size = markup_size, .link_label = STR("Runbook") },
         { .shown = &alert->annotations, .markup_size = markup_size },
+        { .shown = &alert->labels, .markup_size = markup_size },
     };
-    const bool is_named_by_summary = original->labels.n == 0;
-    for (size_t i = is_named_by_summary ? 1 : 0; i < ARRAY_LEN(parts); i++)
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
         add_part(fitter, parts[i], share - (before - fitter->left));
 }
 
@@ -184,7 +175,7 @@ struct message message_fit(struct arena *arena, const struct message *message,
                              .layout = message_layout_of(format) };
     fitter.left = fitter.layout.size_max;
     if (message->alerts_count > 0)
-        fitter.left -= strlen("and 1000000000 more");
+        fitter.left -= strlen("and 1000000000 more") + size_of(&fitter, fitter.layout.line_break);
 
     const size_t share = fitter.left / SHARES;
     size_t listed = 0;
@@ -197,7 +188,7 @@ struct message message_fit(struct arena *arena, const struct message *message,
     add_line(&fitter, &fitted.labels, REGULAR, share);
     add_line(&fitter, &fitted.period, REGULAR, share);
     if (listed > 0)
-        add_alert_details(&fitter, &fitted.alerts[0], &message->alerts[0], share);
+        add_alert_details(&fitter, &fitted.alerts[0], share);
     add_line(&fitter, &fitted.annotations, REGULAR, share);
 
     while (listed < message->alerts_count &&
@@ -208,8 +199,7 @@ struct message message_fit(struct arena *arena, const struct message *message,
     fitted.omitted_count += message->alerts_count - listed;
 
     for (size_t i = 1; i < listed; i++)
-        add_alert_details(&fitter, &fitted.alerts[i], &message->alerts[i],
-                          fair_share(&fitter, listed - i));
+        add_alert_details(&fitter, &fitted.alerts[i], fair_share(&fitter, listed - i));
 
     for (size_t i = 0; i < fitter.parts_count; i++)
         grow(&fitter, &fitter.parts[i], SIZE_MAX);
@@ -246,8 +236,8 @@ static void write_links(struct buf *out, enum message_format format, const struc
 static void write_alert(struct buf *out, enum message_format format,
                         const struct message_alert *alert)
 {
-    const struct str texts[] = { alert->labels, alert->summary, alert->description,
-                                 alert->annotations };
+    const struct str texts[] = { alert->name, alert->summary, alert->description,
+                                 alert->annotations, alert->labels };
     const char *separator = "";
     buf_c(out, alert_marker(alert));
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
@@ -279,14 +269,15 @@ struct str message_text(struct arena *arena, const struct message *message,
 
     write_line(&out, format, fitted.description, REGULAR);
     write_links(&out, format, &fitted);
-    write_line(&out, format, fitted.labels, REGULAR);
     write_line(&out, format, fitted.period, REGULAR);
     write_line(&out, format, fitted.annotations, REGULAR);
 
     while (next < fitted.alerts_count)
         write_alert(&out, format, &fitted.alerts[next++]);
     if (fitted.omitted_count > 0)
-        buf_printf(&out, "and %zu more", fitted.omitted_count);
+        write_line(&out, format, arena_printf(arena, "and %zu more", fitted.omitted_count),
+                   REGULAR);
+    write_line(&out, format, fitted.labels, REGULAR);
     return str_trim(arena_str_take(arena, &out));
 }
 

@@ -407,13 +407,13 @@ static void single_alert_is_described_once_with_key_labels_first(void **state)
                              "blank= ,owner=ann,tier=1",
               .is_change = true);
 
-    assert_str(plain_text(), "[FIRING:1] Disk full (db-0 db1 shop)\n"
+    assert_str(plain_text(), "[FIRING:1] Disk on db-0 db1: Disk full\n"
                              "1% left\n"
                              "Runbook: http://wiki/disk\n"
-                             "alertname=Disk, pod=db-0, host=db1, app=shop\n"
                              "Started 1970-01-01 00:00 UTC\n"
                              "owner: ann\n"
-                             "tier: 1");
+                             "tier: 1\n"
+                             "pod=db-0, host=db1, app=shop");
 }
 
 static void list_has_only_the_differences_between_alerts(void **state)
@@ -425,14 +425,13 @@ static void list_has_only_the_differences_between_alerts(void **state)
     ADD_ALERT(.labels = "alertname=Down,host=c",
               .annotations = "owner=ann,rack=4,row=2,runbook=http://wiki/c");
 
-    assert_str(plain_text(), "[FIRING:3] Down (+2 more)\n"
+    assert_str(plain_text(), "[FIRING:3] Down on a (+2 more)\n"
                              "Runbook: http://wiki/b\n"
-                             "alertname=Down\n"
                              "Started 1970-01-01 00:00 UTC\n"
                              "owner: ann\n"
-                             "• host=a · Down · No ping\n"
+                             "• host=a · No ping\n"
                              "• host=b · Slow\n"
-                             "• host=c · Down · rack: 4 · row: 2 · Runbook: http://wiki/c");
+                             "• host=c · rack: 4 · row: 2 · Runbook: http://wiki/c");
 }
 
 static void title_and_links_are_optional(void **state)
@@ -455,11 +454,11 @@ static void alerts_are_listed_by_state_and_severity(void **state)
     ADD_ALERT(.labels = "host=b,severity=info", .start_minute = 2);
     ADD_ALERT(.labels = "host=c,severity=warning", .start_minute = 3);
 
-    assert_str(plain_text(), "[FIRING:2] Alert\n"
+    assert_str(plain_text(), "[FIRING:2] Alert on c (warning, +1 more)\n"
                              "Started 1970-01-01 00:02 UTC; 1 resolved\n"
-                             "• host=c, severity=warning\n"
-                             "• host=b, severity=info\n"
-                             "• Resolved: host=a, severity=critical");
+                             "• host=c · severity=warning\n"
+                             "• host=b · severity=info\n"
+                             "• Resolved: host=a · severity=critical");
 }
 
 /* A change is an alert that has fired or resolved since the last notification. The common part is
@@ -473,13 +472,14 @@ static void up_to_three_changes_precede_the_common_part(void **state)
     ADD_ALERT(.labels = "host=b", .is_change = true);
     ADD_ALERT(.labels = "host=c", .is_change = true);
 
-    assert_str(plain_text(), "[FIRING:4] New: a eu and 2 more · Alert\n"
-                             "• New: host=a, zone=eu\n"
+    assert_str(plain_text(), "[FIRING:4] New: Alert on a (+3 more)\n"
+                             "• New: host=a · zone=eu\n"
                              "• New: host=b\n"
                              "• New: host=c\n"
                              "Started 1970-01-01 00:00 UTC; 1 resolved\n"
                              "• Resolved: host=gone\n"
                              "• host=old");
+    assert_str(group_message()->change, "New: Alert on a and 2 more");
 }
 
 static void most_severe_alert_follows_the_first_change(void **state)
@@ -490,12 +490,12 @@ static void most_severe_alert_follows_the_first_change(void **state)
     ADD_ALERT(.labels = "host=c,severity=critical");
     ADD_ALERT(.labels = "host=d,severity=critical");
 
-    assert_str(plain_text(), "[FIRING:4] New: a and 1 more · Alert\n"
+    assert_str(plain_text(), "[FIRING:4] New: Alert on a (+3 more)\n"
                              "• New: host=a\n"
                              "Started 1970-01-01 00:00 UTC\n"
-                             "• host=c, severity=critical\n"
+                             "• host=c · severity=critical\n"
                              "• New: host=b\n"
-                             "• host=d, severity=critical");
+                             "• host=d · severity=critical");
 }
 
 static void title_of_a_partial_resolution_names_what_still_fires(void **state)
@@ -507,13 +507,13 @@ static void title_of_a_partial_resolution_names_what_still_fires(void **state)
     assert_str(group_message()->title, "[FIRING:1] Resolved: Slow · Still firing: Down");
 }
 
-static void alert_without_labels_of_its_own_is_named_by_its_summary(void **state)
+static void alert_without_labels_of_its_own_has_its_full_name(void **state)
 {
     (void)state;
     ADD_ALERT(.labels = "alertname=Down", .is_change = true);
     ADD_ALERT(.labels = "alertname=Down,host=a");
 
-    assert_starts(plain_text(), "[FIRING:2] New: 1 alert · Down\n• New: Down\n");
+    assert_starts(plain_text(), "[FIRING:2] New: Down (+1 more)\n• New: Down\n");
 }
 
 /* origin.step makes this an escalation, whose reason is shown only while alerts fire. */
@@ -536,29 +536,25 @@ static void control_characters_become_spaces(void **state)
     assert_str(group_message()->description, "one\ntwo");
 }
 
-/* The title shows only 180 bytes of the summary, so the description has a longer one in full. */
-static void summary_over_180_bytes_is_repeated_in_the_description(void **state)
+static void summary_that_the_title_cuts_is_repeated_in_the_description(void **state)
 {
     (void)state;
     ADD_ALERT(.annotations = arena_printf(&arena, "description=text,summary=%0180d", 0).p);
     assert_str(group_message()->description, "text");
 
     group.alerts_count = 0; /* Start a new group. */
-    ADD_ALERT(.annotations = arena_printf(&arena, "description=text,summary=%0181d", 0).p);
-    assert_str(group_message()->description, arena_printf(&arena, "%0181d\ntext", 0).p);
+    ADD_ALERT(.annotations = arena_printf(&arena, "description=text,summary=%0240d", 0).p);
+    assert_str(group_message()->description, arena_printf(&arena, "%0240d\ntext", 0).p);
 }
 
-static void title_has_only_the_label_values_that_fit_whole(void **state)
+static void title_has_the_grouping_labels_that_the_name_lacks(void **state)
 {
     (void)state;
-    const int room = MESSAGE_TITLE_MAX - (int)strlen("[FIRING:1] Alert (first )");
-    ADD_ALERT(.labels = arena_printf(&arena, "a=first,b=%0*d,c=last", room, 0).p);
-    assert_str(group_message()->title,
-               arena_printf(&arena, "[FIRING:1] Alert (first %0*d)", room, 0).p);
+    ADD_ALERT(.labels = "alertname=Down,app=cart,host=a,job=web,namespace=shop,severity=page",
+              .annotations = "summary=No reply");
+    group.group_labels = pairs_of("alertname=Down,host=a,job=web,namespace=shop,severity=page");
 
-    group.alerts_count = 0; /* Start a new group. */
-    ADD_ALERT(.labels = arena_printf(&arena, "a=first,b=%0*d,c=last", room + 1, 0).p);
-    assert_str(group_message()->title, "[FIRING:1] Alert (first)");
+    assert_str(group_message()->title, "[FIRING:1] Down on a in shop (page, job=web): No reply");
 }
 
 static struct str webhook_json(void)
@@ -582,7 +578,7 @@ static void fallback_of_an_escalation_explains_both(void **state)
 
     assert_starts(plain_text(), "[FIRING:1, ESCALATED, FALLBACK] A\nEscalation step 1");
     assert_str(webhook_json(),
-               "{\"title\":\"[FIRING:1, ESCALATED, FALLBACK] A\",\"summary\":\"A\","
+               "{\"title\":\"[FIRING:1, ESCALATED, FALLBACK] A\","
                "\"reason\":\"Escalation step 1 from a: not acknowledged after 5m. "
                "Fallback: delivery to b failed (slack: timeout).\","
                "\"escalation\":{\"from\":\"a\",\"step\":1,\"afterSeconds\":300},"
@@ -633,11 +629,11 @@ static void templates_can_read_the_message(void **state)
     ADD_ALERT(.labels = "host=b", .is_change = true, .is_resolved = true);
     group.external_url = STR("http://am");
 
-    assert_str(render("{{ .Actionable.Title }}"), "[FIRING:1] New: a · Alert");
+    assert_str(render("{{ .Actionable.Title }}"), "[FIRING:1] New: Alert on a");
     assert_starts(render("{{ .Actionable.Text }}"), "• New: host=a\n");
     assert_str(render("{{ range .Actionable.Links }}{{ .Label }} {{ end }}"),
                "Acknowledge Silence ");
-    assert_str(render("{{ range .Actionable.Alerts }}{{ .Labels }} new={{ .New }}; {{ end }}"),
+    assert_str(render("{{ range .Actionable.Alerts }}{{ .Name }} new={{ .New }}; {{ end }}"),
                "host=a new=true; host=b new=false; ");
 }
 
@@ -702,11 +698,11 @@ int main(void)
         TEST(up_to_three_changes_precede_the_common_part),
         TEST(most_severe_alert_follows_the_first_change),
         TEST(title_of_a_partial_resolution_names_what_still_fires),
-        TEST(alert_without_labels_of_its_own_is_named_by_its_summary),
+        TEST(alert_without_labels_of_its_own_has_its_full_name),
         TEST(resolved_group_shows_its_last_end_and_no_reason),
         TEST(control_characters_become_spaces),
-        TEST(summary_over_180_bytes_is_repeated_in_the_description),
-        TEST(title_has_only_the_label_values_that_fit_whole),
+        TEST(summary_that_the_title_cuts_is_repeated_in_the_description),
+        TEST(title_has_the_grouping_labels_that_the_name_lacks),
         TEST(fallback_of_an_escalation_explains_both),
         TEST(fallback_without_a_known_failure_blames_the_deadline),
         TEST(footer_omits_a_reason_that_the_text_has),
