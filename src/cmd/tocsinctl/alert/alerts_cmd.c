@@ -1,8 +1,9 @@
 /* The subcommands `alert query` and `alert add`, and the alert tables that other subcommands also
  * print. A pipe receives amtool's layout. A terminal receives a table that fits its width and shows
- * the labels that distinguish alerts with the same name. */
+ * what each alert affects. */
 #include "cmd/tocsinctl/alert/alerts_int.h"
 
+#include "alert/naming.h"
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
@@ -123,7 +124,7 @@ static bool is_common(const struct shown_alert *alerts, size_t n, struct str ale
  * server. */
 static bool is_universal(const struct shown_alert *alerts, size_t n, const struct label *label)
 {
-    for (size_t i = 0; n <= COMPARED_MAX && i < n; i++)
+    for (size_t i = 0; i < n; i++)
         if (!str_eq(alerts_label_value(alerts[i].labels, label->name), label->value))
             return false;
     return true;
@@ -142,45 +143,70 @@ static void write_abbreviated(struct buf *out, struct str value, size_t shared)
     buf_str(out, value);
 }
 
-enum layout { LAYOUT_WIDE, LAYOUT_NARROW };
-
-/* Adds a cell with all labels except alertname. The labels that distinguish the alert from others
- * with its name come first and those of all alerts last, because the cell may be truncated. Returns
- * the number of characters that those labels need. */
-static size_t labels_cell(struct ctl_table *table, const struct shown_alert *alerts, size_t n,
-                          const struct shown_alert *alert, enum layout layout)
+static struct ranked_labels rank_labels(struct arena *arena, struct labels unsorted)
 {
-    struct buf distinct = { 0 }, rest = { 0 }, universal = { 0 };
-    struct str name = alerts_label_value(alert->labels, STR("alertname"));
-
-    for (size_t i = 0, shared; i < alert->labels.n; i++) {
-        const struct label *label = &alert->labels.v[i];
-        if (str_eq(label->name, STR("alertname")))
-            continue;
-        struct buf *to = is_common(alerts, n, name, label, &shared) ? &rest : &distinct;
-        if (to == &rest && is_universal(alerts, n, label))
-            to = &universal;
-        buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(label->name));
-        write_abbreviated(to, label->value,
-                          to == &distinct && layout == LAYOUT_NARROW ? shared : 0);
-    }
-
-    buf_printf(&rest, "%s%.*s", rest.n && universal.n ? " " : "", STR_ARG(buf_view(&universal)));
-    buf_deinit(&universal);
-
-    size_t runes = utf8_count(buf_view(&distinct));
-    if (distinct.n && rest.n)
-        runes++; /* Leave room for the ellipsis of a truncated cell. */
-    buf_printf(&distinct, "%s%.*s", distinct.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
-    ctl_table_take(table, &distinct);
-    buf_deinit(&rest);
-    return runes;
+    struct label *pairs = arena_alloc_array(arena, unsorted.n, sizeof *pairs);
+    for (size_t i = 0; i < unsorted.n; i++)
+        pairs[i] = unsorted.v[i];
+    return naming_rank_labels(arena, labels_normalize(pairs, unsorted.n));
 }
 
-/* Prints the table for a terminal, with one line per alert. If the distinguishing labels do not
- * fit, prints the narrow layout, which omits the summary and abbreviates values. */
+/* Adds a cell with all labels except alertname. It may be truncated, so it starts with what is
+ * affected and, if that does not distinguish the alert from others with its name, a label that
+ * does. The labels of all alerts and of the scrape come last. A value that would not fit into
+ * `width` is abbreviated. Returns the number of characters that the leading labels need. */
+static size_t labels_cell(struct ctl_table *table, const struct shown_alert *alerts, size_t n,
+                          const struct shown_alert *alert, size_t width)
+{
+    struct buf leading = { 0 }, middle = { 0 }, last = { 0 };
+    const struct str name = alerts_label_value(alert->labels, STR("alertname"));
+    const struct ranked_labels ranked = rank_labels(table->arena, alert->labels);
+    bool is_distinguished = false;
+
+    for (size_t i = 0, shared; i < ranked.n; i++) {
+        const struct label *label = &ranked.v[i];
+        const bool differs = !is_common(alerts, n, name, label, &shared);
+        const bool is_shared = n > 1 && n <= COMPARED_MAX && is_universal(alerts, n, label);
+        struct buf *to = &middle;
+        if ((i < ranked.affected_count && !is_shared) || (differs && !is_distinguished))
+            to = &leading;
+        else if (i >= ranked.scrape_start || is_shared)
+            to = &last;
+        is_distinguished |= differs;
+        buf_printf(to, "%.*s=", STR_ARG(label->name));
+        const bool is_cut = to->n + label->value.n >= width;
+        write_abbreviated(to, label->value, differs && is_cut ? shared : 0);
+        buf_byte(to, ' ');
+    }
+
+    /* The space after the leading labels leaves room for the ellipsis of a truncated cell. */
+    const size_t runes = utf8_count(buf_view(&leading));
+    buf_str(&leading, arena_str_take(table->arena, &middle));
+    buf_str(&leading, arena_str_take(table->arena, &last));
+    const struct str text = str_trim(arena_str_take(table->arena, &leading));
+    ctl_table_cell(table, text);
+    return min_size(runes, utf8_count(text));
+}
+
+/* Returns the width that the first columns leave for one more. Each is followed by two spaces. */
+static size_t remaining_width(const struct ctl_table *table, size_t columns, size_t total)
+{
+    size_t used = 2;
+    for (size_t column = 0; column < columns; column++) {
+        size_t width = 0;
+        for (size_t i = column; i < table->count; i += table->columns)
+            width = max_size(width, utf8_count(table->cells[i]));
+        used += width + 2;
+    }
+    return total - min_size(used, total);
+}
+
+enum layout { LAYOUT_WIDE, LAYOUT_NARROW };
+
+/* Prints the table for a terminal, with one line per alert. If the leading labels do not fit,
+ * prints the narrow layout, which omits the summary and abbreviates values to labels_width_max. */
 static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts, size_t n,
-                               enum layout layout)
+                               enum layout layout, size_t labels_width_max)
 {
     static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
                                            STR_INIT("State"),     STR_INIT("Starts At"),
@@ -199,7 +225,7 @@ static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts
         ctl_table_cell(&table, utf8_prefix(alerts[i].fingerprint, FINGERPRINT_SHOWN));
         ctl_table_cell(&table, alerts[i].state);
         ctl_table_date(ctl, &table, &alerts[i].starts_at);
-        needed_widths[i] = labels_cell(&table, alerts, n, &alerts[i], layout);
+        needed_widths[i] = labels_cell(&table, alerts, n, &alerts[i], labels_width_max);
         if (layout == LAYOUT_WIDE)
             ctl_table_cell(&table, alerts_label_value(alerts[i].annotations, STR("summary")));
     }
@@ -212,13 +238,14 @@ static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts
 
     bool fits =
         ctl_table_fit(&table, layout == LAYOUT_WIDE ? LABELS_COLUMN : 0, ctl_terminal_columns(ctl));
-    /* Check that truncation has spared the distinguishing labels. Row 0 has the headings. */
+    /* Check that truncation has spared the leading labels. Row 0 has the headings. */
     for (size_t i = 0; fits && i < n; i++)
         fits = utf8_count(table.cells[(i + 1) * table.columns + LABELS_COLUMN]) >= needed_widths[i];
     if (fits || layout == LAYOUT_NARROW)
         ctl_table_write(&table, &ctl->out);
     else
-        print_for_terminal(ctl, alerts, n, LAYOUT_NARROW);
+        print_for_terminal(ctl, alerts, n, LAYOUT_NARROW,
+                           remaining_width(&table, LABELS_COLUMN, ctl_terminal_columns(ctl)));
 }
 
 static void print_extended(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
@@ -296,7 +323,7 @@ void alerts_print_table(struct ctl *ctl, const struct shown_alert *alerts, size_
     if (str_eq(ctl->flags.output, STR("extended")))
         print_extended(ctl, alerts, n);
     else if (ctl_terminal_columns(ctl))
-        print_for_terminal(ctl, alerts, n, LAYOUT_WIDE);
+        print_for_terminal(ctl, alerts, n, LAYOUT_WIDE, SIZE_MAX);
     else
         print_simple(ctl, alerts, n);
 }
