@@ -21,6 +21,9 @@ paths:
       - $ref: "#/components/parameters/filter"
       - $ref: "#/components/parameters/receiver"
       - $ref: "#/components/parameters/limit"
+      - $ref: "#/components/parameters/silence"
+      - $ref: "#/components/parameters/matcher"
+      - $ref: "#/components/parameters/size"
       responses:
         "200":
           description: The state, the deliveries and the next escalation step of the members.
@@ -46,6 +49,7 @@ paths:
                         alert: {$ref: "#/components/schemas/Alert", description: Absent if only the history has the alert.}
                   counts: {$ref: "#/components/schemas/Counts", description: Members by state. Fingerprints that were not found count as unknown.}
                   unacknowledged: {$ref: "#/components/schemas/Strings", description: Up to 5000 fingerprints in the client's scope for POST /acks. The order is that of members.}
+                  silence: {$ref: "#/components/schemas/SilenceProposal"}
                   common: {$ref: "#/components/schemas/Labels", description: The labels that all firing members share.}
                   acks:
                     type: object
@@ -445,6 +449,9 @@ paths:
       - $ref: "#/components/parameters/silenced"
       - $ref: "#/components/parameters/inhibited"
       - $ref: "#/components/parameters/muted"
+      - $ref: "#/components/parameters/silence"
+      - $ref: "#/components/parameters/matcher"
+      - $ref: "#/components/parameters/size"
       responses:
         "200":
           description: The group's alerts.
@@ -456,6 +463,7 @@ paths:
                 properties:
                   alerts: {type: array, items: {$ref: "#/components/schemas/Alert"}}
                   total: {type: integer, description: The number of alerts before the limit is applied.}
+                  silence: {$ref: "#/components/schemas/SilenceProposal"}
                   acknowledgedBy: {type: object, description: Acknowledgement IDs by fingerprint., additionalProperties: {type: string}}
                   acks: {$ref: "#/components/schemas/Acks"}
         "400": {$ref: "#/components/responses/Error"}
@@ -750,6 +758,9 @@ paths:
 
 components:
   parameters:
+    silence: {name: silence, in: query, description: Propose silences for the selected alerts that are firing., schema: {type: boolean, default: false}}
+    matcher: {name: matcher, in: query, description: The matchers of edited silences to count instead of the proposal., schema: {$ref: "#/components/schemas/Strings"}}
+    size: {name: size, in: query, description: The number of matchers that each edited silence takes from that list., schema: {type: array, items: {type: integer}}}
     undelivered: {name: undelivered, in: query, description: Select only the groups whose last attempt failed., schema: {type: boolean, default: false}}
     escalated: {name: escalated, in: query, description: Select only the groups that have escalated., schema: {type: boolean, default: false}}
     fallback: {name: fallback, in: query, description: Select only the groups that have fallen back., schema: {type: boolean, default: false}}
@@ -786,6 +797,17 @@ components:
     ID: {type: string, pattern: "^[0-9a-f]{16}$"}
     Time: {type: string, format: date-time}
     Strings: {type: array, items: {type: string}}
+    SilenceProposal:
+      type: object
+      description: Present with silence=true. For edited silences, it has only the counts.
+      required: [count, alreadySilenced, others, groups]
+      properties:
+        matchers: {type: array, description: The matchers of each silence as in API v2., items: {type: array, items: {type: object, additionalProperties: true}}}
+        unlisted: {$ref: "#/components/schemas/Strings", description: The labels that have too many values to list.}
+        count: {type: integer, description: The matching alerts that are not silenced yet.}
+        alreadySilenced: {type: integer}
+        others: {type: integer, description: The matching alerts that are not selected.}
+        groups: {type: array, description: The count by alert name., items: {type: object, properties: {name: {type: string}, count: {type: integer}}}}
     Labels: {type: object, additionalProperties: {type: string}}
     Counts: {type: object, additionalProperties: {type: integer}}
     EventKind: {type: string, enum: [alert, group, notification, silence, cluster, missed], description: Events of the kind missed are listed only if it is requested.}

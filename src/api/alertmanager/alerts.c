@@ -26,6 +26,7 @@ void listing_end(void *arg)
     matchers_deinit(&listing->filters);
     regex_release(listing->receiver);
     matchers_deinit(&listing->receiver_labels);
+    matchers_deinit(&listing->silence.matchers);
     arena_deinit(&listing->scratch);
     buf_deinit(&listing->ends_at.text);
     buf_deinit(&listing->starts_at.text);

@@ -12,6 +12,7 @@
 #include "api/alertmanager/incident.h"
 
 #include "api/alertmanager/deliveries_int.h"
+#include "api/alertmanager/silence_proposal_int.h"
 #include "api/alertmanager/silence_scope.h"
 #include "base/map.h"
 #include "base/minmax.h"
@@ -483,6 +484,17 @@ static void write_common_labels(struct incident *incident, struct json_writer *w
     jw_object_end(w);
 }
 
+/* Proposes the silences for the firing members. The members must be sorted. */
+static void write_silence_proposal(struct incident *incident)
+{
+    struct listing *listing = &incident->listing;
+    uint32_t *rows = arena_alloc_array(listing->arena, incident->firing_count, sizeof *rows);
+    for (size_t i = 0; i < incident->firing_count; i++)
+        rows[i] = (uint32_t)(incident->members[i]->row - listing->view->alerts);
+    silence_proposal_write(listing, rows, incident->firing_count,
+                           /*grouping=*/(struct str_list){ 0 });
+}
+
 struct ack_tally {
     size_t alerts, members;
 };
@@ -601,6 +613,8 @@ static void on_history(struct api_op *op)
     jw_object(w);
     write_members(incident, w);
     write_common_labels(incident, w);
+    if (incident->listing.silence.is_wanted)
+        write_silence_proposal(incident);
     write_acks(incident, w);
     write_deliveries(incident, w);
     write_escalation(incident, w);
@@ -674,7 +688,8 @@ void api_get_incident(struct api_call *call)
     incident->limit = LIMIT_DEFAULT;
     if (!listing_param_limit(call, &incident->limit) ||
         !listing_param_id(call, STR("group"), &incident->wanted_group) ||
-        !listing_begin(call, &incident->listing))
+        !listing_begin(call, &incident->listing) ||
+        !silence_proposal_begin(call, &incident->listing))
         return;
 
     incident_set_init(&incident->records, call->req->arena);

@@ -50,6 +50,14 @@ struct listing_cursor {
     bool inside_group;
 };
 
+/* What a request asks of silence_proposal_write(). */
+struct listing_silence {
+    bool is_wanted;
+    struct matchers matchers; /* Those of all edited silences, which share a budget for patterns. */
+    struct matchers *edited;  /* One slice of `matchers` for each silence. */
+    size_t edited_count;
+};
+
 struct listing {
     const struct api_call *call;
     const struct api *api;
@@ -65,6 +73,7 @@ struct listing {
     struct matchers receiver_labels; /* An empty list matches any receiver. */
     struct listing_states shows;
     bool groups_wanted;
+    struct listing_silence silence;
 
     bool prepared; /* listing_prepare() has set `selected`. */
     struct listing_selection selected;

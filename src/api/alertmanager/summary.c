@@ -7,6 +7,7 @@
  * - GET labels?filter=&search= counts the alerts by label.
  * - GET integrations returns the last result of each integration.
  * - GET alerts?group=ID&limit= returns the alerts of one group in the format of GET /alerts.
+ *   With silence=true, it also proposes the silences for them.
  * - GET match?filter=&replaces= counts the alerts that a silence with these matchers would mute
  *   now.
  *
@@ -15,6 +16,7 @@
  * of its identity, so links to it stay valid. */
 #include "api/alertmanager/summary_int.h"
 
+#include "api/alertmanager/silence_proposal_int.h"
 #include "base/crypto/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -823,6 +825,9 @@ static void write_alerts_response(struct summary *summary, struct json_writer *w
     jw_kv_u64(w, STR("total"), group->alerts_count);
     write_acknowledged_by(summary, group, (size_t)summary->limit);
     write_acks(summary);
+    if (summary->listing.silence.is_wanted && summary->listing.view)
+        silence_proposal_write(&summary->listing, group->alerts, group->alerts_count,
+                               (struct str_list){ summary->by, summary->by_count });
 }
 
 static void write_match_response(struct summary *summary, struct json_writer *w)
@@ -902,7 +907,7 @@ static void start_request(struct api_call *call, struct summary *summary,
 
     call->op.state = summary;
     if (listing_param_id(call, STR("fingerprint"), &summary->wanted_alert) &&
-        listing_begin(call, &summary->listing))
+        listing_begin(call, &summary->listing) && silence_proposal_begin(call, &summary->listing))
         api_submit(call, API_GROUPS, on_view);
 }
 

@@ -89,13 +89,13 @@ static const struct command_arg alert_add_args[] = {
     ARG(matchers, "label", /*repeated=*/true, "Label of the alert, as name=value."),
 };
 static const struct flag alert_watch_flags[] = { RECEIVER, POLLING };
-#define ONE_ALERT                                                                                  \
+#define ALERT_IDS                                                                                  \
     CTL_FLAG(STR, fingerprint, "alert", 0, NULL,                                                   \
-             "Select one alert by its fingerprint, or by a unique prefix of it.",                  \
+             "Select alerts by comma-separated fingerprints or unique prefixes.",                  \
              .placeholder = "FINGERPRINT")
-static const struct flag alert_unack_flags[] = { ONE_ALERT };
+static const struct flag alert_unack_flags[] = { ALERT_IDS };
 static const struct flag alert_ack_flags[] = {
-    ONE_ALERT,
+    ALERT_IDS,
     AUTHOR,
     CTL_FLAG(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
 };
@@ -252,7 +252,8 @@ static const struct flag silence_add_flags[] = {
              .placeholder = "NAME=VALUE"),
     CTL_FLAG(
         STR, fingerprint, "alert", 0, NULL,
-        "Match all labels of the alert that has this fingerprint, or this unique prefix of one.",
+        "Mute only the alerts with these comma-separated fingerprints or unique prefixes. This "
+        "can take several silences.",
         .placeholder = "FINGERPRINT"),
     CTL_FLAG(BOOL, silence.preview, "preview", 0, "false",
              "List the alerts that the silence would mute, without creating it."),

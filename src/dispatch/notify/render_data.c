@@ -6,6 +6,7 @@
 #include "dispatch/notify/render_data.h"
 
 #include "base/json/tree.h"
+#include "base/regex/quote.h"
 #include "dispatch/notify/message.h"
 #include "model/timezone.h"
 
@@ -481,17 +482,6 @@ struct tval render_data_value(const struct render_data *data)
 
 /* ---- from a notification ---- */
 
-static struct str quote_regex(struct arena *arena, struct str s)
-{
-    struct buf b = { 0 };
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] && strchr("\\.+*?()|[]{}^$", s.p[i]))
-            buf_byte(&b, '\\');
-        buf_byte(&b, s.p[i]);
-    }
-    return arena_str_take(arena, &b);
-}
-
 /* Returns the labels or annotations that have the same value in all alerts. A missing label counts
  * as empty. */
 static struct labels common_labels(struct arena *arena, const struct render_alert *const *alerts,
@@ -562,7 +552,8 @@ void render_data_from(struct arena *arena, const struct notification *notificati
     }
 
     *out = (struct render_data){
-        .receiver = quote_regex(arena, notification->receiver),
+        .receiver =
+            regex_quote_alternatives(arena, (struct str_list){ &notification->receiver, 1 }),
         .status = firing ? STR("firing") : STR("resolved"),
         .alerts = pointers,
         .alerts_count = count,

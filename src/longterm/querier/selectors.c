@@ -1,6 +1,8 @@
 /* Applies the selector flags of a querier to announced label sets and to requests. */
 #include "longterm/querier/selectors.h"
 
+#include "base/regex/quote.h"
+
 /* Returns a regular expression for the values that the label has in the spans. A span without
  * the label contributes the empty string. */
 static struct str values_pattern(struct arena *arena, const struct store_info *info,
@@ -10,18 +12,7 @@ static struct str values_pattern(struct arena *arena, const struct store_info *i
     for (size_t i = 0; i < info->spans_count; i++)
         values[i] = labels_get(info->spans[i].labels, name);
     const size_t count = str_sort_unique(values, info->spans_count, /*limit=*/0);
-
-    struct buf pattern = { 0 };
-    for (size_t i = 0; i < count; i++) {
-        if (i > 0)
-            buf_byte(&pattern, '|');
-        for (size_t k = 0; k < values[i].n; k++) {
-            if (str_find_byte(STR("\\.+*?()|[]{}^$"), values[i].p[k]) != STR_NPOS)
-                buf_byte(&pattern, '\\');
-            buf_byte(&pattern, values[i].p[k]);
-        }
-    }
-    return arena_str_take(arena, &pattern);
+    return regex_quote_alternatives(arena, (struct str_list){ values, count });
 }
 
 /* Returns one matcher for each label name in the spans. */

@@ -64,23 +64,15 @@ void ctl_silence_report_muted(struct ctl *ctl, const struct matchers *matchers, 
                 n == 1 ? "alert" : "alerts");
 }
 
-/* Returns the alert whose fingerprint begins with --alert. Returns NULL and sets ctl->err unless
+/* Returns the alert whose fingerprint begins with `wanted`. Returns NULL and sets ctl->err unless
  * exactly one does. */
-static struct shown_alert *find_one_alert(struct ctl *ctl)
+static const struct shown_alert *find_one_alert(struct ctl *ctl, const struct shown_alert *alerts,
+                                                size_t n, struct str wanted)
 {
-    struct shown_alert *alerts, *found = NULL;
-    struct str body, wanted = ctl->flags.fingerprint;
-    size_t n, matches = 0;
-    if (ctl->flags.matchers.n) {
-        err_set(&ctl->err, ERR_INVALID, "--alert cannot be combined with matchers");
-        return NULL;
-    }
-    if (!get_matching_alerts(ctl, &(struct matchers){ .n = 0 }, &body) ||
-        !alerts_read(ctl, body, &alerts, &n))
-        return NULL;
-
+    const struct shown_alert *found = NULL;
+    size_t matches = 0;
     for (size_t i = 0; i < n; i++) {
-        if (str_starts(alerts[i].fingerprint, wanted)) {
+        if (wanted.n > 0 && str_starts(alerts[i].fingerprint, wanted)) {
             found = &alerts[i];
             matches++;
         }
@@ -95,15 +87,73 @@ static struct shown_alert *find_one_alert(struct ctl *ctl)
     return matches == 1 ? found : NULL;
 }
 
-/* Builds the matchers of the silence from --alert or from the arguments. */
-static bool build_matchers(struct ctl *ctl, struct matchers *out)
+/* Fetches the alerts that --alert lists. */
+static bool find_listed_alerts(struct ctl *ctl, struct shown_alert **listed, size_t *count)
 {
-    if (ctl->flags.fingerprint.n) {
-        const struct shown_alert *alert = find_one_alert(ctl);
-        if (alert)
-            *out = alerts_matchers(ctl, alert);
-        return alert != NULL;
+    struct shown_alert *alerts;
+    struct str body;
+    size_t n, capacity = 0;
+    *listed = NULL;
+    *count = 0;
+    if (ctl->flags.matchers.n)
+        return err_set(&ctl->err, ERR_INVALID, "--alert cannot be combined with matchers");
+    if (!get_matching_alerts(ctl, &(struct matchers){ .n = 0 }, &body) ||
+        !alerts_read(ctl, body, &alerts, &n))
+        return false;
+
+    for (struct str rest = ctl->flags.fingerprint, wanted; str_split(&rest, ',', &wanted);) {
+        const struct shown_alert *alert = find_one_alert(ctl, alerts, n, wanted);
+        if (!alert)
+            return false;
+        ARENA_RESERVE(ctl->arena, *listed, capacity, *count + 1);
+        (*listed)[(*count)++] = *alert;
     }
+    return true;
+}
+
+/* Asks the server for the matchers of each silence that --alert needs. They are not compiled.
+ * Alertmanager cannot propose any, so there each alert gets a silence with its labels. */
+static bool propose_silences(struct ctl *ctl, struct matchers **sets, size_t *count)
+{
+    struct shown_alert *alerts;
+    if (!find_listed_alerts(ctl, &alerts, count))
+        return false;
+
+    struct buf path = { 0 };
+    struct str body;
+    buf_c(&path, "/tocsin/incident?silence=true&limit=1&alerts=");
+    *sets = arena_alloc_array(ctl->arena, *count, sizeof **sets);
+    for (size_t i = 0; i < *count; i++) {
+        buf_printf(&path, "%s%.*s", i > 0 ? "," : "", STR_ARG(alerts[i].fingerprint));
+        (*sets)[i] = alerts_matchers(ctl, &alerts[i]);
+    }
+    if (!ctl_api_ok(ctl, "GET", arena_str_take(ctl->arena, &path), /*body=*/STR_EMPTY,
+                    "/tocsin/incident", "getIncident", &body)) {
+        if (ctl->err.code != ERR_NOT_FOUND)
+            return false;
+        ctl->hint = STR_EMPTY;
+        return true;
+    }
+
+    json_t *incident = ctl_json_parse(body, &ctl->err);
+    if (!incident)
+        return false;
+    const json_t *proposal = js_at(incident, "silence"), *proposed = js_at(proposal, "matchers");
+    const int64_t muted = js_i64(proposal, "count") + js_i64(proposal, "alreadySilenced");
+    if (muted > 0 && (size_t)muted != *count)
+        ctl_warn(ctl,
+                 arena_printf(ctl->arena, "--alert lists %zu alerts, but the silences match %lld",
+                              *count, (long long)muted));
+    *count = min_size(*count, json_array_size(proposed));
+    for (size_t i = 0; i < *count; i++)
+        (*sets)[i] = ctl_silence_read_matchers(ctl->arena, json_array_get(proposed, i));
+    json_decref(incident);
+    return *count > 0 || err_set(&ctl->err, ERR_NOT_FOUND,
+                                 "--alert: the alerts have ended or are outside your scope");
+}
+
+static bool parse_matcher_arguments(struct ctl *ctl, struct matchers *out)
+{
     return ctl_parse_matchers(ctl, ctl_matcher_texts(ctl), out) &&
            (out->n > 0 || err_set(&ctl->err, ERR_INVALID, "no matchers specified"));
 }
@@ -195,41 +245,44 @@ int ctl_silence_add(struct ctl *ctl)
     if (silence.during.n && !command_line_given(ctl->line, STR("duration")))
         ctl->flags.silence.duration = STR(RECURRING_DURATION);
 
-    bool ok = build_matchers(ctl, &silence.matchers) &&
-              ctl_silence_read_span(ctl, &silence.start, &silence.end, /*duration_given=*/true);
+    struct matchers arguments = { .n = 0 }, *sets = &arguments;
+    size_t sets_count = 1;
+    bool ok = ctl->flags.fingerprint.n ? propose_silences(ctl, &sets, &sets_count)
+                                       : parse_matcher_arguments(ctl, &arguments);
+    ok = ok && ctl_silence_read_span(ctl, &silence.start, &silence.end, /*duration_given=*/true);
     if (ok && wire_time_cmp(silence.start.t, silence.end.t) > 0)
         ok = err_set(&ctl->err, ERR_INVALID, "silence cannot start after it ends");
 
-    if (ok && ctl->flags.silence.preview) {
-        struct str body;
-        ok = get_matching_alerts(ctl, &silence.matchers, &body) && alerts_print(ctl, body);
-    } else {
+    if (!ctl->flags.silence.preview) {
         if (ok && ctl->flags.silence.require_comment && silence.comment.n == 0)
             ok = err_set(&ctl->err, ERR_INVALID, "comment required by config");
-        ok = ok &&
-             ctl_parse_pairs(ctl, ctl->flags.annotations,
-                             "annotations must be specified as key=value pairs",
-                             &silence.annotations) &&
-             create_silence(ctl, &silence);
+        ok = ok && ctl_parse_pairs(ctl, ctl->flags.annotations,
+                                   "annotations must be specified as key=value pairs",
+                                   &silence.annotations);
+    }
+    for (size_t i = 0; ok && i < sets_count; i++) {
+        struct str body;
+        silence.matchers = sets[i];
+        if (ctl->flags.silence.preview)
+            ok = get_matching_alerts(ctl, &silence.matchers, &body) && alerts_print(ctl, body);
+        else
+            ok = create_silence(ctl, &silence);
     }
 
-    matchers_deinit(&silence.matchers);
+    matchers_deinit(&arguments);
     return ok ? 0 : ctl_fail(ctl);
 }
 
 /* Fetches the firing alerts that the arguments select. It is an error if there are none. */
 static bool select_alerts(struct ctl *ctl, struct shown_alert **alerts, size_t *count)
 {
-    if (ctl->flags.fingerprint.n) {
-        *alerts = find_one_alert(ctl);
-        *count = 1;
-        return *alerts != NULL;
-    }
+    if (ctl->flags.fingerprint.n)
+        return find_listed_alerts(ctl, alerts, count);
 
     struct matchers matchers = { .n = 0 };
     struct str body;
-    bool ok = build_matchers(ctl, &matchers) && get_matching_alerts(ctl, &matchers, &body) &&
-              alerts_read(ctl, body, alerts, count);
+    bool ok = parse_matcher_arguments(ctl, &matchers) &&
+              get_matching_alerts(ctl, &matchers, &body) && alerts_read(ctl, body, alerts, count);
     matchers_deinit(&matchers);
     return ok && (*count > 0 || err_set(&ctl->err, ERR_NOT_FOUND, "no firing alert matches"));
 }

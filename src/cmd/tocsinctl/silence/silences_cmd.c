@@ -18,8 +18,7 @@
 #define IMPORT_WORKERS_MAX 1024
 #define NOT_JSON           "couldn't unmarshal input data, is it JSON?: "
 
-/* The matchers are only printed, so their regular expressions are not compiled. */
-static struct matchers read_matchers(struct arena *arena, const json_t *list)
+struct matchers ctl_silence_read_matchers(struct arena *arena, const json_t *list)
 {
     const size_t count = json_array_size(list);
     struct matcher *matchers = arena_alloc_array(arena, count, sizeof *matchers);
@@ -49,7 +48,7 @@ static bool read_silence(struct ctl *ctl, struct str raw, struct shown_silence *
         .comment = js_copy(ctl->arena, object, "comment"),
         .state = js_copy(ctl->arena, js_at(object, "status"), "state"),
         .error = js_copy(ctl->arena, js_at(object, "status"), "error"),
-        .matchers = read_matchers(ctl->arena, js_at(object, "matchers")),
+        .matchers = ctl_silence_read_matchers(ctl->arena, js_at(object, "matchers")),
         .annotations = ctl_json_labels(ctl->arena, object, "annotations"),
     };
     silence->during = recurring_interval(&silence->matchers);

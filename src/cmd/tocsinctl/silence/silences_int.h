@@ -25,6 +25,9 @@ struct new_silence {
     struct go_time start, end;
 };
 
+/* Reads a JSON array of matchers into the arena. Their patterns are not compiled. */
+struct matchers ctl_silence_read_matchers(struct arena *arena, const json_t *list);
+
 /* Returns the body of the request that stores the silence. */
 struct str ctl_silence_encode(struct ctl *ctl, const struct new_silence *silence);
 

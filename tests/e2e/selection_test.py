@@ -1,0 +1,110 @@
+"""Tests that the silences for a selection of alerts mute those alerts and no others, and that
+tocsinctl says what each alert affects. Each proposal is judged by storing it."""
+
+import itertools
+import random
+
+from example_lib import *
+
+CONFIG = "route: {receiver: r, group_by: [team], group_wait: 1h}\nreceivers: [{name: r}]\n"
+
+
+def fingerprints(server, query=""):
+    return sorted(a["fingerprint"] for a in get_json(server.port, "/api/v2/alerts?" + query))
+
+
+def propose(server, query):
+    return get_json(server.port, "/api/v2/tocsin/incident?silence=true&limit=1&" + query)["silence"]
+
+
+def muted_by(server, proposal):
+    ids = [post_silence(server.port, silence({}) | {"matchers": m}) for m in proposal["matchers"]]
+    muted = fingerprints(server, "active=false")
+    for id in ids:
+        call(server.port, "DELETE", "/api/v2/silence/" + id)
+    return muted
+
+
+def test_random_selection_is_muted_exactly():
+    server, rng = Server(CONFIG), random.Random(1)
+    values = {
+        "alertname": ["", "A", "B"],
+        "host": ["", "a.b", "axb", "a.b|axb"],
+        "note": ["", '("\\\n ü'],
+    }
+    label_sets = [
+        {name: value for name, value in zip(values, chosen) if value}
+        for chosen in itertools.product(*values.values())
+    ]
+    post_alerts(server.port, *[{"labels": labels} for labels in label_sets if labels])
+    everything = fingerprints(server)
+    for count in [1, 2, 2, 2, 3, 3, 5, 8, 13, 22, 23]:
+        selected = sorted(rng.sample(everything, count))
+        proposal = propose(server, "alerts=" + ",".join(selected))
+        assert muted_by(server, proposal) == selected
+        assert (proposal["count"], proposal["others"]) == (count, 0)
+
+
+def test_storm_takes_one_small_silence():
+    server = Server(CONFIG)
+    post_alerts(
+        server.port, *[alert("Crash", example.kube_pod("shop", "cart", i)) for i in range(400)]
+    )
+    for query in ("", "filter=pod!=" + example.pod_name("cart", 7)):
+        proposal = propose(server, query)
+        assert len(proposal["matchers"]) == 1 and len(str(proposal)) < 2000
+        assert proposal["unlisted"] == ["pod", "uid"]
+        assert muted_by(server, proposal) == fingerprints(server, query)
+
+
+def test_selection_that_needs_too_many_silences_reports_the_other_alerts():
+    server = Server(CONFIG)
+    post_alerts(server.port, *[alert(f"A{i}", {"host": str(i)}) for i in range(200)])
+    selected = fingerprints(server)
+    post_alerts(server.port, *[alert(f"A{i}", {"host": str(i + 1)}) for i in range(200)])
+    proposal = propose(server, "alerts=" + ",".join(selected))
+    muted = set(muted_by(server, proposal))
+    assert muted > set(selected) and proposal["others"] == len(muted) - len(selected)
+
+
+def test_proposal_satisfies_the_silence_policy(tmp_path):
+    (tmp_path / "web.yml").write_text("silence_policy: {required_matchers: [alertname]}")
+    server = Server(CONFIG, extra=[f"--web.config.file={tmp_path}/web.yml"])
+    post_alerts(server.port, alert("A"), alert("B"))
+    assert muted_by(server, propose(server, "")) == fingerprints(server)
+
+
+def test_edited_silences_count_each_alert_once():
+    server = Server(CONFIG)
+    post_alerts(server.port, alert("A", {"n": "1"}), alert("A", {"n": "2"}), alert("B"))
+    query = "filter=n=1&matcher=alertname=A&matcher=n=2&size=1"
+    edited = propose(server, query + "&size=1")
+    assert (edited["count"], edited["others"]) == (2, 1)
+    for sizes in ("", "&size=2", "&size=0", "&size=x"):
+        assert call(server.port, "GET", f"/api/v2/tocsin/incident?{query}{sizes}")[0] == 400
+
+
+@pytest.mark.parametrize("binary", [TOCSIN, "prometheus-alertmanager"], ids=["tocsin", "upstream"])
+def test_tocsinctl_silences_the_listed_alerts(binary):
+    server = Server(CONFIG, binary=binary)
+    post_alerts(server.port, alert("A", {"n": "1"}), alert("B", {"n": "2"}))
+    selected = fingerprints(server)
+    post_alerts(server.port, alert("A", {"n": "2"}))
+    if binary == TOCSIN:
+        post_alerts(server.port, alert("A", {"n": "1", "further": "label"}))
+    url = f"--url=http://127.0.0.1:{server.port}"
+    code, _, errors = run(
+        [TOCSINCTL, url, "silence", "add", "-c", "x", "--alert=" + ",".join(selected)]
+    )
+    assert code == 0, errors
+    assert fingerprints(server, "active=false") == selected
+
+
+def test_alert_list_names_what_is_affected():
+    server, _ = start_example()
+    _, text = run_on_terminal(
+        [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "alert", "list"], 140
+    )
+    for listed in get_json(server.port, "/api/v2/alerts?inhibited=false"):
+        [line] = [line for line in text.splitlines() if listed["fingerprint"][:8] in line]
+        assert all(value in line for value in example.affected_values(listed["labels"])), line
