@@ -88,7 +88,7 @@ def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves)
     b.load(server.port, link[link.index("notification") :])
     for css, text in (
         (".incident b", f"{firing} firing"),
-        (".incident h1", "Node b is down" if first_resolves else "Node a is down"),
+        (".incident h1", "NodeDown on b" if first_resolves else "NodeDown on a"),
         (".incident p", "2 more alerts of this group are firing"),
         (".incident button.primary", f"Ack {firing} alerts"),
     ):

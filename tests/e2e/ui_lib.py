@@ -10,6 +10,7 @@ import re
 
 import pytest
 
+from example_lib import *
 from harness import *
 from http_lib import HttpHandler, HttpServer
 
@@ -156,18 +157,21 @@ class Browser:
 
     def phone(self, small):
         """Emulates a 360-pixel phone with the dark theme, or a laptop with the light theme."""
+        self.resize(*((360, 740, "dark") if small else (1300, 850)))
+
+    def resize(self, width, height, theme="light"):
         self.driver.execute_cdp_cmd(
             "Emulation.setDeviceMetricsOverride",
             {
-                "width": 360 if small else 1300,
-                "height": 740 if small else 850,
+                "width": width,
+                "height": height,
                 "deviceScaleFactor": 1,
-                "mobile": small,
+                "mobile": width < 500,
             },
         )
         self.driver.execute_cdp_cmd(
             "Emulation.setEmulatedMedia",
-            {"features": [{"name": "prefers-color-scheme", "value": "dark" if small else "light"}]},
+            {"features": [{"name": "prefers-color-scheme", "value": theme}]},
         )
 
     def open(self, port, address):
@@ -181,6 +185,22 @@ class Browser:
     def press(self, css, text):
         """Like click(), for an element that may still move while the page loads."""
         self.driver.execute_script("arguments[0].click()", self.find(css, text))
+
+    def press_in_card(self, text, button):
+        """Presses a button of the alert group whose card has the text."""
+        self.driver.execute_script(
+            "[...arguments[0].querySelectorAll('button')].find((b) => b.textContent === arguments[1]).click()",
+            self.find(".groups > .row", text),
+            button,
+        )
+
+    def fill(self, label, value):
+        self.driver.execute_script(
+            """arguments[0].value = arguments[1];
+            for (const type of ['input', 'change']) arguments[0].dispatchEvent(new Event(type))""",
+            self.find("label", label).find_element(By.CSS_SELECTOR, "textarea, select, input"),
+            value,
+        )
 
     def text(self):
         return self.driver.execute_script("return document.body.innerText")

@@ -118,7 +118,7 @@ def test_links_survive_the_login_and_one_tap_acknowledges(b):
         b.see("1 firing", to.split()[1] + " on db-1", notified)
         b.shot("link to " + to)
         for css, text in (
-            ("main h1", ANNOTATIONS["summary"]),
+            (".incident p", ANNOTATIONS["summary"]),
             ("dd", notified),
             ("dd", next_step),
             (f"a[href='{ANNOTATIONS['runbook_url']}']", "Runbook"),
@@ -154,7 +154,7 @@ def test_expired_session_offers_a_login_that_returns_to_the_page(b):
     follow(b, site.links("primary First")["ack"])
     b.press(".member h3 a", "")
     b.see("Show group")
-    b.assert_on_first_screen("main h1", ANNOTATIONS["summary"])
+    b.assert_on_first_screen(".incident p", ANNOTATIONS["summary"])
     fragment = b.driver.current_url.split("#")[1]
 
     log_out(b)

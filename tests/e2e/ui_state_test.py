@@ -1,6 +1,6 @@
 """Tests that the web UI shows the true state of alerts, queries and the server, and that this state
-can be found among 200 alerts that are grouped by namespace. Every test runs at desktop and at phone
-width, and checks its view with axe-core. The expected values follow from ui_alerts.py and from the
+can be found among the example alerts, grouped by namespace. Every test runs at desktop and at phone
+width, and checks its view with axe-core. The expected values follow from example_cluster.py and from the
 configuration below.
 """
 
@@ -9,7 +9,6 @@ import urllib.parse
 from http_lib import ScrapeTarget
 from tsdb_lib import write
 import pytest
-from ui_alerts import KINDS, NAMESPACES, cluster_alerts
 from ui_lib import *
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
@@ -87,7 +86,7 @@ def replicas():
     if b'id="app"' not in call(servers[0].port, "GET", "/")[2]:
         skip_missing("esbuild, which builds the web UI")
 
-    post_alerts(servers[0].port, *cluster_alerts())
+    post_alerts(servers[0].port, *example.alerts())
     now = int(time.time() * 1000)
     samples = lambda value: [(now - 60_000 * ago, value) for ago in range(50, -1, -1)]
     write(
@@ -130,35 +129,66 @@ def show_options(b):
     b.driver.execute_script("document.querySelector('.search-bar > button').click()")
 
 
-def test_groups_show_every_name_and_their_first_alerts_without_a_click(b, port):
+# Returns the link of each alert on the cards, and the values in it that are not cut off.
+WHOLE_VALUES = """
+return [...document.querySelectorAll('.first a')].map((link) => {
+  const box = link.getBoundingClientRect();
+  const fits = (r) => r.right <= Math.min(box.right + 1, innerWidth) && r.bottom <= box.bottom + 1;
+  const whole = [...link.querySelectorAll('b, .clamp')].filter(
+    (e) => fits(e.getBoundingClientRect()) && e.scrollHeight <= e.clientHeight + 1);
+  return [link.hash, whole.map((e) => e.innerText)];
+})"""
+
+
+@pytest.mark.parametrize("screen", [(390, 844, "dark"), (1440, 900)], ids=["phone", "desktop"])
+def test_cards_show_what_is_affected_and_the_description_without_a_click(browser, port, screen):
+    b = browser
+    b.resize(*screen)
     b.load(port, "#/alerts")
-    b.see("200 firing", *KINDS, *(summary for _, _, summary in KINDS.values()))
-    lines = b.texts(".first li")
-    assert len(lines) == sum(min(3, n) for _, names in NAMESPACES.values() for n in names.values())
-    assert re.fullmatch(r"deployment=checkout-api \d+m", lines[0])
-    assert b.texts(".entry .severity")[:3] == ["▲ critical", "◆ warning", "● info"]
+    b.see("40 firing", *(text for rule in example.RULES for text in (rule.name, rule.summary)))
+    alerts = {"#/alert/" + a["fingerprint"]: a for a in get_json(port, "/api/v2/alerts")}
+    lines = b.driver.execute_script(WHOLE_VALUES)
+    assert len(lines) == sum(min(3, len(rule.series)) for rule in example.RULES)
+    for link, shown in lines:
+        affected = example.affected_values(alerts[link]["labels"])
+        assert shown[: len(affected)] == affected
+        assert shown[-1] == alerts[link]["annotations"]["description"]
+    assert "kube-prometheus-stack" not in b.text()
+    assert b.texts(".entry .severity")[:3] == ["▲ critical"] * 3
     assert_usable(b)
 
-    b.press(".first button", "+15 more")
-    wait_for("the whole group", lambda: len(b.texts(".members tbody tr")) == 28, 20)
-    b.press(".first a", "data-database-1")
-    b.see("This affects data-database-1")
+    b.press(".first button", "+3 more")
+    wait_for("the whole group", lambda: len(b.texts(".members tbody tr")) == 18, 20)
+    b.press(".first a", "/var/log")
+    b.find("h1", "NodeFilesystemAlmostOutOfSpace on 10.0.5.17:9100 /var/log")
 
 
 def test_groups_are_sorted_as_chosen(b, port):
     def namespaces():
-        return [re.search(r"namespace=(\S+)", text)[1] for text in b.texts(".row > .head")]
+        return ["".join(re.findall(r"namespace=(\S+)", text)) for text in b.texts(".row > .head")]
 
     b.load(port, "#/alerts")
-    b.see("200 firing")
-    assert namespaces()[:4] == ["checkout", "database", "kube-system", "orders"]
+    b.see("40 firing")
+    assert namespaces()[:5] == ["database", "monitoring", "checkout", "", "streaming"]
     show_options(b)
-    by_age = sorted(NAMESPACES, key=lambda name: NAMESPACES[name][0])
+    by_age = [
+        "streaming",
+        "database",
+        "search",
+        "kube-system",
+        "batch",
+        "monitoring",
+        "checkout",
+        "",
+    ]
     for order, first in (
         ("newest", by_age),
         ("oldest", by_age[::-1]),
-        ("count", ["staging", "checkout", "orders", "payments"]),
-        ("name", ["ingress", "batch", "checkout", "database"]),  # The first two have one name.
+        ("count", ["checkout"]),
+        (
+            "name",
+            ["", "streaming", "batch", "search"],
+        ),  # A group with one alert name sorts by that.
     ):
         Select(b.find(".option:has([value=oldest]) select")).select_by_value(order)
         wait_for(order, lambda first=first: namespaces()[: len(first)] == first, 20, 0.05)
@@ -166,9 +196,8 @@ def test_groups_are_sorted_as_chosen(b, port):
 
 
 def test_hidden_label_is_remembered_and_still_used_in_a_silence(b, port):
-    b.load(port, "#/alerts?filter=alertname%3DPostgresReplicationLag")
-    b.see("node=worker-", "job=kube-state-metrics")
-    assert "uid=" not in b.text()
+    b.load(port, "#/alerts?filter=alertname%3DKubePersistentVolumeFillingUp")
+    b.see("node=ip-10", "job=kubelet")
     show_options(b)
     b.click("button", "Hide labels")
     for name in ("node", "job"):
@@ -176,10 +205,10 @@ def test_hidden_label_is_remembered_and_still_used_in_a_silence(b, port):
     assert_usable(b)
 
     b.driver.refresh()
-    b.see("pod=database-api")
+    b.see("persistentvolumeclaim=pgdata")
     assert "node=" not in b.text() and "job=" not in b.text()
     b.press(".members button", "Silence")
-    b.see("node = worker-", "job = kube-state-metrics")
+    b.see("node = ip-10", "job = kubelet")
 
     b.load(port, "#/alerts")
     b.see("pod=checkout-")
@@ -188,9 +217,16 @@ def test_hidden_label_is_remembered_and_still_used_in_a_silence(b, port):
 
 
 def test_silence_preview_lists_the_largest_names_and_offers_the_rest(b, port):
-    expected = [f"{name} × {count}" for name, count in NAMESPACES["staging"][1].items()]
-    b.load(port, "#/silences/new?filter=namespace%3Dstaging")
-    b.see("Mutes now: 41 alerts", "and 2 more")
+    expected = [
+        "KubePodCrashLooping × 6",
+        "CPUThrottlingHigh × 5",
+        "KubePodNotReady × 3",
+        "KubeDeploymentReplicasMismatch × 2",
+        "CheckoutErrorRateHigh × 1",
+        "KubeHpaMaxedOut × 1",
+    ]
+    b.load(port, "#/silences/new?filter=namespace%3Dcheckout")
+    b.see("Mutes now: 18 alerts", "and 1 more", "No matcher limits the alert name")
     assert b.texts(".preview .label") == expected[:5]
     assert_usable(b)
     b.click(".preview button")
@@ -200,11 +236,11 @@ def test_silence_preview_lists_the_largest_names_and_offers_the_rest(b, port):
 
 def test_edited_silence_counts_its_own_alerts_as_muted(b, port):
     edited = post_silence(port, silence({"namespace": "checkout"}))
-    other = post_silence(port, silence({"namespace": "checkout", "severity": "info"}))
+    other = post_silence(port, silence({"namespace": "checkout", "severity": "warning"}))
     try:
         b.load(port, f"#/silences/{edited}/edit")
-        b.see("Mutes now: 19 alerts + 9 already silenced")
-        assert b.texts(".preview .label") == ["PodCrashLooping × 18", "CheckoutErrorRateHigh × 1"]
+        b.see("Mutes now: 6 alerts + 12 already silenced")
+        assert b.texts(".preview .label") == ["CPUThrottlingHigh × 5", "CheckoutErrorRateHigh × 1"]
     finally:
         for id in (edited, other):
             call(port, "DELETE", f"/api/v2/silence/{id}")

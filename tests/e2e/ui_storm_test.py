@@ -165,7 +165,7 @@ def test_huge_group_shows_its_most_severe_alert_and_its_size(browser):
     browser.find(".members svg.day")
     assert "Worst" in browser.texts(".members tbody tr")[0]
     assert_refresh_is_small(browser)
-    browser.press("button.name", "Ungrouped")
+    browser.press("button.name", "Alerts for r")
     browser.see("more alert names")
     assert browser.texts(".about .cell")[0] == "Worst"
 

@@ -207,6 +207,53 @@ def test_ui_group_silence_is_previewed_edited_and_expired(w, b):
 
 
 @in_browser
+def test_ui_group_silence_leaves_other_critical_alerts_paging(w, b):
+    server, sink = start_example(group_interval="1s")
+    names = ["KubeAPIErrorBudgetBurn", "KubeControllerManagerDown", "KubeSchedulerDown"]
+    pages = lambda text: [n for n in sink.bodies() if n["receiver"] == "on-call" and text in str(n)]
+    link = wait_for("the page", lambda: pages(names[0]), 30)[0]["tocsin"]["silenceURL"]
+    exact = "alertname =~ " + "|".join(names), "namespace = not set", "No other alert matches"
+
+    # The alerts of this group have no namespace, and share little more than their severity.
+    b.load(server.port, "#/alerts")
+    b.press_in_card(names[0], "Silence")
+    b.see("Mutes now: 3 alerts", *exact)
+    assert "No matcher limits" not in b.text()
+    for label in ("alertname", "namespace"):
+        b.press(".matcher", label)
+    b.see("Includes 5 alerts that you did not select", "No matcher limits the alert name")
+
+    b.load(server.port, link.split("/", 3)[3])
+    b.see(*exact)
+    b.press("dialog button.primary", "Silence")
+    b.see("3 silenced")
+    muted = silenced_labels(server)
+    assert sorted(labels["alertname"] for labels in muted) == names
+    post_alerts(
+        server.port,
+        {"labels": muted[0] | {"alertname": "KubeAPIDown"}},
+        {"labels": muted[0] | {"namespace": "payments"}},
+    )
+    wait_for("both pages", lambda: pages("KubeAPIDown") and pages("payments"), 30)
+
+    # One silence for A on host 1 and B on host 2 would also mute A on host 2. The hosts look like the
+    # ID of a silence, as the uid of a pod does.
+    hosts = [f"{n:08}-0000-4000-8000-000000000000" for n in (1, 2)]
+    chosen = [alert(name, {"host": host}, {"note": "chosen"}) for name, host in zip("AB", hosts)]
+    post_alerts(server.port, *chosen, alert("A", {"host": hosts[1]}))
+    b.load(server.port, "#/alerts?search=chosen")
+    b.press(".row > .actions button", "Silence")
+    b.see("Silence 2 of 2", "No other alert matches")
+    b.shot("two silences")
+    b.press("dialog button.primary", "Silence")
+    b.see("Not shown: 2 silenced")
+    assert len(silenced_labels(server)) == 5
+    b.open(server.port, "#/history")
+    b.see(f'host="{hosts[0]}"', "A on " + hosts[0])
+    assert hosts[0][:8] not in b.texts(".events a")
+
+
+@in_browser
 def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
     wanted = [("path", 'a"b\\c+d', False), ("größe", "1+1", False), ("host", "web.+[0-9]", True)]
     text = ", ".join(f'"{n}"{"=~" if r else "="}{json.dumps(v)}' for n, v, r in wanted)
@@ -466,7 +513,7 @@ def test_ui_history_marks_notifications_with_several_alert_names(w, b):
     b.press("button", "Firings")
     b.find(".noise-ranking tbody tr:first-child", "Storm")
     b.press("a", "Name3")
-    b.see("sent to", 'firing {alertname="Name3"')
+    b.see("sent to", "firing Name3 on")
     wait_for("only the lane of that name", lambda: b.texts(".lanes th") == ["Name3"])
 
 
@@ -1080,6 +1127,21 @@ def test_ui_performance_budgets_are_met(w, b):
         b.after("document.dispatchEvent(new Event('visibilitychange'))", f"{20_001 + turn} firing")
     budget("growth of the heap in the refreshes of ten minutes", b.heap() - heap, 5_000_000)
     assert not over, over
+
+
+def test_ui_names_alerts_like_the_server():
+    with open(os.path.join(ROOT, "tests/unit/alert/naming_cases.txt"), encoding="utf-8") as f:
+        lines = [line.strip() for line in f if line[0] not in "#\n"]
+    cases = [dict(pair.split("=") for pair in line.split()) for line in lines[::3]]
+    source = os.path.join(ROOT, "ui", "src", "naming.ts")
+    script = run([require_program("esbuild"), source, "--format=iife", "--global-name=naming"])[1]
+    script += """for (const labels of %s) {
+        const { affected, other, scrape } = naming.rankLabels(labels);
+        console.log(naming.alertText(labels));
+        console.log([...affected, "|", ...other, "|", ...scrape].join(" "));
+    }""" % json.dumps(cases)
+    results = run([require_program("node")], stdin=script)[1].splitlines()
+    assert results[::2] == lines[1::3] and results[1::2] == lines[2::3]
 
 
 def test_ui_sources_pass_the_type_check():

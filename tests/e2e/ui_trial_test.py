@@ -18,15 +18,6 @@ def fixture():
     return sink, server, browser
 
 
-def fill(browser, label, value):
-    browser.driver.execute_script(
-        """arguments[0].value = arguments[1];
-        for (const type of ['input', 'change']) arguments[0].dispatchEvent(new Event(type))""",
-        browser.find("label", label).find_element(By.CSS_SELECTOR, "textarea, select, input"),
-        value,
-    )
-
-
 def check_page(browser, name):
     browser.shot(name)
     assert browser.violations() == []
@@ -43,13 +34,13 @@ def test_receiver_is_previewed_and_then_notified(phone):
     browser.phone(phone)
     browser.load(server.port, "#/routes")
     browser.press("a", "Test a receiver")
-    fill(browser, "Receiver", "chat")
+    browser.fill("Receiver", "chat")
     browser.see("of chat")
-    fill(browser, "Labels", "no pair")
+    browser.fill("Labels", "no pair")
     browser.press("button", "Preview")
     browser.see("Labels, line 1")
 
-    fill(browser, "Labels", f"alertname={name}\nnote={HOSTILE}")
+    browser.fill("Labels", f"alertname={name}\nnote={HOSTILE}")
     browser.press("button", "Preview")
     browser.see("Preview, not sent", f'"alertname": "{name}"', "POST <secret>")
     assert received() == []
@@ -72,27 +63,27 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.press("summary", "Routing")
     browser.press("button", "Insert the loaded configuration")
     browser.see("Routing: from the text below")
-    fill(browser, "Rule file", rules % ("1s", "1 +"))
+    browser.fill("Rule file", rules % ("1s", "1 +"))
     browser.press("button", "Run backtest")
     browser.see("parse error")
 
-    fill(browser, "Rule file", rules % ("1s", "count_over_time(vector(1)[1h:1s] @ end())"))
-    fill(browser, "Period", "80d")
+    browser.fill("Rule file", rules % ("1s", "count_over_time(vector(1)[1h:1s] @ end())"))
+    browser.fill("Period", "80d")
     browser.press("button", "Run backtest")
     browser.find("progress")
     browser.press("button", "Cancel")
     browser.see("The backtest was cancelled.")
 
     # The alert fires throughout, so it is notified once and repeated after four hours.
-    fill(browser, "Rule file", rules % ("1m", "vector(1)"))
-    fill(browser, "Period", "5h")
+    browser.fill("Rule file", rules % ("1m", "vector(1)"))
+    browser.fill("Period", "5h")
     browser.press("button", "Run backtest")
     browser.see("The backtest is complete.", "Always", "1 proposed", "2 proposed")
     browser.press("summary", "All notifications")
     browser.see("1 firing and 0 resolved")
     check_page(browser, f"backtest {phone}")
 
-    fill(browser, "Rule file", rules % ("1m", "misspelled_metric_with_a_long_name_total > 1"))
+    browser.fill("Rule file", rules % ("1m", "misspelled_metric_with_a_long_name_total > 1"))
     browser.press("button", "Run backtest")
     browser.see("Always selects no series", "No series: misspelled_metric")
     check_page(browser, f"backtest without series {phone}")
@@ -132,7 +123,7 @@ def test_route_shows_its_settings_and_links_to_a_preview():
 
     browser.press(".route a", "chat")
     assert browser.find(".message a", "Runbook").get_attribute("href") == "https://example.com/a"
-    fill(browser, "Receiver", "mail")
+    browser.fill("Receiver", "mail")
     script = "return arguments[0].shadowRoot.innerHTML"
     assert browser.driver.execute_script(script, browser.find(".email")) == "<b>Disk</b>full"
 

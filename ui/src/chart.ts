@@ -2,6 +2,7 @@
  * missing samples. */
 import uPlot from "uplot";
 import { type Heat, drawHeat, heatOf } from "./heat";
+import { inRankOrder } from "./naming";
 import { DAY_MS, formatTime, inSelectedZone } from "./time";
 import { type Tip, tooltip } from "./tooltip";
 import type { Exemplar, Series } from "./types";
@@ -21,12 +22,16 @@ const COLORS = [
 const LOGARITHMIC = 3; // uPlot's code for the distribution of a scale
 const themeColor = (name: string) =>
   getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-const seriesName = (metric: Record<string, string>) => {
+/* Names a series for the legend, which has room for one line. Labels that all of several series
+ * share come last, and a shared metric name is left out. */
+const seriesName = (metric: Record<string, string>, shared: string[]) => {
   const { __name__: name = "", ...rest } = metric;
-  const labels = Object.entries(rest)
+  const labels = Object.entries(inRankOrder(rest))
+    .sort(([a], [b]) => Number(shared.includes(a)) - Number(shared.includes(b)))
     .map(([name, value]) => `${name}="${value}"`)
     .join(", ");
-  return labels ? `${name}{${labels}}` : name || "{}";
+  const prefix = shared.includes("__name__") ? "" : name;
+  return labels ? `${prefix}{${labels}}` : name || "{}";
 };
 
 export interface Drawing {
@@ -186,6 +191,10 @@ export function draw(host: HTMLElement, drawing: Drawing): { destroy: () => void
     drawing.series[0]?.values?.[0]?.[0] ?? drawing.series[0]?.histograms?.[0]?.[0] ?? start;
   const shift = first - start - Math.round((first - start) / drawing.step) * drawing.step;
   const lines: Series[] = drawing.mode === "heatmap" ? [{ metric: {} }] : drawing.series;
+  const firstLabels = lines.length > 1 ? lines[0].metric : {};
+  const shared = Object.keys(firstLabels).filter((name) =>
+    lines.every(({ metric }) => metric[name] === firstLabels[name]),
+  );
   const rows = lines.map((series) => {
     const row: (number | null)[] = new Array<number | null>(count).fill(null);
     const put = (time: number, value: number) => {
@@ -245,7 +254,7 @@ export function draw(host: HTMLElement, drawing: Drawing): { destroy: () => void
             time ? formatTime(time * 1000, true) : formatTime(times[count - 1] * 1000, true),
         },
         ...lines.map((series, i) => ({
-          label: seriesName(series.metric),
+          label: seriesName(series.metric, shared),
           stroke: COLORS[i % COLORS.length],
           width: 1.5,
           spanGaps: false,

@@ -116,8 +116,6 @@ export function mergeEqualities(matchers: Matcher[]): Matcher[] {
  * interpret identically. */
 const quoteForServer = (text: string) =>
   `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
-export const filterParams = (matchers: Matcher[]) =>
-  new URLSearchParams(
-    matchers.map((matcher) => ["filter", formatWithQuotes(matcher, quoteForServer)]),
-  );
+export const filterParams = (matchers: Matcher[], name = "filter") =>
+  new URLSearchParams(matchers.map((matcher) => [name, formatWithQuotes(matcher, quoteForServer)]));
 export const quoteRegex = (text: string) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&");

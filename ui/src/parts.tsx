@@ -137,10 +137,11 @@ export function LinkedText({ text }: { text: string }) {
   );
 }
 
-/* Renders text from the server, formatting its timestamps and linking its silence IDs. */
+/* Renders text from the server, formatting its timestamps and linking its silence IDs. Only the
+ * preceding text tells those from other UUIDs, such as the uid of a pod. */
 export function ServerText({ text }: { text: string }) {
   const parts = inPlainWords(text).split(
-    /(\d{4}-\d\d-\d\dT[\d:.]+Z|\b[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/,
+    /(\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=silence |\()[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/,
   );
   return (
     <>
@@ -212,6 +213,12 @@ export const isLink = ([name, value]: [string, string]) =>
 
 export const summaryOf = (annotations: Labels) =>
   annotations.summary ?? annotations.message ?? annotations.description ?? annotations.title ?? "";
+
+/* Returns the summary and the description, as far as they exist and differ. */
+export const textsOf = (annotations: Labels) =>
+  [...new Set([summaryOf(annotations), annotations.description ?? annotations.message])].filter(
+    Boolean,
+  );
 
 /* Maps the value of a severity label to one of three styles. */
 export function severityStyle(severity: string) {

@@ -110,9 +110,17 @@ export interface GroupAlerts {
 export interface Match {
   count: number;
   alreadySilenced: number;
-  states: States;
+  others?: number; // the muted alerts that are not selected; absent without a selection
   groups: { name: string; count: number }[];
 }
+/* The silences that the server proposes for a selection of alerts, and what they mute. */
+export interface Proposal extends Match {
+  matchers: Matcher[][]; // one list for each silence
+  unlisted: string[]; // the labels with too many values to list
+}
+/* What a Silence button applies to: a filter that the user typed, or the request below api/v2/tocsin/
+ * that selects the alerts. */
+export type SilenceTarget = Matcher[] | string;
 export type Mutes = Record<string, number | undefined>; // muted alert counts by silence ID or inhibiting fingerprint
 
 export interface Matcher {

@@ -1,6 +1,8 @@
 /* The detail page of one alert, at #/alert/<fingerprint>. It also shows resolved alerts. */
+import { useState } from "preact/hooks";
 import { useTocsinApi } from "../api";
 import { fromLabels } from "../matchers";
+import { inRankOrder } from "../naming";
 import {
   ActivityBars,
   Empty,
@@ -15,11 +17,14 @@ import { ALL_STATES, type Place, labelsLink } from "../router";
 import type { Acks, Alert, Groups, Session } from "../types";
 import { AckButton } from "./ack";
 import { type Incident, IncidentCard, type Member, MemberState } from "./incident";
+import { SilenceDialog } from "./silence";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 import { Explanations } from "./why";
 
 export default function AlertPage({ place, session }: { place: Place; session: Session }) {
-  const live = useTocsinApi<Incident>("incident?alerts=" + encodeURIComponent(place.id || "-"));
+  const path = "incident?alerts=" + encodeURIComponent(place.id || "-");
+  const live = useTocsinApi<Incident>(path);
+  const [isSilencing, setIsSilencing] = useState(false);
   const content = (incident: Incident) => {
     const [member] = incident.members;
     if (!member)
@@ -40,11 +45,17 @@ export default function AlertPage({ place, session }: { place: Place; session: S
                 done={live.reload}
               />
             )}
-            <a class="button" href={labelsLink("silences/new", labels)}>
-              Silence
-            </a>
+            <button onClick={() => setIsSilencing(true)}>Silence</button>
           </IfMaySilence>
         </IncidentCard>
+        {isSilencing && (
+          <SilenceDialog
+            target={path}
+            session={session}
+            close={() => setIsSilencing(false)}
+            done={live.reload}
+          />
+        )}
         {alert && <Details member={member} alert={alert} acks={incident.acks} session={session} />}
         <Explanations
           fingerprintParam={"fingerprint=" + member.fingerprint}
@@ -89,7 +100,7 @@ function Details({
           </>
         ))}
       </dl>
-      <LabelList labels={alert.labels} />
+      <LabelList labels={inRankOrder(alert.labels)} />
       <div class="tools">
         {group && (
           <a class="button" href={labelsLink("alerts", group.labels) + ALL_STATES}>

@@ -36,6 +36,7 @@ import type {
   LabelCounts,
   Matcher,
   Session,
+  SilenceTarget,
   States,
   Totals,
 } from "../types";
@@ -124,7 +125,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const offsets = place.params.get("pages")?.match(/\d+/g)?.map(Number) ?? [];
   const [showsOptions, setShowsOptions] = useState(false);
   const [hiddenLabels, hideLabels] = useHiddenLabels();
-  const [silenceMatchers, setSilenceMatchers] = useState<Matcher[] | null>(null);
+  const [silenceTarget, setSilenceTarget] = useState<SilenceTarget | null>(null);
   // The group that the user expanded. The choice ends when the URL changes.
   const [chosen, setChosen] = useState<{ query: string; id: string }>();
   const open = chosen?.query === place.query ? chosen.id : null;
@@ -307,7 +308,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           matchers={filter.matchers}
           isExact={!(search || receiver || deliveryFilters.length)}
           session={session}
-          silence={setSilenceMatchers}
+          silence={setSilenceTarget}
           reload={live.reload}
         />
       )}
@@ -361,7 +362,6 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                         key={group.id}
                         group={group}
                         hours={activity[group.id]}
-                        filter={filter.matchers}
                         acks={page.data!.acks}
                         open={expandedId === group.id}
                         pick={pick}
@@ -372,7 +372,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                             id: expandedId === group.id ? "" : group.id,
                           })
                         }
-                        silence={setSilenceMatchers}
+                        silence={setSilenceTarget}
                         session={session}
                         reload={live.reload}
                       />
@@ -403,12 +403,12 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           );
         }}
       </Loaded>
-      {silenceMatchers && (
+      {silenceTarget && (
         <LazyPage
           load={async () => ({ default: (await import("./silence")).SilenceDialog })}
-          matchers={silenceMatchers}
+          target={silenceTarget}
           session={session}
-          close={() => setSilenceMatchers(null)}
+          close={() => setSilenceTarget(null)}
           done={live.reload}
         />
       )}

@@ -1,16 +1,14 @@
 /* The parts of the alert list that only a filtered or an empty list needs. They are loaded on
  * demand, so that the first alerts are drawn sooner. */
 import { get, useTocsinApi } from "../api";
-import { fromLabels, isSameMatcher } from "../matchers";
 import { Time, alertsCount } from "../parts";
 import { IfMaySilence } from "../roles";
 import { formatDuration, now } from "../time";
-import type { GroupAlerts, Groups, HistoryEvent, Matcher, Session } from "../types";
+import type { GroupAlerts, Groups, HistoryEvent, Matcher, Session, SilenceTarget } from "../types";
 import { ACK_ALERTS_MAX, AckButton, type LoadAlerts } from "./ack";
 
 /* Acknowledges or silences all alerts that `params` select, on every page. Both open a dialog with a
- * preview. A silence can only have matchers, so unless they alone define the selection (`isExact`),
- * the labels that the selected alerts share are added. */
+ * preview. If the typed matchers alone define the selection (`isExact`), the silence has those. */
 export function BulkActions({
   params,
   matchers,
@@ -23,7 +21,7 @@ export function BulkActions({
   matchers: Matcher[];
   isExact: boolean;
   session: Session;
-  silence: (matchers: Matcher[]) => void;
+  silence: (target: SilenceTarget) => void;
   reload: () => void;
 }) {
   // Grouped by no label, the selection is one group.
@@ -32,9 +30,7 @@ export function BulkActions({
   const all = useTocsinApi<Groups>(`groups?${query}&brief=true`, 30_000).data?.groups[0];
   if (!all) return null;
 
-  const shared = fromLabels(isExact ? {} : all.common).filter(
-    (label) => !matchers.some((matcher) => isSameMatcher(matcher, label)),
-  );
+  const target = isExact ? matchers : `alerts?${query}&group=${all.id}`;
   const loadUnacknowledged: LoadAlerts = (signal) => {
     query.set("acknowledged", "false");
     return get<GroupAlerts>(
@@ -47,7 +43,7 @@ export function BulkActions({
       <div class="bulk">
         <span>{alertsCount(all.count)} selected</span>
         <AckButton title="Ack all" load={loadUnacknowledged} session={session} done={reload} />
-        <button onClick={() => silence([...matchers, ...shared])}>Silence all</button>
+        <button onClick={() => silence(target)}>Silence all</button>
       </div>
     </IfMaySilence>
   );

@@ -2,6 +2,7 @@
  * The server aggregates it from all events of the period. A table below it lists one page of them. */
 import { useState } from "preact/hooks";
 import { get, useLive, useTocsinApi } from "../api";
+import { alertText } from "../naming";
 import { Empty, Loaded, Time, ServerText } from "../parts";
 import { type Place, withParams } from "../router";
 import { DAY_MS, formatDuration, formatIso, now, parseDuration } from "../time";
@@ -35,6 +36,12 @@ const PAGE_EVENTS = 50;
 /* Shortens very long words by removing the middle, which is the least distinctive part. */
 const shortened = (text: string) =>
   text.replace(/\S{120,}/g, (word) => `${word.slice(0, 40)}…${word.slice(-20)}`);
+
+/* In an event about one alert, replaces the label set by the name of the alert. */
+const textOf = ({ kind, text, labels }: HistoryEvent) =>
+  kind === "alert"
+    ? text.replace(/\{(?:[^"}]|"(?:[^"\\]|\\.)*")*\}/, () => alertText(labels))
+    : text;
 
 interface Run {
   event: HistoryEvent; // the newest one
@@ -235,8 +242,8 @@ const EventRow = ({ event, times, since }: Run) => (
       <Time at={event.at} seconds />
     </td>
     <td>{event.kind}</td>
-    <td>
-      <ServerText text={shortened(event.text)} />
+    <td title={event.text}>
+      <ServerText text={shortened(textOf(event))} />
       {times > 1 && (
         <b>
           {" "}

@@ -3,6 +3,7 @@
  * escalation step, and the actions. Long texts are cut here, and the pages repeat them in full. */
 import type { ComponentChildren } from "preact";
 import { get, useLive } from "../api";
+import { alertText } from "../naming";
 import {
   ExternalLink,
   Severity,
@@ -10,13 +11,13 @@ import {
   alertsCount,
   isLink,
   severityStyle,
-  summaryOf,
+  textsOf,
 } from "../parts";
 import type { Acks, Alert, Labels, Silence, States } from "../types";
 import { destinationParts } from "../words";
 import { UnackButton } from "./ack";
 import { briefError } from "./deliveries";
-import { AlertState, objectLabel } from "./group";
+import { AlertState } from "./group";
 
 export interface Member {
   fingerprint: string;
@@ -67,9 +68,6 @@ export const describeCounts = ({ counts }: Incident) =>
     .filter(([, count]) => count > 0)
     .map(([state, count]) => `${count} ${state === "active" ? "firing" : state}`)
     .join(", ");
-
-export const headlineOf = ({ alert, labels }: Member) =>
-  summaryOf(alert?.annotations ?? {}) || labels.alertname || "Alert";
 
 const runbookOf = (annotations: Labels) =>
   Object.entries(annotations).find(
@@ -217,7 +215,6 @@ export function IncidentCard({
   const lead = incident.members[0];
   const annotations = lead.alert?.annotations ?? {};
   const runbook = runbookOf(annotations);
-  const object = objectLabel(lead.labels);
   const others = knownCount(incident) - 1;
   const isFiring = firingCount(incident) > 0;
   const style = incident.counts.active ? severityStyle(lead.labels.severity ?? "") : "handled";
@@ -238,20 +235,16 @@ export function IncidentCard({
           </span>
         </p>
       </div>
-      <h1 class="clamp">{headlineOf(lead)}</h1>
-      <p class="clamp dim">
-        {lead.labels.alertname}
-        {object && ` on ${lead.labels[object]}`}
-        {others > 0 && `, and ${alertsCount(others).replace(" ", " more ")} below`}
-      </p>
+      <h1 class="clamp">{alertText(lead.labels)}</h1>
+      {textsOf(annotations).map((text) => (
+        <p class="clamp">{text}</p>
+      ))}
+      {others > joined && <p class="dim">and {alertsCount(others).replace(" ", " more ")} below</p>}
       {joined > 0 && (
         <p class="joined">
           {alertsCount(joined).replace(" ", " more ")} of this group {joined > 1 ? "are" : "is"}{" "}
           firing
         </p>
-      )}
-      {annotations.description && annotations.description !== headlineOf(lead) && (
-        <p class="clamp">{annotations.description}</p>
       )}
       <dl>
         {lead.staleUntil && (

@@ -9,6 +9,7 @@ import { useState } from "preact/hooks";
 import { send, useMutation, useTocsinApi } from "../api";
 import { loadAuthor, saveAuthor } from "../author";
 import { filterOf, filterParams, formatFilter, fromLabels } from "../matchers";
+import { alertText, inRankOrder, rankLabels } from "../naming";
 import {
   AnnotationLinks,
   Empty,
@@ -18,6 +19,7 @@ import {
   Loaded,
   Severity,
   alertsCount,
+  textsOf,
 } from "../parts";
 import { IfMaySilence, possibleScope, useScopes } from "../roles";
 import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
@@ -29,7 +31,6 @@ import {
   type Member,
   MemberState,
   firingCount,
-  headlineOf,
   knownCount,
 } from "./incident";
 import { SilenceDialog } from "./silence";
@@ -133,7 +134,7 @@ export default function NotificationPage({ place, session }: { place: Place; ses
         {place.params.get("form") === "silence" && firingCount(incident) > 0 && (
           <IfMaySilence common={incident.common}>
             <SilenceDialog
-              matchers={fromLabels(incident.common)}
+              target={"incident?" + selection}
               session={session}
               close={() => setForm(null)}
               done={live.reload}
@@ -203,7 +204,7 @@ function MemberCard({ member, acks, isNew }: { member: Member; acks: Acks; isNew
   return (
     <article class={member.state === "active" ? "card member" : "card member handled"}>
       <h3>
-        <a href={"#/alert/" + member.fingerprint}>{headlineOf(member)}</a>
+        <a href={"#/alert/" + member.fingerprint}>{alertText(member.labels)}</a>
       </h3>
       <p class="head">
         {member.labels.severity && <Severity labels={member.labels} />}
@@ -213,12 +214,15 @@ function MemberCard({ member, acks, isNew }: { member: Member; acks: Acks; isNew
         {isNew && <span class="count">not in the message</span>}
         <AnnotationLinks annotations={annotations} />
       </p>
-      {annotations.description && annotations.description !== headlineOf(member) && (
+      {textsOf(annotations).map((text) => (
         <div class="description">
-          <LinkedText text={annotations.description} />
+          <LinkedText text={text} />
         </div>
-      )}
-      <LabelList labels={member.labels} skip={["severity"]} />
+      ))}
+      <LabelList
+        labels={inRankOrder(member.labels)}
+        skip={["alertname", "severity", ...rankLabels(member.labels).scrape]}
+      />
     </article>
   );
 }

@@ -1,6 +1,7 @@
 /* The two dense views of the alert list: a grid of groups, and an overview by label. */
 import { useContext } from "preact/hooks";
 import { HiddenLabels } from "../hidden_labels";
+import { rankLabels } from "../naming";
 import { Severity, alertsCount, severityStyle } from "../parts";
 import { type Place, withParams } from "../router";
 import { formatDuration, now } from "../time";
@@ -27,9 +28,11 @@ export function Grid({ groups, place }: { groups: BriefGroup[]; place: Place }) 
   const tile = (group: BriefGroup) => {
     const severity = group.severities[0] ?? "";
     const hasOneName = !group.varying.alertname;
-    const labels = names
-      .filter((name) => group.labels[name])
-      .map((name) => `${name}=${group.labels[name]}`);
+    const shared = { ...group.common, ...group.labels };
+    const affected = group.count === 1 ? rankLabels(shared).affected : [];
+    const labels = [...new Set([...affected, ...names.filter((name) => group.labels[name])])].map(
+      (name) => `${name}=${shared[name]}`,
+    );
     const details = hasOneName ? labels.join(" ") : `${group.varying.alertname} alert names`;
     const handled = Object.entries(group.states)
       .filter(([state, count]) => count && state !== "active")

@@ -3,6 +3,7 @@
  * when it is expanded. */
 import { useState } from "preact/hooks";
 import { getV1, useLive } from "../api";
+import { inRankOrder } from "../naming";
 import { Icon } from "../icons";
 import {
   Empty,
@@ -331,7 +332,7 @@ function RuleRow({
           )}
           {alerts.length > 0 && (
             <div class="scroll">
-              <table>
+              <table class="rule-alerts">
                 <thead>
                   <tr>
                     <th>state</th>
@@ -348,7 +349,7 @@ function RuleRow({
                         {SHAPE[alert.state]} {alert.state}
                       </td>
                       <td>
-                        <LabelList labels={alert.labels} />
+                        <LabelList labels={inRankOrder(alert.labels)} skip={["alertname"]} />
                       </td>
                       <td>{alert.activeAt && <Time at={alert.activeAt} />}</td>
                       <td>{Number(alert.value)}</td>

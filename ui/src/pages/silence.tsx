@@ -14,6 +14,7 @@ import {
   formatFilter,
   formatMatcher,
 } from "../matchers";
+import { rankLabels } from "../naming";
 import {
   Copy,
   Empty,
@@ -40,7 +41,16 @@ import {
   formatDuration,
   toField,
 } from "../time";
-import type { Labels, Match, Matcher, Mutes, Session, Silence } from "../types";
+import type {
+  Labels,
+  Match,
+  Matcher,
+  Mutes,
+  Proposal,
+  Session,
+  Silence,
+  SilenceTarget,
+} from "../types";
 import { AckDetails, isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
@@ -49,6 +59,10 @@ const PREVIEW_NAMES = 5;
 const NO_COMMENT = "silenced from the web UI";
 
 const defaultDuration = (during: string) => (during ? "30d" : "2h");
+
+const distinct = <T,>(items: T[], keyOf: (item: T) => string) => [
+  ...new Map(items.map((item) => [keyOf(item), item])).values(),
+];
 
 const shellQuote = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
 
@@ -127,21 +141,55 @@ function commandOf(
   return `tocsinctl silence add ${flags} ${matchers.map((matcher) => shellQuote(formatMatcher(matcher))).join(" ")}`;
 }
 
-/* Counts the alerts that the matchers would mute, by name. The alerts of the silence that is being
- * edited do not count as already silenced. */
+/* Alerts that the user has selected. `path` is the request that returned the proposal. */
+interface Selection {
+  path: string;
+  proposal: Proposal;
+}
+
+/* Counts the alerts that the silences would mute. Without a selection there is only one silence. The
+ * alerts of the silence that it replaces do not count as already silenced. */
+async function countMuted(
+  sets: Matcher[][],
+  selection: Selection | undefined,
+  replaces: string | undefined,
+  signal: AbortSignal,
+): Promise<Match> {
+  if (!selection) {
+    const params = filterParams(sets[0]);
+    if (replaces) params.set("replaces", replaces);
+    return get<Match>("api/v2/tocsin/match?silenced=false&" + params, signal);
+  }
+  if (textOf(sets) === textOf(selection.proposal.matchers)) return selection.proposal;
+  const params = filterParams(sets.flat(), "matcher");
+  for (const set of sets) params.append("size", String(set.length));
+  return (await get<{ silence: Match }>(`api/v2/tocsin/${selection.path}&${params}`, signal))
+    .silence;
+}
+
+const textOf = (sets: Matcher[][]) => sets.map(formatFilter).join("\n");
+
+const limitsAlertName = ({ name, value, isEqual, isRegex }: Matcher) =>
+  name === "alertname" && isEqual && !(isRegex && /(^|\|)[(^]*\.[*+][)$]*($|\|)/.test(value));
+
+/* Shows what the silences would mute, and warns if that is more than the user may expect. */
 function Preview({
-  matchers,
+  sets,
+  selection,
   replaces,
   verb,
 }: {
-  matchers: Matcher[];
+  sets: Matcher[][];
+  selection: Selection | undefined;
   replaces: string | undefined;
   verb: string;
 }) {
-  const params = filterParams(matchers);
-  params.set("silenced", "false");
-  if (replaces) params.set("replaces", replaces);
-  const { data, error } = useTocsinApi<Match>(matchers.length ? "match?" + params : null, 0);
+  const isComplete = sets.every((set) => set.length > 0);
+  const { data, error } = useLive(
+    isComplete ? (signal) => countMuted(sets, selection, replaces, signal) : null,
+    textOf(sets),
+    0,
+  );
   const total =
     useTocsinApi<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0]
       .subtreeAlerts ?? Infinity;
@@ -151,7 +199,7 @@ function Preview({
     (a, b) => b.count - a.count || a.name.localeCompare(b.name),
   );
   const shown = showAll ? names : names.slice(0, PREVIEW_NAMES);
-  const placeholder = matchers.length
+  const placeholder = isComplete
     ? "Counting the matching alerts…"
     : "Add a matcher to see which alerts it mutes.";
   return (
@@ -164,10 +212,11 @@ function Preview({
           {data.alreadySilenced > 0 && (
             <span class="dim"> + {data.alreadySilenced} already silenced</span>
           )}
-          {!matchers.some((matcher) => matcher.isEqual && !matcher.isRegex) && (
-            <b class="trouble"> · Broad: no label is matched exactly</b>
+          {data.others === 0 && <span> · No other alert matches</span>}
+          {!!data.others && (
+            <b class="trouble"> · Includes {alertsCount(data.others)} that you did not select</b>
           )}
-          {names.length > 1 && data.count > total / 2 && (
+          {data.others !== 0 && names.length > 1 && data.count > total / 2 && (
             <b class="trouble"> · Broad: more than half of all alerts</b>
           )}
           <div class="labels">
@@ -184,40 +233,128 @@ function Preview({
           </div>
         </>
       ) : (
-        <span class="dim" aria-busy={!error && matchers.length > 0}>
+        <span class="dim" aria-busy={!error && isComplete}>
           {error ? `The preview failed: ${error.message}` : placeholder}
         </span>
+      )}
+      {isComplete && !sets.every((set) => set.some(limitsAlertName)) && (
+        <p class="warn">
+          No matcher limits the alert name, so this also mutes any kind of alert that starts later.
+        </p>
+      )}
+      {!!selection?.proposal.unlisted.length && (
+        <p class="warn">
+          There are too many values of {selection.proposal.unlisted.join(", ")} to list, so new ones
+          are muted too.
+        </p>
       )}
     </div>
   );
 }
 
-/* Creates a silence or edits an existing one. `rest` is text from a link that is not a valid
- * matcher. The user must correct or clear it before saving. */
+/* Orders matchers like the labels of an alert. */
+function byRank(matchers: Matcher[]): Matcher[] {
+  const labels = Object.fromEntries(matchers.map(({ name, value }) => [name, value || "none"]));
+  const names = ["alertname", ...Object.values(rankLabels(labels)).flat()];
+  return [...matchers].sort((a, b) => names.indexOf(a.name) - names.indexOf(b.name));
+}
+
+/* Spells out an empty value or first alternative, and lets lines break between alternatives. */
+function MatcherValue({ value, isRegex }: Matcher) {
+  if (!value) return <i>not set</i>;
+  const acceptsEmpty = isRegex && value.startsWith("|");
+  const parts = value.slice(acceptsEmpty ? 1 : 0).split(/(?<=\|)/);
+  return (
+    <>
+      <b>{parts.flatMap((part) => [part, <wbr />])}</b>
+      {acceptsEmpty && <i> or not set</i>}
+    </>
+  );
+}
+
+/* Shows a checkbox for each matcher. Those that all of several silences have appear only once. */
+function MatcherChoices({
+  sets,
+  removed,
+  setRemoved,
+}: {
+  sets: Matcher[][];
+  removed: string[];
+  setRemoved: (removed: string[]) => void;
+}) {
+  const isShared = (matcher: Matcher) =>
+    sets.every((set) => set.some((other) => isSameMatcher(matcher, other)));
+  const choice = (matcher: Matcher) => {
+    const text = formatMatcher(matcher);
+    const isUsed = !removed.includes(text);
+    return (
+      <label
+        class="matcher"
+        key={text}
+        title={matcher.isRegex ? "The pattern must match the whole value" : undefined}
+      >
+        <input
+          type="checkbox"
+          checked={isUsed}
+          onChange={() =>
+            setRemoved(isUsed ? [...removed, text] : removed.filter((other) => other !== text))
+          }
+        />
+        {matcher.name} <span class="op">{operator(matcher)}</span> <MatcherValue {...matcher} />
+      </label>
+    );
+  };
+  if (sets.length === 1) return <>{byRank(sets[0]).map(choice)}</>;
+  return (
+    <>
+      {sets.map((set, i) => (
+        <>
+          <span class="caption">
+            Silence {i + 1} of {sets.length}
+          </span>
+          {byRank(set)
+            .filter((matcher) => !isShared(matcher))
+            .map(choice)}
+        </>
+      ))}
+      <span class="caption">In each silence</span>
+      {byRank(sets[0]).filter(isShared).map(choice)}
+    </>
+  );
+}
+
+/* Edits an existing silence, or creates one, or creates those that are proposed for a selection.
+ * `rest` is text from a link that is not a valid matcher.
+ * The user must correct or clear it before saving. */
 export function SilenceForm({
   initial,
   rest = "",
   session,
   existing,
+  selection,
   done,
 }: {
   initial: { matchers: Matcher[]; comment?: string; duration?: string; author?: string };
   rest?: string;
   session: Session;
   existing?: Silence;
+  selection?: Selection;
   done: (id: string) => void;
 }) {
   const scopes = useScopes();
   const given = splitInterval(initial.matchers);
-  const firstMatchers = narrowToScope(given.matchers, scopes);
+  const [firstSets] = useState(
+    selection?.proposal.matchers ?? [narrowToScope(given.matchers, scopes)],
+  );
   const [during, setDuring] = useState(given.during);
   const intervals = useTocsinApi<Interval[]>("intervals", 0).data ?? [];
   const intervalNames = [...new Set([...intervals.map(({ name }) => name), given.during])].filter(
     Boolean,
   );
-  const [matchers, setMatchers] = useState(
-    firstMatchers.map((matcher) => ({ ...matcher, used: true })),
-  );
+  const [added, setAdded] = useState<Matcher[]>([]);
+  const [removed, setRemoved] = useState<string[]>([]);
+  // If only some silences were stored, another attempt updates those.
+  const storedIds = useRef(new Map<string, string>()).current;
   const [text, setText] = useState(rest);
   const [firstDuration] = useState(initial.duration ?? defaultDuration(given.during));
   const [duration, setDuration] = useState(firstDuration);
@@ -226,10 +363,14 @@ export function SilenceForm({
   );
   const [comment, setComment] = useState(initial.comment ?? existing?.comment ?? "");
   const [error, setError] = useState("");
-  const checked = matchers
-    .filter((matcher) => matcher.used)
-    .map(({ used: _, ...matcher }) => matcher);
-  const used = matchers.length > firstMatchers.length ? mergeEqualities(checked) : checked; // matchers from a link are not merged
+
+  const offered = firstSets.map((set) => distinct([...set, ...added], formatMatcher));
+  const checked = offered.map((set) =>
+    set.filter((matcher) => !removed.includes(formatMatcher(matcher))),
+  );
+  // Matchers from a link are not merged.
+  const sets = distinct(added.length ? checked.map(mergeEqualities) : checked, formatFilter);
+
   const durationMs = parseDuration(duration);
   const [startTime, setStartTime] = useState(
     existing?.status.state === "pending" ? Date.parse(existing.startsAt) : 0,
@@ -244,7 +385,7 @@ export function SilenceForm({
   const end = () =>
     keepsEnd ? Date.parse(existing.endsAt) : Math.max(startTime, now()) + (durationMs ?? 0);
 
-  const isPermitted = isInScope(scopes, exactLabels(used));
+  const isPermitted = sets.every((set) => isInScope(scopes, exactLabels(set)));
   const chooseInterval = (name: string) => {
     if (!existing && duration === defaultDuration(during)) setDuration(defaultDuration(name));
     setDuring(name);
@@ -252,7 +393,8 @@ export function SilenceForm({
   const addTyped = () => {
     const filter = parseFilter(text);
     if (filter.rest) return setError(`“${filter.rest}” is not a matcher: write name="value"`);
-    setMatchers([...matchers, ...filter.matchers.map((matcher) => ({ ...matcher, used: true }))]);
+    setAdded([...added, ...filter.matchers]);
+    setRemoved(removed.filter((other) => !filter.matchers.map(formatMatcher).includes(other)));
     setText("");
     setError("");
   };
@@ -261,20 +403,23 @@ export function SilenceForm({
     if (durationMs === null || durationMs <= 0)
       return setError("enter a duration such as 30m, 2h or 1d");
     setError("");
-    const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
-      id: existing?.id,
-      matchers: withInterval(used, during),
-      createdBy: author,
-      comment: comment || NO_COMMENT,
-      annotations: existing?.annotations,
-      startsAt:
-        existing?.status.state === "active"
-          ? existing.startsAt
-          : formatIso(startTime || now() - 60_000),
-      endsAt: formatIso(end()),
-    });
+    for (const set of sets) {
+      const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
+        id: storedIds.get(formatFilter(set)) ?? existing?.id,
+        matchers: withInterval(set, during),
+        createdBy: author,
+        comment: comment || NO_COMMENT,
+        annotations: existing?.annotations,
+        startsAt:
+          existing?.status.state === "active"
+            ? existing.startsAt
+            : formatIso(startTime || now() - 60_000),
+        endsAt: formatIso(end()),
+      });
+      storedIds.set(formatFilter(set), silenceID);
+    }
     if (!session.user && author !== existing?.createdBy) saveAuthor(author);
-    done(silenceID);
+    done(storedIds.get(formatFilter(sets[0]))!);
   };
   return (
     <form
@@ -284,26 +429,17 @@ export function SilenceForm({
         mutate(save);
       }}
     >
-      <Preview matchers={used} replaces={existing?.id} verb={during ? "Matches" : "Mutes"} />
+      <Preview
+        sets={sets}
+        selection={selection}
+        replaces={existing?.id}
+        verb={during ? "Matches" : "Mutes"}
+      />
       <fieldset>
-        <legend>Matchers</legend>
-        {matchers.map((matcher, i) => (
-          <label class="matcher">
-            <input
-              type="checkbox"
-              checked={matcher.used}
-              onChange={() =>
-                setMatchers(
-                  matchers.map((other, k) => (k === i ? { ...other, used: !other.used } : other)),
-                )
-              }
-            />
-            {matcher.name} <span class="op">{operator(matcher)}</span> <b>{matcher.value}</b>
-            {matcher.isRegex && <span class="dim"> matches the whole value</span>}
-          </label>
-        ))}
-        {used
-          .filter((matcher) => !checked.includes(matcher))
+        <legend>Matchers{selection && <span class="dim"> · clear one to mute more</span>}</legend>
+        <MatcherChoices sets={offered} removed={removed} setRemoved={setRemoved} />
+        {distinct(sets.flat(), formatMatcher)
+          .filter((matcher) => !checked.flat().includes(matcher))
           .map((matcher) => (
             <span class="dim">
               combined: <code>{formatMatcher(matcher)}</code>
@@ -404,10 +540,14 @@ export function SilenceForm({
       </label>
       <ErrorMessage text={error || changeError} />
       <div class="actions">
-        <button class="primary" disabled={!used.length || !isPermitted}>
+        <button class="primary" disabled={sets.some((set) => !set.length) || !isPermitted}>
           {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
-        <Copy text={commandOf(withInterval(used, during), duration, comment, startTime)}>
+        <Copy
+          text={sets
+            .map((set) => commandOf(withInterval(set, during), duration, comment, startTime))
+            .join("\n")}
+        >
           Copy as a command
         </Copy>
       </div>
@@ -416,12 +556,12 @@ export function SilenceForm({
 }
 
 export function SilenceDialog({
-  matchers,
+  target,
   session,
   close,
   done,
 }: {
-  matchers: Matcher[];
+  target: SilenceTarget;
   session: Session;
   close: () => void;
   done: () => void;
@@ -432,6 +572,24 @@ export function SilenceDialog({
     addEventListener("hashchange", close);
     return () => removeEventListener("hashchange", close);
   }, []);
+
+  const path = typeof target === "string" ? target + "&limit=1&silence=true" : "";
+  const live = useTocsinApi<{ silence?: Proposal }>(path, 0);
+  const finish = () => {
+    done();
+    close();
+  };
+  const proposedForm = ({ silence: proposal }: { silence?: Proposal }) =>
+    proposal?.matchers.length ? (
+      <SilenceForm
+        initial={{ matchers: [] }}
+        selection={{ path, proposal }}
+        session={session}
+        done={finish}
+      />
+    ) : (
+      <Empty>These alerts have ended, or you may not silence them.</Empty>
+    );
   return (
     <dialog ref={dialog} onClose={close} aria-label="Silence">
       <h2>
@@ -440,14 +598,11 @@ export function SilenceDialog({
           ✕
         </button>
       </h2>
-      <SilenceForm
-        initial={{ matchers }}
-        session={session}
-        done={() => {
-          done();
-          close();
-        }}
-      />
+      {typeof target === "string" ? (
+        <Loaded live={live}>{proposedForm}</Loaded>
+      ) : (
+        <SilenceForm initial={{ matchers: target }} session={session} done={finish} />
+      )}
     </dialog>
   );
 }
@@ -512,7 +667,7 @@ export function SilencePage({
               Silence <span class="dim">{silence.status.state}</span>
             </h1>
             <p class="labels">
-              {splitInterval(silence.matchers).matchers.map((matcher) => (
+              {byRank(splitInterval(silence.matchers).matchers).map((matcher) => (
                 <span class="label">{formatMatcher(matcher)}</span>
               ))}
             </p>
@@ -735,11 +890,9 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                       )}
                     </span>
                     <a class="labels" href={`#/silences/${silence.id}`}>
-                      {[...splitInterval(silence.matchers).matchers]
-                        .sort((a, b) => a.name.localeCompare(b.name))
-                        .map((matcher) => (
-                          <span class="label">{formatMatcher(matcher)}</span>
-                        ))}
+                      {byRank(splitInterval(silence.matchers).matchers).map((matcher) => (
+                        <span class="label">{formatMatcher(matcher)}</span>
+                      ))}
                     </a>
                     <span class="dim">{silence.createdBy}</span>
                     {state === "active" &&
