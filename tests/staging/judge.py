@@ -149,6 +149,9 @@ class Judge:
         """Runs the final checks, prints the summary and returns whether the run has passed."""
         self.check_growth(seconds)
         self.check_activity()
+        outcomes = self.counts.get("outcomes, healthy receivers", collections.Counter())
+        if outcomes["unknown"] > max(1, outcomes.total() / 100):
+            self.fail("report", "too many unknown outcomes", outcomes)
         for topic, counts in sorted(self.counts.items()):
             print(f"{topic}: " + ", ".join(f"{name} {n}" for name, n in sorted(counts.items())))
         print(f"slowest page: {max(self.page_delays, default=0):.1f} s")
