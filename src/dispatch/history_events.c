@@ -3,6 +3,8 @@
  * map lookup. */
 #include "dispatch/dispatch_int.h"
 
+#include "alert/naming.h"
+
 /* An end at most this long after the last update is a resolution from a sender whose clock is
  * ahead. A later end is an expiry. */
 #define RESOLUTION_SKEW_MS 1000
@@ -37,7 +39,8 @@ static struct str describe_mute(struct dispatch *dispatcher, const struct group 
         const struct alert_slot *by = alert_store_get(dispatcher->alerts, source);
         ASSERT(by); /* The inhibitor holds a reference. */
         buf_c(&dispatcher->text, "by an inhibition rule, because of ");
-        labels_write(&dispatcher->text, alert_labels(by->value, &dispatcher->scratch));
+        struct arena *arena = &dispatcher->scratch;
+        buf_str(&dispatcher->text, naming_alert_text(arena, alert_labels(by->value, arena)));
     } else if (group->muted_by_count) {
         buf_printf(&dispatcher->text, "for %.*s by the time interval %.*s",
                    STR_ARG(group->route->receiver), STR_ARG(group->muted_by[0]));

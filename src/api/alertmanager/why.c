@@ -12,6 +12,7 @@
  *
  * The handler fetches the groups, the silences and the history, in which it finds the alerts. With
  * their routes known, it then fetches their records. */
+#include "alert/naming.h"
 #include "api/alertmanager/deliveries_int.h"
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
@@ -170,7 +171,8 @@ static struct str describe_muting(struct why *why, const struct subject *subject
         buf_printf(&text, "%san inhibition rule", text.n ? ", " : "");
     if (source) {
         buf_c(&text, ", because ");
-        labels_write(&text, alert_labels(source->alert, why->listing.arena));
+        struct arena *arena = why->listing.arena;
+        buf_str(&text, naming_alert_text(arena, alert_labels(source->alert, arena)));
         buf_c(&text, " is firing");
     }
     return arena_str_take(why->listing.arena, &text);

@@ -159,7 +159,7 @@ static void history_records_once_why_an_alert_is_muted(void **state)
           .kind = HISTORY_MUTED,
           .alert = "b",
           .began_s_ago = 10,
-          .text = "by an inhibition rule, because of {name=\"c\", severity=\"critical\"}" });
+          .text = "by an inhibition rule, because of Alert on name=c" });
 }
 
 static void history_names_the_time_interval_that_mutes_an_alert(void **state)

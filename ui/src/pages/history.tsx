@@ -262,7 +262,9 @@ const MissedRow = ({ incident }: { incident: MissedIncident }) => (
     </td>
     <td>{incident.outcome}</td>
     <td>
-      <b>{incident.labels.alertname ?? incident.fingerprint}</b>
+      <b>
+        {Object.keys(incident.labels).length ? alertText(incident.labels) : incident.fingerprint}
+      </b>
       <br />
       {incident.receiver}: {shortened(incident.reason)}
     </td>
