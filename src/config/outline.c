@@ -217,6 +217,26 @@ static bool may_show(const struct bind *field, struct str key)
            str_is_one_of(key, recipients);
 }
 
+/* Adds each member of a free-form mapping by itself, because some of them can be defaults. */
+static void add_members(struct builder *builder, struct str key, const struct yaml_node *mapping)
+{
+    static const struct bind tree = { .kind = BIND_KIND_TREE, .key = "tree" };
+    static const struct bind_type type = { .fields = &tree, .fields_count = 1 };
+    for (size_t i = 0; i < mapping->n; i++) {
+        const struct yaml_pair *pair = &mapping->pairs[i];
+        struct buf text = { 0 };
+        if (pair->value->kind == YAML_STRING)
+            buf_str(&text, pair->value->text);
+        else
+            bind_write(&text, &type, &pair->value);
+        add_hidden(
+            builder,
+            arena_printf(builder->arena, "%.*s.%.*s", STR_ARG(key), STR_ARG(pair->key->text)),
+            buf_view(&text));
+        buf_deinit(&text);
+    }
+}
+
 /* Adds a field that contains no further objects. */
 static void add_leaf(struct builder *builder, struct str key, const struct bind *field,
                      const char *object)
@@ -229,6 +249,11 @@ static void add_leaf(struct builder *builder, struct str key, const struct bind 
     if (field->kind != BIND_KIND_BOOL && bind_is_zero(&type, object))
         return;
 
+    if (field->kind == BIND_KIND_TREE && field->is_mapping) {
+        add_members(builder, key,
+                    *(const struct yaml_node *const *)(const void *)(object + field->offset));
+        return;
+    }
     if (field->kind == BIND_KIND_STRS && str_ends(key, STR(".files"))) {
         const struct str_list *files = (const void *)(object + field->offset);
         for (size_t i = 0; i < files->n; i++)

@@ -3,6 +3,25 @@
 #include "cmd/tocsinctl/config/config_changes_int.h"
 
 #include "base/crypto/hash.h"
+#include "base/num.h"
+
+/* The defaults that Alertmanager has changed. Its status API reports them like configured
+ * values. */
+static const struct changed_default {
+    const char *integration, *key;
+    uint64_t minor; /* The first version with the new value. */
+    const char *before, *after;
+} changed_defaults[] = {
+    { "telegram", "parse_mode", 25, "MarkdownV2", "HTML" },
+    { "pagerduty", "details.firing", 30,
+      "{{ template \"pagerduty.default.instances\" .Alerts.Firing }}",
+      "{{ .Alerts.Firing | toJson }}" },
+    { "pagerduty", "details.resolved", 30,
+      "{{ template \"pagerduty.default.instances\" .Alerts.Resolved }}",
+      "{{ .Alerts.Resolved | toJson }}" },
+    { "slack", "color", 32, "{{ if eq .Status \"firing\" }}danger{{ else }}good{{ end }}",
+      "{{ template \"slack.default.color\" . }}" },
+};
 
 /* ---- Comparison ---- */
 
@@ -24,18 +43,48 @@ static bool is_same(const struct outline_setting *running, const struct outline_
            (proposed->kind == OUTLINE_FILE && is_same_file(running->value, proposed->value));
 }
 
+/* Returns true if this is the setting `key` of that kind of integration, with a hidden value. */
+static bool is_setting(const struct outline_object *object, const struct outline_setting *setting,
+                       const char *integration, const char *key, const char *value)
+{
+    struct buf kind = { 0 }, digest = { 0 };
+    buf_printf(&kind, "\" %s[", integration);
+    hash_sha256_hex(str_c(value), &digest);
+    const bool matches = str_contains(object->name, buf_view(&kind)) &&
+                         str_eq(setting->key, str_c(key)) &&
+                         str_eq(setting->value, buf_view(&digest));
+    buf_deinit(&kind);
+    buf_deinit(&digest);
+    return matches;
+}
+
 /* Returns true if a setting has the value that applies without it. Alertmanager reports this one
  * only after the integration has sent its first notification. */
 static bool is_implied(const struct outline_object *object, const struct outline_setting *setting)
 {
-    if (!str_contains(object->name, STR("\" pagerduty[")) || !str_eq(setting->key, STR("severity")))
-        return false;
+    return is_setting(object, setting, "pagerduty", "severity", "error");
+}
 
-    struct buf digest = { 0 };
-    hash_sha256_hex(STR("error"), &digest);
-    const bool is_default = str_eq(setting->value, buf_view(&digest));
-    buf_deinit(&digest);
-    return is_default;
+/* Adds a note and returns true if each side has the default of its version. */
+static bool note_changed_default(struct arena *arena, struct config_changes *changes,
+                                 const struct outline_object *object,
+                                 const struct outline_setting *before,
+                                 const struct outline_setting *after)
+{
+    for (size_t i = 0; i < ARRAY_LEN(changed_defaults); i++) {
+        const struct changed_default *known = &changed_defaults[i];
+        if (changes->running_minor >= known->minor ||
+            !is_setting(object, before, known->integration, known->key, known->before) ||
+            !is_setting(object, after, known->integration, known->key, known->after))
+            continue;
+        ARENA_RESERVE(arena, changes->notes, changes->notes_capacity, changes->notes_count + 1);
+        changes->notes[changes->notes_count++] =
+            arena_printf(arena, "%s: %s is `%s` before Alertmanager 0.%llu, and `%s` in tocsin",
+                         known->integration, known->key, known->before,
+                         (unsigned long long)known->minor, known->after);
+        return true;
+    }
+    return false;
 }
 
 static struct config_change *add_change(struct arena *arena, struct config_changes *changes,
@@ -81,6 +130,8 @@ static void compare_settings(struct arena *arena, struct config_changes *changes
 
         if (after ? is_same(before, after) : is_implied(running, before))
             continue;
+        if (after && note_changed_default(arena, changes, running, before, after))
+            continue;
         struct config_change *change =
             add_change(arena, changes, proposed, after ? "changed" : "removed");
         show_setting(change, RUNNING, before);
@@ -124,6 +175,20 @@ static void add_file_omissions(struct arena *arena, struct config_changes *chang
     }
 }
 
+static bool fetch_minor_version(struct ctl *ctl, uint64_t *minor)
+{
+    struct str body, major_text, minor_text;
+    json_t *status = ctl_status(ctl, &body);
+    if (!status)
+        return false;
+    struct str rest = js_str(js_at(status, "versionInfo"), "version");
+    if (!str_split(&rest, '.', &major_text) || !str_eq(major_text, STR("0")) ||
+        !str_split(&rest, '.', &minor_text) || !num_parse_u64(minor_text, 10, minor))
+        *minor = UINT64_MAX;
+    json_decref(status);
+    return true;
+}
+
 bool config_changes_find(struct ctl *ctl, const struct config *proposed,
                          struct config *const dumps[SIDES], struct config_changes *changes)
 {
@@ -134,10 +199,13 @@ bool config_changes_find(struct ctl *ctl, const struct config *proposed,
     for (int side = 0; side < SIDES; side++)
         if (!outline_build(&outlines[side], dumps[side], &ctl->err))
             return false;
+    if (!fetch_minor_version(ctl, &changes->running_minor))
+        return false;
     add_omission(
         arena, changes,
         STR("values that are set but empty, such as group_by: [] (the status API omits them)"));
     compare_objects(arena, changes);
+    changes->notes_count = str_sort_unique(changes->notes, changes->notes_count, /*limit=*/0);
 
     for (size_t i = 0; i < outlines[PROPOSED].count; i++)
         add_file_omissions(arena, changes, outlines[PROPOSED].objects[i]);
@@ -189,6 +257,12 @@ void config_changes_print(struct ctl *ctl, const struct config_changes *changes)
         buf_c(&ctl->out, "\nChanged settings:\n");
     for (size_t i = 0; i < changes->n; i++)
         print_item(ctl, change_text(ctl->arena, &changes->v[i]));
+
+    if (changes->notes_count)
+        buf_c(&ctl->out,
+              "\nNote: these defaults depend on the version, and do not count as changes:\n");
+    for (size_t i = 0; i < changes->notes_count; i++)
+        print_item(ctl, changes->notes[i]);
 }
 
 void config_changes_print_omissions(struct ctl *ctl, const struct config_changes *changes)
@@ -217,5 +291,6 @@ void config_changes_write_json(struct json_writer *writer, const struct config_c
     }
     jw_array_end(writer);
 
+    jw_kv_strs(writer, STR("notes"), changes->notes, changes->notes_count);
     jw_kv_strs(writer, STR("notCompared"), changes->omissions, changes->omissions_count);
 }

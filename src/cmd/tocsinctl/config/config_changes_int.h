@@ -22,16 +22,21 @@ struct config_changes {
 
     struct str *omissions; /* Descriptions of what could not be compared. */
     size_t omissions_count, omissions_capacity;
+
+    uint64_t running_minor; /* 25 for Alertmanager 0.25, or UINT64_MAX if it is unknown. */
+    struct str *notes;      /* Descriptions of the defaults that differ in that version. */
+    size_t notes_count, notes_capacity;
 };
 
 /* Fills in *changes, which must be zeroed and borrows from the configurations. `dumps` are both
- * sides as loaded from config_dump(). Call config_changes_deinit() even on failure. */
+ * sides as loaded from config_dump(). The function asks the server for its version. Call
+ * config_changes_deinit() even on failure. */
 MUST_CHECK bool config_changes_find(struct ctl *ctl, const struct config *proposed,
                                     struct config *const dumps[SIDES],
                                     struct config_changes *changes);
 void config_changes_deinit(struct config_changes *changes);
 
-/* Append the changed settings, and what was not compared, to ctl->out. */
+/* Append the changed settings and defaults, and what was not compared, to ctl->out. */
 void config_changes_print(struct ctl *ctl, const struct config_changes *changes);
 void config_changes_print_omissions(struct ctl *ctl, const struct config_changes *changes);
 
