@@ -613,20 +613,15 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [result, since, pending, counts, caveats, receivers, causes, gaps, resources]
+                required: [summary, result, conclusion, scope, since, pending, receivers, verdicts, gaps]
                 properties:
+                  summary: {type: string, description: The numbers of incidents as text.}
                   result: {type: string, enum: [match, different, unknown]}
+                  conclusion: {type: string, description: The result as text.}
+                  scope: {type: string, description: What the result does not cover.}
                   since: {$ref: "#/components/schemas/Time"}
                   lastPollAt: {$ref: "#/components/schemas/Time"}
                   pending: {type: integer, description: Notifications without a verdict.}
-                  counts:
-                    type: object
-                    description: The number of notifications, by verdict.
-                    additionalProperties: {type: integer}
-                  caveats:
-                    type: array
-                    description: Facts that limit the result without changing it.
-                    items: {type: object, properties: {kind: {type: string, enum: [timing, unobserved, gaps]}, text: {type: string}}}
                   receivers:
                     type: array
                     description: Incidents by the side that notified, from the start of the hour of since.
@@ -637,31 +632,34 @@ paths:
                         both: {type: integer}
                         onlyProduction: {type: integer}
                         onlyShadow: {type: integer}
-                        firstNotification:
+                        late: {type: integer, description: The incidents of both sides that the shadow notified late.}
+                  verdicts:
+                    type: array
+                    description: The notifications by verdict, from the worst to the best.
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, enum: [error, extra, missing, late, unknown, explained, matching]}
+                        title: {type: string}
+                        count: {type: integer}
+                        causes:
+                          description: The latest findings, grouped by their side and reason.
                           type: array
-                          description: The incidents of both, by the time of the shadow's first notification.
-                          items: {type: object, properties: {range: {type: string}, count: {type: integer}}}
-                        maxLaterMs: {type: integer}
-                  causes:
-                    type: object
-                    description: The latest findings by verdict, grouped by their side and reason.
-                    additionalProperties:
-                      type: array
-                      items:
-                        type: object
-                        properties:
-                          side: {type: string, enum: [production, shadow, both], description: The side that notified.}
-                          reason: {type: string}
-                          findings:
-                            type: array
-                            items:
-                              type: object
-                              properties:
-                                at: {$ref: "#/components/schemas/Time"}
-                                receiver: {type: string}
-                                integration: {type: string}
-                                groupKey: {type: string}
-                                alert: {type: string}
+                          items:
+                            type: object
+                            properties:
+                              side: {type: string, enum: [production, shadow, both], description: The side that notified.}
+                              reason: {type: string}
+                              findings:
+                                type: array
+                                items:
+                                  type: object
+                                  properties:
+                                    at: {$ref: "#/components/schemas/Time"}
+                                    receiver: {type: string}
+                                    integration: {type: string}
+                                    groupKey: {type: string}
+                                    alert: {type: string}
                   gaps:
                     type: array
                     description: The periods that were not observed.
@@ -671,14 +669,6 @@ paths:
                         from: {$ref: "#/components/schemas/Time"}
                         to: {$ref: "#/components/schemas/Time"}
                         reason: {type: string}
-                  resources:
-                    type: object
-                    description: Covers all runs of the shadow, whatever the period.
-                    properties:
-                      runningSeconds: {type: number}
-                      cpuSeconds: {type: number}
-                      memoryBytes: {type: integer}
-                      memoryPeakBytes: {type: integer}
         "400": {$ref: "#/components/responses/Error"}
         "404": {$ref: "#/components/responses/Error"}
 

@@ -132,6 +132,11 @@ static void drop_entries(struct shadow_compare *compare, struct logged **link)
     }
 }
 
+static uint64_t group_hash(struct str receiver, struct str group_key)
+{
+    return str_hash(group_key, str_hash(receiver, 0));
+}
+
 static struct timeline *timeline_of(struct shadow_compare *compare, const struct nflog_entry *entry)
 {
     struct buf key = { 0 };
@@ -144,6 +149,7 @@ static struct timeline *timeline_of(struct shadow_compare *compare, const struct
 
     timeline = MEM_NEW(struct timeline);
     timeline->key = key;
+    timeline->group = group_hash(entry->receiver.name, entry->group_key);
     buf_str(&timeline->group_key, entry->group_key);
     buf_str(&timeline->receiver, entry->receiver.name);
     buf_printf(&timeline->integration, "%.*s[%u]", STR_ARG(entry->receiver.integration),
@@ -180,16 +186,16 @@ static void report_verdict(const struct shadow_compare *compare, const struct ti
     compare->options.finding(compare->options.arg, &finding);
 }
 
-/* Matches the latest entry of a side with the oldest equal one that is pending on the other. */
+/* Matches the latest entry of a side with an equal and simultaneous one of the other. */
 static void match_latest(const struct shadow_compare *compare, struct timeline *timeline,
                          enum shadow_side side)
 {
     struct logged *entry = timeline->latest[side], *equal = NULL;
-    const int64_t window_ms = shadow_compare_window_ms(compare, entry->route.flush_ms);
+    const int64_t tolerance_ms = shadow_compare_window_ms(compare, /*flush_ms=*/0);
     for (struct logged *other =
              timeline->latest[side == SIDE_SHADOW ? SIDE_PRODUCTION : SIDE_SHADOW];
-         other && other->at >= entry->at - window_ms; other = other->previous)
-        if (other->is_pending && other->at <= entry->at + window_ms &&
+         other && other->at >= entry->at - tolerance_ms; other = other->previous)
+        if (other->is_pending && other->at <= entry->at + tolerance_ms &&
             shadow_same_alerts(entry, other))
             equal = other;
     if (!equal)
@@ -258,43 +264,95 @@ bool shadow_compare_sample_alert(struct shadow_compare *compare, wall_ms now,
             first_state &= ~(unsigned)SHADOW_INHIBITED;
         set_state(alert, now, 0);
         set_state(alert, now, first_state);
+        alert->active_at = now;
     }
+    if (sample->state & (SHADOW_FIRING | SHADOW_STALE))
+        alert->active_at = now;
 
     set_state(alert, now, sample->state);
     alert->began_at = sample->began_at;
+    alert->updated_at = sample->updated_at;
     alert->sampled_at = now;
     if (sample->was_postponed)
         alert->postponed_at = now;
     return alert->labels.n == 0;
 }
 
-void shadow_compare_describe_alert(struct shadow_compare *compare, uint64_t hash, struct str labels,
-                                   struct str destinations)
+void shadow_compare_describe_alert(struct shadow_compare *compare, uint64_t hash, struct str labels)
 {
     struct tracked_alert *alert = map64_get(&compare->alerts, hash);
     buf_reset(&alert->labels);
     buf_str(&alert->labels, labels);
     buf_reset(&alert->destinations);
-    buf_str(&alert->destinations, destinations);
+    alert->groups_count = 0;
 }
 
-void shadow_destinations_add(struct buf *list, struct str receiver, struct str group_key)
+void shadow_compare_add_destination(struct shadow_compare *compare, uint64_t hash,
+                                    struct str receiver, struct str group_key)
 {
-    buf_printf(list, "%s\"%.*s\" (group %.*s)", list->n ? ", " : "", STR_ARG(receiver),
-               STR_ARG(group_key));
+    struct tracked_alert *alert = map64_get(&compare->alerts, hash);
+    buf_printf(&alert->destinations, "%s\"%.*s\" (group %.*s)", alert->groups_count ? ", " : "",
+               STR_ARG(receiver), STR_ARG(group_key));
+    MEM_RESERVE(alert->groups, alert->groups_capacity, alert->groups_count + 1);
+    alert->groups[alert->groups_count++] = group_hash(receiver, group_key);
 }
 
 static void tracked_alert_free(struct tracked_alert *alert)
 {
     buf_deinit(&alert->labels);
     buf_deinit(&alert->destinations);
+    mem_free(alert->groups);
     mem_free(alert->changes);
     mem_free(alert);
 }
 
 /* ---- Steps ---- */
 
-/* Ends the alerts that have no current sample, and forgets the states before the horizon. */
+static void extend_activity(struct shadow_compare *compare, uint64_t group, wall_ms now,
+                            const struct tracked_alert *alert)
+{
+    struct activity *activity = map64_get(&compare->activities, group);
+    if (alert->active_at != now) {
+        if (activity && activity->sampled.from == now)
+            activity = activity->previous;
+        if (activity)
+            activity->reported_at = max_i64(activity->reported_at, alert->updated_at);
+        return;
+    }
+
+    if (!activity || activity->sampled.to < compare->stepped_at) {
+        struct activity *previous = activity;
+        activity = MEM_NEW(struct activity);
+        *activity = (struct activity){ .previous = previous, .began_at = now, .sampled.from = now };
+        (void)map64_put(&compare->activities, group, activity);
+    }
+    if (activity->sampled.from == now)
+        activity->began_at = min_i64(activity->began_at, alert->began_at);
+    activity->sampled.to = now;
+}
+
+static void age_activities(struct shadow_compare *compare, wall_ms horizon)
+{
+    struct map64 kept = { 0 };
+    struct activity *latest;
+    for (size_t cursor = 0; (latest = map64_next(&compare->activities, &cursor)) != NULL;) {
+        struct activity **link = &latest;
+        while (*link && max_i64((*link)->sampled.to, (*link)->reported_at) >= horizon)
+            link = &(*link)->previous;
+        while (*link) {
+            struct activity *old = *link;
+            *link = old->previous;
+            mem_free(old);
+        }
+        if (latest)
+            (void)map64_put(&kept, map64_key_at(&compare->activities, cursor), latest);
+    }
+    map64_deinit(&compare->activities);
+    compare->activities = kept;
+}
+
+/* Ends the alerts that have no current sample, extends the activity of the groups of the others,
+ * and forgets the states before the horizon. */
 static void age_alerts(struct shadow_compare *compare, wall_ms now, wall_ms horizon)
 {
     struct map64 kept = { 0 };
@@ -306,6 +364,8 @@ static void age_alerts(struct shadow_compare *compare, wall_ms now, wall_ms hori
         }
         if (alert->sampled_at != now)
             set_state(alert, now, 0);
+        for (size_t i = 0; alert->sampled_at == now && i < alert->groups_count; i++)
+            extend_activity(compare, alert->groups[i], now, alert);
 
         size_t old = 0;
         while (old + 1 < alert->changes_count && alert->changes[old + 1].at < horizon)
@@ -377,6 +437,8 @@ struct shadow_progress shadow_compare_step(struct shadow_compare *compare, wall_
     const wall_ms horizon =
         now - KEPT_WINDOWS * shadow_compare_window_ms(compare, compare->flush_ms_max);
     age_alerts(compare, now, horizon);
+    age_activities(compare, horizon);
+    compare->stepped_at = now;
 
     struct shadow_progress progress = { .compared_until = compare->polled_at,
                                         .polled_at = compare->polled_at };
@@ -406,6 +468,7 @@ void shadow_compare_free(struct shadow_compare *compare)
     age_alerts(compare, INT64_MAX, /*horizon=*/INT64_MAX);
     shadow_incidents_age(compare, /*horizon=*/INT64_MAX);
     age_timelines(compare, /*horizon=*/INT64_MAX);
+    age_activities(compare, /*horizon=*/INT64_MAX);
     buf_deinit(&compare->poll_error);
     mem_free(compare->gaps.v);
     mem_free(compare->restarts.v);

@@ -42,7 +42,8 @@ void shadow_compare_polled(struct shadow_compare *compare, wall_ms now, size_t m
 /* Records why a poll failed. The text explains the gap if no other poll succeeds. */
 void shadow_compare_poll_failed(struct shadow_compare *compare, struct str error);
 
-/* Returns the window of a route with this flush_ms; see struct shadow_route. */
+/* Returns the window of a route with this flush_ms; see struct shadow_route. For 0, that is the
+ * tolerance within which two notifications count as simultaneous. */
 int64_t shadow_compare_window_ms(const struct shadow_compare *compare, int64_t flush_ms);
 
 /* What the shadow's configuration says about a log entry. */
@@ -52,8 +53,8 @@ struct shadow_route {
         SHADOW_ROUTE_CONFIGURED,
         SHADOW_ROUTE_DERIVED, /* An escalation step or a fallback. */
     } kind;
-    int64_t flush_ms; /* The longer of group_wait and group_interval. */
-    int64_t repeat_ms;
+    int64_t wait_ms, interval_ms, repeat_ms;
+    int64_t flush_ms; /* The longer of wait_ms and interval_ms. */
     bool send_resolved;
     bool resolves_muted; /* See struct notify_integration. */
 
@@ -77,8 +78,9 @@ enum shadow_alert_state {
 };
 
 struct shadow_sample {
-    uint64_t hash;    /* labels_nflog_hash() */
-    wall_ms began_at; /* Identifies the incident. */
+    uint64_t hash;      /* labels_nflog_hash() */
+    wall_ms began_at;   /* Identifies the incident. */
+    wall_ms updated_at; /* When a sender last reported the alert, as firing or resolved. */
     unsigned state;
     bool inhibited_later; /* The inhibiting alert began after this one. */
     bool is_builtin;      /* tocsin raised the alert itself. */
@@ -90,12 +92,13 @@ struct shadow_sample {
 bool shadow_compare_sample_alert(struct shadow_compare *compare, wall_ms now,
                                  const struct shadow_sample *sample);
 
-/* Sets the labels of a sampled alert as text, and the list of its destinations. */
-void shadow_compare_describe_alert(struct shadow_compare *compare, uint64_t hash, struct str labels,
-                                   struct str destinations);
+/* Sets the labels of a sampled alert as text, and clears its destinations. */
+void shadow_compare_describe_alert(struct shadow_compare *compare, uint64_t hash,
+                                   struct str labels);
 
-/* Appends a receiver and a group to a list of destinations. */
-void shadow_destinations_add(struct buf *list, struct str receiver, struct str group_key);
+/* Adds a receiver and a group to which the shadow routes a sampled alert. */
+void shadow_compare_add_destination(struct shadow_compare *compare, uint64_t hash,
+                                    struct str receiver, struct str group_key);
 
 /* Gives a verdict to each notification whose window has ended. Call it once per poll interval. */
 struct shadow_progress shadow_compare_step(struct shadow_compare *compare, wall_ms now);

@@ -1,5 +1,5 @@
-/* The state of the comparison. compare.c records it, judge.c derives verdicts from it, and
- * incidents.c counts the incidents. */
+/* The state of the comparison. compare.c records it, judge.c and timers.c derive verdicts from
+ * it, and incidents.c counts the incidents. */
 #ifndef TOCSIN_SHADOW_COMPARE_INT_H
 #define TOCSIN_SHADOW_COMPARE_INT_H
 
@@ -24,6 +24,7 @@ struct logged {
 struct timeline {
     struct buf key;
     struct buf group_key, receiver, integration;
+    uint64_t group; /* A hash of the receiver and the group key. */
     struct logged *latest[SIDES];
 };
 
@@ -34,10 +35,13 @@ struct state_change {
 };
 
 struct tracked_alert {
-    wall_ms began_at, sampled_at;
+    wall_ms began_at, updated_at, sampled_at;
     wall_ms postponed_at; /* The last sample that had was_postponed, or 0. */
+    wall_ms active_at;    /* The last sample at or just before which it kept its groups alive. */
     bool is_builtin;
     struct buf labels, destinations;
+    uint64_t *groups; /* The destinations; see struct timeline. */
+    size_t groups_count, groups_capacity;
     struct state_change *changes; /* Oldest first, and never empty. */
     size_t changes_count, changes_capacity;
 };
@@ -51,11 +55,21 @@ struct period_list {
     size_t n, capacity;
 };
 
+/* A period in which a group of the shadow had firing alerts, whether muted or not. */
+struct activity {
+    struct activity *previous; /* The next older one of the group, or NULL. */
+    wall_ms began_at;          /* The start of its first alert, according to the sender. */
+    struct period sampled;
+    wall_ms reported_at; /* The last report of a resolved alert before the next activity, or 0. */
+};
+
 struct shadow_compare {
     struct shadow_compare_options options;
-    struct map timelines; /* By the key of the notification log. */
-    struct map64 alerts;  /* By hash. */
-    struct map64 paged;   /* The state of incidents.c, by receiver and alert. */
+    struct map timelines;    /* By the key of the notification log. */
+    struct map64 alerts;     /* By hash. */
+    struct map64 paged;      /* The state of incidents.c, by receiver and alert. */
+    struct map64 activities; /* The latest of each group. */
+    wall_ms stepped_at;
     size_t logged_bytes;
     int64_t flush_ms_max; /* The largest flush_ms of any entry so far. */
 
@@ -87,6 +101,21 @@ bool shadow_periods_overlap(const struct period_list *list, struct period period
 struct judgement shadow_judge(const struct shadow_compare *compare, const struct timeline *timeline,
                               enum shadow_side side, const struct logged *entry,
                               struct arena *arena);
+
+enum timer_evidence {
+    TIMERS_BETWEEN_FLUSHES,  /* The other side had no flush while the alert waited. */
+    TIMERS_FLUSH_WAS_DUE,    /* With the shadow's settings, it must have had one. */
+    TIMERS_SHORTER_WAIT,     /* Production notified before the shadow's group_wait had passed. */
+    TIMERS_EARLY_FLUSH,      /* The same, but it may still have had the group. */
+    TIMERS_FREQUENT_FLUSHES, /* Production flushed twice within the shadow's group_interval. */
+    TIMERS_UNKNOWN,
+};
+
+/* Returns what the times of the flushes show about an alert in an entry of `side`. During
+ * `waiting`, the alert was firing and not muted, and the other side did not notify of it. */
+enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
+                                        const struct timeline *timeline, enum shadow_side side,
+                                        const struct logged *entry, struct period waiting);
 
 /* Notes which alerts the latest entry of a side adds and removes, and reports an incident of which
  * both sides have now notified. */

@@ -46,11 +46,12 @@ static void count_incident(const struct shadow_compare *compare, struct paged_al
     if (!by_both && ((alert && alert->is_builtin) || is_unobserved(compare, paged)))
         return;
 
+    const int64_t later_ms = paged->first_at[SIDE_SHADOW] - paged->first_at[SIDE_PRODUCTION];
     const struct shadow_incident incident = {
         .receiver = str_of(paged->receiver, paged->receiver_length),
         .side = by_both ? SIDE_BOTH : first_side(paged),
         .at = paged->first_at[first_side(paged)],
-        .later_ms = by_both ? paged->first_at[SIDE_SHADOW] - paged->first_at[SIDE_PRODUCTION] : 0,
+        .is_late = by_both && later_ms > shadow_compare_window_ms(compare, /*flush_ms=*/0),
     };
     compare->options.incident(compare->options.arg, &incident);
 }

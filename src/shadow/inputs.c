@@ -35,6 +35,8 @@ static struct shadow_route intervals_of(const struct route *route)
     return (struct shadow_route){ .kind = SHADOW_ROUTE_ABSENT,
                                   .flush_ms =
                                       max_i64(route->group_wait_ms, route->group_interval_ms),
+                                  .wait_ms = route->group_wait_ms,
+                                  .interval_ms = route->group_interval_ms,
                                   .repeat_ms = route->repeat_interval_ms,
                                   .send_resolved = true };
 }
@@ -80,10 +82,11 @@ static void describe_alert(struct shadow_compare *compare, const struct route_tr
                            const struct dispatch_alert_row *row)
 {
     struct arena arena;
-    struct buf text = { 0 }, destinations = { 0 }, group_key = { 0 };
+    struct buf text = { 0 }, group_key = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
     const struct labels labels = alert_labels(row->alert, &arena);
     labels_write(&text, labels);
+    shadow_compare_describe_alert(compare, row->alert->nflog_hash, buf_view(&text));
 
     /* row->routes is not set while a reload is routing the alerts. */
     uint32_t *indexes = arena_alloc_array(&arena, route_tree_count(routes), sizeof *indexes);
@@ -92,13 +95,11 @@ static void describe_alert(struct shadow_compare *compare, const struct route_tr
         const struct route *route = route_tree_at(routes, indexes[i]);
         buf_reset(&group_key);
         route_group_key_write(&group_key, route, route_group_labels(&arena, route, labels));
-        shadow_destinations_add(&destinations, route->receiver, buf_view(&group_key));
+        shadow_compare_add_destination(compare, row->alert->nflog_hash, route->receiver,
+                                       buf_view(&group_key));
     }
-    shadow_compare_describe_alert(compare, row->alert->nflog_hash, buf_view(&text),
-                                  buf_view(&destinations));
 
     buf_deinit(&text);
-    buf_deinit(&destinations);
     buf_deinit(&group_key);
     arena_deinit(&arena);
 }
@@ -145,6 +146,7 @@ void shadow_sample_alerts(struct shadow_compare *compare, const struct shadow_vi
         const struct shadow_sample sample = {
             .hash = row->alert->nflog_hash,
             .began_at = row->incident.began_at,
+            .updated_at = wire_time_to_ms(row->updated_at),
             .state = state_of(row, views->now, &old_silences),
             .inhibited_later = source && source->incident.began_at > row->incident.began_at,
             .is_builtin = is_builtin(row->alert),

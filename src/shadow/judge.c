@@ -84,31 +84,36 @@ static const struct logged *latest_at(const struct logged *entry, wall_ms at)
     return entry;
 }
 
-/* Returns true if the other side listed an alert between `from` and the end of the window. */
-static bool other_side_notified(const struct subject *subject, wall_ms from,
-                                bool (*lists)(const struct logged *entry, uint64_t hash),
-                                uint64_t hash)
+/* Returns the first entry of the other side that lists an alert between `from` and the end of the
+ * window, or NULL. */
+static const struct logged *other_side_notified(const struct subject *subject, wall_ms from,
+                                                bool (*lists)(const struct logged *entry,
+                                                              uint64_t hash),
+                                                uint64_t hash)
 {
+    const struct logged *first = NULL;
     for (const struct logged *other = latest_at(subject->others, subject->window.to);
          other && other->at >= from; other = other->previous)
         if (lists(other, hash))
-            return true;
-    return false;
+            first = other;
+    return first;
 }
 
 /* ---- Questions about alerts ---- */
 
 /* The states of an alert in a period. */
 struct summary {
-    unsigned ever;      /* The bits of any state. */
-    unsigned always;    /* The bits of all states from the first firing one on. */
-    size_t starts;      /* How often it began to fire. */
-    int64_t unmuted_ms; /* The longest that it fired without being muted, also beyond the period. */
+    unsigned ever;   /* The bits of any state. */
+    unsigned always; /* The bits of all states from the first firing one on. */
+    size_t starts;   /* How often it began to fire. */
+
+    /* The longest time in which it fired without being muted, also beyond the period. */
+    struct period unmuted;
 };
 
 static struct summary summarize(const struct tracked_alert *alert, struct period period)
 {
-    struct summary summary = { .always = ~0u };
+    struct summary summary = { .always = ~0u, .unmuted = { period.to, period.to } };
     for (size_t i = 0; alert && i < alert->changes_count; i++) {
         const unsigned state = alert->changes[i].state;
         const struct period lasts = { alert->changes[i].at, i + 1 < alert->changes_count
@@ -123,23 +128,19 @@ static struct summary summarize(const struct tracked_alert *alert, struct period
         if (i > 0 && lasts.from >= period.from &&
             (state & ~alert->changes[i - 1].state & SHADOW_FIRING))
             summary.starts++;
-        if (state == SHADOW_FIRING)
-            summary.unmuted_ms = max_i64(summary.unmuted_ms, lasts.to - lasts.from);
+        if (state == SHADOW_FIRING &&
+            lasts.to - lasts.from >= summary.unmuted.to - summary.unmuted.from)
+            summary.unmuted = lasts;
     }
     return summary;
 }
 
 static bool is_routed_elsewhere(const struct subject *subject, const struct tracked_alert *alert)
 {
-    if (!alert || alert->destinations.n == 0)
-        return false;
-
-    struct buf destination = { 0 };
-    shadow_destinations_add(&destination, buf_view(&subject->timeline->receiver),
-                            buf_view(&subject->timeline->group_key));
-    const bool found = str_contains(buf_view(&alert->destinations), buf_view(&destination));
-    buf_deinit(&destination);
-    return !found;
+    for (size_t i = 0; alert && i < alert->groups_count; i++)
+        if (alert->groups[i] == subject->timeline->group)
+            return false;
+    return alert && alert->groups_count > 0;
 }
 
 /* ---- Verdicts on one alert. A judgement without a reason means that a rule does not apply.
@@ -166,7 +167,7 @@ static struct judgement judge_state(const struct subject *subject, struct summar
 {
     if (!(states.ever & SHADOW_FIRING)) {
         if (subject->entry->at < subject->compare->first_poll_at + SHADOW_RESEND_MS)
-            return verdict(SHADOW_UNOBSERVED,
+            return verdict(SHADOW_EXPLAINED,
                            "The shadow had just started and had not received the alert yet.");
         return difference(
             subject,
@@ -175,52 +176,110 @@ static struct judgement judge_state(const struct subject *subject, struct summar
     if (states.always & SHADOW_SILENCED)
         return difference(subject, "The alert was silenced in the shadow.");
     if (states.always & SHADOW_NEWLY_SILENCED)
-        return verdict(SHADOW_TIMING,
+        return verdict(SHADOW_UNKNOWN,
                        "The alert had a new silence, which may not have reached every member yet.");
     if (!(states.always & SHADOW_INHIBITED))
         return (struct judgement){ 0 };
     if (shadow_periods_overlap(&subject->compare->restarts, subject->flush))
-        return verdict(SHADOW_IMPROVEMENT,
+        return verdict(SHADOW_EXPLAINED,
                        "The alert was inhibited in the shadow. A member of production had "
                        "restarted, which loses the inhibiting alerts.");
     return difference(subject, "The alert was inhibited in the shadow.");
+}
+
+/* Judges an alert of which the other side did not notify during `waiting`, and did afterwards if
+ * is_late. */
+static struct judgement judge_timers(const struct subject *subject, struct period waiting,
+                                     bool is_late)
+{
+    const enum shadow_verdict failure = is_late ? SHADOW_LATE : SHADOW_MISSING;
+    const enum shadow_side side = subject->from_shadow ? SIDE_SHADOW : SIDE_PRODUCTION;
+    switch (
+        shadow_check_timers(subject->compare, subject->timeline, side, subject->entry, waiting)) {
+    case TIMERS_BETWEEN_FLUSHES:
+        return verdict(
+            SHADOW_EXPLAINED,
+            other_side(subject,
+                       is_late
+                           ? "notified at the next flush of its group."
+                           : "had no flush of the group due before the alert ended or was muted."));
+    case TIMERS_SHORTER_WAIT:
+        return verdict(
+            failure,
+            "Production notified of a new group sooner than the shadow's group_wait allows.");
+    case TIMERS_EARLY_FLUSH:
+        return verdict(SHADOW_UNKNOWN,
+                       "Production notified sooner than the shadow's group_wait allows. That "
+                       "setting differs, or production still had the group.");
+    case TIMERS_FREQUENT_FLUSHES:
+        return verdict(
+            SHADOW_UNKNOWN,
+            "Production notified more often than the shadow's group_interval allows. That setting "
+            "differs, production was reloaded, or its members flush at different times.");
+    case TIMERS_UNKNOWN:
+        return verdict(
+            SHADOW_UNKNOWN,
+            other_side(subject, "did not notify, and the known times of its flushes do not explain "
+                                "that. A reload or a restart may have moved them."));
+    case TIMERS_FLUSH_WAS_DUE:
+        break;
+    }
+
+    if (!subject->from_shadow)
+        return verdict(failure,
+                       "The alert was firing and not muted, but the shadow did not notify when a "
+                       "flush was due. See the errors in this report and `tocsinctl alert why`.");
+    if (is_late)
+        return verdict(SHADOW_UNKNOWN, "Production notified later than the shadow's timers allow. "
+                                       "Its timers are longer, or its delivery was delayed.");
+    return verdict(
+        SHADOW_EXTRA,
+        "The alert was firing and not muted in the shadow. Production inhibited or muted it, "
+        "routed it elsewhere, has longer timers, did not receive it, or failed to deliver it.");
 }
 
 /* Judges an alert that is newly firing, or is repeated after repeat_ms if that is not 0. */
 static struct judgement judge_firing(const struct subject *subject, uint64_t hash,
                                      const struct tracked_alert *alert, int64_t repeat_ms)
 {
-    if (other_side_notified(subject, subject->window.from, shadow_lists_firing, hash))
-        return verdict(SHADOW_TIMING,
+    const wall_ms at = subject->entry->at;
+    const int64_t tolerance_ms = shadow_compare_window_ms(subject->compare, /*flush_ms=*/0);
+    const struct logged *other = other_side_notified(
+        subject, repeat_ms ? subject->window.from : at - tolerance_ms, shadow_lists_firing, hash);
+    if (other && (repeat_ms || other->at <= at + tolerance_ms))
+        return verdict(SHADOW_EXPLAINED,
                        other_side(subject, "notified of the alert in another flush."));
 
+    /* A notification after the alert had ended belongs to its next incident. */
     const struct summary states = summarize(alert, subject->flush);
+    const bool is_late = other && other->at - tolerance_ms <= states.unmuted.to;
     if (!subject->from_shadow) {
         const struct judgement judgement = judge_state(subject, states);
         if (judgement.reason)
             return judgement;
     }
 
-    const struct logged *before = latest_at(subject->others, subject->window.from);
-    if (shadow_lists_firing(before, hash) &&
-        (repeat_ms == 0 || before->at >= subject->window.from - repeat_ms))
-        return verdict(
-            SHADOW_TIMING,
-            other_side(subject, "had already notified of the alert, and its repeat was not due."));
-    if (states.unmuted_ms < subject->window_ms)
-        return verdict(SHADOW_TIMING,
-                       other_side(subject, "did not notify. The alert was firing and not muted so "
-                                           "briefly that it could fall between two flushes."));
-    if (shadow_lists_firing(before, hash))
-        return difference(
-            subject,
-            other_side(subject, "did not repeat the notification. Compare repeat_interval."));
-    if (subject->from_shadow)
-        return difference(
-            subject, "The alert was firing and not muted in the shadow. Production inhibited or "
-                     "muted it, routed it elsewhere, did not receive it, or failed to deliver it.");
-    return difference(subject, "The alert was firing and not muted, but the shadow did not notify. "
-                               "See the errors in this report and `tocsinctl alert why`.");
+    /* If this side is the later one, the delay is judged with the other side's notification. */
+    const struct logged *before = latest_at(subject->others, at);
+    if (shadow_lists_firing(before, hash)) {
+        if (repeat_ms == 0 || before->at >= subject->window.from - repeat_ms)
+            return verdict(
+                SHADOW_EXPLAINED,
+                other_side(subject,
+                           "had already notified of the alert, and its repeat was not due."));
+        if (states.unmuted.to - states.unmuted.from >= subject->window_ms)
+            return difference(
+                subject,
+                other_side(subject, "did not repeat the notification. Compare repeat_interval."));
+    }
+
+    /* The samples do not show when a time interval stopped muting the route. */
+    struct period waiting = states.unmuted;
+    if (subject->entry->route.time_muted == SHADOW_MUTED_PARTLY)
+        waiting.from = max_i64(waiting.from, at);
+    if (is_late)
+        waiting.to = other->at - tolerance_ms;
+    return judge_timers(subject, waiting, is_late);
 }
 
 /* Returns true if mute_action may keep the shadow from resolving a group that production
@@ -235,7 +294,7 @@ static struct judgement judge_resolved(const struct subject *subject, uint64_t h
                                        const struct tracked_alert *alert)
 {
     if (other_side_notified(subject, subject->window.from, lists_resolved, hash))
-        return verdict(SHADOW_TIMING,
+        return verdict(SHADOW_EXPLAINED,
                        other_side(subject, "notified of the resolution in another flush."));
 
     const struct summary states = summarize(alert, subject->window);
@@ -244,22 +303,23 @@ static struct judgement judge_resolved(const struct subject *subject, uint64_t h
     const wall_ms checked_at = subject->from_shadow ? subject->window.to : subject->entry->at;
     if (!shadow_lists_firing(latest_at(subject->others, checked_at), hash))
         return verdict(
-            SHADOW_TIMING,
+            SHADOW_EXPLAINED,
             other_side(subject, "did not list the alert as firing, so it had nothing to resolve."));
 
     if (states.ever & SHADOW_STALE)
-        return verdict(SHADOW_TIMING,
+        return verdict(SHADOW_EXPLAINED,
                        "The alert was stale on the shadow, which could not renew its copy.");
     if (states.ever & (SHADOW_INHIBITED | SHADOW_SILENCED | SHADOW_NEWLY_SILENCED))
-        return verdict(SHADOW_TIMING, "The alert was muted around the time of its resolution.");
+        return verdict(SHADOW_EXPLAINED, "The alert was muted around the time of its resolution.");
     if (summarize(alert, (struct period){ subject->flush.from, subject->window.to }).starts > 0)
-        return verdict(SHADOW_TIMING,
+        return verdict(SHADOW_EXPLAINED,
                        other_side(subject, "had no flush before the alert fired again."));
     if (subject->from_shadow)
         return difference(subject, "Production did not notify of the resolution.");
     if (may_wait_for_muted_alert(subject))
-        return verdict(SHADOW_IMPROVEMENT,
-                       "With mute_action, the resolution of a group waits for its muted alerts.");
+        return verdict(SHADOW_UNKNOWN,
+                       "The shadow did not notify of the resolution. With mute_action, it may have "
+                       "waited for muted alerts of the group.");
 
     const struct judgement judgement = judge_state(subject, states);
     return judgement.reason ? judgement
@@ -275,10 +335,10 @@ static void judge_alert(const struct subject *subject, size_t index, int64_t rep
 
     struct judgement judgement = { 0 };
     if (hash == nflog_no_alert)
-        judgement =
-            verdict(SHADOW_TIMING, "The notification overlapped with another change of the group.");
+        judgement = verdict(SHADOW_EXPLAINED,
+                            "The notification overlapped with another change of the group.");
     else if (subject->from_shadow && alert && alert->is_builtin)
-        judgement = verdict(SHADOW_IMPROVEMENT, "tocsin raised the alert itself.");
+        judgement = verdict(SHADOW_EXPLAINED, "tocsin raised the alert itself.");
     else if (!subject->from_shadow)
         judgement = judge_route(subject, alert);
 
@@ -301,28 +361,28 @@ static struct judgement judge_redundant(const struct subject *subject)
     for (size_t i = 0; i < entry->resolved_count; i++)
         if (!lists_resolved(entry->previous, entry->hashes[entry->firing_count + i]))
             return verdict(
-                SHADOW_TIMING,
+                SHADOW_EXPLAINED,
                 "The notification only resolves alerts that the previous one did not list.");
 
     /* Prometheus repeats a resolution. A flush that finds nothing else unmuted resolves the
      * group. */
     if (entry->firing_count == 0 && entry->previous && entry->previous->firing_count > 0)
         return verdict(
-            SHADOW_TIMING,
+            SHADOW_EXPLAINED,
             "The sender repeated a resolution while the firing alerts of the group were muted.");
     if (!subject->from_shadow)
-        return verdict(SHADOW_DUPLICATE, "Production had already notified of these alerts.");
+        return verdict(SHADOW_EXPLAINED, "Production had already notified of these alerts.");
 
     for (size_t i = 0; i < entry->firing_count; i++) {
         const struct tracked_alert *alert = map64_get(&subject->compare->alerts, entry->hashes[i]);
         if (summarize(alert, (struct period){ entry->previous->at, subject->flush.to }).starts > 0)
             return (struct judgement){
-                SHADOW_IMPROVEMENT, "The alert had ended and fired again, which is a new incident.",
+                SHADOW_EXPLAINED, "The alert had ended and fired again, which is a new incident.",
                 alert
             };
         if (alert && alert->postponed_at >= subject->flush.from)
             return (struct judgement){
-                SHADOW_IMPROVEMENT,
+                SHADOW_EXPLAINED,
                 "The shadow reminded the receiver before it resumed a postponed escalation.", alert
             };
     }
@@ -333,11 +393,8 @@ static struct judgement judge_notification(const struct subject *subject)
 {
     const struct logged *entry = subject->entry, *previous = entry->previous;
     if (entry->route.kind == SHADOW_ROUTE_DERIVED)
-        return verdict(SHADOW_IMPROVEMENT,
+        return verdict(SHADOW_EXPLAINED,
                        "The notification belongs to an escalation step or a fallback.");
-    if (entry->route.time_muted == SHADOW_MUTED_PARTLY)
-        return verdict(SHADOW_TIMING,
-                       "A time interval of the route began or ended within one window.");
 
     struct judgement worst = { 0 };
     for (size_t i = 0; i < entry->firing_count + entry->resolved_count; i++) {
@@ -379,12 +436,15 @@ struct judgement shadow_judge(const struct shadow_compare *compare, const struct
     };
 
     struct judgement judgement = judge_notification(&subject);
-    if (shadow_verdict_is_difference(judgement.verdict) &&
-        shadow_periods_overlap(&compare->gaps,
-                               (struct period){ subject.flush.from, subject.window.to })) {
-        judgement.verdict = SHADOW_UNOBSERVED;
-        judgement.reason =
-            arena_printf(arena, "A part of the window was not observed. %s", judgement.reason).p;
+    const char *doubt = NULL;
+    if (shadow_periods_overlap(&compare->gaps,
+                               (struct period){ subject.flush.from, subject.window.to }))
+        doubt = "Production was not observed for a part of the time.";
+    else if (entry->route.time_muted == SHADOW_MUTED_PARTLY)
+        doubt = "A time interval of the route began or ended at about that time.";
+    if (doubt && shadow_verdict_is_difference(judgement.verdict)) {
+        judgement.verdict = SHADOW_UNKNOWN;
+        judgement.reason = arena_printf(arena, "%s %s", doubt, judgement.reason).p;
     }
     return judgement;
 }

@@ -14,7 +14,7 @@
 
 #include <sys/queue.h>
 
-#define FILE_MAGIC "tocsin shadow report 2\n"
+#define FILE_MAGIC "tocsin shadow report 3\n"
 #define TIME_MAX   INT64_C(253402300799999) /* The end of the year 9999. */
 
 enum {
@@ -30,21 +30,13 @@ enum record_type { RECORD_MINUTE = 1, RECORD_FINDING, RECORD_GAP, RECORD_TALLY }
 /* The limit allows for 138 receivers that are notified in every hour of the retention. */
 enum { TALLIES_MAX = 100000, RECEIVER_BYTES_MAX = 256 };
 
-/* The ranges of the shadow's first notification minus that of production. */
-static const struct {
-    const char *name;
-    int64_t up_to_ms;
-} ranges[] = {
-    { "over 1m earlier", -60001 }, { "5s to 1m earlier", -5001 }, { "within 5s", 5000 },
-    { "5s to 1m later", 60000 },   { "1m to 5m later", 300000 },  { "over 5m later", INT64_MAX },
-};
-#define RANGES ARRAY_LEN(ranges)
+/* A tally has a count for each value of enum shadow_side, and one of the late incidents. */
+enum { TALLY_LATE = SIDE_BOTH + 1, TALLY_COUNTS };
 
 /* The incidents of one receiver in one hour. */
 struct tally {
     wall_ms start;
-    uint64_t counts[SIDES + RANGES]; /* Those of only one side, and then of both by range. */
-    uint64_t later_ms_max;
+    uint64_t counts[TALLY_COUNTS];
     struct buf receiver;
 };
 
@@ -78,7 +70,6 @@ struct gap {
 struct shadow_report {
     wall_ms started_at;
     struct shadow_progress progress;
-    uint64_t running_ms, cpu_ms, memory_bytes, memory_peak_bytes;
     struct map64 minutes; /* By their start. */
     struct map64 tallies; /* By a hash of their start and receiver. */
     struct finding_list findings[SHADOW_VERDICTS];
@@ -86,20 +77,26 @@ struct shadow_report {
     size_t gaps_count;
 };
 
+static const struct {
+    const char *name, *title;
+} verdicts[SHADOW_VERDICTS] = {
+    [SHADOW_MATCHING] = { "matching", "Matching notifications" },
+    [SHADOW_EXPLAINED] = { "explained", "Notifications that differ for a known, harmless reason" },
+    [SHADOW_UNKNOWN] = { "unknown", "Notifications that could not be judged" },
+    [SHADOW_LATE] = { "late", "Late notifications in the shadow" },
+    [SHADOW_MISSING] = { "missing", "Missing notifications in the shadow" },
+    [SHADOW_EXTRA] = { "extra", "Extra notifications in the shadow" },
+    [SHADOW_ERROR] = { "error", "Rendering errors" },
+};
+
 struct str shadow_verdict_name(enum shadow_verdict verdict)
 {
-    static const char *const names[SHADOW_VERDICTS] = {
-        [SHADOW_MATCHING] = "matching",     [SHADOW_DUPLICATE] = "duplicate",
-        [SHADOW_TIMING] = "timing",         [SHADOW_IMPROVEMENT] = "improvement",
-        [SHADOW_UNOBSERVED] = "unobserved", [SHADOW_MISSING] = "missing",
-        [SHADOW_EXTRA] = "extra",           [SHADOW_ERROR] = "error",
-    };
-    return str_c(names[verdict]);
+    return str_c(verdicts[verdict].name);
 }
 
 bool shadow_verdict_is_difference(enum shadow_verdict verdict)
 {
-    return verdict >= SHADOW_MISSING;
+    return verdict >= SHADOW_LATE;
 }
 
 /* ---- Storage ---- */
@@ -220,11 +217,8 @@ void shadow_report_add_incident(struct shadow_report *report,
                                 const struct shadow_incident *incident)
 {
     struct tally *tally = tally_of(report, incident->at, incident->receiver);
-    size_t range = 0;
-    while (incident->later_ms > ranges[range].up_to_ms)
-        range++;
-    tally->counts[incident->side == SIDE_BOTH ? SIDES + range : incident->side]++;
-    tally->later_ms_max = max_u64(tally->later_ms_max, (uint64_t)max_i64(incident->later_ms, 0));
+    tally->counts[incident->side]++;
+    tally->counts[TALLY_LATE] += incident->is_late;
 }
 
 /* The strings of a finding, in the order of the file. */
@@ -269,7 +263,7 @@ static void store_finding(struct shadow_report *report, struct shadow_finding fi
     list->count++;
 
     const size_t count_max =
-        shadow_verdict_is_difference(finding.verdict) ? DIFFERENCES_MAX : OTHER_FINDINGS_MAX;
+        finding.verdict >= SHADOW_UNKNOWN ? DIFFERENCES_MAX : OTHER_FINDINGS_MAX;
     if (list->count > count_max)
         drop_oldest_finding(list);
 }
@@ -296,15 +290,6 @@ void shadow_report_add_gap(struct shadow_report *report, wall_ms from, wall_ms t
     buf_append(&gap->reason, reason.p, min_size(reason.n, TEXT_BYTES_MAX));
 }
 
-void shadow_report_add_usage(struct shadow_report *report, uint64_t elapsed_ms, uint64_t cpu_ms,
-                             uint64_t memory_bytes)
-{
-    report->running_ms += elapsed_ms;
-    report->cpu_ms += cpu_ms;
-    report->memory_bytes = memory_bytes;
-    report->memory_peak_bytes = max_u64(report->memory_peak_bytes, memory_bytes);
-}
-
 void shadow_report_advance(struct shadow_report *report, wall_ms now,
                            struct shadow_progress progress)
 {
@@ -326,54 +311,62 @@ wall_ms shadow_report_compared_until(const struct shadow_report *report)
 
 /* ---- JSON ---- */
 
-/* Writes a fact that limits the result without changing it, unless the count is 0. */
-static void write_caveat(struct json_writer *writer, const char *kind, uint64_t count,
-                         const char *subject)
-{
-    if (count == 0)
-        return;
+/* The sums of a period. */
+struct totals {
+    unsigned long long incidents[TALLY_COUNTS], notifications[SHADOW_VERDICTS];
+};
 
-    struct buf text = { 0 };
-    buf_printf(&text, "%s: %llu.", subject, (unsigned long long)count);
-    jw_object(writer);
-    jw_kv(writer, STR("kind"), str_c(kind));
-    jw_kv(writer, STR("text"), buf_view(&text));
-    jw_object_end(writer);
-    buf_deinit(&text);
-}
-
-static void write_counts(const struct shadow_report *report, wall_ms since,
-                         struct json_writer *writer)
+static struct totals totals_since(const struct shadow_report *report, wall_ms since)
 {
-    uint64_t counts[SHADOW_VERDICTS] = { 0 };
+    struct totals totals = { 0 };
     const struct minute *minute;
     for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;)
         for (size_t i = 0; minute->start >= since && i < SHADOW_VERDICTS; i++)
-            counts[i] += minute->counts[i];
+            totals.notifications[i] += minute->counts[i];
 
-    struct str result = counts[SHADOW_MATCHING] > 0 ? STR("match") : STR("unknown");
-    jw_key_object(writer, STR("counts"));
-    for (enum shadow_verdict verdict = 0; verdict < SHADOW_VERDICTS; verdict++) {
-        jw_kv_u64(writer, shadow_verdict_name(verdict), counts[verdict]);
-        if (counts[verdict] > 0 && shadow_verdict_is_difference(verdict))
-            result = STR("different");
+    const struct tally *tally;
+    for (size_t cursor = 0; (tally = map64_next(&report->tallies, &cursor)) != NULL;)
+        for (size_t i = 0; tally->start + HOUR_MS > since && i < TALLY_COUNTS; i++)
+            totals.incidents[i] += tally->counts[i];
+    return totals;
+}
+
+/* Writes the result of the whole report, and the sentences that every client shows for it. */
+static void write_result(const struct totals *totals, struct json_writer *writer)
+{
+    const unsigned long long *incidents = totals->incidents;
+    enum shadow_verdict worst = SHADOW_VERDICTS - 1;
+    while (worst > SHADOW_MATCHING && totals->notifications[worst] == 0)
+        worst--;
+
+    const char *result = "match", *conclusion = "The notifications agree.";
+    if (shadow_verdict_is_difference(worst)) {
+        result = "different";
+        conclusion = "The shadow differs from production.";
+    } else if (worst == SHADOW_UNKNOWN) {
+        result = "unknown";
+        conclusion = "The result is unknown, because some notifications could not be judged.";
+    } else if (totals->notifications[SHADOW_MATCHING] == 0 && incidents[SIDE_BOTH] == 0) {
+        result = "unknown";
+        conclusion = "The result is unknown, because no notification has matched yet.";
+    } else if (incidents[SIDE_PRODUCTION] || incidents[SIDE_SHADOW] || incidents[TALLY_LATE]) {
+        conclusion = "The notifications agree, except where a known, harmless reason applies, such "
+                     "as the phase of the group timers.";
     }
-    jw_object_end(writer);
-    jw_kv(writer, STR("result"), result);
 
-    jw_key_array(writer, STR("caveats"));
-    write_caveat(
-        writer, "timing", counts[SHADOW_TIMING],
-        "Notifications that only one side sent, which the times of the flushes can explain");
-    write_caveat(writer, "unobserved", counts[SHADOW_UNOBSERVED],
-                 "Notifications that could not be compared, because production was not observed");
-    uint64_t unobserved_ms = 0;
-    for (size_t i = 0; i < report->gaps_count; i++)
-        unobserved_ms +=
-            (uint64_t)max_i64(report->gaps[i].to - max_i64(report->gaps[i].from, since), 0);
-    write_caveat(writer, "gaps", unobserved_ms / 1000,
-                 "Seconds in which production was not observed");
-    jw_array_end(writer);
+    struct buf summary = { 0 };
+    buf_printf(&summary,
+               "Incidents notified: %llu by both sides, %llu only by production, %llu only by the "
+               "shadow. The shadow was late for %llu.",
+               incidents[SIDE_BOTH], incidents[SIDE_PRODUCTION], incidents[SIDE_SHADOW],
+               incidents[TALLY_LATE]);
+    jw_kv(writer, STR("summary"), buf_view(&summary));
+    jw_kv(writer, STR("result"), str_c(result));
+    jw_kv(writer, STR("conclusion"), str_c(conclusion));
+    jw_kv(writer, STR("scope"),
+          STR("This does not cover message texts, secrets, destinations or send_resolved. "
+              "`tocsinctl shadow report --production.url=URL` also compares the configurations."));
+    buf_deinit(&summary);
 }
 
 static int by_receiver(const void *a, const void *b)
@@ -384,22 +377,12 @@ static int by_receiver(const void *a, const void *b)
 
 static void write_receiver(const struct tally *sum, struct json_writer *writer)
 {
-    uint64_t both = 0;
     jw_object(writer);
     jw_kv(writer, STR("name"), buf_view(&sum->receiver));
-    jw_key_array(writer, STR("firstNotification"));
-    for (size_t i = 0; i < RANGES; i++) {
-        both += sum->counts[SIDES + i];
-        jw_object(writer);
-        jw_kv(writer, STR("range"), str_c(ranges[i].name));
-        jw_kv_u64(writer, STR("count"), sum->counts[SIDES + i]);
-        jw_object_end(writer);
-    }
-    jw_array_end(writer);
-    jw_kv_u64(writer, STR("both"), both);
+    jw_kv_u64(writer, STR("both"), sum->counts[SIDE_BOTH]);
     jw_kv_u64(writer, STR("onlyProduction"), sum->counts[SIDE_PRODUCTION]);
     jw_kv_u64(writer, STR("onlyShadow"), sum->counts[SIDE_SHADOW]);
-    jw_kv_u64(writer, STR("maxLaterMs"), sum->later_ms_max);
+    jw_kv_u64(writer, STR("late"), sum->counts[TALLY_LATE]);
     jw_object_end(writer);
 }
 
@@ -421,9 +404,8 @@ static void write_receivers(const struct shadow_report *report, wall_ms since,
             write_receiver(&copies[i], writer);
             continue;
         }
-        for (size_t k = 0; k < SIDES + RANGES; k++)
+        for (size_t k = 0; k < TALLY_COUNTS; k++)
             copies[i + 1].counts[k] += copies[i].counts[k];
-        copies[i + 1].later_ms_max = max_u64(copies[i + 1].later_ms_max, copies[i].later_ms_max);
     }
     jw_array_end(writer);
     mem_free(copies);
@@ -488,21 +470,27 @@ void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
                               struct json_writer *writer)
 {
     since = start_of_minute(since);
+    const struct totals totals = totals_since(report, since);
     jw_object(writer);
+    write_result(&totals, writer);
     jw_time(writer, STR("since"), wire_time_from_ms(max_i64(since, report->started_at)));
     if (report->progress.polled_at)
         jw_time(writer, STR("lastPollAt"), wire_time_from_ms(report->progress.polled_at));
     jw_kv_u64(writer, STR("pending"), report->progress.pending);
-    write_counts(report, since, writer);
     write_receivers(report, since, writer);
 
-    jw_key_object(writer, STR("causes"));
-    for (enum shadow_verdict verdict = 0; verdict < SHADOW_VERDICTS; verdict++) {
-        jw_key_array(writer, shadow_verdict_name(verdict));
-        write_causes(&report->findings[verdict], since, writer);
+    jw_key_array(writer, STR("verdicts"));
+    for (size_t i = SHADOW_VERDICTS; i-- > 0;) {
+        jw_object(writer);
+        jw_kv(writer, STR("name"), str_c(verdicts[i].name));
+        jw_kv(writer, STR("title"), str_c(verdicts[i].title));
+        jw_kv_u64(writer, STR("count"), totals.notifications[i]);
+        jw_key_array(writer, STR("causes"));
+        write_causes(&report->findings[i], since, writer);
         jw_array_end(writer);
+        jw_object_end(writer);
     }
-    jw_object_end(writer);
+    jw_array_end(writer);
 
     jw_key_array(writer, STR("gaps"));
     for (size_t i = 0; i < report->gaps_count; i++) {
@@ -516,13 +504,6 @@ void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
         jw_object_end(writer);
     }
     jw_array_end(writer);
-
-    jw_key_object(writer, STR("resources"));
-    jw_kv_f64(writer, STR("runningSeconds"), (double)report->running_ms / 1000);
-    jw_kv_f64(writer, STR("cpuSeconds"), (double)report->cpu_ms / 1000);
-    jw_kv_u64(writer, STR("memoryBytes"), report->memory_bytes);
-    jw_kv_u64(writer, STR("memoryPeakBytes"), report->memory_peak_bytes);
-    jw_object_end(writer);
     jw_object_end(writer);
 }
 
@@ -551,9 +532,6 @@ void shadow_report_encode(const struct shadow_report *report, struct buf *out)
     buf_c(out, FILE_MAGIC);
     varint_write(out, report->started_at);
     varint_write(out, report->progress.compared_until);
-    uvarint_write(out, report->running_ms);
-    uvarint_write(out, report->cpu_ms);
-    uvarint_write(out, report->memory_peak_bytes);
 
     const struct minute *minute;
     for (size_t cursor = 0; (minute = map64_next(&report->minutes, &cursor)) != NULL;) {
@@ -568,9 +546,8 @@ void shadow_report_encode(const struct shadow_report *report, struct buf *out)
         uvarint_write(out, RECORD_TALLY);
         varint_write(out, tally->start);
         encode_text(out, buf_view(&tally->receiver));
-        for (size_t i = 0; i < SIDES + RANGES; i++)
+        for (size_t i = 0; i < TALLY_COUNTS; i++)
             uvarint_write(out, tally->counts[i]);
-        uvarint_write(out, tally->later_ms_max);
     }
 
     for (size_t i = 0; i < SHADOW_VERDICTS; i++)
@@ -608,10 +585,10 @@ static bool decode_tally(struct shadow_report *report, wall_ms start, struct str
         return false;
 
     struct tally *tally = tally_of(report, start, receiver);
-    for (size_t i = 0; i < SIDES + RANGES; i++)
+    for (size_t i = 0; i < TALLY_COUNTS; i++)
         if (!uvarint_take(rest, &tally->counts[i]))
             return false;
-    return uvarint_take(rest, &tally->later_ms_max);
+    return true;
 }
 
 static bool decode_finding(struct shadow_report *report, wall_ms at, struct str *rest)
@@ -675,9 +652,7 @@ struct shadow_report *shadow_report_decode(struct str bytes, struct err *err)
     struct shadow_report *report = shadow_report_new(0);
     struct str rest = str_from(content, strlen(FILE_MAGIC));
     bool ok = decode_time(&rest, &report->started_at) &&
-              decode_time(&rest, &report->progress.compared_until) &&
-              uvarint_take(&rest, &report->running_ms) && uvarint_take(&rest, &report->cpu_ms) &&
-              uvarint_take(&rest, &report->memory_peak_bytes);
+              decode_time(&rest, &report->progress.compared_until);
     while (ok && rest.n > 0)
         ok = decode_record(report, &rest);
     if (ok)

@@ -1,5 +1,5 @@
 /* The report of a shadow: the incidents of which each side notified, how many notifications got
- * each verdict, the latest findings, the periods that were not observed, and the use of resources.
+ * each verdict, the latest findings, and the periods that were not observed.
  * docs/developers/formats/shadow-report.md describes its file.
  *
  * The report does no I/O and reads no clock. One thread at a time may use it. */
@@ -18,11 +18,10 @@
 /* See internals/shadow.md. A greater value is worse. The values are stored in the file. */
 enum shadow_verdict {
     SHADOW_MATCHING,
-    SHADOW_DUPLICATE,
-    SHADOW_TIMING,
-    SHADOW_IMPROVEMENT,
-    SHADOW_UNOBSERVED,
-    SHADOW_MISSING, /* This verdict and the following ones are differences. */
+    SHADOW_EXPLAINED,
+    SHADOW_UNKNOWN,
+    SHADOW_LATE, /* This verdict and the following ones are differences. */
+    SHADOW_MISSING,
     SHADOW_EXTRA,
     SHADOW_ERROR,
     SHADOW_VERDICTS
@@ -42,7 +41,7 @@ struct shadow_incident {
     struct str receiver;
     enum shadow_side side;
     wall_ms at;
-    int64_t later_ms; /* For SIDE_BOTH, the shadow's first notification minus that of production. */
+    bool is_late; /* Both sides notified, and the shadow did so later than the tolerance. */
 };
 
 /* The verdict on one notification. */
@@ -81,10 +80,6 @@ void shadow_report_add_incident(struct shadow_report *report,
  * new reason, which is copied. */
 void shadow_report_add_gap(struct shadow_report *report, wall_ms from, wall_ms to,
                            struct str reason);
-
-/* Records that the server has used cpu_ms of CPU time in elapsed_ms, and now uses memory_bytes. */
-void shadow_report_add_usage(struct shadow_report *report, uint64_t elapsed_ms, uint64_t cpu_ms,
-                             uint64_t memory_bytes);
 
 /* Records the progress, and drops everything that is older than SHADOW_RETENTION_MS. */
 void shadow_report_advance(struct shadow_report *report, wall_ms now,

@@ -228,7 +228,6 @@ def noise(count):
 
 
 def shadow():
-    ranges = ["earlier", "within 5s", "within 1m", "within 5m", "later"]
     finding = {"at": at(-3), "receiver": "on-call", "integration": "pagerduty[0]"}
     cause = {
         "side": "production",
@@ -240,17 +239,18 @@ def shadow():
         "result": "different",
         "since": at(-48),
         "lastPollAt": at(-1),
-        "resources": {
-            "cpuSeconds": 2,
-            "runningSeconds": 172800,
-            "memoryBytes": 7 << 20,
-            "memoryPeakBytes": 9 << 20,
-        },
-        "receivers": [
-            {**receiver, "firstNotification": [{"range": r, "count": 5} for r in ranges]}
+        "summary": "Incidents notified: 28 by both sides, 1 only by production, 0 only by the shadow. The shadow was late for 2.",
+        "conclusion": "The shadow differs from production.",
+        "scope": "This does not cover message texts, secrets, destinations or send_resolved.",
+        "receivers": [{**receiver, "late": 2}],
+        "verdicts": [
+            {
+                "name": "missing",
+                "title": "Missing notifications in the shadow",
+                "count": 1,
+                "causes": [cause],
+            }
         ],
-        "counts": {"matching": 104, "missing": 1},
-        "causes": {"missing": [cause]},
     }
 
 

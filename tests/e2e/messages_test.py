@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 from email_test import SmtpServer
 from example_lib import example, start_example
 from harness import *
-from shadow_test import report, start_member, start_shadow
+from shadow_test import counts, start_member, start_shadow
 
 STYLE = "global: {message_style: actionable}\n"
 ROUTE = "route: {receiver: all, group_by: [alertname], group_wait: 0s, group_interval: 1s}\n"
@@ -377,7 +377,7 @@ def test_style_of_a_shadow_is_no_difference():
         post_alerts(server.port, alert("Disk"))
 
     def all_match():
-        return report(shadow)["counts"]["matching"] == RECEIVERS.count("URL") + 1
+        return counts(shadow)["matching"] == RECEIVERS.count("URL") + 1
 
     wait_for("a match for each integration", all_match, 30, 0.1)
     assert "Acknowledge" not in str(services.wait("Disk"))

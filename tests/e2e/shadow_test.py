@@ -9,6 +9,7 @@ The long test has these settings. Its variants may run at the same time, in sepa
 """
 
 import random
+import re
 import tarfile
 from pathlib import Path
 
@@ -57,9 +58,13 @@ def report(shadow):
     return get_json(shadow.port, "/api/v2/tocsin/shadow")
 
 
+def counts(shadow):
+    return {verdict["name"]: verdict["count"] for verdict in report(shadow)["verdicts"]}
+
+
 def findings(shadow, verdict):
     """Returns the findings of a verdict, each with the reason and the side of its cause."""
-    causes = report(shadow)["causes"][verdict]
+    [causes] = [v["causes"] for v in report(shadow)["verdicts"] if v["name"] == verdict]
     return [
         {**finding, "reason": cause["reason"], "side": cause["side"]}
         for cause in causes
@@ -111,7 +116,7 @@ def test_report_shows_matches_and_differences():
 
     assert {f["side"] for f in findings(changed, "missing")} == {"production"}
     assert all(receiver["both"] > 0 for receiver in report(equal)["receivers"])
-    assert "Only production" in out and "Add --production.url" in out, out
+    assert "Only production" in out and "--production.url" in out, out
 
     # The log shows neither timers nor destinations, but the configurations do.
     url = f"--production.url=http://127.0.0.1:{production.port}"
@@ -137,8 +142,6 @@ def test_report_shows_matches_and_differences():
 
 def test_equal_files_stay_equal_after_production_has_paged():
     sink, address = Sink(), f"127.0.0.1:{free_port()}"
-
-    # The default details depend on the version of Alertmanager.
     config = f"""
 route: {{receiver: pager, group_wait: 1s}}
 receivers:
@@ -146,7 +149,9 @@ receivers:
   pagerduty_configs:
   - url: "{sink.url}"
     routing_key: k
-    details: {{firing: a, resolved: b, num_firing: c, num_resolved: d}}
+    details: {{team: db}}
+- name: chat
+  slack_configs: [{{api_url: "{sink.url}", channel: ops}}]
 """
     production = start_member(config, address, binary=upstream_program("alertmanager", AM))
     shadow = start_shadow(config, [address])
@@ -155,7 +160,37 @@ receivers:
     wait_for("the match", lambda: report(shadow)["result"] == "match", 60, 0.1)
     url = f"--production.url=http://127.0.0.1:{production.port}"
     code, out, _ = ctl(shadow, "shadow", "report", url)
-    assert code == 0, out
+    assert code == 0 and "0 of 1 alerts" in out, out
+
+    # Alertmanager 0.30 and 0.32 changed these defaults. The report shows both values.
+    version = get_json(production.port, "/api/v2/status")["versionInfo"]["version"]
+    if int(version.split(".")[1]) < 30:
+        for value in ("pagerduty.default.instances", "toJson", "danger", "slack.default.color"):
+            assert value in out, out
+
+    changed = config.replace("team: db", "team: [web]").replace("channel:", "color: red, channel:")
+    Path(shadow.config_path).write_text(changed)
+    assert call(shadow.port, "POST", "/-/reload")[0] == 200
+    code, out, _ = ctl(shadow, "shadow", "report", url)
+    assert code == 1 and "details.team changed" in out and "color changed" in out, out
+
+
+def test_longer_group_wait_fails_without_comparing_the_configurations():
+    sink, address = Sink(), f"127.0.0.1:{free_port()}"
+    config = short_config(sink)
+    production = start_member(config, address)
+    shadow = start_shadow(config.replace("group_wait: 1s", "group_wait: 8s"), [address])
+
+    # Every incident ends within the shadow's group_wait. The first ones are too close to its start.
+    def missed_incidents():
+        brief = alert(f"Brief{time.monotonic_ns()}", starts=time.time(), ends=time.time() + 4)
+        for server in (shadow, production):
+            post_alerts(server.port, brief)
+        return any("group_wait" in finding["reason"] for finding in findings(shadow, "missing"))
+
+    wait_for("a missed incident", missed_incidents, 120, 1)
+    code, out, _ = ctl(shadow, "shadow", "report")
+    assert code == 1 and re.match(r"Incidents notified: 0 by both sides, [1-9]", out), out
 
 
 def test_shadow_sends_nothing_and_its_log_is_not_reused():
@@ -249,7 +284,7 @@ def test_email_templates_and_credential_files_are_checked():
     shadow = start_shadow(json.dumps(config), [address])
     post_alerts(shadow.port, alert("Down"))
 
-    wait_for("the errors", lambda: report(shadow)["counts"]["error"] >= 6, 30, 0.1)
+    wait_for("the errors", lambda: counts(shadow)["error"] >= 6, 30, 0.1)
     wait_for("the valid integrations", lambda: report(shadow)["pending"] >= 2, 30, 0.1)
     errors = findings(shadow, "error")
     broken = {f"{kind}[{index}]" for kind in ("webhook", "email") for index in (1, 2, 3)}
@@ -373,14 +408,14 @@ def test_random_incidents_beside_three_alertmanagers(variant):
     wait_for("no alerts", lambda: not get_json(equal.port, "/api/v2/alerts"), 180, 1)
     wait_for("all verdicts", lambda: report(equal)["pending"] == 0, 180, 1)
 
-    counts = report(equal)["counts"]
+    totals = counts(equal)
     print(f"\n{variant}: production sent {len(sink.calls)} notifications; {restarts} restarts")
-    print("Changed route:", report(rerouted)["counts"])
-    print("Removed inhibition:", report(uninhibited)["counts"])
+    print("Changed route:", counts(rerouted))
+    print("Removed inhibition:", counts(uninhibited))
     code, out, _ = ctl(equal, "shadow", "report")
     print(f"Equal files:\n{out}")
-    assert counts["missing"] == 0 and counts["error"] == 0
-    assert counts["matching"] >= len(sink.calls) / (2 if variant == "steady" else 10)
+    assert totals["missing"] == 0 and totals["error"] == 0
+    assert totals["matching"] >= len(sink.calls) / (2 if variant == "steady" else 10)
     assert code == 0 or variant == "restarts"
     assert any('to "chat"' in f["reason"] for f in findings(rerouted, "missing"))
     assert any("Slow" in f["alert"] for f in findings(uninhibited, "extra"))

@@ -421,7 +421,7 @@ static const struct command shadow_commands[] = {
                 "The output counts the incidents of which each side notified a receiver, and lists "
                 "the differences by cause. With -o extended it also lists "
                 "the other findings. The exit code is 0 if there is no difference, 1 if there is "
-                "one, and 2 after an error or if nothing could be compared.",
+                "one, and 2 after an error or if the result is unknown.",
         .examples = "% shadow report --production.url=http://alertmanager:9093\n"
                     "% shadow report --since=2d -o extended",
     },

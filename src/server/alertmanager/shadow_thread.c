@@ -16,8 +16,6 @@
 #include "server/runtime/gossip_options.h"
 #include "shadow/inputs.h"
 
-#include <sys/resource.h>
-
 enum { INBOX_MAX = 1 << 20, NS_PER_MS = 1000000 };
 enum { SAVE_INTERVAL_MS = 60000, WARNING_INTERVAL_MS = 60000, CONFIG_WAIT_MS = 20 };
 
@@ -31,14 +29,13 @@ struct shadow_stats {
            "Notifications that a shadow has compared with production, by verdict.",                \
            "verdict=" name)
 static const struct metric_desc shadow_metrics[] = {
-    VERDICT_METRIC(SHADOW_DUPLICATE, "duplicate"),
     VERDICT_METRIC(SHADOW_ERROR, "error"),
+    VERDICT_METRIC(SHADOW_EXPLAINED, "explained"),
     VERDICT_METRIC(SHADOW_EXTRA, "extra"),
-    VERDICT_METRIC(SHADOW_IMPROVEMENT, "improvement"),
+    VERDICT_METRIC(SHADOW_LATE, "late"),
     VERDICT_METRIC(SHADOW_MATCHING, "matching"),
     VERDICT_METRIC(SHADOW_MISSING, "missing"),
-    VERDICT_METRIC(SHADOW_TIMING, "timing"),
-    VERDICT_METRIC(SHADOW_UNOBSERVED, "unobserved"),
+    VERDICT_METRIC(SHADOW_UNKNOWN, "unknown"),
     METRIC(GAUGE, struct shadow_stats, pending, "tocsin_shadow_notifications_pending",
            "Notifications of a shadow or of production that have no verdict yet."),
     METRIC(COUNTER, struct shadow_stats, poll_failures, "tocsin_shadow_poll_failures_total",
@@ -88,8 +85,6 @@ struct shadow_thread {
 
     struct side_log logs[SIDES];
     struct shadow_compare *compare;
-    mono_ms measured_at;
-    uint64_t measured_cpu_ms;
 
     struct buf report_path;
     struct mutex lock; /* Protects report. Rank: leaf. */
@@ -123,29 +118,12 @@ static void add_gap(void *arg, wall_ms from, wall_ms to, struct str reason)
     mutex_unlock(&shadow->lock);
 }
 
-static uint64_t process_cpu_ms(void)
-{
-    struct rusage usage = { 0 };
-    (void)getrusage(RUSAGE_SELF, &usage);
-    return (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000 +
-           (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1000;
-}
-
 static void advance_report(struct shadow_thread *shadow, wall_ms now,
                            struct shadow_progress progress)
 {
-    const mono_ms measured_at = clock_mono();
-    const uint64_t cpu_ms = process_cpu_ms();
-    const uint64_t memory_bytes = memory_get_usage(shadow->process->memory).used_bytes;
-
     mutex_lock(&shadow->lock);
     shadow_report_advance(shadow->report, now, progress);
-    shadow_report_add_usage(shadow->report, (uint64_t)(measured_at.ms - shadow->measured_at.ms),
-                            cpu_ms - shadow->measured_cpu_ms, memory_bytes);
     mutex_unlock(&shadow->lock);
-
-    shadow->measured_at = measured_at;
-    shadow->measured_cpu_ms = cpu_ms;
     gauge_set(&shadow->stats.pending, (double)progress.pending);
 }
 
@@ -466,7 +444,6 @@ struct shadow_thread *shadow_thread_new(const struct process *process)
     shadow->inbox = mailbox_new(shadow->loop, "shadow", INBOX_MAX, deliver, shadow);
     shadow->round_timer = (struct loop_timer){ .fire = begin_round, .arg = shadow };
     shadow->save_timer = (struct loop_timer){ .fire = save_report, .arg = shadow };
-    shadow->measured_at = clock_mono();
     mutex_init(&shadow->lock);
     buf_printf(&shadow->report_path, "%.*s/" SHADOW_REPORT_FILE,
                STR_ARG(flags->alerting.storage_path));

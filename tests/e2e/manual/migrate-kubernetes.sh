@@ -39,7 +39,7 @@ jq -r '.items[0].spec.template.spec.containers[0].args[]' shadow.json | xargs to
 wait_for_shadow 127.0.0.4:9093
 run 'for server in $SERVICE'
 eventually run 'localhost:9093 shadow report'
-expect 'No differences' 'pager  *1  *0  *0'
+expect 'The notifications agree' 'pager  *1  *0  *0'
 
 # No container may result in a pod that sends real notifications.
 derive_with() {

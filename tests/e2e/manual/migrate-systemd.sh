@@ -30,7 +30,7 @@ run 'systemd-run'
 wait_for_shadow localhost:9095
 run 'for server in am1'
 eventually run 'am1:9095 shadow report'
-expect 'No differences' 'pager  *1  *0  *0'
+expect 'The notifications agree' 'pager  *1  *0  *0'
 run 'systemctl stop'
 
 for host in 1 2 3; do

@@ -25,7 +25,7 @@ static struct world {
     int64_t logged_repeat_ms;
     struct buf verdicts, reason;
     size_t incidents[SIDE_BOTH + 1];
-    int64_t later_ms;
+    size_t late_incidents;
     int64_t gap_ms;
 } world;
 
@@ -42,7 +42,7 @@ static void on_incident(void *arg, const struct shadow_incident *incident)
 {
     (void)arg;
     world.incidents[incident->side]++;
-    world.later_ms = incident->later_ms;
+    world.late_incidents += incident->is_late;
 }
 
 static void on_gap(void *arg, wall_ms from, wall_ms to, struct str reason)
@@ -54,20 +54,19 @@ static void on_gap(void *arg, wall_ms from, wall_ms to, struct str reason)
 
 static void pass(int seconds)
 {
-    struct buf destinations = { 0 };
-    shadow_destinations_add(&destinations, str_c(world.routed_to), STR("{}:{}"));
     for (; seconds > 0; seconds -= POLL_S) {
         world.now += POLL_S * 1000;
         for (uint64_t hash = A; hash <= B; hash++)
             if (world.alerts[hash].hash &&
-                shadow_compare_sample_alert(world.compare, world.now, &world.alerts[hash]))
-                shadow_compare_describe_alert(world.compare, hash, STR("{a=\"b\"}"),
-                                              buf_view(&destinations));
+                shadow_compare_sample_alert(world.compare, world.now, &world.alerts[hash])) {
+                shadow_compare_describe_alert(world.compare, hash, STR("{a=\"b\"}"));
+                shadow_compare_add_destination(world.compare, hash, str_c(world.routed_to),
+                                               STR("{}:{}"));
+            }
         (void)shadow_compare_step(world.compare, world.now);
         if (!world.is_unreachable)
             shadow_compare_polled(world.compare, world.now, 3, world.members_hash);
     }
-    buf_deinit(&destinations);
 }
 
 /* Begins an incident in the shadow, and lets group_wait pass. */
@@ -134,6 +133,8 @@ static int set_up(void **state)
                             .routed_to = "pager",
                             .logged_repeat_ms = 4 * HOUR * 1000,
                             .route = { .kind = SHADOW_ROUTE_CONFIGURED,
+                                       .wait_ms = 30 * 1000,
+                                       .interval_ms = 5 * MINUTE * 1000,
                                        .flush_ms = 5 * MINUTE * 1000,
                                        .repeat_ms = 4 * HOUR * 1000,
                                        .send_resolved = true } };
@@ -160,7 +161,7 @@ static void alerts_divided_among_flushes_are_no_difference(void **state)
     notify(SIDE_SHADOW, A | B, 0);
     pass(5 * MINUTE);
     notify(SIDE_PRODUCTION, A | B, 0);
-    expect("matching timing", "another flush");
+    expect("explained explained explained", "already notified");
 }
 
 static void duplicate_is_a_difference_only_from_the_shadow(void **state)
@@ -168,7 +169,7 @@ static void duplicate_is_a_difference_only_from_the_shadow(void **state)
     (void)state;
     both_notify_of_a();
     notify(SIDE_PRODUCTION, A, 0);
-    expect("duplicate", "Production");
+    expect("explained", "Production");
     notify(SIDE_SHADOW, A, 0);
     expect("extra", "already notified");
 }
@@ -191,7 +192,7 @@ static void builtin_name_excuses_only_a_notification_of_the_shadow(void **state)
     notify(SIDE_PRODUCTION, A, 0);
     expect("missing", "did not notify");
     notify(SIDE_SHADOW, B, 0);
-    expect("improvement", "itself");
+    expect("explained", "itself");
 }
 
 static void alert_that_never_arrived_is_missing(void **state)
@@ -237,7 +238,7 @@ static void added_inhibition_is_missing_within_a_notified_group(void **state)
     notify(SIDE_SHADOW, A, 0);
     pass(10);
     notify(SIDE_PRODUCTION, A | B, 0);
-    expect("timing missing", "inhibited");
+    expect("explained missing", "inhibited");
 }
 
 static void removed_inhibition_is_extra(void **state)
@@ -256,7 +257,7 @@ static void inhibition_lost_in_a_restart_is_no_difference(void **state)
     world.members_hash++;
     pass(MINUTE);
     notify(SIDE_PRODUCTION, A, 0);
-    expect("improvement", "restarted");
+    expect("explained", "restarted");
 }
 
 static void silenced_alert_is_missing_unless_the_silence_is_new(void **state)
@@ -264,7 +265,7 @@ static void silenced_alert_is_missing_unless_the_silence_is_new(void **state)
     (void)state;
     fire(A, SHADOW_NEWLY_SILENCED);
     notify(SIDE_PRODUCTION, A, 0);
-    expect("timing", "new silence");
+    expect("unknown", "new silence");
     fire(B, SHADOW_SILENCED);
     notify(SIDE_PRODUCTION, B, 0);
     expect("missing", "silenced");
@@ -277,7 +278,83 @@ static void incident_between_two_flushes_is_no_difference(void **state)
     fire(B, 0);
     notify(SIDE_PRODUCTION, A | B, 0);
     world.alerts[B].state = 0;
-    expect("timing", "briefly");
+    expect("explained", "no flush");
+}
+
+static void short_incident_within_a_longer_group_wait_is_missing(void **state)
+{
+    (void)state;
+    world.route.wait_ms = 4 * MINUTE * 1000;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    pass(MINUTE);
+    world.alerts[A].state = 0;
+    expect("missing", "group_wait");
+    assert_int_equal(world.incidents[SIDE_PRODUCTION], 1);
+}
+
+static void long_incident_with_a_longer_group_wait_is_late(void **state)
+{
+    (void)state;
+    world.route.wait_ms = 4 * MINUTE * 1000;
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    pass(210);
+    notify(SIDE_SHADOW, A, 0);
+    expect("late explained", "already notified");
+    assert_int_equal(world.late_incidents, 1);
+}
+
+static void short_incident_of_a_new_group_is_not_excused(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    pass(MINUTE);
+    world.alerts[A].state = 0;
+    expect("extra", "Production inhibited");
+}
+
+static void short_incident_across_an_expected_flush_is_unknown(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    fire(B, 0);
+    notify(SIDE_PRODUCTION, A | B, 0);
+    pass(3 * MINUTE);
+    world.alerts[B].state = 0;
+    expect("unknown", "do not explain");
+}
+
+static void longer_group_interval_is_not_excused(void **state)
+{
+    (void)state;
+    world.route.interval_ms = 15 * MINUTE * 1000;
+    world.route.flush_ms = world.route.interval_ms;
+    both_notify_of_a();
+    fire(B, 0);
+    notify(SIDE_PRODUCTION, A | B, 0);
+    world.alerts[B].state = 0;
+    pass(10 * MINUTE);
+    expect("unknown", "group_interval");
+}
+
+/* Alertmanager 0.25 then waits for group_interval, and not for group_wait. */
+static void group_revived_by_a_repeated_resolution_is_explained(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    world.alerts[A].state = 0;
+    notify(SIDE_PRODUCTION, 0, A);
+    notify(SIDE_SHADOW, 0, A);
+    pass(3 * MINUTE);
+    world.alerts[A].updated_at = world.now;
+    pass(10);
+    fire(B, 0);
+    notify(SIDE_SHADOW, B, 0);
+    pass(3 * MINUTE);
+    world.alerts[B].state = 0;
+    expect("matching explained", "no flush");
 }
 
 static void lost_resolution_is_missing(void **state)
@@ -304,26 +381,26 @@ static void resolution_of_a_stale_alert_differs_in_timing(void **state)
     both_notify_of_a();
     world.alerts[A].state = SHADOW_STALE;
     notify(SIDE_PRODUCTION, 0, A);
-    expect("timing", "stale");
+    expect("explained", "stale");
 }
 
-static void reminder_after_a_postponed_step_is_an_improvement(void **state)
+static void reminder_after_a_postponed_step_is_explained(void **state)
 {
     (void)state;
     both_notify_of_a();
     world.alerts[A].was_postponed = true;
     notify(SIDE_SHADOW, A, 0);
-    expect("improvement", "postponed");
+    expect("explained", "postponed");
 }
 
-static void resolution_withheld_by_mute_action_is_an_improvement(void **state)
+static void resolution_withheld_by_mute_action_is_unknown(void **state)
 {
     (void)state;
     world.route.resolves_muted = true;
     both_notify_of_a();
     world.alerts[A].state = 0;
     notify(SIDE_PRODUCTION, 0, A);
-    expect("improvement", "mute_action");
+    expect("unknown", "mute_action");
 }
 
 static void unsent_resolution_gets_no_verdict(void **state)
@@ -344,7 +421,7 @@ static void repeats_may_drift_but_not_stop(void **state)
     expect("extra", "repeat_interval");
     pass(HOUR);
     notify(SIDE_PRODUCTION, A, 0);
-    expect("timing", "not due");
+    expect("explained", "not due");
 }
 
 static void longer_repeat_interval_is_missing(void **state)
@@ -357,22 +434,22 @@ static void longer_repeat_interval_is_missing(void **state)
     expect("missing", "repeat_interval");
 }
 
-static void escalation_is_an_improvement(void **state)
+static void escalation_is_explained(void **state)
 {
     (void)state;
     world.route.kind = SHADOW_ROUTE_DERIVED;
     fire(A, 0);
     notify(SIDE_SHADOW, A, 0);
-    expect("improvement", "escalation");
+    expect("explained", "escalation");
 }
 
-static void failed_polls_make_a_difference_unobserved(void **state)
+static void failed_polls_make_a_difference_unknown(void **state)
 {
     (void)state;
     fire(A, 0);
     notify(SIDE_SHADOW, A, 0);
     world.is_unreachable = true;
-    expect("unobserved", "not observed");
+    expect("unknown", "not observed");
     assert_int_equal(world.gap_ms, 8 * MINUTE * 1000);
 }
 
@@ -396,7 +473,7 @@ static void memory_limit_causes_a_gap_and_no_difference(void **state)
     fire(A, 0);
     notify(SIDE_PRODUCTION, A, 0);
     notify(SIDE_SHADOW, A, 0);
-    expect("unobserved", "not observed");
+    expect("unknown", "not observed");
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -410,14 +487,14 @@ static void resolution_repeated_beside_a_muted_alert_is_no_difference(void **sta
     world.alerts[A].state |= SHADOW_SILENCED;
     pass(5 * MINUTE);
     notify(SIDE_SHADOW, 0, B);
-    expect("matching timing", "were muted");
+    expect("matching explained", "were muted");
 }
 
 static void incidents_are_counted_by_the_side_that_notified(void **state)
 {
     (void)state;
     both_notify_of_a();
-    assert_int_equal(world.later_ms, -20000);
+    assert_int_equal(world.late_incidents, 0);
     notify(SIDE_PRODUCTION, A, 0);
     fire(B, 0);
     notify(SIDE_PRODUCTION, A | B, 0);
@@ -449,17 +526,23 @@ int main(void)
         CASE(inhibition_lost_in_a_restart_is_no_difference),
         CASE(silenced_alert_is_missing_unless_the_silence_is_new),
         CASE(incident_between_two_flushes_is_no_difference),
+        CASE(short_incident_within_a_longer_group_wait_is_missing),
+        CASE(long_incident_with_a_longer_group_wait_is_late),
+        CASE(short_incident_of_a_new_group_is_not_excused),
+        CASE(short_incident_across_an_expected_flush_is_unknown),
+        CASE(longer_group_interval_is_not_excused),
+        CASE(group_revived_by_a_repeated_resolution_is_explained),
         CASE(lost_resolution_is_missing),
         CASE(false_resolution_is_extra),
         CASE(resolution_of_a_stale_alert_differs_in_timing),
-        CASE(reminder_after_a_postponed_step_is_an_improvement),
-        CASE(resolution_withheld_by_mute_action_is_an_improvement),
+        CASE(reminder_after_a_postponed_step_is_explained),
+        CASE(resolution_withheld_by_mute_action_is_unknown),
         CASE(unsent_resolution_gets_no_verdict),
         CASE(resolution_repeated_beside_a_muted_alert_is_no_difference),
         CASE(repeats_may_drift_but_not_stop),
         CASE(longer_repeat_interval_is_missing),
-        CASE(escalation_is_an_improvement),
-        CASE(failed_polls_make_a_difference_unobserved),
+        CASE(escalation_is_explained),
+        CASE(failed_polls_make_a_difference_unknown),
         CASE(entries_of_the_first_poll_start_both_sides),
         CASE(memory_limit_causes_a_gap_and_no_difference),
         CASE(incidents_are_counted_by_the_side_that_notified),

@@ -40,7 +40,7 @@ static void difference_survives_two_busy_weeks_and_a_restart(void **state)
     for (int64_t hour = 0; hour < 2; hour++)
         shadow_report_add_incident(
             report,
-            &(struct shadow_incident){ STR("pager"), SIDE_BOTH, START + hour * 3600000, 7000 });
+            &(struct shadow_incident){ STR("pager"), SIDE_BOTH, START + hour * 3600000, true });
     for (wall_ms at = START + 60000; at <= START + 14 * DAY_MS; at += 60000)
         add(report, SHADOW_MATCHING, at, "equal");
 
@@ -50,15 +50,18 @@ static void difference_survives_two_busy_weeks_and_a_restart(void **state)
     report = shadow_report_decode(buf_view(&file), &(struct err){ 0 });
     assert_non_null(report);
     assert_int_equal(shadow_report_compared_until(report), START + 14 * DAY_MS);
-    assert_true(shows(report, 0, "\"matching\":20160,"));
+    assert_true(shows(report, 0, "\"count\":20160,"));
     assert_true(shows(report, 0, "the first day") && shows(report, 0, "no connection"));
-    assert_true(shows(report, 0, "\"5s to 1m later\",\"count\":2}"));
+    assert_true(shows(report, 0, "2 by both sides, 0 only by production") &&
+                shows(report, 0, "late for 2."));
     assert_true(shows(report, 0, "\"result\":\"different\""));
     assert_true(shows(report, START + DAY_MS, "\"result\":\"match\""));
 
-    add(report, SHADOW_TIMING, START + 31 * DAY_MS, "late");
+    add(report, SHADOW_EXPLAINED, START + 31 * DAY_MS, "late");
     assert_true(shows(report, 0, "\"result\":\"match\""));
     assert_false(shows(report, 0, "the first day") || shows(report, 0, "no connection"));
+    add(report, SHADOW_UNKNOWN, START + 31 * DAY_MS, "no evidence");
+    assert_true(shows(report, 0, "\"result\":\"unknown\""));
     shadow_report_free(report);
     buf_deinit(&file);
 }

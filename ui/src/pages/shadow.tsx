@@ -4,7 +4,7 @@ import { useTocsinApi } from "../api";
 import { Loaded, Paged, Time } from "../parts";
 import { type Place, navigate } from "../router";
 import { addStyles } from "../styles";
-import { formatDuration, formatIso, now, parseDuration } from "../time";
+import { formatIso, now, parseDuration } from "../time";
 import { serviceName } from "../words";
 import styles from "./shadow.page.css";
 
@@ -29,58 +29,50 @@ interface Receiver {
   both: number;
   onlyProduction: number;
   onlyShadow: number;
-  firstNotification: { range: string; count: number }[];
-  maxLaterMs: number;
+  late: number;
+}
+
+interface Verdict {
+  name: string;
+  title: string;
+  count: number;
+  causes: Cause[];
 }
 
 interface Report {
-  result: keyof typeof CONCLUSIONS;
+  result: "match" | "different" | "unknown";
+  summary: string;
+  conclusion: string;
+  scope: string;
   since: string;
   lastPollAt?: string;
   pending: number;
-  counts: Record<string, number>;
-  caveats: { kind: string; text: string }[];
   receivers: Receiver[];
-  causes: Record<string, Cause[]>;
+  verdicts: Verdict[];
   gaps: { from: string; to: string; reason: string }[];
-  resources: Record<"runningSeconds" | "cpuSeconds" | "memoryBytes" | "memoryPeakBytes", number>;
 }
 
-const CONCLUSIONS = {
-  match: "No differences were found in what was compared.",
-  different: "The shadow differs from production.",
-  unknown: "No notification could be compared yet.",
-};
 const SIDES = { production: "production", shadow: "the shadow", both: "both sides" };
-const DIFFERENCES = {
-  missing: "Missing in the shadow",
-  extra: "Extra in the shadow",
-  error: "Rendering errors",
-};
-const OTHER_VERDICTS = {
-  duplicate: "Duplicates by production",
-  timing: "Explained by timing",
-  improvement: "Documented improvements",
-  unobserved: "Not observed",
-};
 const PERIODS = ["30d", "14d", "7d", "1d", "1h"];
 
-const mebibytes = (bytes: number) => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+/** Renders the parts of a sentence that are in backticks as code. */
+const withCode = (text: string) =>
+  text.split("`").map((part, i) => (i % 2 ? <code>{part}</code> : part));
 
-function Causes({ report, name, title }: { report: Report; name: string; title: string }) {
-  if (report.counts[name] === 0) return null;
+function Causes({ name, title, count, causes }: Verdict) {
+  if (count === 0 || name === "matching") return null;
   return (
     <section class="shadow-panel">
       <h2>
-        {title}: {report.counts[name]}
+        {title}: {count}
       </h2>
-      {report.causes[name].map(({ side, reason, findings }) => (
+      {causes.map(({ side, reason, findings }) => (
         <details key={side + reason}>
           <summary>
             <b>
               {findings.length} by {SIDES[side]}:
             </b>{" "}
-            {reason}
+            {withCode(reason)}
           </summary>
           <ul>
             <Paged items={[...findings].reverse()} size={20}>
@@ -101,8 +93,7 @@ function Causes({ report, name, title }: { report: Report; name: string; title: 
 
 function Incidents({ receivers }: { receivers: Receiver[] }) {
   if (receivers.length === 0) return null;
-  const ranges = receivers[0].firstNotification.map(({ range }) => range);
-  const cell = (count: number, style = "") => <td class={count ? style : "dim"}>{count}</td>;
+  const cell = (count: number) => <td class={count ? "" : "dim"}>{count}</td>;
   return (
     <section class="shadow-panel">
       <h2>Incidents</h2>
@@ -110,12 +101,7 @@ function Incidents({ receivers }: { receivers: Receiver[] }) {
         <table>
           <thead>
             <tr>
-              <th rowSpan={2}>Receiver</th>
-              <th colSpan={3}>Notified by</th>
-              <th colSpan={ranges.length + 1}>The shadow's first notification was</th>
-            </tr>
-            <tr>
-              {["both", "only production", "only the shadow", ...ranges, "at most"].map((title) => (
+              {["Receiver", "Both", "Only production", "Only the shadow", "Late"].map((title) => (
                 <th>{title}</th>
               ))}
             </tr>
@@ -125,10 +111,9 @@ function Incidents({ receivers }: { receivers: Receiver[] }) {
               <tr key={receiver.name}>
                 <th scope="row">{receiver.name}</th>
                 {cell(receiver.both)}
-                {cell(receiver.onlyProduction, "shadow-lost")}
+                {cell(receiver.onlyProduction)}
                 {cell(receiver.onlyShadow)}
-                {receiver.firstNotification.map(({ count }) => cell(count))}
-                <td>{(receiver.maxLaterMs / 1000).toFixed(1)}s later</td>
+                {cell(receiver.late)}
               </tr>
             ))}
           </tbody>
@@ -139,33 +124,19 @@ function Incidents({ receivers }: { receivers: Receiver[] }) {
 }
 
 function Sections({ report }: { report: Report }) {
-  const { cpuSeconds, runningSeconds, memoryBytes, memoryPeakBytes } = report.resources;
-  const causes = (titles: Record<string, string>) =>
-    Object.entries(titles).map(([name, title]) => (
-      <Causes key={name} report={report} name={name} title={title} />
-    ));
   return (
     <>
       <section class={`shadow-panel shadow-verdict shadow-${report.result}`}>
-        <h2>{CONCLUSIONS[report.result]}</h2>
         <p>
-          Notifications since <Time at={report.since} />: <b>{report.counts.matching}</b> matching,{" "}
-          <b>{report.pending}</b> pending.
+          <b>{report.summary}</b>
         </p>
-        <ul>
-          {report.caveats.map(({ text }) => (
-            <li>{text}</li>
-          ))}
-          <li>
-            This page does not compare timers, <code>send_resolved</code> or destinations. For
-            those, run <code>tocsinctl shadow report --production.url=URL</code>.
-          </li>
-          <li>Secrets and the text of messages are never compared.</li>
-        </ul>
+        <h2>{report.conclusion}</h2>
+        <p class="dim">{withCode(report.scope)}</p>
       </section>
       <Incidents receivers={report.receivers} />
-      {causes(DIFFERENCES)}
-      {causes(OTHER_VERDICTS)}
+      {report.verdicts.map((verdict) => (
+        <Causes key={verdict.name} {...verdict} />
+      ))}
       {report.gaps.length > 0 && (
         <section class="shadow-panel">
           <h2>Periods that were not observed</h2>
@@ -181,9 +152,9 @@ function Sections({ report }: { report: Report }) {
         </section>
       )}
       <p class="dim">
-        Last poll: {report.lastPollAt ? <Time at={report.lastPollAt} ago /> : "never"}. CPU:{" "}
-        {cpuSeconds.toFixed(1)}s in {formatDuration(runningSeconds * 1000)}. Memory:{" "}
-        {mebibytes(memoryBytes)}, at most {mebibytes(memoryPeakBytes)}.
+        Since <Time at={report.since} />. Last poll:{" "}
+        {report.lastPollAt ? <Time at={report.lastPollAt} ago /> : "never"}. Pending notifications:{" "}
+        {report.pending}.
       </p>
     </>
   );

@@ -7,20 +7,6 @@
 
 enum { EXIT_MATCH = 0, EXIT_DIFFERENT = 1, EXIT_UNKNOWN = 2 };
 
-static const struct verdict {
-    const char *name, *title;
-    bool is_difference;
-} verdicts[] = {
-    { "matching", "Matching", false },
-    { "missing", "Missing in the shadow", true },
-    { "extra", "Extra in the shadow", true },
-    { "error", "Rendering errors", true },
-    { "duplicate", "Duplicates by production", false },
-    { "timing", "Explained by timing", false },
-    { "improvement", "Documented improvements", false },
-    { "unobserved", "Not observed", false },
-};
-
 static void print_time(struct ctl *ctl, const char *prefix, const json_t *object, const char *key)
 {
     struct go_time at;
@@ -39,20 +25,6 @@ static void print_text(struct ctl *ctl, const char *prefix, const json_t *object
         buf_printf(&ctl->out, "%s%.*s", prefix, STR_ARG(text));
 }
 
-static void print_summary(struct ctl *ctl, const json_t *report)
-{
-    const double mib = 1 << 20;
-    const json_t *resources = js_at(report, "resources");
-    print_time(ctl, "Since:      ", report, "since");
-    print_time(ctl, "\nLast poll:  ", report, "lastPollAt");
-    buf_printf(&ctl->out,
-               "\nCPU:        %.1f s in %.0f s\nMemory:     %.1f MiB, at most %.1f MiB\n",
-               json_number_value(js_at(resources, "cpuSeconds")),
-               json_number_value(js_at(resources, "runningSeconds")),
-               (double)js_i64(resources, "memoryBytes") / mib,
-               (double)js_i64(resources, "memoryPeakBytes") / mib);
-}
-
 static void add_number(struct ctl_table *table, int64_t value)
 {
     ctl_table_cell(table, arena_printf(table->arena, "%lld", (long long)value));
@@ -60,8 +32,8 @@ static void add_number(struct ctl_table *table, int64_t value)
 
 static void print_incidents(struct ctl *ctl, const json_t *receivers)
 {
-    static const char *const titles[] = { "Both", "Only production", "Only the shadow" };
-    static const char *const keys[] = { "both", "onlyProduction", "onlyShadow" };
+    static const char *const titles[] = { "Both", "Only production", "Only the shadow", "Late" };
+    static const char *const keys[] = { "both", "onlyProduction", "onlyShadow", "late" };
     const size_t columns = 1 + ARRAY_LEN(keys);
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, columns);
@@ -75,41 +47,8 @@ static void print_incidents(struct ctl *ctl, const json_t *receivers)
         for (size_t k = 0; k < ARRAY_LEN(keys); k++)
             add_number(&table, js_i64(receiver, keys[k]));
     }
-    buf_c(&ctl->out, "\nIncidents, by the side that notified:\n");
+    buf_byte(&ctl->out, '\n');
     ctl_table_print(ctl, &table);
-}
-
-static void print_first_notifications(struct ctl *ctl, const json_t *receivers)
-{
-    const json_t *titles = js_at(json_array_get(receivers, 0), "firstNotification");
-    const size_t ranges = min_size(json_array_size(titles), CTL_COLUMNS_MAX - 2);
-    struct ctl_table table;
-    ctl_table_init(&table, ctl->arena, ranges + 2);
-    ctl_table_cell(&table, STR("Receiver"));
-    for (size_t k = 0; k < ranges; k++)
-        ctl_table_cell(&table, js_str(json_array_get(titles, k), "range"));
-    ctl_table_cell(&table, STR("at most"));
-
-    for (size_t i = 0; i < json_array_size(receivers); i++) {
-        const json_t *receiver = json_array_get(receivers, i);
-        ctl_table_cell(&table, ctl_one_line(ctl->arena, js_str(receiver, "name")));
-        for (size_t k = 0; k < ranges; k++)
-            add_number(&table,
-                       js_i64(json_array_get(js_at(receiver, "firstNotification"), k), "count"));
-        ctl_table_cell(&table, arena_printf(ctl->arena, "%.1fs later",
-                                            (double)js_i64(receiver, "maxLaterMs") / 1000));
-    }
-    buf_c(&ctl->out, "\nFirst notification by the shadow, compared with production:\n");
-    ctl_table_print(ctl, &table);
-}
-
-static void print_counts(struct ctl *ctl, const json_t *report)
-{
-    buf_c(&ctl->out, "\nNotifications:\n");
-    for (size_t i = 0; i < ARRAY_LEN(verdicts); i++)
-        buf_printf(&ctl->out, "  %-26s%lld\n", verdicts[i].title,
-                   (long long)js_i64(js_at(report, "counts"), verdicts[i].name));
-    buf_printf(&ctl->out, "  %-26s%lld\n", "Pending", (long long)js_i64(report, "pending"));
 }
 
 /* Returns the index of the first of the latest --limit items. */
@@ -141,11 +80,16 @@ static void print_cause(struct ctl *ctl, const json_t *cause)
     }
 }
 
-static void print_causes(struct ctl *ctl, const json_t *report, const struct verdict *verdict)
+static void print_verdict(struct ctl *ctl, const json_t *verdict)
 {
-    const json_t *causes = js_at(js_at(report, "causes"), verdict->name);
-    if (json_array_size(causes) > 0)
-        buf_printf(&ctl->out, "\n%s:\n", verdict->title);
+    static const char *const harmless[] = { "matching", "explained", NULL };
+    if (js_i64(verdict, "count") == 0 || (str_is_one_of(js_str(verdict, "name"), harmless) &&
+                                          !str_eq(ctl->flags.output, STR("extended"))))
+        return;
+
+    const json_t *causes = js_at(verdict, "causes");
+    print_text(ctl, "\n", verdict, "title");
+    buf_printf(&ctl->out, ": %lld\n", (long long)js_i64(verdict, "count"));
     for (size_t i = 0; i < json_array_size(causes); i++)
         print_cause(ctl, json_array_get(causes, i));
 }
@@ -163,41 +107,23 @@ static void print_gaps(struct ctl *ctl, const json_t *gaps)
     }
 }
 
-static void print_report(struct ctl *ctl, const json_t *report)
+static void print_report(struct ctl *ctl, const json_t *report, int config_code)
 {
-    print_summary(ctl, report);
-    if (json_array_size(js_at(report, "receivers")) > 0) {
-        print_incidents(ctl, js_at(report, "receivers"));
-        print_first_notifications(ctl, js_at(report, "receivers"));
-    }
-    print_counts(ctl, report);
-    for (size_t i = 0; i < ARRAY_LEN(verdicts); i++)
-        if (verdicts[i].is_difference || str_eq(ctl->flags.output, STR("extended")))
-            print_causes(ctl, report, &verdicts[i]);
-    print_gaps(ctl, js_at(report, "gaps"));
-}
-
-/* Prints the verdict, and what limits it. `code` is the exit code of the command. */
-static void print_conclusion(struct ctl *ctl, const json_t *report, int code, int config_code)
-{
-    static const char *const conclusions[] = {
-        [EXIT_MATCH] = "No differences were found in what was compared.",
-        [EXIT_DIFFERENT] = "The shadow differs from production.",
-        [EXIT_UNKNOWN] = "No notification could be compared yet.",
-    };
-    buf_printf(&ctl->out, "%s\n", conclusions[code]);
+    print_text(ctl, "", report, "summary");
+    print_text(ctl, "\n", report, "conclusion");
     if (config_code == EXIT_DIFFERENT)
-        buf_c(&ctl->out, "- The configurations differ.\n");
+        buf_c(&ctl->out, "\nThe configurations differ; see the end of this report.");
+    print_text(ctl, "\n", report, "scope");
+    print_time(ctl, "\n\nSince:      ", report, "since");
+    print_time(ctl, "\nLast poll:  ", report, "lastPollAt");
+    buf_printf(&ctl->out, "\nPending:    %lld\n", (long long)js_i64(report, "pending"));
 
-    const json_t *caveats = js_at(report, "caveats");
-    for (size_t i = 0; i < json_array_size(caveats); i++) {
-        print_text(ctl, "- ", json_array_get(caveats, i), "text");
-        buf_byte(&ctl->out, '\n');
-    }
-    if (ctl->flags.production_url.n == 0)
-        buf_c(&ctl->out, "- Timers, send_resolved and destinations were not compared. "
-                         "Add --production.url to compare the configurations.\n");
-    buf_c(&ctl->out, "- Secrets and the text of messages are never compared.\n\n");
+    if (json_array_size(js_at(report, "receivers")) > 0)
+        print_incidents(ctl, js_at(report, "receivers"));
+    const json_t *verdicts = js_at(report, "verdicts");
+    for (size_t i = 0; i < json_array_size(verdicts); i++)
+        print_verdict(ctl, json_array_get(verdicts, i));
+    print_gaps(ctl, js_at(report, "gaps"));
 }
 
 /* Appends the comparison of the configurations, and returns its exit code. The client is connected
@@ -238,16 +164,13 @@ static int complete_report(struct ctl *ctl, json_t *report)
     if (str_eq(ctl->flags.output, STR("json"))) {
         if (comparison.n)
             json_object_set_new(report, "configuration", ctl_json_parse(comparison, &ctl->err));
-        if (code == EXIT_DIFFERENT)
-            json_object_set_new(report, "result", json_string("different"));
         buf_str(&ctl->out, js_format(ctl->arena, report));
         buf_byte(&ctl->out, '\n');
         return code;
     }
 
     ctl->wraps_output = true;
-    print_conclusion(ctl, report, code, config_code);
-    print_report(ctl, report);
+    print_report(ctl, report, config_code);
     if (comparison.n)
         buf_printf(&ctl->out, "\nConfiguration, from production to the shadow:\n%.*s",
                    STR_ARG(comparison));
