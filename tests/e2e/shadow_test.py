@@ -331,6 +331,7 @@ def start_prometheus(target, alertmanagers):
     (directory / "rules.yml").write_text(json.dumps({"groups": [{"name": "g", "rules": rules}]}))
     (directory / "prometheus.yml").write_text(json.dumps(config))
     flags = [f"--web.listen-address=127.0.0.1:{free_port()}", "--rules.alert.resend-delay=10s"]
+    flags += ["--config.file=prometheus.yml", "--storage.tsdb.path=data"]
     program = upstream_program("prometheus", "prometheus")
     return Process([program, *flags], name="prometheus", cwd=directory)
 
