@@ -259,8 +259,12 @@ static struct judgement judge_firing(const struct subject *subject, uint64_t has
             return judgement;
     }
 
-    /* If this side is the later one, the delay is judged with the other side's notification. */
+    /* If this side is the later one, the delay is judged with the other side's notification.
+     * That side may have resolved an alert that has just ended. */
     const struct logged *before = latest_at(subject->others, at);
+    const wall_ms ending_at = max_i64(states.unmuted.from, states.unmuted.to - tolerance_ms);
+    while (before && before->at >= ending_at && !shadow_lists_firing(before, hash))
+        before = before->previous;
     if (shadow_lists_firing(before, hash)) {
         if (repeat_ms == 0 || before->at >= subject->window.from - repeat_ms)
             return verdict(

@@ -357,6 +357,18 @@ static void group_revived_by_a_repeated_resolution_is_explained(void **state)
     expect("matching explained", "no flush");
 }
 
+static void alert_that_the_shadow_has_just_resolved_is_not_missing(void **state)
+{
+    (void)state;
+    both_notify_of_a();
+    world.alerts[A].state = 0;
+    notify(SIDE_SHADOW, 0, A);
+    notify(SIDE_PRODUCTION, 0, A);
+    pass(30);
+    notify(SIDE_PRODUCTION, A, 0); /* A member has not received the resolution. */
+    expect("matching explained", "already notified");
+}
+
 static void lost_resolution_is_missing(void **state)
 {
     (void)state;
@@ -532,6 +544,7 @@ int main(void)
         CASE(short_incident_across_an_expected_flush_is_unknown),
         CASE(longer_group_interval_is_not_excused),
         CASE(group_revived_by_a_repeated_resolution_is_explained),
+        CASE(alert_that_the_shadow_has_just_resolved_is_not_missing),
         CASE(lost_resolution_is_missing),
         CASE(false_resolution_is_extra),
         CASE(resolution_of_a_stale_alert_differs_in_timing),
