@@ -1,8 +1,9 @@
 /* Each integration has a queue for each lane and size class, and separate ones for first
- * notifications, so that those do not wait for the updates of a storm. The queues share the CPU by
- * fair queueing: the task that would finish first in virtual time goes first (Demers, Keshav and
- * Shenker, "Analysis and Simulation of a Fair Queueing Algorithm", 1989). A task is charged an
- * estimate when it starts, which the reports of its sender correct. */
+ * notifications, so that those do not wait for the updates of a storm. First notifications also get
+ * a new queue every few seconds, so that a new page does not wait for the storm's own pages. The
+ * queues share the CPU by fair queueing: the task that would finish first in virtual time goes
+ * first (Demers, Keshav and Shenker, "Analysis and Simulation of a Fair Queueing Algorithm", 1989).
+ * A task is charged an estimate when it starts, which the reports of its sender correct. */
 #include "server/sender/scheduler.h"
 
 #include "base/mem.h"
@@ -11,6 +12,7 @@
 enum {
     BACKLOG_US_MAX = 2000,
     FIRST_LEAD_US = 2000,
+    FIRST_PERIOD_MS = 5000,
     RENDERED_BYTES_PER_US = 100,
     UNCONNECTED_MAX = 32, /* As many requests as the HTTP client starts per loop iteration. */
     CONNECTION_BYTES = 96 << 10,
@@ -145,7 +147,9 @@ void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task)
         free_suspicions(scheduler);
     const enum lane lane = suspicion_of(scheduler, now, task).lane;
     const bool is_large = bytes_of(task) > percent_of_limit(scheduler, 1);
-    const uint64_t key = (task->integration * LANES + lane) * 4 + 2u * task->is_first + is_large;
+    const uint64_t period = task->is_first ? 1 + (uint64_t)now.ms / FIRST_PERIOD_MS : 0;
+    const uint64_t parts[] = { task->integration, lane, is_large, period };
+    const uint64_t key = str_hash(str_of((const char *)parts, sizeof parts), 0);
     struct task_queue *queue = map64_get(&scheduler->queues, key);
     if (!queue) {
         queue = MEM_NEW(struct task_queue);

@@ -213,6 +213,23 @@ static void receiver_that_hangs_leaves_memory_for_a_page(void **state)
     simulation_free(sim);
 }
 
+static void new_page_passes_the_stalled_pages_of_its_own_receiver(void **state)
+{
+    (void)state;
+    struct simulation *sim = simulation_new(60);
+    for (int i = 0; i < 390; i++)
+        add(sim, 0,
+            (struct attempt){ .response_ms = HOUR_MS,
+                              .task = { .render_bytes = 50000, .is_first = true } });
+    const struct attempt *page =
+        add(sim, 0, (struct attempt){ .due_ms = 10000, .task.is_first = true });
+
+    run_until(sim, 10500);
+
+    assert_true(page->delivered_ms);
+    simulation_free(sim);
+}
+
 static void large_attempt_is_passed_but_not_starved(void **state)
 {
     (void)state;
@@ -239,6 +256,7 @@ int main(void)
         cmocka_unit_test(first_notification_passes_waiting_updates),
         cmocka_unit_test(page_waits_for_one_slow_rendering),
         cmocka_unit_test(receiver_that_hangs_leaves_memory_for_a_page),
+        cmocka_unit_test(new_page_passes_the_stalled_pages_of_its_own_receiver),
         cmocka_unit_test(large_attempt_is_passed_but_not_starved),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
