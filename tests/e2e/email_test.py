@@ -632,3 +632,21 @@ def test_exim_accepts_each_mechanism_with_8bitmime():
         return True
 
     wait_for("three mails", all_accepted, 30)
+
+
+def test_hung_sessions_do_not_keep_an_email_from_its_smarthost():
+    """Alertmanager opens one session for each email."""
+    with socket.create_server(("127.0.0.1", 0), backlog=200) as smarthost:
+        address = f"127.0.0.1:{smarthost.getsockname()[1]}"
+        email = {"smarthost": address, "from": "a@example.com", "to": "b@example.com"}
+        config = {
+            "route": {"receiver": "mail", "group_by": ["alertname"], "group_wait": "0s"},
+            "receivers": [{"name": "mail", "email_configs": [{**email, "require_tls": False}]}],
+        }
+        server = Server(json.dumps(config))
+
+        post_alerts(server.port, *[alert(f"Down{n}") for n in range(100)])
+
+        smarthost.settimeout(60)
+        for session in [smarthost.accept()[0] for _ in range(100)]:
+            session.close()

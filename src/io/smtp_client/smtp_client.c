@@ -2,12 +2,12 @@
  *
  *   queued --> TLS files --> [port lookup] --> dial --> session --> done
  *
- * Each smarthost has its own queue and limit, so a server that hangs delays only its own email. */
+ * As in Alertmanager, a smarthost gets as many sessions as there are emails. If descriptors run
+ * short, the host with the fewest sessions goes first, and one without any may exceed the limit. */
 #include "io/smtp_client/smtp_client.h"
 
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/minmax.h"
 #include "base/num.h"
 #include "io/net/tcp.h"
 #include "io/net/tls_client.h"
@@ -336,8 +336,7 @@ static struct smarthost *next_host(const struct smtp_client *client)
         if (!TAILQ_EMPTY(&host->queue) && (!best || host->sessions < best->sessions))
             best = host;
 
-    bool has_room = best && best->sessions < SMTP_SESSIONS_PER_HOST_MAX &&
-                    (client->sessions < client->sessions_max || best->sessions == 0);
+    bool has_room = best && (client->sessions < client->sessions_max || best->sessions == 0);
     return has_room ? best : NULL;
 }
 
@@ -384,10 +383,9 @@ static void enqueue(struct smtp_call_state *delivery)
 struct smtp_client *smtp_client_new(struct loop *loop, struct dns *dns)
 {
     struct smtp_client *client = MEM_NEW(struct smtp_client);
-    uint64_t affordable = fd_limit_get() / DESCRIPTOR_SHARE;
     client->loop = loop;
     client->dns = dns;
-    client->sessions_max = min_u64(affordable, SMTP_SESSIONS_MAX);
+    client->sessions_max = fd_limit_get() / DESCRIPTOR_SHARE;
     client->start_timer = (struct loop_timer){ .fire = start_next_delivery, .arg = client };
     return client;
 }

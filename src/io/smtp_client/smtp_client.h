@@ -12,10 +12,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Further deliveries to a smarthost wait for a session, and that time counts toward their timeout.
- * A smarthost without a session may exceed the total. */
-enum { SMTP_SESSIONS_PER_HOST_MAX = 64, SMTP_SESSIONS_MAX = 512 };
-
 struct smtp_client;
 struct smtp_client *smtp_client_new(struct loop *loop, struct dns *dns);
 
@@ -32,7 +28,8 @@ struct smtp_call {
     struct smtp_call_state *state;
 };
 
-/* Starts a delivery. done is never called synchronously. */
+/* Starts a delivery. It waits for a session only while descriptors are short, and that time counts
+ * toward its timeout. done is never called synchronously. */
 void smtp_client_send(struct smtp_client *client, struct smtp_call *call);
 
 /* Ends a delivery without calling done. Does nothing if the delivery is not in progress. */

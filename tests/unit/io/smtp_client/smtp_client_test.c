@@ -336,7 +336,7 @@ static void hanging_smarthost_delays_only_its_own_email(void **state)
 {
     (void)state;
     static const struct str to = STR_INIT("b@y");
-    static struct delivery all[SMTP_SESSIONS_PER_HOST_MAX + 10];
+    static struct delivery all[100];
     struct delivery *last = &all[ARRAY_LEN(all) - 1];
     struct mail_server working = { 0 };
     uint16_t hanging_port;
