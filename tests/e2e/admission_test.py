@@ -305,7 +305,6 @@ def test_unfinished_matching_does_not_mute_a_retry():
 
     target.respond = respond
     target.post("send", "/api/v2/alerts", [alert("Load", {"page": "1", "pod": "x" * 60})])
-    # After some retries, the delivery checks for new silences.
     wait_for("retries", lambda: len(target.sink.bodies()) > 4, DEADLINE)
     for i in range(4):
         target.silence_pods(f"{ALLOWED_PATTERN}{i}")

@@ -393,12 +393,13 @@ size_t notify_list_event_alerts(const struct delivery *delivery, struct event_al
     return count;
 }
 
-/* Applies silences that were created after the flush began. A peer wait or retries can take
- * minutes. */
+/* Applies silences that were created after the flush began. Retries do not, as in Alertmanager: a
+ * silence that ended before the receiver recovered would cost the page. */
 static void apply_new_silences(struct stage_call *call, struct delivery *delivery)
 {
     struct notify_flush *flush = delivery->flush;
-    if (mono_before(call->now, mono_add(delivery->silences_checked_at, SILENCES_AGE_MS)))
+    if (delivery->attempt.number > 0 ||
+        mono_before(call->now, mono_add(delivery->silences_checked_at, SILENCES_AGE_MS)))
         return;
 
     /* The delivery does not wait for more than one slice of matching. After that, only the matches

@@ -841,8 +841,8 @@ static void recurrence_reaches_the_fallback_while_the_primary_fails(void **state
     EXPECT_AMONG_NEW_NOTIFICATIONS({ .to = "secondary", .firing = "a" });
 }
 
-/* The primary rejects the page, and a silence interrupts the retries to the fallback receiver. They
- * resume when it ends at 2m11s, long before the next group_interval. */
+/* The primary rejects the page, and the alert is silenced during the retries to the fallback
+ * receiver. That gets it long before the next group_interval. */
 static void fallback_follows_the_end_of_a_silence(void **state)
 {
     (void)state;

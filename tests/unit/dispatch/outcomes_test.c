@@ -399,10 +399,10 @@ static void brief_failures_of_two_groups_raise_no_warning(void **state)
     (void)state;
     enable_history();
     CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
-    start_outage(SEND_RETRY);
+    start_outage(SEND_FAIL);
     FIRE("alertname=A");
     run_until("35s");
-    silence_for("alertname=A", "1h"); /* This ends its retries. */
+    silence_for("alertname=A", "1h"); /* Its next flush makes no attempt. */
     run_until("5m35s");
 
     FIRE("alertname=B");

@@ -479,33 +479,20 @@ static void silence_during_peer_wait_prevents_the_notification(void **state)
     assert_int_equal(take_flush_result(), FLUSH_RESULT_OK);
 }
 
-/* The silence is created after the first attempt has started. The failure is timed so that the
- * retry starts exactly at retry_at_ms. `sent` and `suppressed` count its alerts. */
-static void retry_checks_silences_again_after_one_second(void **state)
+/* Alertmanager retries the notification that it has built. */
+static void retry_keeps_an_alert_that_was_silenced_meanwhile(void **state)
 {
     (void)state;
-    static const struct {
-        int64_t retry_at_ms;
-        size_t sent, suppressed;
-    } cases[] = {
-        { .retry_at_ms = 999, .sent = 2, .suppressed = 0 },
-        { .retry_at_ms = 1000, .sent = 1, .suppressed = 1 },
-    };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        reset_fixture();
-        FLUSH(fire_for_ms("Expiring", 1), fire("Silenced"));
-        silence("Silenced");
+    FLUSH(fire_for_ms("Expiring", 1), fire("Silenced"));
+    silence("Silenced");
 
-        const int64_t backoff_ms = predict_backoff_ms(/*interval_ms=*/500);
-        run_for_ms(cases[i].retry_at_ms - backoff_ms);
-        attempt_fails_temporarily(0, "status 503");
-        run_for_ms(backoff_ms);
+    run_for_ms(2000);
+    attempt_fails_temporarily(0, "status 503");
+    run_for_ms(1000);
 
-        assert_int_equal(notification_of_attempt(1)->alerts_count, cases[i].sent);
-        assert_int_equal(counter_get(&metrics()->suppressed_silence), cases[i].suppressed);
-        /* The other alert keeps the state that it had when the flush began. */
-        assert_false(notification_of_attempt(1)->alerts[0].resolved);
-    }
+    assert_int_equal(notification_of_attempt(1)->alerts_count, 2);
+    /* The other alert keeps the state that it had when the flush began. */
+    assert_false(notification_of_attempt(1)->alerts[0].resolved);
 }
 
 static const struct interval_range ALL_DAYS = { 1, 31 };
@@ -2205,7 +2192,6 @@ static void retry_is_charged_per_alert_examined(void **state)
     enum {
         ALERTS = 40,
         DEDUP_COST = 2 + ALERTS / 4,
-        SILENCE_COST = ALERTS,              /* Silences are checked again after one second. */
         REBUILD_COST = ALERTS + ALERTS / 4, /* A hold makes the notification outdated. */
     };
     static const struct {
@@ -2213,7 +2199,7 @@ static void retry_is_charged_per_alert_examined(void **state)
         size_t cost;
     } cases[] = {
         { { .alerts = ALERTS, .after_ms = 999 }, DEDUP_COST },
-        { { .alerts = ALERTS, .after_ms = 1000 }, DEDUP_COST + SILENCE_COST },
+        { { .alerts = ALERTS, .after_ms = 1000 }, DEDUP_COST },
         { { .alerts = ALERTS, .after_ms = 999, .was_held = true }, DEDUP_COST + REBUILD_COST },
     };
 
@@ -2331,7 +2317,7 @@ int main(void)
         TEST(stall_and_recovery_are_each_reported_once),
         TEST(silenced_alerts_are_omitted_and_flush_succeeds),
         TEST(silence_during_peer_wait_prevents_the_notification),
-        TEST(retry_checks_silences_again_after_one_second),
+        TEST(retry_keeps_an_alert_that_was_silenced_meanwhile),
         TEST(mute_interval_is_reported_once_per_matching_item),
         TEST(route_outside_all_active_intervals_is_muted_by_each),
         TEST(route_inside_any_active_interval_is_notified),
