@@ -19,7 +19,7 @@ const struct metric_desc outcome_metrics[] = {
                "A delivery by any replica counts.",
                "receiver,integration,outcome"),
     METRIC_VEC(COUNTER, struct outcome_stats, undelivered, "tocsin_incidents_undelivered_total",
-               "Missed or unknown incidents for which delivery to an integration failed.",
+               "Incidents that ended while their delivery to an integration was failing.",
                "receiver,integration"),
     METRIC_HIST_VEC(struct outcome_stats, delay, "tocsin_incident_notification_delay_seconds",
                     "Time from the first report of an incident to its first accepted notification.",

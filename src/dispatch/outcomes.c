@@ -26,7 +26,8 @@ struct ending {
     uint64_t alert;        /* labels_nflog_hash() */
     wall_ms noticed_at;    /* Flushes that began later cannot deliver the incident. */
     mono_ms peers_done_at; /* From this time on, no peer can. */
-    bool is_builtin, was_reviewed;
+    bool was_reviewed;
+    bool counts_failures; /* The alert is not built in, and no failure has been counted yet. */
 };
 
 static struct destination *destination_of(const struct incident_delivery *delivery)
@@ -113,6 +114,23 @@ static void write_record(struct dispatch *dispatcher, const struct incident_reco
         incident_add_to_history(dispatcher->history, now, record);
 }
 
+/* Counts the deliveries that have failed, and warns. This does not wait for the peers, because the
+ * operator may restart all replicas to repair the receiver. */
+static void count_failures(struct dispatch *dispatcher, struct ending *ending)
+{
+    if (!ending->counts_failures)
+        return;
+    for (size_t i = 0; i < ending->record->deliveries_count; i++) {
+        const struct incident_delivery *delivery = &ending->record->deliveries[i];
+        const struct destination *to = destination_of(delivery);
+        if (!to->is_configured || !outcome_reason_is_failure(delivery->reason))
+            continue;
+        counter_add(to->undelivered, 1);
+        dispatch_destination_warn(&dispatcher->destinations, to, dispatcher->now);
+        ending->counts_failures = false;
+    }
+}
+
 /* Counts the outcomes that are not notified, and moves the record to the history. */
 static void settle(struct dispatch *dispatcher, struct ending *ending)
 {
@@ -127,10 +145,6 @@ static void settle(struct dispatch *dispatcher, struct ending *ending)
         if (!to->is_configured || delivery->reason == REASON_NOT_DUE || delivery->notified_at)
             continue;
         counter_add(to->counts[incident_outcome(record, delivery)], 1);
-        if (outcome_reason_is_failure(delivery->reason) && !ending->is_builtin) {
-            counter_add(to->undelivered, 1);
-            dispatch_destination_warn(&dispatcher->destinations, to, dispatcher->now);
-        }
     }
 
     struct incident_record *latest = map64_remove(&outcomes->latest, ending->alert);
@@ -180,7 +194,7 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
         const int64_t left_ms = max_i64(wait_ms - elapsed_ms, 0) + PROPAGATION_MS;
         ending->peers_done_at = mono_max(ending->peers_done_at, mono_add(dispatcher->now, left_ms));
     }
-    ending->is_builtin = is_builtin(slot);
+    ending->counts_failures = !is_builtin(slot);
 
     /* The flush that has found the end has yet to find out whether the alert is muted. */
     review_after(dispatcher, ending, mono_add(dispatcher->now, REVIEW_INTERVAL_MS / 2));
@@ -189,6 +203,7 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
 /* Settles the record, unless a delivery may be in progress. A likely miss is shown meanwhile. */
 static void review(struct dispatch *dispatcher, struct ending *ending)
 {
+    count_failures(dispatcher, ending);
     struct incident_record pending = *ending->record;
     const struct alert_slot *slot = alert_store_get(dispatcher->alerts, pending.fp);
     if (!mono_before(dispatcher->now, ending->peers_done_at) &&
@@ -207,6 +222,15 @@ static void review(struct dispatch *dispatcher, struct ending *ending)
 
 void dispatch_outcomes_step(struct dispatch *dispatcher)
 {
+    struct map64 *unread = &dispatcher->outcomes.unread;
+    for (size_t cursor = 0; map64_next(unread, &cursor);) {
+        const struct group *group =
+            map64_get(&dispatcher->destinations.groups, map64_key_at(unread, cursor));
+        if (group)
+            dispatch_outcomes_read_log(dispatcher, group);
+    }
+    map64_deinit(unread);
+
     arena_reset(&dispatcher->outcomes.scratch);
     for (size_t i = 0; i < REVIEWS_PER_STEP; i++) {
         struct timer_entry *due = timer_pop(&dispatcher->outcomes.endings, dispatcher->now);
@@ -295,6 +319,13 @@ void dispatch_outcomes_follow(struct dispatch *dispatcher, const struct alert_sl
         record->reported_at = fired_at > period.closed_at ? fired_at : 0;
         record->older = map64_put(&outcomes->latest, slot->value->nflog_hash, record);
         add_destinations(dispatcher, record, cached);
+
+        /* After a false end, the incident is dated back to that. It may have been notified since,
+         * and the entry could be replaced before the next flush. */
+        struct group **groups = dispatch_route_cache_groups(cached);
+        for (size_t i = 0; period.began_at == period.closed_at + 1 && i < cached->set->n_all; i++)
+            if (groups[i])
+                map64_put(&outcomes->unread, groups[i]->api_id, outcomes);
     }
 }
 
@@ -369,6 +400,10 @@ static void apply_log_entry(struct dispatch *dispatcher, const struct nflog_entr
         /* An entry that arrived during the incident may have been dated by a slow clock. */
         if (!record && logged->received_at != INT64_MAX && logged->received_at >= latest->began_at)
             latest->gap = GAP_INTERRUPTED;
+
+        /* A client that sends no start time may have been reporting the alert all along. */
+        if (at < dispatcher->outcomes.records_since)
+            latest->gap = GAP_BEFORE_RECORDS;
     }
 }
 
@@ -412,7 +447,8 @@ static void on_failed(void *arg, const struct notify_failed_attempt *attempt)
         has_user_alert = has_user_alert || !is_builtin(alert->slot);
         struct incident_record *record =
             record_at(dispatcher, alert->slot->value->nflog_hash, attempt->started_at);
-        if (record && alert->state == ALERT_FIRING)
+        const unsigned state = attempt->states ? attempt->states[i] : alert->state;
+        if (record && state == ALERT_FIRING)
             add_evidence(dispatcher, record, to, reason, failure.failed_at, failure.error);
     }
 
@@ -651,6 +687,7 @@ void dispatch_outcomes_deinit(struct dispatch *dispatcher)
         free_record(dispatcher, record);
     }
     map64_deinit(&outcomes->latest);
+    map64_deinit(&outcomes->unread);
     timer_heap_deinit(&outcomes->endings);
     arena_deinit(&outcomes->scratch);
 }
@@ -684,7 +721,11 @@ struct incident_record dispatch_read_incident(const struct dispatch *dispatcher,
     struct incident_record copy = *latest;
     copy.older = NULL;
     copy.gap = gap_of(&dispatcher->outcomes, latest);
-    if (copy.ended_at && copy.gap == GAP_NONE && dispatcher->outcomes.peers_count > 0)
+    const struct alert_slot *slot = alert_store_get(dispatcher->alerts, copy.fp);
+    const bool has_ended = !slot || alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED;
+    const bool is_flushing =
+        slot && dispatch_has_flush_from_before(dispatcher, slot, wire_time_to_ms(slot->ends_at));
+    if (copy.gap == GAP_NONE && has_ended && (is_flushing || dispatcher->outcomes.peers_count > 0))
         copy.gap = GAP_IN_PROGRESS;
 
     copy.deliveries = arena_alloc_array(arena, copy.deliveries_count, sizeof *copy.deliveries);

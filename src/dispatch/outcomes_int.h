@@ -55,6 +55,7 @@ struct destinations {
 struct outcomes {
     struct map64 latest;       /* Maps a labels_nflog_hash() to the last unsettled record. */
     struct timer_heap endings; /* One for each of the records that has ended. */
+    struct map64 unread;       /* The api_id of each group whose log entries the next step reads. */
     bool is_restoring;         /* The first configuration is being loaded. */
 
     wall_ms started_at;    /* The time of the first configuration. */

@@ -78,7 +78,8 @@ struct subject {
 struct why {
     struct listing listing;
     struct subject subjects[ALERTS_MAX];
-    size_t subjects_count, matching_count;
+    size_t subjects_count;
+    struct map64 matching; /* The fingerprints of all alerts that match. */
     fingerprint wanted_fp; /* A value of 0 selects any matching alert. */
     struct silence_view *silences;
     struct incident_set records;
@@ -226,7 +227,8 @@ static void find_subjects(const struct api_call *call, struct why *why)
             !listing_matches(&why->listing, row))
             continue;
 
-        why->matching_count++;
+        map64_put(&why->matching, row->alert->fp, why);
+        api_hold(call, 2 * sizeof(struct map64_slot));
         if (why->subjects_count < ALERTS_MAX)
             why->subjects[why->subjects_count++] =
                 (struct subject){ .firing = row,
@@ -336,15 +338,11 @@ static void keep_event(struct why *why, struct history_event *kept,
                                     .host = keep_text(arena, kept->host, event->host) };
 }
 
-/* Makes the event's alert the subject if it matches the request. An expiry enters the history only
- * at the group's next flush, so an alert without a resolved event is treated as expired. */
+/* Makes the alert of its last event the subject. An expiry enters the history only at the group's
+ * next flush, so an alert without a resolved event is treated as expired. */
 static void adopt_resolved_alert(struct why *why, struct subject *subject,
                                  const struct history_event *event)
 {
-    if (!api_matches(why->listing.call, &why->listing.filters, event->labels) ||
-        (why->wanted_fp && why->wanted_fp != labels_fingerprint(event->labels)))
-        return;
-
     const struct dispatch_alert_row *row =
         row_of(why->listing.view, labels_fingerprint(event->labels));
 
@@ -359,28 +357,47 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
     subject->labels = labels_copy(why->listing.arena, event->labels);
 }
 
-/* Finds the last firing of a subject, and the cause if it was muted. */
-static void read_last_firing(struct why *why, struct subject *subject, struct history_view *history)
+/* Counts the alert of an event if it is a further match, and explains it if there is room. The
+ * first match replaces the subject that find_subjects() has derived. */
+static void add_resolved_match(struct why *why, const struct history_event *event)
+{
+    const fingerprint fp = labels_fingerprint(event->labels);
+    if ((why->wanted_fp && why->wanted_fp != fp) || map64_get(&why->matching, fp) ||
+        !api_matches(why->listing.call, &why->listing.filters, event->labels))
+        return;
+    if (why->matching.count < ALERTS_MAX) {
+        adopt_resolved_alert(why, &why->subjects[why->matching.count], event);
+        why->subjects_count = why->matching.count + 1;
+    }
+    map64_put(&why->matching, fp, why);
+    api_hold(why->listing.call, 2 * sizeof(struct map64_slot));
+}
+
+/* Finds the resolved alerts that match, the last firing of each subject, and what muted it. */
+static void read_firings(struct why *why, struct history_view *history)
 {
     const struct str name = labels_get(listing_filter_labels(&why->listing), STR("alertname"));
-    if (subject->firing)
-        history_view_select_alert(history, subject->firing->alert->fp);
-    else if (why->wanted_fp)
+    if (why->wanted_fp)
         history_view_select_alert(history, why->wanted_fp);
     else if (name.n)
         history_view_select_name(history, name);
 
     struct history_event event;
-    while (!subject->starts_at && history_view_next(history, &why->listing.scratch, &event)) {
-        if (event.labels.n && !subject->firing && !subject->resolved_at)
-            adopt_resolved_alert(why, subject, &event);
-        if (event.kind == HISTORY_FIRING && labels_eq(event.labels, subject->labels))
-            subject->starts_at = history_happened_at(&event);
-        if (event.kind == HISTORY_MUTED && labels_eq(event.labels, subject->labels))
-            keep_event(why, &subject->muted_event, &event);
+    while (!api_cancelled(why->listing.call) &&
+           history_view_next(history, &why->listing.scratch, &event)) {
+        if (event.labels.n)
+            add_resolved_match(why, &event);
+        for (size_t i = 0; i < why->subjects_count; i++) {
+            struct subject *subject = &why->subjects[i];
+            if (subject->starts_at || !labels_eq(event.labels, subject->labels))
+                continue;
+            if (event.kind == HISTORY_FIRING)
+                subject->starts_at = history_happened_at(&event);
+            else if (event.kind == HISTORY_MUTED)
+                keep_event(why, &subject->muted_event, &event);
+        }
         arena_reset(&why->listing.scratch);
     }
-    history_view_rewind(history);
 }
 
 /* ---- Records and notifications ---- */
@@ -1032,9 +1049,9 @@ static void write_subject(struct why *why, const struct subject *subject, struct
             write_derived_route(why, subject, &subject->paths[i], out, &text);
     write_integrations(subject, /*path=*/NULL, out, &text);
 
-    if (why->matching_count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
+    if (why->matching.count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
         buf_printf(&text, "%zu alerts match, and %d of them are shown; add more matchers",
-                   why->matching_count, ALERTS_MAX);
+                   why->matching.count, ALERTS_MAX);
         write_step(out, "more", INFORMATIONAL, &text);
     }
 
@@ -1050,6 +1067,7 @@ static void why_end(void *arg)
     struct why *why = arg;
     silence_view_release(why->silences);
     incident_set_deinit(&why->records);
+    map64_deinit(&why->matching);
     map64_deinit(&why->by_fingerprint);
     listing_end(&why->listing);
 }
@@ -1065,7 +1083,8 @@ static void on_deliveries(struct api_op *op)
     api_read_incidents(op, &why->by_fingerprint, &why->records);
     for (size_t i = 0; i < why->subjects_count; i++) {
         find_integrations(why, &why->subjects[i]);
-        why->subjects[i].muted_by = describe_muting(why, &why->subjects[i], op->inhibited_by);
+        why->subjects[i].muted_by =
+            describe_muting(why, &why->subjects[i], i == 0 ? op->inhibited_by : 0);
     }
     history_view_visit(op->history, read_attempt, why);
     history_view_free(op->history);
@@ -1088,8 +1107,7 @@ static void on_firing_history(struct api_op *op)
     if (!api_op_ok(op, 503, why_end))
         return;
 
-    for (size_t i = 0; i < why->subjects_count; i++)
-        read_last_firing(why, &why->subjects[i], op->history);
+    read_firings(why, op->history);
     history_view_free(op->history);
     op->history = NULL;
     if (!why->subjects[0].firing)

@@ -422,6 +422,7 @@ static void observe_failure(const struct delivery *delivery, const struct notify
         .receiver = { flush->receiver->name, str_c(delivery->integration->name),
                       delivery->integration->idx },
         .alerts = flush->alerts,
+        .states = delivery->states,
         .alerts_count = flush->alerts_count,
         .flush_timeout_ms = flush->timeout_ms,
         .started_at = wire_time_to_ms(delivery->attempt.started_wall),

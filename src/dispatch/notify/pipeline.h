@@ -235,6 +235,7 @@ struct notify_failed_attempt {
     struct str group_key, error;
     struct nflog_receiver receiver;
     const struct notify_alert *alerts; /* Those of the flush. */
+    const uint8_t *states; /* The enum alert_state in which each was sent, or NULL for its own. */
     size_t alerts_count;
     int64_t flush_timeout_ms;
     wall_ms started_at;

@@ -15,8 +15,6 @@ struct known_fault {
 };
 
 static const struct known_fault known_faults[] = {
-    { "a notified incident is also recorded as ended early", .seed = 0x7a1290,
-      .check = CHECK_WRONG_OUTCOME, .mute_action = true },
     { .name = NULL },
 };
 

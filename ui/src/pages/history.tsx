@@ -316,7 +316,10 @@ function Events({ place, span }: { place: Place; span: string }) {
                 </tbody>
               </table>
             ) : (
-              <Empty title="No events match">Choose a longer period, or remove a filter.</Empty>
+              <Empty title="No events match">
+                {kind === "missed" && "An incident is listed here only after it has ended. "}Choose
+                a longer period, or remove a filter.
+              </Empty>
             )}
             {page.next && <Pager place={place} page={page} />}
           </>
@@ -331,7 +334,7 @@ export default function HistoryPage({ place }: { place: Place }) {
   return (
     <>
       <Controls place={place} span={span} />
-      <Timeline place={place} span={span} />
+      {place.params.get("kind") !== "missed" && <Timeline place={place} span={span} />}
       <Events place={place} span={span} />
     </>
   );

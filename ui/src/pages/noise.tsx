@@ -99,11 +99,11 @@ function Outcomes({ place, report }: { place: Place; report: Report }) {
         <small class="dim">incidents, in {formatCount(report.total.notifications)} messages</small>
       </li>
       <li class="history-panel">
-        Muted <b>{formatCount(muted)}</b> <small class="dim">on purpose</small>
+        Muted <b>{formatCount(muted)}</b> <small class="dim">until they ended</small>
       </li>
       <li class="history-panel">
         <a href={missedLink}>Missed</a> <b>{formatCount(missed)}</b>{" "}
-        <small class="dim">reached nobody</small>
+        <small class="dim">ended and reached nobody</small>
       </li>
       {unknown > 0 && (
         <li class="history-panel">

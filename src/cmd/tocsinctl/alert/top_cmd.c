@@ -67,7 +67,9 @@ static void print_outcomes(struct ctl *ctl, const json_t *report)
     const json_t *incidents = js_at(js_at(report, "total"), "incidents");
     const long long notified = js_i64(incidents, "notified"), muted = js_i64(incidents, "muted");
     const long long missed = js_i64(incidents, "missed"), unknown = js_i64(incidents, "unknown");
-    buf_printf(&ctl->out, "Incidents: %lld notified, %lld muted, %lld missed, %lld unknown%s\n",
+    buf_printf(&ctl->out,
+               "Incidents that were notified or have ended: %lld notified, %lld muted, %lld "
+               "missed, %lld unknown%s\n",
                notified, muted, missed, unknown,
                missed + unknown > 0 ? " (see alert history --missed)" : "");
     if (json_object_get(report, "medianDelayMs"))

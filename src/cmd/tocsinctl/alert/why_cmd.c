@@ -177,16 +177,14 @@ static bool explain(struct ctl *ctl, struct shown_alert *alert)
     struct str body;
     const struct matchers matchers = alerts_matchers(ctl, alert);
     alerts_matchers_query(&matchers, &query);
+    buf_c(&query, "&fingerprint=");
+    fingerprint_write(&query, labels_fingerprint(alert->labels));
     if (!request_explanations(ctl, &query, &body))
         return false;
 
-    /* The filter also matches alerts that have additional labels. */
     json_t *explanations = js_parse(body, &ctl->err);
-    for (size_t i = 0; i < json_array_size(explanations); i++) {
-        const json_t *explanation = json_array_get(explanations, i);
-        if (json_object_size(js_at(explanation, "labels")) == alert->labels.n)
-            alert->state = summarize_state(js_at(explanation, "steps"));
-    }
+    if (json_array_size(explanations) > 0)
+        alert->state = summarize_state(js_at(json_array_get(explanations, 0), "steps"));
     json_decref(explanations);
     return true;
 }
