@@ -50,7 +50,8 @@ static const struct reported_outcome *outcome_at(const struct judge *judge, size
     const struct reported_outcome *found = NULL;
     FOR_EACH (outcome, judge->history->machines[node].outcomes)
         if (outcome->alert == alert && outcome->receiver == receiver &&
-            outcome->began_ms <= at_ms && (!found || outcome->began_ms > found->began_ms))
+            outcome->kind != REPORTED_OPEN && outcome->began_ms <= at_ms &&
+            (!found || outcome->began_ms > found->began_ms))
             found = outcome;
     return found;
 }
@@ -135,7 +136,8 @@ void check_outcomes(struct judge *judge)
                 judge_fail(judge, CHECK_WRONG_OUTCOME, node, outcome->alert, outcome->recorded_ms,
                            "%s has accepted nothing since %.3f s", receiver_name(outcome->receiver),
                            seconds(outcome->began_ms));
-            else if (outcome->kind != REPORTED_NOTIFIED && is_decidable)
+            else if (outcome->kind != REPORTED_NOTIFIED && outcome->kind != REPORTED_OPEN &&
+                     is_decidable)
                 check_unnotified(judge, node, outcome);
         }
         for (size_t alert = 0; is_decidable && alert < ALERTS; alert++)

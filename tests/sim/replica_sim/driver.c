@@ -307,13 +307,15 @@ static unsigned reported_kind(const struct incident_record *record,
                                               [OUTCOME_MUTED] = REPORTED_MUTED,
                                               [OUTCOME_MISSED] = REPORTED_ENDED_EARLY,
                                               [OUTCOME_UNKNOWN] = REPORTED_UNKNOWN };
+    if (record->gap == GAP_IN_PROGRESS && !delivery->notified_at)
+        return REPORTED_OPEN;
     const enum outcome outcome = incident_outcome(record, delivery);
     if (outcome == OUTCOME_MISSED && outcome_reason_is_failure(delivery->reason))
         return REPORTED_FAILED;
     return kinds[outcome];
 }
 
-/* Collects a notification when it is first recorded, and any other outcome when it is final. */
+/* Collects the deliveries of a record. A notification counts only when it is first recorded. */
 static bool collect_outcome(void *arg, const struct history_event *event)
 {
     struct node *node = arg;
@@ -329,7 +331,7 @@ static bool collect_outcome(void *arg, const struct history_event *event)
         const struct incident_delivery *delivery = &record.deliveries[i];
         const struct str name = delivery->to->integration;
         const bool is_final = record.gap != GAP_IN_PROGRESS;
-        if (is_final == (delivery->notified_at != 0) || str_ends(name, STR("/none[0]")))
+        if ((is_final && delivery->notified_at) || str_ends(name, STR("/none[0]")))
             continue;
 
         const struct reported_outcome reported = {

@@ -222,7 +222,9 @@ struct reported_outcome {
         REPORTED_MUTED,
         REPORTED_ENDED_EARLY,
         REPORTED_FAILED,
-        REPORTED_UNKNOWN
+        REPORTED_UNKNOWN,
+        REPORTED_OPEN, /* The incident has begun, and has no outcome yet. */
+
     } kind;
     int64_t began_ms, recorded_ms;
 };
