@@ -59,7 +59,8 @@ void problem_wrong_key(struct gossip *gossip, struct gossip_addr from)
     report_problem(
         gossip, GOSSIP_PROBLEM_KEY,
         "Rejected gossip from %.*s because its encryption does not match. Give all replicas of "
-        "a cluster the same keys in TOCSIN_CLUSTER_SECRET_KEY_FILE",
+        "a cluster the same keys in TOCSIN_CLUSTER_SECRET_KEY_FILE, or none while one is an "
+        "Alertmanager",
         STR_ARG(host));
 }
 

@@ -95,7 +95,8 @@ static bool check_cluster(const struct config *config, const struct options *fla
     if (!may_share)
         fprintf(stderr, "warning: alerts are not shared with peers, because the cluster has no "
                         "secret and the web configuration or --cluster.require-secret requires "
-                        "one; set TOCSIN_CLUSTER_SECRET_KEY_FILE or --cluster.tls-config\n");
+                        "one; set --cluster.tls-config, or TOCSIN_CLUSTER_SECRET_KEY_FILE once all "
+                        "members run tocsin\n");
     gossip_options_release(&io);
     return may_share || compiled_config_check_without_secret(config, err);
 }

@@ -923,7 +923,8 @@ static bool authorize(const struct web *web, struct api_call *call, const struct
         http_respond_error(
             call->res, 403,
             STR("Cross-site requests are not allowed. To allow this origin, "
-                "add it to allowed_origins in the file that TOCSIN_WEB_ACCESS_FILE names."));
+                "add it to allowed_origins in the file that TOCSIN_WEB_ACCESS_FILE names. A script "
+                "on another site also needs TOCSIN_WEB_CORS_ORIGIN."));
         return false;
     }
     return true;

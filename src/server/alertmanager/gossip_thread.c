@@ -145,7 +145,8 @@ static void log_unauthenticated(const struct gossip_thread *gossip)
                  "notification log",
            LOG_STR("component", STR("cluster")),
            LOG_STR("address", gossip->process->options->cluster.listen_address),
-           LOG_STR("see", STR("TOCSIN_CLUSTER_SECRET_KEY_FILE, --cluster.tls-config")));
+           LOG_STR("see", STR("--cluster.tls-config, or TOCSIN_CLUSTER_SECRET_KEY_FILE once all "
+                              "members run tocsin")));
 }
 
 /* Binds the gossip port and connects its events to the replica's port. */

@@ -99,6 +99,10 @@ static void visit_resource(struct walk *walk, const struct yaml_node *resource)
     const struct yaml_node *data = yaml_get(resource, STR("data"));
     const struct yaml_node *string_data = yaml_get(resource, STR("stringData"));
     const bool is_encrypted = yaml_get(resource, STR("sops")) != NULL;
+
+    /* Loki's chart finds its rules by this label. They look like Prometheus's, but use LogQL. */
+    const struct yaml_node *labels = yaml_get(yaml_get(resource, STR("metadata")), STR("labels"));
+    const bool is_for_loki = yaml_get(labels, STR("loki_rule")) != NULL;
     size_t count = 0;
     walk->resource = arena_printf(walk->arena, "%.*s:%u", STR_ARG(walk->path), resource->line);
 
@@ -109,7 +113,7 @@ static void visit_resource(struct walk *walk, const struct yaml_node *resource)
         walk->visit(walk->arg,
                     &(struct document){ .kind = FILE_RULES, .path = walk->path, .rules = spec });
         count = 1;
-    } else if (str_eq(kind, STR("ConfigMap"))) {
+    } else if (str_eq(kind, STR("ConfigMap")) && !is_for_loki) {
         count = visit_values(walk, data, /*overrides=*/NULL, PLAIN);
     } else if (str_eq(kind, STR("Secret")) && !is_encrypted) {
         count = visit_values(walk, data, string_data, BASE64);

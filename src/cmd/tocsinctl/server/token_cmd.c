@@ -68,10 +68,13 @@ int ctl_token_create(struct ctl *ctl)
     const struct str token = generate_token(ctl->arena);
     const bool is_json = str_eq(ctl->flags.output, STR("json"));
     if (!is_json)
-        buf_printf(&ctl->out,
-                   "Give this token to the client. It is not stored anywhere:\n\n%.*s\n\n"
-                   "Add this entry to access_control.tokens in TOCSIN_WEB_ACCESS_FILE:\n\n- ",
-                   STR_ARG(token));
+        buf_printf(
+            &ctl->out,
+            "Give this token to the client. It is not stored anywhere:\n\n%.*s\n\n"
+            "Once access_control exists, clients without a role are denied. First give Prometheus\n"
+            "and all other users their roles.\n"
+            "Add this entry to access_control.tokens in TOCSIN_WEB_ACCESS_FILE:\n\n- ",
+            STR_ARG(token));
 
     /* JSON is valid YAML, and it quotes any name correctly. */
     struct json_writer writer;
