@@ -15,6 +15,8 @@ struct known_fault {
 };
 
 static const struct known_fault known_faults[] = {
+    { "a missed incident lacks a failure from before the replica learned of it", .seed = 0x8ae4e9,
+      .check = CHECK_WRONG_OUTCOME },
     { .name = NULL },
 };
 
