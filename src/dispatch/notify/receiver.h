@@ -150,7 +150,7 @@ struct send_attempt {
 
 /* Receiver data which says that an accepted message may not have had the alerts. It is evidence for
  * the outcome of their incidents, and does not affect notifications. */
-#define SEND_DEFECT_KEY        "tocsin_defect"
+#define SEND_DEFECT_KEY        "tocsin.defect"
 #define SEND_DEFECT_TOO_LONG   "too_long"
 #define SEND_DEFECT_REDIRECTED "redirected"
 #define SEND_DEFECT_TEMPLATE   "template"
