@@ -487,7 +487,9 @@ def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(w, b):
 
 @in_browser
 def test_ui_history_marks_notifications_with_several_alert_names(w, b):
-    server = Server(BY_NAMESPACE % Sink().url)
+    sink = Sink()
+    config = BY_NAMESPACE.replace("group_wait: 0s", "group_wait: 0s, group_interval: 1s")
+    server = Server(config % sink.url)
     post_alerts(server.port, *[kubernetes_alert(f"Name{n}", "warning", {}) for n in range(14)])
     sent = lambda: get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]
     assert "14 alerts" in wait_for("the notification", sent, 30)[0]["text"]
@@ -502,6 +504,7 @@ def test_ui_history_marks_notifications_with_several_alert_names(w, b):
 
     # Later events push the notification off the first page, but not off the timeline.
     post_alerts(server.port, *[alert("Storm", {"n": str(n)}) for n in range(1100)])
+    wait_for("the whole storm", lambda: any(len(m["alerts"]) == 1100 for m in sink.bodies()))
     b.load(server.port, "#/history")
     b.see("firing at the peak", "Showing events 1 to 50. Older events exist.")
     b.find(".lanes tr:has(rect.sent)", "Name")
