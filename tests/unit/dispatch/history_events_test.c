@@ -148,18 +148,17 @@ static void history_records_once_why_an_alert_is_muted(void **state)
     run_until("80s");
 
     /* The events are added when the first flush ends. */
-    EXPECT_HISTORY_FROM(
-        "10s1ms",
-        { .at = "10s",
-          .kind = HISTORY_MUTED,
-          .alert = "a",
-          .began_s_ago = 6,
-          .text = FORMAT("by silence %.*s of me", STR_ARG(id)) },
-        { .at = "10s",
-          .kind = HISTORY_MUTED,
-          .alert = "b",
-          .began_s_ago = 10,
-          .text = "by an inhibition rule, because of Alert on name=c" });
+    EXPECT_HISTORY_FROM("10s1ms",
+                        { .at = "10s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "a",
+                          .began_s_ago = 6,
+                          .text = FORMAT("by silence %.*s of me", STR_ARG(id)) },
+                        { .at = "10s",
+                          .kind = HISTORY_MUTED,
+                          .alert = "b",
+                          .began_s_ago = 10,
+                          .text = "by an inhibition rule, because of Alert on name=c" });
 }
 
 static void history_names_the_time_interval_that_mutes_an_alert(void **state)
