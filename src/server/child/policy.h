@@ -60,7 +60,7 @@ uint64_t policy_sender_bytes(uint64_t config_bytes);
 struct sender_footprint {
     uint64_t grown_bytes;   /* The growth since the process started. */
     uint64_t process_bytes; /* The result of policy_sender_bytes(). */
-    uint64_t attempt_bytes; /* The estimates for the attempts in progress. */
+    uint64_t attempt_bytes; /* The estimates for the attempts whose memory it may still have. */
 };
 
 /* Returns true if a sender must be killed, because it has grown by a tenth of the limit and memory

@@ -69,6 +69,10 @@ struct sender {
     uint64_t config_ids[SENDER_CONFIGS];
     struct map64 alerts; /* Maps the address of an alert to the number of its jobs. */
     uint64_t initial_bytes;
+
+    /* The most that attempts have held since its last answer to a ping. Only then does it return
+     * the memory of finished attempts to the system. */
+    uint64_t attempt_bytes_max;
     struct sender_watch watch;
     bool has_begun;      /* It has begun an attempt, so it was able to start. */
     uint32_t idle_ticks; /* Since the last attempt ended. */
@@ -364,6 +368,7 @@ static void receive(void *arg, uint8_t type, struct str payload)
     sender->watch.is_silent = false;
 
     if (type == SENDER_METRICS) {
+        sender->attempt_bytes_max = (uint64_t)slot->pool->scheduler.held_bytes;
         mutex_lock(&slot->pool->lock);
         buf_reset(&slot->pool->metrics[slot->lane]);
         buf_str(&slot->pool->metrics[slot->lane], payload);
@@ -559,8 +564,6 @@ static void interrupt_shed_jobs(struct slot *slot)
 /* Measures the processes for the scheduler, and ends those that have grown too much. */
 static void check_memory(struct sender_pool *pool)
 {
-    struct sender_footprint footprint = { .process_bytes = (uint64_t)pool->scheduler.process_bytes,
-                                          .attempt_bytes = (uint64_t)pool->scheduler.held_bytes };
     const bool has_shed_jobs = atomic_exchange(&pool->has_shed_jobs, false);
     for (struct slot *slot = pool->slots; slot < pool->slots + LANES; slot++) {
         struct sender *sender = &slot->sender;
@@ -570,7 +573,13 @@ static void check_memory(struct sender_pool *pool)
             interrupt_shed_jobs(slot);
 
         const uint64_t bytes = child_measure_memory(sender->child);
-        footprint.grown_bytes = bytes - min_u64(bytes, sender->initial_bytes);
+        sender->attempt_bytes_max =
+            max_u64(sender->attempt_bytes_max, (uint64_t)pool->scheduler.held_bytes);
+        const struct sender_footprint footprint = {
+            .grown_bytes = bytes - min_u64(bytes, sender->initial_bytes),
+            .process_bytes = (uint64_t)pool->scheduler.process_bytes,
+            .attempt_bytes = sender->attempt_bytes_max,
+        };
         if (!policy_sender_is_too_large(footprint, memory_get_usage(pool->options.memory)))
             continue;
         if (!first_task(slot))
