@@ -415,6 +415,10 @@ static void apply_stored_entry(void *arg, struct str key)
     arena_reset(&dispatcher->outcomes.scratch);
     if (!nflog_read(dispatcher->log, &dispatcher->outcomes.scratch, key, &logged))
         return;
+    if (nflog_entry_is_unordered(&logged)) {
+        logged.firing = logged.crossed;
+        logged.firing_count = logged.crossed_count;
+    }
 
     /* An allowance for a slow clock could credit an old notification to a new incident. So could
      * an entry from the disk whose time is in the future. */

@@ -24,8 +24,8 @@ struct destination {
     struct counter *counts[OUTCOMES], *undelivered;
     struct histogram *delay;
 
-    /* The failures of one group, without a success at the integration in between. A failure of any
-     * group after failing_until begins a new run. */
+    /* One group whose attempts have failed since failing_since, while no attempt of this
+     * integration succeeded. After failing_until, the next group that fails takes its place. */
     uint64_t failing_group; /* The hash of its key. */
     mono_ms failing_since, failing_until;
 };

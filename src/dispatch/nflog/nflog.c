@@ -102,9 +102,13 @@ enum { RECEIVER_NAME = 1, RECEIVER_INTEGRATION = 2, RECEIVER_INDEX = 3 };
 enum { DATA_KEY = 1, DATA_VALUE = 2 };
 enum { VALUE_STRING = 1, VALUE_INT = 2, VALUE_DOUBLE = 3 };
 
-/* The key of the receiver data that holds nflog_entry.unresolved, as hexadecimal hashes. */
+/* The keys of the receiver data for nflog_entry.unresolved and .crossed, as hexadecimal hashes. */
 #define UNRESOLVED_KEY "tocsin.unresolved"
+#define CROSSED_KEY    "tocsin.crossed"
 enum { HASH_DIGITS = 16 };
+
+/* Only reports read nflog_entry.crossed, so it must not make a record too large to replicate. */
+enum { CROSSED_MAX = 10000 };
 
 /* ---- Records: reading ---- */
 
@@ -262,15 +266,15 @@ static const uint64_t *read_list(struct arena *arena, struct str body, uint32_t 
     return list;
 }
 
-/* Decodes the value of UNRESOLVED_KEY, and skips what is not a hash. */
-static void read_unresolved(struct arena *arena, struct str text, struct nflog_entry *entry)
+/* Decodes a string of hexadecimal hashes, and skips what is not a hash. */
+static const uint64_t *read_hex_list(struct arena *arena, struct str text, size_t *count)
 {
     uint64_t *hashes = arena_alloc_array(arena, text.n / HASH_DIGITS, sizeof *hashes);
-    entry->unresolved = hashes;
-    entry->unresolved_count = 0;
+    *count = 0;
     for (size_t at = 0; at + HASH_DIGITS <= text.n; at += HASH_DIGITS)
-        if (num_parse_u64(str_of(text.p + at, HASH_DIGITS), 16, &hashes[entry->unresolved_count]))
-            entry->unresolved_count++;
+        if (num_parse_u64(str_of(text.p + at, HASH_DIGITS), 16, &hashes[*count]))
+            (*count)++;
+    return hashes;
 }
 
 static void read_data(struct arena *arena, struct str body, struct nflog_entry *entry)
@@ -284,7 +288,11 @@ static void read_data(struct arena *arena, struct str body, struct nflog_entry *
     for (struct str message;
          pb_next_bytes(&reader, ENTRY_DATA, &message) && parse_data(message, &value);) {
         if (str_eq(value.key, STR(UNRESOLVED_KEY))) {
-            read_unresolved(arena, value.s, entry);
+            entry->unresolved = read_hex_list(arena, value.s, &entry->unresolved_count);
+            continue;
+        }
+        if (str_eq(value.key, STR(CROSSED_KEY))) {
+            entry->crossed = read_hex_list(arena, value.s, &entry->crossed_count);
             continue;
         }
 
@@ -329,22 +337,22 @@ static void write_data(struct buf *out, const struct nflog_value *item)
     pb_end(out, entry);
 }
 
-static void write_unresolved(struct buf *out, const struct nflog_entry *entry)
+/* Writes hashes as a value of the receiver data, of which *data_count have been written. */
+static void write_hex_list(struct buf *out, struct str key, const uint64_t *hashes, size_t count,
+                           size_t *data_count)
 {
-    if (entry->unresolved_count == 0)
+    if (count == 0)
         return;
-    if (entry->data_count >= NFLOG_DATA_MAX) {
+    if (*data_count >= NFLOG_DATA_MAX) {
         dropped_count(DROPPED_NFLOG_ENTRY);
         return;
     }
 
     struct buf text = { 0 };
-    for (size_t i = 0; i < entry->unresolved_count; i++)
-        buf_printf(&text, "%0*llx", HASH_DIGITS, (unsigned long long)entry->unresolved[i]);
-    const struct nflog_value value = { .key = STR(UNRESOLVED_KEY),
-                                       .kind = NFLOG_STR,
-                                       .s = buf_view(&text) };
-    write_data(out, &value);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(&text, "%0*llx", HASH_DIGITS, (unsigned long long)hashes[i]);
+    write_data(out, &(struct nflog_value){ .key = key, .kind = NFLOG_STR, .s = buf_view(&text) });
+    (*data_count)++;
     buf_deinit(&text);
 }
 
@@ -374,7 +382,11 @@ static void write_record(struct buf *out, const struct nflog_entry *entry)
     write_list(out, ENTRY_RESOLVED, entry->resolved, entry->resolved_count);
     for (size_t i = 0; i < entry->data_count; i++)
         write_data(out, &entry->data[i]);
-    write_unresolved(out, entry);
+    size_t data_count = entry->data_count;
+    write_hex_list(out, STR(UNRESOLVED_KEY), entry->unresolved, entry->unresolved_count,
+                   &data_count);
+    write_hex_list(out, STR(CROSSED_KEY), entry->crossed,
+                   min_size(entry->crossed_count, CROSSED_MAX), &data_count);
     pb_end(out, entry_mark);
 
     pb_write_time(out, RECORD_EXPIRES_AT, entry->expires_at);
@@ -530,8 +542,17 @@ wall_ms nflog_entry_local_time(const struct nflog_entry *entry, int64_t clock_la
     return min_i64(written_at + clock_lag_ms, entry->received_at);
 }
 
+bool nflog_entry_is_unordered(const struct nflog_entry *entry)
+{
+    return entry->firing_count == 1 && entry->firing[0] == nflog_no_alert;
+}
+
 void nflog_entry_set_unordered(struct nflog_entry *entry)
 {
+    if (!nflog_entry_is_unordered(entry)) {
+        entry->crossed = entry->firing;
+        entry->crossed_count = entry->firing_count;
+    }
     entry->firing = &nflog_no_alert;
     entry->firing_count = 1;
     entry->resolved_count = 0;

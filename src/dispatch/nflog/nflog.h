@@ -54,6 +54,11 @@ struct nflog_entry {
      * They are encoded as receiver data, but do not appear in `data`. */
     const uint64_t *unresolved;
     size_t unresolved_count;
+
+    /* The alerts that the notification had as firing, if nflog_entry_is_unordered(). They are
+     * encoded in the same way. */
+    const uint64_t *crossed;
+    size_t crossed_count;
 };
 
 /* Returns the time of an entry by the local clock, given that the clock of its writer may be behind
@@ -67,6 +72,7 @@ extern const uint64_t nflog_no_alert;
  * alert is then nflog_no_alert, which makes the next flush notify on any tocsin or Alertmanager
  * replica. */
 void nflog_entry_set_unordered(struct nflog_entry *entry);
+bool nflog_entry_is_unordered(const struct nflog_entry *entry);
 
 struct nflog_stats {
     struct gauge snapshot_size;

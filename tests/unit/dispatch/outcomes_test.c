@@ -455,6 +455,21 @@ static void late_delivery_by_a_peer_counts(void **state)
     EXPECT_OUTCOMES(.notified = 1, .missed = 1);
 }
 
+static void page_of_a_peer_counts_although_it_crossed_another_notification(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    SET_CLUSTER(.peers = 1, .settled = true);
+    FIRE("alertname=A", .ends_at = "10s");
+    run_until("1m");
+
+    PEER_NOTIFIES(.group_key = GROUP_OF_A, .firing = { "alertname=A" }, .crossed = true);
+    run_until("10m");
+
+    EXPECT_OUTCOMES(.notified = 1);
+}
+
 /* The flush at 5m30s finds the alert resolved. It fires again during the peer wait, and the peer
  * repeats the page. As for an acknowledgement, that flush has ended the first incident. */
 static void page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait(void **state)
@@ -904,6 +919,7 @@ int main(void)
         TEST(brief_failures_of_two_groups_raise_no_warning),
         TEST(builtin_alerts_raise_no_warning),
         TEST(late_delivery_by_a_peer_counts),
+        TEST(page_of_a_peer_counts_although_it_crossed_another_notification),
         TEST(page_of_a_peer_counts_for_an_incident_that_began_in_the_peer_wait),
         TEST(unsent_incident_is_settled_when_no_peer_can_still_send_it),
         TEST(notification_before_the_incident_does_not_count),

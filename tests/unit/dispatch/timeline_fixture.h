@@ -247,6 +247,7 @@ struct peer_notification {
     const char *group_key;
     const char *at; /* The default is now. */
     const char *firing[4], *resolved[4];
+    bool crossed; /* Another replica notified the group while the request was in progress. */
 };
 
 /* Hashes the label sets up to the first NULL, and returns their number. */
@@ -262,7 +263,7 @@ static inline size_t hash_alerts(const char *const *labels, uint64_t *hashes)
 static inline void peer_notifies(struct peer_notification sent)
 {
     uint64_t firing[ARRAY_LEN(sent.firing)], resolved[ARRAY_LEN(sent.resolved)];
-    const struct nflog_entry entry = {
+    struct nflog_entry entry = {
         .group_key = str_c(sent.group_key),
         .receiver = { .name = STR("primary"), .integration = STR("webhook") },
         .firing = firing,
@@ -270,6 +271,8 @@ static inline void peer_notifies(struct peer_notification sent)
         .resolved = resolved,
         .resolved_count = hash_alerts(sent.resolved, resolved),
     };
+    if (sent.crossed)
+        nflog_entry_set_unordered(&entry);
     struct nflog *peer_log = nflog_new(replica.retention_ms);
     struct buf record = { 0 };
     nflog_log(peer_log, sent.at ? wall_at(sent.at) : wall_now(), &entry,
