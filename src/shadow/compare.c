@@ -351,8 +351,8 @@ static void age_activities(struct shadow_compare *compare, wall_ms horizon)
     compare->activities = kept;
 }
 
-/* Ends the alerts that have no current sample, extends the activity of the groups of the others,
- * and forgets the states before the horizon. */
+/* Marks the alerts that are absent from the current sample as ended, and updates struct activity
+ * for the groups of the remaining alerts. Discards the state changes from before `horizon`. */
 static void age_alerts(struct shadow_compare *compare, wall_ms now, wall_ms horizon)
 {
     struct map64 kept = { 0 };

@@ -42,8 +42,9 @@ void shadow_compare_polled(struct shadow_compare *compare, wall_ms now, size_t m
 /* Records why a poll failed. The text explains the gap if no other poll succeeds. */
 void shadow_compare_poll_failed(struct shadow_compare *compare, struct str error);
 
-/* Returns the window of a route with this flush_ms; see struct shadow_route. For 0, that is the
- * tolerance within which two notifications count as simultaneous. */
+/* Returns the time by which the two sides' notifications of the same change may differ: the route's
+ * flush_ms (see struct shadow_route), plus the peer waits and the polling delay. With a flush_ms of
+ * 0, the result is the tolerance within which two notifications count as simultaneous. */
 int64_t shadow_compare_window_ms(const struct shadow_compare *compare, int64_t flush_ms);
 
 /* What the shadow's configuration says about a log entry. */

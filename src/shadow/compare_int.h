@@ -37,10 +37,10 @@ struct state_change {
 struct tracked_alert {
     wall_ms began_at, updated_at, sampled_at;
     wall_ms postponed_at; /* The last sample that had was_postponed, or 0. */
-    wall_ms active_at;    /* The last sample at or just before which it kept its groups alive. */
+    wall_ms active_at;    /* The last sample that found it firing, stale or newly started. */
     bool is_builtin;
     struct buf labels, destinations;
-    uint64_t *groups; /* The destinations; see struct timeline. */
+    uint64_t *groups; /* The timeline.group hash of each of its destinations. */
     size_t groups_count, groups_capacity;
     struct state_change *changes; /* Oldest first, and never empty. */
     size_t changes_count, changes_capacity;
@@ -57,7 +57,7 @@ struct period_list {
 
 /* A period in which a group of the shadow had firing alerts, whether muted or not. */
 struct activity {
-    struct activity *previous; /* The next older one of the group, or NULL. */
+    struct activity *previous; /* The group's previous period, or NULL. */
     wall_ms began_at;          /* The start of its first alert, according to the sender. */
     struct period sampled;
     wall_ms reported_at; /* The last report of a resolved alert before the next activity, or 0. */
@@ -68,7 +68,7 @@ struct shadow_compare {
     struct map timelines;    /* By the key of the notification log. */
     struct map64 alerts;     /* By hash. */
     struct map64 paged;      /* The state of incidents.c, by receiver and alert. */
-    struct map64 activities; /* The latest of each group. */
+    struct map64 activities; /* Maps timeline.group to the latest struct activity. */
     wall_ms stepped_at;
     size_t logged_bytes;
     int64_t flush_ms_max; /* The largest flush_ms of any entry so far. */
@@ -104,15 +104,16 @@ struct judgement shadow_judge(const struct shadow_compare *compare, const struct
 
 enum timer_evidence {
     TIMERS_BETWEEN_FLUSHES,  /* The other side had no flush while the alert waited. */
-    TIMERS_FLUSH_WAS_DUE,    /* With the shadow's settings, it must have had one. */
+    TIMERS_FLUSH_WAS_DUE,    /* With the shadow's settings, the other side had to flush. */
     TIMERS_SHORTER_WAIT,     /* Production notified before the shadow's group_wait had passed. */
-    TIMERS_EARLY_FLUSH,      /* The same, but it may still have had the group. */
+    TIMERS_EARLY_FLUSH,      /* Production notified that early, but its group may be older. */
     TIMERS_FREQUENT_FLUSHES, /* Production flushed twice within the shadow's group_interval. */
     TIMERS_UNKNOWN,
 };
 
-/* Returns what the times of the flushes show about an alert in an entry of `side`. During
- * `waiting`, the alert was firing and not muted, and the other side did not notify of it. */
+/* Checks whether the group timers explain why `side` notified of an alert in `entry` and the other
+ * side did not. `waiting` is the period in which the alert was firing and not muted, without a
+ * notification from the other side. */
 enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
                                         const struct timeline *timeline, enum shadow_side side,
                                         const struct logged *entry, struct period waiting);

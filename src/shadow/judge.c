@@ -107,7 +107,8 @@ struct summary {
     unsigned always; /* The bits of all states from the first firing one on. */
     size_t starts;   /* How often it began to fire. */
 
-    /* The longest time in which it fired without being muted, also beyond the period. */
+    /* The longest period in which the alert fired without being muted. It may extend beyond the
+     * summarized period. */
     struct period unmuted;
 };
 
@@ -187,8 +188,8 @@ static struct judgement judge_state(const struct subject *subject, struct summar
     return difference(subject, "The alert was inhibited in the shadow.");
 }
 
-/* Judges an alert of which the other side did not notify during `waiting`, and did afterwards if
- * is_late. */
+/* Judges an alert for which the other side sent no notification during `waiting`. is_late is true
+ * if the other side sent one afterwards. */
 static struct judgement judge_timers(const struct subject *subject, struct period waiting,
                                      bool is_late)
 {
@@ -259,8 +260,9 @@ static struct judgement judge_firing(const struct subject *subject, uint64_t has
             return judgement;
     }
 
-    /* If this side is the later one, the delay is judged with the other side's notification.
-     * That side may have resolved an alert that has just ended. */
+    /* Check whether the other side notified first. If so, the delay is reported when its entry is
+     * judged. Skip its entries from around the alert's end, which may already omit the alert or
+     * list it as resolved. */
     const struct logged *before = latest_at(subject->others, at);
     const wall_ms ending_at = max_i64(states.unmuted.from, states.unmuted.to - tolerance_ms);
     while (before && before->at >= ending_at && !shadow_lists_firing(before, hash))

@@ -30,7 +30,7 @@ enum record_type { RECORD_MINUTE = 1, RECORD_FINDING, RECORD_GAP, RECORD_TALLY }
 /* The limit allows for 138 receivers that are notified in every hour of the retention. */
 enum { TALLIES_MAX = 100000, RECEIVER_BYTES_MAX = 256 };
 
-/* A tally has a count for each value of enum shadow_side, and one of the late incidents. */
+/* A tally has one counter for each value of enum shadow_side, and another for late incidents. */
 enum { TALLY_LATE = SIDE_BOTH + 1, TALLY_COUNTS };
 
 /* The incidents of one receiver in one hour. */

@@ -41,7 +41,7 @@ struct shadow_incident {
     struct str receiver;
     enum shadow_side side;
     wall_ms at;
-    bool is_late; /* Both sides notified, and the shadow did so later than the tolerance. */
+    bool is_late; /* The shadow notified after production, by more than the tolerance. */
 };
 
 /* The verdict on one notification. */

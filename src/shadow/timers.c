@@ -1,9 +1,16 @@
-/* Decides whether the group timers explain that only one side notified of an alert in time.
+/* When one side (the shadow or production) notifies of an alert and the other does so late or
+ * never, the cause is either a different configuration or the timing of the flushes. This file
+ * tells the two apart.
  *
- * A group is flushed group_wait after its first alert, and then every group_interval. With equal
- * settings, two servers flush a new group together, but an older group at different times. The
- * start of a group and each log entry date one flush, from which the others follow. Production's
- * settings are not known, so its flushes are checked against those of the shadow. */
+ * A group is flushed group_wait after its first alert, and then every group_interval. Two servers
+ * with equal settings flush a new group at the same time. If they created the group at different
+ * times, their timers are out of phase, and a short alert can fall between two flushes of one
+ * server.
+ *
+ * Flushes are not observed directly. The creation of a group and each notification log entry give
+ * the approximate time of one flush, and the other flushes are multiples of group_interval away.
+ * Production's settings are unknown, so the code assumes those of the shadow and checks whether
+ * production's log entries are consistent with them. */
 #include "shadow/compare_int.h"
 
 #include "base/minmax.h"
@@ -16,9 +23,17 @@ enum { EMPTY_GROUP_MS = 30000 };
 struct schedule {
     const struct shadow_compare *compare;
     const struct shadow_route *route;
-    const struct logged *latest, *before, *after; /* Each may be NULL. */
-    const struct activity *activity; /* The latest that began by the notification, or NULL. */
-    wall_ms revived_at; /* When a resolution that shortly preceded it started a timer, or 0. */
+
+    /* The side's newest log entry, and its entries just before and after the notification. Each may
+     * be NULL. */
+    const struct logged *latest, *before, *after;
+
+    /* The last period of firing alerts that began no later than the notification, or NULL. */
+    const struct activity *activity;
+
+    /* The time at which a repeated resolution may have recreated the group in production shortly
+     * before `activity` began (see EMPTY_GROUP_MS), or 0. */
+    wall_ms revived_at;
 };
 
 static int64_t lag_ms(const struct shadow_compare *compare)
@@ -26,7 +41,8 @@ static int64_t lag_ms(const struct shadow_compare *compare)
     return LAG_POLLS * compare->options.poll_interval_ms;
 }
 
-/* Returns the period that contains the flush of an entry, which is logged after the delivery. */
+/* Returns the period in which the flush that produced a log entry must have started. The entry is
+ * written later, after the peer wait and the delivery. */
 static struct period flush_of(const struct shadow_compare *compare, const struct logged *entry)
 {
     const int64_t delay_ms = (int64_t)compare->members_count * compare->options.peer_timeout_ms +
@@ -34,7 +50,8 @@ static struct period flush_of(const struct shadow_compare *compare, const struct
     return (struct period){ entry->at - delay_ms, entry->at };
 }
 
-/* Returns the period that contains the first flush, if the activity created the group. */
+/* Returns the period in which the group's first flush must have started, assuming that the group
+ * was created when `activity` began. */
 static struct period first_flush(const struct schedule *schedule, const struct activity *activity)
 {
     const struct shadow_compare *compare = schedule->compare;
@@ -72,7 +89,7 @@ static struct schedule schedule_of(const struct shadow_compare *compare,
     return schedule;
 }
 
-/* Returns true if the side cannot have had the group when the current activity began. */
+/* Returns true if the group certainly did not exist on this side before schedule->activity. */
 static bool is_new_group(const struct schedule *schedule)
 {
     const struct shadow_compare *compare = schedule->compare;
@@ -81,7 +98,8 @@ static bool is_new_group(const struct schedule *schedule)
     if (!activity || activity->began_at < compare->first_poll_at || schedule->revived_at)
         return false;
 
-    /* A group ends with the first flush that finds no firing alert. Other members follow later. */
+    /* A group is deleted by the first flush that finds no firing alert. The other cluster members
+     * delete theirs after their peer wait. */
     if (before &&
         (before->firing_count > 0 ||
          before->at + shadow_compare_window_ms(compare, /*flush_ms=*/0) > activity->began_at))
@@ -108,7 +126,8 @@ static bool recurs_within(const struct schedule *schedule, struct period known,
     return has_multiple(schedule, period.from - known.from, period.to - known.to);
 }
 
-/* Returns true if the known flushes of the side show a timer that skipped the period. */
+/* Returns true if, going by one of its known flushes, the side may have had no flush in
+ * `period`. */
 static bool skips(const struct schedule *schedule, struct period period)
 {
     const struct logged *neighbours[] = { schedule->before, schedule->after };
@@ -133,11 +152,14 @@ static bool skips(const struct schedule *schedule, struct period period)
     return period.to < period.from;
 }
 
-/* Returns true if an entry is closer to its neighbour than group_interval allows. Each member has
- * its own timer, so that is no evidence if the entry is in phase with another flush. */
+/* Returns true if a log entry is less than group_interval away from the previous or the next one,
+ * which suggests a shorter group_interval. The two could also come from different cluster members,
+ * each with its own timer. The result is therefore false if the entry is a multiple of
+ * group_interval away from any other entry. */
 static bool is_too_frequent(const struct schedule *schedule, const struct logged *entry)
 {
-    /* A member keeps a revived group while it waits for its turn, so the timers start apart. */
+    /* A group that a repeated resolution has recreated exists until the peer wait ends. That wait
+     * differs between members, so their timers can be out of phase. */
     if (schedule->revived_at && schedule->compare->members_count > 1)
         return false;
 

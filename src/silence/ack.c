@@ -32,7 +32,7 @@ struct ack_list {
     size_t n;
     struct ack_entry {
         const struct ack *ack;
-        wall_ms starts_at; /* The start of the incident that it names. */
+        wall_ms starts_at; /* The start time of the acknowledged incident. */
     } v[];
 };
 
@@ -58,7 +58,7 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
     struct matchers *set = ARENA_NEW(arena, struct matchers);
     *set = (struct matchers){ matchers, 2 };
 
-    /* A start is written like a fingerprint, as 16 hexadecimal digits. */
+    /* Each start time is encoded as 16 hexadecimal digits, like a fingerprint. */
     struct buf alerts = { 0 }, starts = { 0 };
     for (size_t i = 0; i < spec->alerts_count; i++) {
         buf_c(&alerts, i > 0 ? "," : "");
@@ -161,8 +161,9 @@ fingerprint ack_fingerprint(const struct ack *ack, size_t i)
     return fp;
 }
 
-/* Returns the start of the incident at position i. Without one, any start before the creation of
- * the record applies. */
+/* Returns the start time of the i-th acknowledged incident. Records from earlier versions have no
+ * start times. For those, it returns the creation time of the acknowledgement, which then covers an
+ * incident that was in progress at that time. */
 static wall_ms incident_start(const struct ack *ack, size_t i)
 {
     uint64_t start;
@@ -171,10 +172,12 @@ static wall_ms incident_start(const struct ack *ack, size_t i)
     return wire_time_to_ms(ack->created_at);
 }
 
-/* Returns true if an entry names the incident. The start usually comes from the sender, and is then
- * equal on all replicas, whatever their clocks. If a client omits it, each replica has its own. The
- * incident is then the same if none has ended since the named start, and it is not newer than the
- * acknowledgement. */
+/* Returns true if the entry acknowledges this incident.
+ *
+ * The start time usually comes from the sender, so it is equal on all replicas and identifies the
+ * incident. If the sender omits it, each replica assigns a different one. The entry therefore also
+ * matches if no incident of the alert has been closed since the entry's start time, and this
+ * incident began no later than the acknowledgement was created. */
 static bool names_incident(struct ack_entry entry, struct alert_period incident)
 {
     if (incident.began_at == entry.starts_at)

@@ -1,10 +1,10 @@
 /* Acknowledgements record that a person is handling a fixed set of firing alerts.
  *
- * An acknowledgement names incidents, each by the fingerprint of its alert and by its start. It
- * covers them until it expires or is removed. Coverage is
- * thus a pure function of the record, the alert and the time. No replica renews or ends a record
- * when alerts change. A flush that finds an alert resolved closes its incident (alert/incident.h),
- * so the record does not cover the next one.
+ * An acknowledgement lists incidents, each identified by the fingerprint of its alert and its start
+ * time. It covers them until it expires or is removed. Coverage is thus a pure function of the
+ * record, the alert and the time. No replica renews or ends a record when alerts change. A flush
+ * that finds an alert resolved closes its incident (alert/incident.h), so the record does not cover
+ * the alert's next incident.
  *
  * Coverage only suppresses repeats and escalation steps. An acknowledged alert is not muted, so
  * first notifications, resolved notifications and inhibition are unaffected.
@@ -86,9 +86,8 @@ void ack_index_remove(struct ack_index *index, const struct silence *silence);
 size_t ack_index_bytes(const struct ack_index *index);
 size_t ack_index_bytes_for(const struct silence *silence);
 
-/* Returns the acknowledgement that covers an incident of the alert fp at now, or NULL. If
- * several do, it returns the one that expires last. The result is
- * valid until the index changes. */
+/* Returns the acknowledgement that covers this incident of the alert fp at time `now`, or NULL. If
+ * several do, it returns the one that expires last. The result is valid until the index changes. */
 const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp,
                                  struct alert_period incident, struct wire_time now);
 

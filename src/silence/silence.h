@@ -130,7 +130,7 @@ struct silence_options {
     int64_t silences_max;         /* There is no limit if this is 0 or less. */
     int64_t size_bytes_max;       /* There is no limit if this is 0 or less. */
     enum matcher_mode mode;       /* Determines which label names are valid. */
-    struct memory_policy *memory; /* It admits the silences of clients, unless it is NULL. */
+    struct memory_policy *memory; /* Limits the silences from clients. May be NULL. */
 };
 struct silence_store;
 /* Creates an empty store with a copy of the options. */
@@ -161,15 +161,18 @@ struct silence_spec {
     struct labels annotations;
     bool compiled; /* Set by silence_spec_compile(). */
 
-    /* Set by ack_encode(). An acknowledgement may exceed silences_max, and with a short comment use
-     * more memory, so that silences cannot use up its room. */
+    /* Set by ack_encode(), so that alerts can still be acknowledged when silences have reached
+     * their limits. An acknowledgement may exceed silences_max. If its comment is short, it also
+     * has a higher memory threshold than a silence. */
     bool uses_reserve;
 };
 
 /* Validates and compiles the matchers, whose `re` must be NULL. This is the expensive part of
- * silence_store_set(), and may be done ahead on any thread. It fails with the same errors, and with
- * ERR_LIMIT if `memory`, which may be NULL, has no room for compiling. In either case, the caller
- * must call silence_spec_deinit(). */
+ * silence_store_set(), and may be done beforehand on any thread.
+ *
+ * Invalid matchers cause the same errors as in silence_store_set(). If `memory` is not NULL and has
+ * no room for the compilation, the error is ERR_LIMIT. The caller must call silence_spec_deinit()
+ * after both success and failure. */
 MUST_CHECK bool silence_spec_compile(struct silence_spec *spec, enum matcher_mode mode,
                                      struct memory_policy *memory, struct err *err);
 

@@ -50,7 +50,7 @@ struct silencer {
     /* The position of the scan for the first queued entry, or 0 if it has not started. */
     uint32_t cursor;
     struct arena labels; /* Holds the labels of the alert that is being examined. */
-    size_t capacity;     /* The sum over all lists. */
+    size_t capacity;     /* The total capacity of all lists, in entries. */
 };
 
 struct query_context {
@@ -105,8 +105,11 @@ static struct silence_cache *cache_of(struct alert_slot *slot)
     return slot->cache[ALERT_CACHE_SILENCE];
 }
 
-/* Returns whether a full list may double. The lists must leave room for their copy in a listing,
- * and the policy leaves a quarter of a consumer's size free. */
+/* Returns whether a full list of matching silences may double its capacity.
+ *
+ * An API request that lists the alerts copies the IDs in all lists, so memory for that copy must
+ * remain free. The memory policy keeps a quarter of a consumer's size free, so the size that is
+ * passed to it is four times that of the copy. */
 static bool may_grow(const struct silencer *silencer, size_t capacity)
 {
     if (capacity < SHORT_LIST_MAX)

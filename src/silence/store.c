@@ -34,16 +34,17 @@
 /* The longest time that S6 keeps a change. Some silences are created to last for centuries. */
 #define TOMBSTONE_MS_MAX (INT64_C(30) * 24 * 3600 * 1000)
 
-/* One step of garbage collection strips about this much. */
+/* The approximate memory that one step of garbage collection frees by stripping silences (S7). */
 static const size_t STRIP_SLICE_BYTES = 8 << 20;
 
-/* A silence with more memory than this needs more headroom. */
+/* A silence that uses more memory than this is large, and is rejected sooner when memory is
+ * short. */
 static const size_t SMALL_SILENCE_BYTES = 16 * 1024;
 
-/* Patterns that need no more than this are compiled even if memory is short. */
+/* If compiling the patterns of a silence needs at most this much memory, it is always allowed. */
 static const size_t SMALL_COMPILATION_BYTES = 512 * 1024;
 
-/* The silences may use this part of the limit even if something else has taken all memory. */
+/* The memory limit divided by this number is available to silences even if no memory is free. */
 static const size_t GUARANTEED_DIVISOR = 32;
 
 /* Peers relay records up to this size, which is half a packet. */
@@ -381,14 +382,18 @@ static bool strip_oldest(struct silence_store *store, struct wire_time now)
     return true;
 }
 
-/* Returns the memory that the silences must leave free: for a snapshot, for the caches of their
- * patterns, which fill later, and for other work. */
+/* Returns the number of bytes that must remain free when a silence is added. This headroom is
+ * needed to write a snapshot, for the caches of regular expressions, which grow during matching,
+ * and for other work. It is the size of a snapshot, plus the memory of the large silences, plus
+ * half the memory of the small ones. */
 static size_t headroom_bytes(const struct silence_store *store)
 {
     return store->record_bytes + store->bytes - store->small_bytes / 2;
 }
 
-/* Strips up to about `bytes` while the store lacks its headroom, as peers and files can cause. */
+/* Strips expired silences (S7) until headroom_bytes() are free or about `bytes` have been released.
+ * The headroom can be missing because silences from peers and from disk are stored without the
+ * check in make_room(). */
 static void strip_excess(struct silence_store *store, struct wire_time now, size_t bytes)
 {
     struct memory_policy *memory = store->options.memory;
@@ -514,8 +519,11 @@ static struct go_quoted quoted(struct str s)
     return go_quoted(str_sub(s, 0, 256));
 }
 
-/* Validates a matcher, sets *matches_empty if it is a positive matcher that matches the empty
- * string, and adds its regular expression's cost to *effort. */
+/* Checks the label name and the value or regular expression of one matcher.
+ *
+ * Sets *matches_empty to whether the operator is = or =~ and the matcher accepts an empty value.
+ * *effort is the total cost of compiling the silence's regular expressions so far. The function
+ * adds the cost of this matcher, and fails if the total exceeds the limit of regex_spend(). */
 static bool validate_matcher(enum matcher_mode mode, const struct matcher *matcher,
                              bool *matches_empty, size_t *effort, struct err *err)
 {
@@ -788,8 +796,9 @@ static size_t free_text_bytes(const struct silence *silence)
     return bytes;
 }
 
-/* Returns whether the memory has room for a client's silence. Its size for the policy is that of
- * its author's silences, so the largest author stops first. */
+/* Returns whether there is enough memory to store a silence from a client. The memory policy treats
+ * all silences of one author as one consumer, so the author who uses the most memory is rejected
+ * first. */
 static bool fits(const struct silence_store *store, const struct silence_spec *spec,
                  const struct silence *silence)
 {
@@ -800,7 +809,8 @@ static bool fits(const struct silence_store *store, const struct silence_spec *s
     if (is_small)
         class = spec->uses_reserve ? MEMORY_ALERTS : MEMORY_SMALL;
 
-    /* People must be able to silence the flood that has taken the memory. */
+    /* Try the guaranteed share first, so that users can still silence an alert flood that has used
+     * up the free memory. */
     const size_t own_bytes = author_bytes(store, silence);
     const struct memory_usage guaranteed = {
         .limit_bytes = memory_limit_bytes(store->options.memory) / GUARANTEED_DIVISOR,
@@ -814,8 +824,9 @@ static bool fits(const struct silence_store *store, const struct silence_spec *s
                         silence->bytes + headroom_bytes(store)) == MEMORY_GRANT;
 }
 
-/* Admits a client's silence, if necessary in place of expired ones. Otherwise it fails with
- * ERR_LIMIT and strips nothing. */
+/* Ensures that there is memory for a silence from a client, and strips expired silences (S7) if
+ * necessary. If the expired silences together are smaller than the new one, it fails with ERR_LIMIT
+ * and strips none. */
 static bool make_room(struct silence_store *store, struct wire_time now,
                       const struct silence_spec *spec, const struct silence *silence,
                       struct err *err)
@@ -832,14 +843,15 @@ static bool make_room(struct silence_store *store, struct wire_time now,
                        silence->bytes, store->bytes, author_bytes(store, silence));
     }
 
-    /* Stripping twice the size also makes up for the tombstones. */
+    /* Free up to twice the required size, because each stripped silence leaves a tombstone. */
     const size_t bytes_before = store->bytes;
     while (bytes_before - store->bytes < 2 * silence->bytes && strip_oldest(store, now))
         continue;
     return true;
 }
 
-/* Checks the total cost of matching with a new silence. It replaces prev, which may be NULL. */
+/* Checks that the total cost of matching stays within its limits if `silence` is stored. prev is
+ * the silence that it replaces, or NULL. */
 static bool check_total_cost(struct silence_store *store, struct wire_time now,
                              const struct silence *silence, const struct silence *prev,
                              struct err *err)

@@ -79,7 +79,7 @@ void silence_index_remove(struct index *index, struct entry *entry);
 size_t silence_index_visit(const struct index *index, struct labels labels,
                            bool (*visit)(void *arg, struct entry *entry, size_t set), void *arg);
 
-/* The totals over the visible entries. Only the first two include the expired ones. */
+/* The totals over the visible entries. Only `counts` and `bytes` include expired silences. */
 struct silence_tally {
     struct wire_time now; /* The time of the last silence_store_advance(). */
     struct timer_heap beginnings, ends;

@@ -24,7 +24,7 @@ enum {
     STOP_POLL_MS = 10,
     QUEUED_BYTES_MAX = 512 << 10, /* Above this, nothing is added to the channel of a sender. */
     DRAIN_POLL_MS = 1,
-    UNAVAILABLE_MS = 10000, /* An additional process that cannot start is not tried for so long. */
+    UNAVAILABLE_MS = 10000,     /* The retry delay after an additional process fails to start. */
     NAMED_INTEGRATIONS_MAX = 5, /* The description of a failure names at most this many. */
 
     /* In ticks of HEARTBEAT_INTERVAL_MS; see policy_watch_sender(). */
@@ -43,7 +43,7 @@ struct job {
     size_t passed_count;   /* How many of its alerts the process of its slot holds for it. */
     bool is_sent, is_cancelled;
 
-    /* While it waits for its receiver, the memory policy can take its memory for other work. */
+    /* While the job waits for its receiver, the memory policy may interrupt it to free memory. */
     struct job_wait {
         int64_t elapsed_ms;
         struct client_charge charge;
@@ -446,7 +446,7 @@ static void handle_failure(struct slot *slot, const struct child_exit *exit)
             repeat_job(pool, job);
     }
 
-    /* The peers take over a failed delivery, so a replica without a sender yields its turn. */
+    /* If the shared sender cannot start, fail the queued jobs too, so that the peers take over. */
     if (!slot->sender.has_begun && slot->lane == LANE_SHARED) {
         struct job **jobs = list_jobs(pool);
         for (size_t i = 0; jobs[i]; i++)
@@ -526,14 +526,16 @@ static void stop_process(struct slot *slot)
     schedule(slot->pool, &slot->pool->tick_timer, HEARTBEAT_INTERVAL_MS);
 }
 
-/* Runs on any thread. The memory timer is frequent while memory is short, and finds the flag. */
+/* Called by the memory policy, on any thread, when it sheds a job. It only sets a flag for the
+ * memory timer, which fires frequently while memory is short. */
 static void on_job_shed(void *arg)
 {
     struct sender_pool *pool = arg;
     atomic_store(&pool->has_shed_jobs, true);
 }
 
-/* Counts a tick for which a job has waited for its receiver, and charges its memory to that. */
+/* Adds one tick to the time that a job has waited for its receiver, and charges the job's sheddable
+ * memory to the account of its integration. */
 static void charge_job(struct sender_pool *pool, struct job *job)
 {
     struct job_wait *wait = &job->wait;
@@ -597,7 +599,7 @@ static void check_memory(struct sender_pool *pool)
                  policy_memory_check_ms(usage.used_bytes, usage.limit_bytes));
 }
 
-/* Passes the jobs that may start to their processes, and starts those that are missing. */
+/* Passes the jobs that may start to their processes, and starts any process that is missing. */
 static void advance(void *arg)
 {
     struct sender_pool *pool = arg;
@@ -655,7 +657,8 @@ static void tick(void *arg)
 {
     struct sender_pool *pool = arg;
 
-    /* An overdue job would waste its turn. The next flush queues one that can succeed. */
+    /* Charge the jobs that wait for a receiver, and fail the queued jobs whose deadline has passed.
+     * Those could no longer succeed, and the next flush queues new ones. */
     struct job **jobs = list_jobs(pool);
     for (size_t i = 0; jobs[i]; i++)
         if (jobs[i]->task.stage >= TASK_RENDERED)

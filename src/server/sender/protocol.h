@@ -77,7 +77,7 @@ struct sender_request sender_request_read(struct str message, const struct map64
 
 struct sender_progress {
     enum task_stage stage;
-    uint32_t cpu_us; /* What the attempt has used since its last report. */
+    uint32_t cpu_us; /* The CPU time that the attempt has used since its last report. */
 };
 void sender_progress_write(struct buf *out, uint64_t id, struct sender_progress progress);
 struct sender_progress sender_progress_read(struct str message);

@@ -1,9 +1,12 @@
-/* Each integration has a queue for each lane and size class, and separate ones for first
- * notifications, so that those do not wait for the updates of a storm. First notifications also get
- * a new queue every few seconds, so that a new page does not wait for the storm's own pages. The
- * queues share the CPU by fair queueing: the task that would finish first in virtual time goes
- * first (Demers, Keshav and Shenker, "Analysis and Simulation of a Fair Queueing Algorithm", 1989).
- * A task is charged an estimate when it starts, which the reports of its sender correct. */
+/* Tasks wait in queues that share the CPU by fair queueing: the task that would finish first in
+ * virtual time starts first (Demers, Keshav and Shenker, "Analysis and Simulation of a Fair
+ * Queueing Algorithm", 1989). When a task starts, its queue is charged the estimated CPU time. The
+ * time that the sender process reports later replaces the estimate.
+ *
+ * Each integration has separate queues for each lane, and for small and large tasks. The first
+ * notifications of groups have their own queues, so that they do not wait behind updates during an
+ * alert storm. A new such queue starts every FIRST_PERIOD_MS, so that a new group does not wait
+ * behind the first notifications of the storm either. */
 #include "server/sender/scheduler.h"
 
 #include "base/mem.h"
@@ -24,7 +27,7 @@ enum {
     TURN_DOUBLINGS_MAX = 6,
 };
 
-/* A queue exists while it has tasks, which wait or have a process. */
+/* A queue exists as long as any of its tasks is waiting or is assigned to a process. */
 struct task_queue {
     uint64_t key;
     enum lane lane;
@@ -36,7 +39,8 @@ struct task_queue {
     int64_t unrendered_us, unconnected, held_bytes;
 };
 
-/* The evidence against a delivery or an integration. */
+/* Records that a delivery or an integration may have caused a process to fail. Its tasks run in
+ * `lane` until the record expires or one of them succeeds. */
 struct suspicion {
     enum lane lane;
     int64_t failures, turn_size_max;
@@ -78,7 +82,8 @@ void scheduler_record_success(struct scheduler *scheduler, const struct task *ta
 
 void scheduler_record_failure(struct scheduler *scheduler, mono_ms now, enum lane process)
 {
-    /* The tasks of the latest turn are blamed. Without turns, those are all that had begun. */
+    /* Count the tasks that may have caused the failure: those that had begun in the latest turn.
+     * Outside LANE_REPEATED, every task has turn 0, so all that had begun are counted. */
     struct task *first = TAILQ_FIRST(&scheduler->processes[process].tasks);
     uint64_t turn = 0;
     int64_t blamed = 0;
@@ -118,7 +123,7 @@ static int64_t percent_of_limit(const struct scheduler *scheduler, int64_t perce
     return (int64_t)(scheduler->usage.limit_bytes / 100) * percent;
 }
 
-/* Adds a task that has a process to the sums, or subtracts it if sign is -1. */
+/* Adds an assigned task to the memory and CPU totals, or subtracts it if sign is -1. */
 static void account(struct scheduler *scheduler, const struct task *task, int64_t sign)
 {
     struct task_queue *queue = task->queue;
@@ -222,7 +227,9 @@ static bool has_room(const struct scheduler *scheduler, enum memory_class class,
                          scheduler->usage) == MEMORY_GRANT;
 }
 
-/* Other tasks stop well below the use at which tasks are shed, so that they do not cause it. */
+/* Returns whether a task may use the higher memory threshold: its queue has no task in progress,
+ * and it has not been shed before. The threshold for other tasks is well below the level at which
+ * shedding begins, so that starting them does not cause shedding. */
 static bool is_preferred(const struct task *task)
 {
     return task->queue->held_bytes == 0 && !task->was_shed;
@@ -290,15 +297,16 @@ static int64_t cost_us(const struct task *task)
     return max_i64(task->queue->last_us, task->render_bytes / RENDERED_BYTES_PER_US);
 }
 
-/* Returns the virtual time at which a task would end. A queue that was blocked saves up no more
- * than the cost of one task. */
+/* Returns the virtual time at which a task would end. The result is never before the current
+ * virtual time, so a queue that was blocked gains credit for at most one task. */
 static int64_t finish_us(const struct scheduler *scheduler, const struct task *task)
 {
     return max_i64(task->queue->finish_us + cost_us(task), scheduler->virtual_us);
 }
 
-/* Returns the virtual time by which tasks are ordered. A first notification has a lead, but only
- * in every other choice, so that it cannot starve the others. */
+/* Returns the sort key of a task; the lowest starts first. A group's first notification is moved
+ * ahead by FIRST_LEAD_US, unless the previous task was also one. That keeps first notifications
+ * from starving other tasks. */
 static int64_t rank_us(const struct scheduler *scheduler, const struct task *task)
 {
     const bool has_lead = task->is_first && !scheduler->last_was_first;
@@ -317,7 +325,8 @@ static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
             (queue->is_large && bytes_of(task) + queue->held_bytes > passing_bytes_max))
             continue;
 
-        /* The later queues have waited less, and must not keep a large task from ever fitting. */
+        /* If a large task lacks memory, only much smaller tasks from later queues may overtake it.
+         * Otherwise they could keep taking the memory that it is waiting for. */
         if (queue->is_large && queue->held_bytes == 0 && !fits(scheduler, task))
             passing_bytes_max = bytes_of(task) / 4;
         if ((!best || rank_us(scheduler, task) < rank_us(scheduler, best)) &&
@@ -327,7 +336,7 @@ static struct task *find_next(const struct scheduler *scheduler, mono_ms now)
     return best;
 }
 
-/* Counts a task in the current turn or in a new one, and returns the number of that. */
+/* Adds a task to the current turn, or to a new one if that has ended. Returns the turn's number. */
 static uint64_t join_turn(struct scheduler_turn *turn, mono_ms now, struct suspicion suspicion)
 {
     if (turn_has_ended(turn, now))
@@ -362,7 +371,8 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now)
     if (queue->lane == LANE_REPEATED)
         task->turn = join_turn(&scheduler->turn, now, suspicion_of(scheduler, now, task));
 
-    /* An unknown template may be slow, so no other task is assigned behind it. */
+    /* The first rendering of a queue may be slow. Assume that it fills the backlog of the process,
+     * so that no other task is assigned to wait behind it. */
     task->estimated_us = queue->last_us < 0 ? BACKLOG_US_MAX : cost_us(task);
     const int64_t start_us = finish_us(scheduler, task) - cost_us(task);
     scheduler->virtual_us = max_i64(scheduler->virtual_us, start_us);

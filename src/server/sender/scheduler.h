@@ -10,10 +10,14 @@
 
 #include <sys/queue.h>
 
-/* A lane is a class of attempts. It has its own process if there is room for one. */
+/* Lanes separate the attempts that may have crashed a sender from the others. Attempts normally run
+ * in LANE_SHARED. They move to LANE_SUSPECTS if their process fails, and to LANE_REPEATED if that
+ * happens again or no other attempt can have caused it. LANE_TESTS is for previews and receiver
+ * tests. Each lane has its own process if there is enough memory. */
 enum lane { LANE_SHARED, LANE_SUSPECTS, LANE_REPEATED, LANE_TESTS, LANES };
 
-/* A task only moves forward, and may skip stages, until it ends or its process fails. */
+/* The stages of a task, in order. A task may skip stages. It returns to TASK_WAITING only if it is
+ * removed and added again. */
 enum task_stage {
     TASK_WAITING,
     TASK_ASSIGNED,  /* It has a process, which has not read it yet. */
@@ -23,22 +27,25 @@ enum task_stage {
     TASK_CONNECTED, /* It waits for the receiver. */
 };
 
-/* An attempt. The caller owns it, sets the first six fields and zeroes the others. */
+/* The scheduler's state for one notification attempt. The caller owns the struct. It must zero the
+ * struct and set the input fields before it first calls scheduler_add(). */
 struct task {
-    uint64_t integration, delivery; /* Hashes that change with a reload. */
-    bool is_first;                  /* It is the first notification of its group. */
-    int64_t render_bytes;           /* The estimated memory for its rendering. */
-    bool is_test;
-    bool was_shed; /* It has given up its memory before. */
+    /* Input fields. A delivery is one group at one integration. */
+    uint64_t integration, delivery; /* Identifying hashes, which change with each reload. */
+    bool is_first;                  /* This is the first notification of its group. */
+    int64_t render_bytes;           /* The estimated memory that rendering needs. */
+    bool is_test;                   /* This is a preview or a receiver test. */
+    bool was_shed;                  /* The attempt was interrupted earlier to free memory. */
 
+    /* The scheduler sets the remaining fields. */
     enum task_stage stage;
-    enum lane process; /* Valid unless it is waiting. */
+    enum lane process; /* The process that runs the task. Not valid in TASK_WAITING. */
     struct task_queue *queue;
     TAILQ_ENTRY(task) link; /* In its queue while it waits, and then in its process. */
     mono_ms queued_at;
     int64_t estimated_us, used_us; /* CPU time. */
-    uint64_t turn;                 /* 0 outside of LANE_REPEATED. */
-    bool is_guaranteed;            /* It started although it did not fit. */
+    uint64_t turn;                 /* Its scheduler_turn.number in LANE_REPEATED, or else 0. */
+    bool is_guaranteed;            /* It started despite a memory shortage, and is never shed. */
     bool has_failed;               /* See scheduler_record_failure(). */
 };
 TAILQ_HEAD(task_list, task);
@@ -51,7 +58,7 @@ struct scheduler {
         int64_t backlog_us; /* The estimated CPU time until it can read another task. */
     } processes[LANES];
     int64_t process_bytes; /* The caller's estimate of the memory for a further process. */
-    int64_t held_bytes;    /* The estimates of all tasks that have a process. */
+    int64_t held_bytes;    /* The estimated memory of all assigned tasks. */
     int64_t waiting_count;
 
     /* The remaining fields are private. */
@@ -60,10 +67,13 @@ struct scheduler {
     int64_t virtual_us;
     mono_ms suspicions_until;
     struct memory_usage usage;
-    int64_t large_bytes, reserve_bytes; /* Parts of held_bytes. */
-    int64_t unallocated_bytes;          /* What the tasks have yet to allocate. */
-    int64_t unmeasured_bytes;           /* What `usage` may lack. */
+    int64_t large_bytes, reserve_bytes; /* Held by large tasks, and by small guaranteed ones. */
+    int64_t unallocated_bytes;          /* The part of held_bytes that is not allocated yet. */
+    int64_t unmeasured_bytes;           /* Task memory that `usage` may not include yet. */
     bool last_was_first;                /* The latest task to start had is_first set. */
+
+    /* The tasks of LANE_REPEATED start in batches, called turns. Each failure halves the size of
+     * the batch, until the task that causes the failure runs alone. */
     struct scheduler_turn {
         uint64_t number;
         int64_t started, running, size_max;
@@ -78,7 +88,8 @@ void scheduler_deinit(struct scheduler *scheduler);
 /* Records a new measurement of the server's memory. */
 void scheduler_set_memory(struct scheduler *scheduler, struct memory_usage usage);
 
-/* Queue a task, and remove one at any stage. A removed task may be added again. */
+/* scheduler_add() queues a task. scheduler_remove() removes a task at any stage, after which it may
+ * be added again. */
 void scheduler_add(struct scheduler *scheduler, mono_ms now, struct task *task);
 void scheduler_remove(struct scheduler *scheduler, struct task *task);
 
@@ -90,10 +101,11 @@ struct task *scheduler_next(struct scheduler *scheduler, mono_ms now);
 void scheduler_record_progress(struct scheduler *scheduler, struct task *task,
                                enum task_stage stage, int64_t cpu_us);
 
-/* Returns the memory that a task must give up on demand after waiting so long for its receiver. */
+/* Returns the bytes that the memory policy may reclaim by interrupting a task that has waited
+ * waited_ms for its receiver. Returns 0 if the task must not be interrupted. */
 size_t scheduler_sheddable_bytes(const struct task *task, int64_t waited_ms);
 
-/* Ends the suspicion against the delivery and the integration of a task. */
+/* Records that a task has succeeded, which returns its delivery and integration to LANE_SHARED. */
 void scheduler_record_success(struct scheduler *scheduler, const struct task *task);
 
 /* Records that a process has crashed or hung, or was killed for its memory. The caller must then
