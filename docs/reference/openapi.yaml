@@ -727,9 +727,23 @@ paths:
             schema: {type: object, description: A silence as for POST /api/v2/silences., additionalProperties: true}
       responses:
         "200": {description: The silence is valid.}
-        "400": {$ref: "#/components/responses/Error"}
-        "403": {description: The silence is outside the client's scope.}
-        "422": {description: A required member is missing.}
+        "400":
+          description: The response is a string if the silence is invalid, and an object if the request body cannot be decoded.
+          content:
+            application/json:
+              schema:
+                type: [string, object]
+                required: [code, message]
+                properties: {code: {type: integer}, message: {type: string}}
+        "403": {description: "The silence is outside the client's scope, or the server is a shadow."}
+        "422":
+          description: A required member is missing, or the list of matchers is empty.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [code, message]
+                properties: {code: {type: integer}, message: {type: string}}
 
   /flags:
     get:

@@ -232,6 +232,9 @@ def test_responses_match_the_openapi_schemas():
     request("post", "/acks", body={"fingerprints": ["0" * 16], "createdBy": "ann"}, status=409)
     receiver = get_json(port, "/api/v2/receivers")[0]["name"]
     request("post", "/receivers/test", body={"receiver": receiver, "send": True})
+    request("post", "/silences/check", body=silence({"team": "db"}, ends=1), status=400)
+    request("post", "/silences/check", body={"matchers": "not a list"}, status=400)
+    request("post", "/silences/check", body={"comment": "no matchers"}, status=422)
 
     # Each endpoint gets all of its described parameters that have an example here.
     examples = {"filter": "team=db", "group": group["id"], "ids": group["id"], "buckets": "10"}
