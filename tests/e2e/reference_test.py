@@ -181,6 +181,17 @@ def resolve(spec, node):
 def check_value(spec, schema, value, where):
     """Asserts that a value has the schema's types, and no member that the schema omits."""
     schema = resolve(spec, schema)
+    if "oneOf" in schema:
+        mismatches = []
+        for alternative in schema["oneOf"]:
+            try:
+                check_value(spec, alternative, value, where)
+            except AssertionError as mismatch:
+                mismatches.append(mismatch)
+        matches = len(schema["oneOf"]) - len(mismatches)
+        assert matches == 1, f"{where} matches {matches} alternatives: {mismatches}"
+        return
+
     types = schema["type"] if isinstance(schema["type"], list) else [schema["type"]]
     assert any(isinstance(value, JSON_TYPES[name]) for name in types), f"{where}: {value!r}"
     assert value in schema.get("enum", [value]), f"{where}: {value!r}"
