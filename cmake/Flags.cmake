@@ -40,6 +40,13 @@ if(TOCSIN_SANITIZE)
   target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all)
   target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE})
 endif()
+if(TOCSIN_SANITIZE MATCHES "address" AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  # The sanitizers' tables would need 350,000 relocations at each start of a program.
+  target_link_options(tocsin_flags INTERFACE -no-pie)
+  # A call for each check compiles faster than inline code.
+  target_compile_options(tocsin_flags INTERFACE
+    $<$<BOOL:$<TARGET_PROPERTY:UNOPTIMIZED>>:--param=asan-instrumentation-with-call-threshold=0>)
+endif()
 if(TOCSIN_COVERAGE)
   # Update counters atomically. gcov derives most counts from others, so an increment lost in a race
   # would report unexecuted lines as covered.
