@@ -3,16 +3,14 @@
  * - `load 1m [--from=T]` loads series in test script notation at the given interval. With
  *   --stale-histograms, staleness markers are histograms.
  * - `query TEXT` evaluates from 0 to 5m with a step of 1m. --from=, --to=, --step=, --at=,
- *   --lookback= and --subquery-step= change the times. --delayed, --starts and --types enable
- *   features. --trace prints the requests that the storage receives, and --warns=TEXT makes the
- *   storage return a warning.
- * - `starve TEXT` runs the query under every limit that is too small for it, and with a storage
- *   that fails at each of its calls in turn.
+ *   --lookback= and --subquery-step= change the times. --delayed-name-removal, --start-timestamps
+ *   and --type-and-unit-labels enable features. --trace-storage prints the requests that the
+ *   storage receives, and --storage-warning=TEXT makes the storage return a warning.
+ * - `check-every-limit-and-failure TEXT` runs the query under every limit that is too small for it,
+ *   and with a storage that fails at each of its calls in turn.
  *
- * The output lists the series, the annotations, and "(samples read per step; peak samples held)". A
- * histogram counts as one sample read, whereas Prometheus counts its size. Numbers have ten digits.
- * A histogram is written as <count sum ... +[index]count hint>, where the hint "on" means that
- * there was no reset. */
+ * The output lists the series, the annotations, and sample statistics. A histogram counts as one
+ * sample read, whereas Prometheus counts its size. Numbers have ten digits. */
 #include "lib/scenario.h"
 
 #include "base/map.h"
@@ -125,7 +123,7 @@ static struct strs strict_warnings(const struct querier *q)
 {
     static struct str text;
     (void)q;
-    text = scenario_option("warns");
+    text = scenario_option("storage-warning");
     return (struct strs){ &text, text.n > 0 };
 }
 
@@ -188,13 +186,13 @@ static void write_number(struct buf *b, const char *lead, double v)
 }
 
 /* Writes each bucket after its index. */
-static void write_side(struct buf *b, char sign, const struct float_side *side)
+static void write_side(struct buf *b, const char *name, const struct float_side *side)
 {
     int32_t index = 0;
     for (size_t i = 0, at = 0; i < side->spans_count; i++) {
         index += side->spans[i].offset;
         for (uint32_t k = 0; k < side->spans[i].length; k++) {
-            buf_printf(b, " %c[%d]", sign, index++);
+            buf_printf(b, " %s[%d]:", name, index++);
             write_number(b, "", side->buckets[at++]);
         }
     }
@@ -202,20 +200,23 @@ static void write_side(struct buf *b, char sign, const struct float_side *side)
 
 static void write_histogram(struct buf *b, const struct float_histogram *h)
 {
-    static const char *const hints[] = {
-        [RESET_UNKNOWN] = "", [RESET_YES] = " reset", [RESET_NO] = " on", [RESET_GAUGE] = " gauge"
-    };
-    write_number(b, " <", h->count);
-    write_number(b, " sum ", h->sum);
+    static const char *const hints[] = { [RESET_UNKNOWN] = "",
+                                         [RESET_YES] = " hint:reset",
+                                         [RESET_NO] = " hint:not_reset",
+                                         [RESET_GAUGE] = " hint:gauge" };
+    write_number(b, " {{count:", h->count);
+    write_number(b, " sum:", h->sum);
     if (h->schema)
-        buf_printf(b, " schema %d", h->schema);
+        buf_printf(b, " schema:%d", h->schema);
     for (size_t i = 0; i < h->custom_values_count; i++)
-        write_number(b, i ? "/" : " le ", h->custom_values[i]);
-    write_side(b, '-', &h->negative);
+        write_number(b, i ? " " : " custom_values:[", h->custom_values[i]);
+    if (h->custom_values_count > 0)
+        buf_byte(b, ']');
+    write_side(b, "negative_bucket", &h->negative);
     if (h->zero_count != 0)
-        write_number(b, " [zero]", h->zero_count);
-    write_side(b, '+', &h->positive);
-    buf_printf(b, "%s>", hints[h->hint]);
+        write_number(b, " zero_bucket:", h->zero_count);
+    write_side(b, "bucket", &h->positive);
+    buf_printf(b, "%s}}", hints[h->hint]);
 }
 
 /* Writes each step up to the last sample for a range query, or the samples with their times in
@@ -254,9 +255,9 @@ static struct str format_result(const struct promql_run *run, const struct promq
     for (size_t i = 0; i < r->n; i++)
         write_series(&b, run, r->type == PROMQL_MATRIX && !run->is_range, &r->series[i]);
     for (size_t i = 0; i < r->warnings.n; i++)
-        buf_printf(&b, "! %.*s\n", STR_ARG(r->warnings.v[i]));
+        buf_printf(&b, "warning: %.*s\n", STR_ARG(r->warnings.v[i]));
     for (size_t i = 0; i < r->infos.n; i++)
-        buf_printf(&b, "? %.*s\n", STR_ARG(r->infos.v[i]));
+        buf_printf(&b, "info: %.*s\n", STR_ARG(r->infos.v[i]));
     return arena_str_take(scenario_arena(), &b);
 }
 
@@ -265,10 +266,11 @@ static const char *statistics(const struct promql_run *run, const struct promql_
     struct buf b = { 0 };
     uint64_t total = 0;
     for (size_t i = 0; i < s->steps_count; total += s->per_step[i++])
-        buf_printf(&b, "%s%llu", i ? " " : "(", (unsigned long long)s->per_step[i]);
+        buf_printf(&b, "%s%llu",
+                   i ? " " : "(samples read per step: ", (unsigned long long)s->per_step[i]);
     if (total != s->samples_total)
-        buf_printf(&b, " of %llu", (unsigned long long)s->samples_total);
-    buf_printf(&b, "; %llu)", (unsigned long long)s->samples_peak);
+        buf_printf(&b, "; in total: %llu", (unsigned long long)s->samples_total);
+    buf_printf(&b, "; peak in memory: %llu)", (unsigned long long)s->samples_peak);
     assert_true(s->samples_read == s->samples_total && s->start_ms == run->start_ms &&
                 s->step_ms == run->step_ms);
     return arena_str_take(scenario_arena(), &b).p;
@@ -291,9 +293,9 @@ static struct promql_expr *prepare(struct promql_run *run)
         .stop = &store.stop,
         .features = PROMQL_X_FUNCTIONS | PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_FILL_MODIFIERS |
                     PROMQL_PER_STEP_STATS |
-                    (scenario_has("delayed") ? PROMQL_DELAYED_NAME_REMOVAL : 0) |
-                    (scenario_has("starts") ? PROMQL_START_TIMES : 0) |
-                    (scenario_has("types") ? PROMQL_TYPE_AND_UNIT : 0),
+                    (scenario_has("delayed-name-removal") ? PROMQL_DELAYED_NAME_REMOVAL : 0) |
+                    (scenario_has("start-timestamps") ? PROMQL_START_TIMES : 0) |
+                    (scenario_has("type-and-unit-labels") ? PROMQL_TYPE_AND_UNIT : 0),
     };
     struct promql_expr *e = promql_parse(scenario_word(1), run->features, &err);
     if (!e)
@@ -344,7 +346,7 @@ static void query(void)
     struct promql_run run;
     struct err err = { 0 };
     struct promql_expr *e = prepare(&run);
-    store.reports = scenario_has("trace");
+    store.reports = scenario_has("trace-storage");
     struct promql_result *r = try_query(e, &run, &err);
     store.reports = false;
     if (r)
@@ -403,9 +405,10 @@ static void end(void)
 int main(void)
 {
 #define HERE "tests/unit/promql/queries/"
-    static const struct scenario_command commands[] = {
-        { "load", load }, { "query", query }, { "starve", starve }, { NULL, NULL }
-    };
+    static const struct scenario_command commands[] = { { "load", load },
+                                                        { "query", query },
+                                                        { "check-every-limit-and-failure", starve },
+                                                        { NULL, NULL } };
     static const char *const paths[] = {
         HERE "selectors.scn",
         HERE "operators.scn",

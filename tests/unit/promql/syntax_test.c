@@ -1,9 +1,9 @@
 /* Runs the scenarios in syntax/, which check parsing and printing. Each command accepts a word or
  * several lines:
  *
- * - `parse` prints the canonical text or the error. --plain disables all features.
- * - `shape` prints the source with <> around each node, followed by the type and depth of the
- *   expression.
+ * - `parse` prints the canonical text or the error. --no-features disables all features.
+ * - `bracket-nodes` prints the source with <> around each node, followed by the type and depth of
+ *   the expression.
  * - `tokens`, `pretty` and `json` print those representations.
  * - `selector` and `metric` use the parsers for a single selector and a single metric. */
 #include "lib/scenario.h"
@@ -37,7 +37,7 @@ static void parse_and_print(void (*write)(struct buf *b, const struct promql_nod
 {
     struct err err = { 0 };
     struct buf b = { 0 };
-    struct promql_expr *e = promql_parse(text(), scenario_has("plain") ? 0 : ALL, &err);
+    struct promql_expr *e = promql_parse(text(), scenario_has("no-features") ? 0 : ALL, &err);
     if (!e) {
         print_parse_error(&err);
         return;
@@ -68,7 +68,7 @@ static void write_node(struct buf *b, const struct promql_node *n)
 static void write_shape(struct buf *b, const struct promql_node *n)
 {
     write_node(b, n);
-    buf_printf(b, " %.*s %u", STR_ARG(promql_type_text(n->type)), n->depth);
+    buf_printf(b, " type=%.*s depth=%u", STR_ARG(promql_type_text(n->type)), n->depth);
 }
 
 static void write_json(struct buf *b, const struct promql_node *n)
@@ -144,8 +144,8 @@ int main(void)
 {
 #define HERE "tests/unit/promql/syntax/"
     static const struct scenario_command commands[] = {
-        { "parse", parse },   { "shape", shape },       { "pretty", pretty }, { "json", json },
-        { "tokens", tokens }, { "selector", selector }, { "metric", metric }, { NULL, NULL },
+        { "parse", parse },   { "bracket-nodes", shape }, { "pretty", pretty }, { "json", json },
+        { "tokens", tokens }, { "selector", selector },   { "metric", metric }, { NULL, NULL },
     };
     static const char *const paths[] = { HERE "words.scn", HERE "grammar.scn", HERE "printing.scn",
                                          NULL };
