@@ -1,18 +1,20 @@
 /* Scenario driver for native histograms. Results and errors are those of Prometheus 3.14 unless a
  * comment notes a difference.
  *
- *     let NAME [LIKE] --schema --threshold --zero --count --sum --hint --bounds=1,2
- *                     --positive=OFFSET:LENGTH,.../COUNT,... --negative
+ *     let NAME [--like=NAME] --schema --zero-threshold --zero-count --count --sum --hint
+ *         --bounds=1,2 --positive-spans='offset=0 length=2, ...' --positive-counts=1,2
+ *         --negative-spans --negative-counts
  *
- * A result lists its non-empty buckets as INDEX:COUNT. A binary command combines its first operand
- * with each of the others. */
+ * A result lists its non-empty buckets as [INDEX]=COUNT. A binary command combines its first
+ * operand with each of the others. */
+#include "lib/cut.h"
 #include "lib/scenario.h"
 #include "model/histogram.h"
 
 static const char *const hints[] = { "unknown", "yes", "no", "gauge" };
 static struct {
     struct str name;
-    struct float_histogram h;
+    struct float_histogram histogram;
 } known[64];
 static size_t known_count;
 
@@ -27,57 +29,63 @@ static void end(void)
 
 /* ---- reading ---- */
 
-static double *numbers(struct str text, size_t *n)
+static double *parse_numbers(struct str text, size_t *count)
 {
-    double *v = text.n ? arena_alloc_array(scenario_arena(), text.n, sizeof *v) : NULL;
-    *n = 0;
-    for (struct str one; text.n && str_split(&text, ',', &one);)
-        v[(*n)++] = scenario_f64(one);
-    return v;
+    double *values = text.n ? arena_alloc_array(scenario_arena(), text.n, sizeof *values) : NULL;
+    *count = 0;
+    for (struct str item; text.n && str_split(&text, ',', &item);)
+        values[(*count)++] = scenario_f64(item);
+    return values;
 }
 
-static void read_side(const char *option, struct float_side *side)
+static void read_side(const char *spans_option, const char *counts_option, struct float_side *side)
 {
-    struct str counts = scenario_option(option), spans, length, offset;
-    if (!scenario_has(option) || !str_split(&counts, '/', &spans))
+    if (!scenario_has(spans_option))
         return;
-    struct histogram_span *v = arena_alloc_array(scenario_arena(), spans.n, sizeof *v);
-    *side = (struct float_side){ .spans = v };
-    while (spans.n && str_split(&spans, ',', &length) && str_split(&length, ':', &offset))
-        v[side->spans_count++] = (struct histogram_span){ (int32_t)scenario_f64(offset),
-                                                          (uint32_t)scenario_f64(length) };
-    side->buckets = numbers(counts, &side->buckets_count);
+
+    struct str text = scenario_option(spans_option);
+    struct histogram_span *spans = arena_alloc_array(scenario_arena(), text.n, sizeof *spans);
+    *side = (struct float_side){ .spans = spans };
+    while (text.n > 0) {
+        struct histogram_span *span = &spans[side->spans_count++];
+        assert_true(cut_prefix(&text, "offset="));
+        span->offset = (int32_t)scenario_f64(cut_before(&text, " length="));
+        span->length = (uint32_t)scenario_f64(cut_before(&text, ", "));
+    }
+    side->buckets = parse_numbers(scenario_option(counts_option), &side->buckets_count);
 }
 
-static void read_number(const char *option, double *v)
+static void read_number(const char *option, double *parsed)
 {
     if (scenario_has(option))
-        *v = scenario_f64(scenario_option(option));
+        *parsed = scenario_f64(scenario_option(option));
 }
 
-/* Returns a copy of the histogram that argument i names, or an empty one, with the options applied.
- */
+/* Returns a copy of the histogram that --like or argument i names, or an empty one, with the
+ * options applied. */
 static struct float_histogram operand(size_t i)
 {
-    struct float_histogram h = { 0 };
+    const struct str name = scenario_has("like") ? scenario_option("like") : scenario_word(i);
+    struct float_histogram histogram = { 0 };
     for (size_t k = 0; k < known_count; k++)
-        if (str_eq(known[k].name, scenario_word(i)))
-            float_histogram_copy(scenario_arena(), &known[k].h, &h);
+        if (str_eq(known[k].name, name))
+            float_histogram_copy(scenario_arena(), &known[k].histogram, &histogram);
     if (i > 1 && !str_eq(scenario_word(0), STR("let")))
-        return h;
-    h.schema = (int32_t)scenario_number("schema", h.schema);
-    read_number("threshold", &h.zero_threshold);
-    read_number("zero", &h.zero_count);
-    read_number("count", &h.count);
-    read_number("sum", &h.sum);
-    read_side("positive", &h.positive);
-    read_side("negative", &h.negative);
+        return histogram;
+    histogram.schema = (int32_t)scenario_number("schema", histogram.schema);
+    read_number("zero-threshold", &histogram.zero_threshold);
+    read_number("zero-count", &histogram.zero_count);
+    read_number("count", &histogram.count);
+    read_number("sum", &histogram.sum);
+    read_side("positive-spans", "positive-counts", &histogram.positive);
+    read_side("negative-spans", "negative-counts", &histogram.negative);
     if (scenario_has("bounds"))
-        h.custom_values = numbers(scenario_option("bounds"), &h.custom_values_count);
+        histogram.custom_values =
+            parse_numbers(scenario_option("bounds"), &histogram.custom_values_count);
     for (size_t k = 0; k < ARRAY_LEN(hints); k++)
         if (str_eq(scenario_option("hint"), str_c(hints[k])))
-            h.hint = (enum counter_reset_hint)k;
-    return h;
+            histogram.hint = (enum counter_reset_hint)k;
+    return histogram;
 }
 
 static struct int_side int_side_of(const struct float_side *s)
@@ -88,57 +96,63 @@ static struct int_side int_side_of(const struct float_side *s)
     return (struct int_side){ s->spans, s->spans_count, deltas, s->buckets_count };
 }
 
-static struct int_histogram ints_of(struct float_histogram h)
+/* Converts to integer counts, and also checks that int_histogram_copy() makes a deep copy. */
+static struct int_histogram to_int_histogram(struct float_histogram histogram)
 {
-    const struct int_histogram ints = { h.hint,
-                                        h.schema,
-                                        h.zero_threshold,
-                                        (uint64_t)h.zero_count,
-                                        (uint64_t)h.count,
-                                        h.sum,
-                                        int_side_of(&h.positive),
-                                        int_side_of(&h.negative),
-                                        h.custom_values,
-                                        h.custom_values_count };
+    const struct int_histogram ints = { .hint = histogram.hint,
+                                        .schema = histogram.schema,
+                                        .zero_threshold = histogram.zero_threshold,
+                                        .zero_count = (uint64_t)histogram.zero_count,
+                                        .count = (uint64_t)histogram.count,
+                                        .sum = histogram.sum,
+                                        .positive = int_side_of(&histogram.positive),
+                                        .negative = int_side_of(&histogram.negative),
+                                        .custom_values = histogram.custom_values,
+                                        .custom_values_count = histogram.custom_values_count };
+
     struct int_histogram copy;
     int_histogram_copy(scenario_arena(), &ints, &copy);
     assert_true(copy.positive.deltas != ints.positive.deltas &&
                 copy.negative.deltas != ints.negative.deltas);
-    assert_true(!h.custom_values_count || copy.custom_values != h.custom_values);
+    assert_true(!histogram.custom_values_count || copy.custom_values != histogram.custom_values);
     return copy;
 }
 
 /* ---- printing ---- */
 
-static void write_side(struct buf *b, const char *sign, const struct float_side *s, bool spans)
+/* Writes the buckets as [INDEX]=COUNT. with_spans adds the spans and the empty buckets. */
+static void write_side(struct buf *out, const char *sign, const struct float_side *s,
+                       bool with_spans)
 {
-    size_t at = 0;
+    size_t bucket = 0;
     int32_t index = 0;
-    if (s->spans_count && spans)
-        buf_c(b, sign);
+    if (s->spans_count && with_spans)
+        buf_c(out, sign);
     for (size_t i = 0; i < s->spans_count; i++) {
         index += s->spans[i].offset;
-        if (spans)
-            buf_printf(b, " (%d:%u)", s->spans[i].offset, s->spans[i].length);
-        for (uint32_t k = 0; k < s->spans[i].length; k++, index++, at++)
-            if (spans || s->buckets[at] != 0) {
-                buf_printf(b, "%s %d:%.17g", spans ? "" : sign, index, s->buckets[at]);
+        if (with_spans)
+            buf_printf(out, " span(offset=%d length=%u)", s->spans[i].offset, s->spans[i].length);
+        for (uint32_t k = 0; k < s->spans[i].length; k++, index++, bucket++)
+            if (with_spans || s->buckets[bucket] != 0) {
+                buf_printf(out, "%s [%d]=%.17g", with_spans ? "" : sign, index, s->buckets[bucket]);
                 sign = "";
             }
     }
-    assert_int_equal(at, s->buckets_count);
+    assert_int_equal(bucket, s->buckets_count);
 }
 
-static const char *shown(const struct float_histogram *h, bool spans)
+static const char *format_histogram(const struct float_histogram *histogram, bool with_spans)
 {
-    struct buf b = { 0 };
-    buf_printf(&b, "%s, schema %d, zero %g:%.17g, count %.17g, sum %.17g", hints[h->hint],
-               h->schema, h->zero_threshold, h->zero_count, h->count, h->sum);
-    write_side(&b, ", +", &h->positive, spans);
-    write_side(&b, ", -", &h->negative, spans);
-    for (size_t i = 0; i < h->custom_values_count; i++)
-        buf_printf(&b, i ? " %g" : ", bounds %g", h->custom_values[i]);
-    return arena_str_take(scenario_arena(), &b).p;
+    struct buf out = { 0 };
+    buf_printf(&out,
+               "hint %s, schema %d, zero threshold %g, zero count %.17g, count %.17g, sum %.17g",
+               hints[histogram->hint], histogram->schema, histogram->zero_threshold,
+               histogram->zero_count, histogram->count, histogram->sum);
+    write_side(&out, ", positive buckets", &histogram->positive, with_spans);
+    write_side(&out, ", negative buckets", &histogram->negative, with_spans);
+    for (size_t i = 0; i < histogram->custom_values_count; i++)
+        buf_printf(&out, i ? " %g" : ", bounds %g", histogram->custom_values[i]);
+    return arena_str_take(scenario_arena(), &out).p;
 }
 
 /* ---- commands ---- */
@@ -146,21 +160,23 @@ static const char *shown(const struct float_histogram *h, bool spans)
 static void let(void)
 {
     assert_true(known_count < ARRAY_LEN(known));
-    known[known_count].h = operand(2);
+    known[known_count].histogram = operand(2);
     known[known_count++].name = scenario_word(1);
 }
 
+/* add|sub FIRST OTHER...: prints each result, and checks that the other operand is unchanged. */
 static void combine(void)
 {
     bool adds = str_eq(scenario_word(0), STR("add"));
     for (size_t i = 2; scenario_word(i).n; i++) {
-        struct float_histogram h = operand(1), other = operand(i), before = operand(i);
-        struct histogram_notes notes = { true, true };
-        bool ok = (adds ? float_histogram_add : float_histogram_sub)(scenario_arena(), &h, &other,
-                                                                     &notes);
-        scenario_print("%s%s%s", ok ? shown(&h, false) : "incompatible",
-                       notes.reset_collision ? ", collision" : "",
-                       notes.bounds_reconciled ? ", reconciled" : "");
+        struct float_histogram histogram = operand(1), other = operand(i), before = operand(i);
+        struct histogram_notes notes = { .reset_collision = true, .bounds_reconciled = true };
+        bool ok = (adds ? float_histogram_add : float_histogram_sub)(scenario_arena(), &histogram,
+                                                                     &other, &notes);
+        scenario_print("%s %c %s: %s%s%s", scenario_word(1).p, adds ? '+' : '-', scenario_word(i).p,
+                       ok ? format_histogram(&histogram, /*with_spans=*/false) : "incompatible",
+                       notes.reset_collision ? ", reset hints collide" : "",
+                       notes.bounds_reconciled ? ", bounds reconciled" : "");
         assert_true(float_histogram_eq(&other, &before));
     }
 }
@@ -168,70 +184,84 @@ static void combine(void)
 /* Sums all operands with Kahan compensation. */
 static void sum(void)
 {
-    struct float_histogram h = operand(1), c;
-    float_histogram_kahan_init(scenario_arena(), &h, &c);
+    struct float_histogram total = operand(1), compensation;
+    float_histogram_kahan_init(scenario_arena(), &total, &compensation);
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct float_histogram other = operand(i);
-        assert_true(float_histogram_kahan_add(scenario_arena(), &h, &c, &other, NULL));
+        assert_true(
+            float_histogram_kahan_add(scenario_arena(), &total, &compensation, &other, NULL));
     }
-    assert_true(c.schema == h.schema && c.zero_threshold == h.zero_threshold &&
-                c.custom_values_count == h.custom_values_count);
+    assert_true(compensation.schema == total.schema &&
+                compensation.zero_threshold == total.zero_threshold &&
+                compensation.custom_values_count == total.custom_values_count);
+
+    /* Finishing must be the same as adding the compensation. */
     struct float_histogram added;
-    float_histogram_copy(scenario_arena(), &h, &added);
-    assert_true(float_histogram_add(scenario_arena(), &added, &c, NULL));
-    float_histogram_kahan_finish(&h, &c);
-    assert_true(float_histogram_eq(&h, &added));
-    scenario_print("%s", shown(&h, false));
+    float_histogram_copy(scenario_arena(), &total, &added);
+    assert_true(float_histogram_add(scenario_arena(), &added, &compensation, NULL));
+    float_histogram_kahan_finish(&total, &compensation);
+    assert_true(float_histogram_eq(&total, &added));
+    scenario_print("%s", format_histogram(&total, /*with_spans=*/false));
 }
 
+/* mul|div HISTOGRAM FACTOR... */
 static void scale(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
-        struct float_histogram h = operand(1);
-        (str_eq(scenario_word(0), STR("mul")) ? float_histogram_mul : float_histogram_div)(
-            &h, scenario_f64(scenario_word(i)));
-        scenario_print("%s", shown(&h, false));
+        struct float_histogram histogram = operand(1);
+        const double factor = scenario_f64(scenario_word(i));
+        const bool multiplies = str_eq(scenario_word(0), STR("mul"));
+        if (multiplies)
+            float_histogram_mul(&histogram, factor);
+        else
+            float_histogram_div(&histogram, factor);
+        scenario_print("%s %c %s: %s", scenario_word(1).p, multiplies ? '*' : '/',
+                       scenario_word(i).p, format_histogram(&histogram, /*with_spans=*/false));
     }
 }
 
 /* Prints a result and checks that its integer and float forms agree. */
-static void print_both_forms(const struct float_histogram *h, const struct int_histogram *ints,
-                             bool spans)
+static void print_both_forms(const struct float_histogram *histogram,
+                             const struct int_histogram *ints, bool with_spans)
 {
     struct float_histogram converted;
     float_histogram_from_int(scenario_arena(), ints, &converted);
-    assert_string_equal(shown(h, spans), shown(&converted, spans));
-    scenario_print("%s", shown(h, spans));
+    assert_string_equal(format_histogram(histogram, with_spans),
+                        format_histogram(&converted, with_spans));
+    scenario_print("%s", format_histogram(histogram, with_spans));
 }
 
 static void compact(void)
 {
-    struct float_histogram h = operand(1);
-    struct int_histogram ints = ints_of(h);
-    float_histogram_compact(scenario_arena(), &h);
+    struct float_histogram histogram = operand(1);
+    struct int_histogram ints = to_int_histogram(histogram);
+    float_histogram_compact(scenario_arena(), &histogram);
     int_histogram_compact(scenario_arena(), &ints);
-    print_both_forms(&h, &ints, true);
+    print_both_forms(&histogram, &ints, /*with_spans=*/true);
 }
 
+/* reduce-schema HISTOGRAM SCHEMA... */
 static void reduce(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
-        struct float_histogram h = operand(1);
-        struct int_histogram ints = ints_of(h);
-        float_histogram_reduce(scenario_arena(), &h, (int32_t)scenario_f64(scenario_word(i)));
-        int_histogram_reduce(scenario_arena(), &ints, h.schema);
-        print_both_forms(&h, &ints, true);
+        struct float_histogram histogram = operand(1);
+        struct int_histogram ints = to_int_histogram(histogram);
+        float_histogram_reduce(scenario_arena(), &histogram,
+                               (int32_t)scenario_f64(scenario_word(i)));
+        int_histogram_reduce(scenario_arena(), &ints, histogram.schema);
+        print_both_forms(&histogram, &ints, /*with_spans=*/true);
     }
 }
 
 /* Prints the other operands for which the predicate holds against the first. */
-static void print_matching(bool (*holds)(struct float_histogram a, struct float_histogram b))
+static void print_matching(const char *relation,
+                           bool (*holds)(struct float_histogram a, struct float_histogram b))
 {
     struct buf b = { 0 };
     for (size_t i = 2; scenario_word(i).n; i++)
         if (holds(operand(1), operand(i)))
             buf_printf(&b, b.n ? " %.*s" : "%.*s", STR_ARG(scenario_word(i)));
-    scenario_print("%s", b.n ? b.p : "none");
+    scenario_print("%s %s: %s", scenario_word(1).p, relation, b.n ? b.p : "none");
     buf_deinit(&b);
 }
 
@@ -240,59 +270,63 @@ static bool is_reset(struct float_histogram cur, struct float_histogram prev)
     return float_histogram_is_reset(scenario_arena(), &cur, &prev);
 }
 
+/* Also checks that equality is symmetric, and the same for integer counts. */
 static bool is_equal(struct float_histogram a, struct float_histogram b)
 {
-    const struct int_histogram x = ints_of(a), y = ints_of(b);
+    const struct int_histogram int_a = to_int_histogram(a), int_b = to_int_histogram(b);
     bool equal = float_histogram_eq(&a, &b);
-    assert_true(equal == float_histogram_eq(&b, &a) && equal == int_histogram_eq(&x, &y) &&
-                equal == int_histogram_eq(&y, &x));
+    assert_true(equal == float_histogram_eq(&b, &a) && equal == int_histogram_eq(&int_a, &int_b) &&
+                equal == int_histogram_eq(&int_b, &int_a));
     return equal;
 }
 
 static void reset_after(void)
 {
-    print_matching(is_reset);
+    print_matching("is a reset after", is_reset);
 }
 
 static void equal(void)
 {
-    print_matching(is_equal);
+    print_matching("equals", is_equal);
 }
 
+/* validate HISTOGRAM [--integer]: prints the result of validation. */
 static void check(void)
 {
-    const struct float_histogram h = operand(1);
+    const struct float_histogram histogram = operand(1);
     struct err err = { 0 };
     bool ok;
-    if (scenario_has("ints")) {
-        const struct int_histogram ints = ints_of(h);
+    if (scenario_has("integer")) {
+        const struct int_histogram ints = to_int_histogram(histogram);
         ok = int_histogram_check(&ints, &err);
     } else {
-        ok = float_histogram_check(&h, &err);
+        ok = float_histogram_check(&histogram, &err);
     }
-    scenario_print("%s", ok ? "good" : err.text);
+    scenario_print("%s", ok ? "valid" : err.text);
 }
 
 /* Prints the text form, the size and the buckets in both directions. */
 static void show(void)
 {
-    const struct float_histogram h = operand(1);
-    struct buf b = { 0 };
-    float_histogram_write(&b, &h);
-    scenario_print("%s, %zu bytes", b.p, float_histogram_size(&h));
+    const struct float_histogram histogram = operand(1);
+    struct buf text = { 0 };
+    float_histogram_write(&text, &histogram);
+    scenario_print("%s, %zu bytes", text.p, float_histogram_size(&histogram));
     for (int descending = 0; descending < 2; descending++) {
         struct histogram_walk w;
-        struct histogram_bucket k;
-        buf_reset(&b);
-        for (histogram_walk_start(&w, &h, descending); histogram_walk_next(&w, &k);) {
-            buf_printf(&b, " %d%c%g,%g%c:%g", k.index, k.lower_inclusive ? '[' : '(', k.lower,
-                       k.upper, k.upper_inclusive ? ']' : ')', k.count);
-            assert_true(h.schema == HISTOGRAM_SCHEMA_CUSTOM ||
-                        k.side == (k.lower > 0) - (k.upper < 0));
+        struct histogram_bucket bucket;
+        buf_reset(&text);
+        for (histogram_walk_start(&w, &histogram, descending); histogram_walk_next(&w, &bucket);) {
+            buf_printf(&text, " index %d %c%g,%g%c:%g", bucket.index,
+                       bucket.lower_inclusive ? '[' : '(', bucket.lower, bucket.upper,
+                       bucket.upper_inclusive ? ']' : ')', bucket.count);
+            assert_true(histogram.schema == HISTOGRAM_SCHEMA_CUSTOM ||
+                        bucket.side == (bucket.lower > 0) - (bucket.upper < 0));
         }
-        scenario_print("%s%.*s", descending ? "down" : "up", STR_ARG(buf_view(&b)));
+        scenario_print("%s%.*s",
+                       descending ? "descending:" : "ascending:", STR_ARG(buf_view(&text)));
     }
-    buf_deinit(&b);
+    buf_deinit(&text);
 }
 
 int main(void)
@@ -301,14 +335,14 @@ int main(void)
         { "let", let },
         { "add", combine },
         { "sub", combine },
-        { "sum", sum },
+        { "kahan-sum", sum },
         { "mul", scale },
         { "div", scale },
         { "compact", compact },
-        { "reduce", reduce },
-        { "reset-after", reset_after },
-        { "equal", equal },
-        { "check", check },
+        { "reduce-schema", reduce },
+        { "is-reset-after", reset_after },
+        { "is-equal-to", equal },
+        { "validate", check },
         { "show", show },
         { 0 },
     };
