@@ -15,6 +15,15 @@ static inline struct str cut_before(struct str *rest, const char *separator)
     return before;
 }
 
+/* Consumes a line and the indented lines that continue it. The text must end with a newline. */
+static inline struct str cut_continued_line(struct str *text)
+{
+    struct str line = cut_before(text, "\n");
+    while (str_starts(*text, STR(" ")))
+        line.n += strlen("\n") + cut_before(text, "\n").n;
+    return line;
+}
+
 /* Removes a prefix from *text. Returns false if the text does not start with it. */
 static inline bool cut_prefix(struct str *text, const char *prefix)
 {

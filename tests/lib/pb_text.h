@@ -1,25 +1,32 @@
-/* Converts between protobuf messages and a text form with field numbers, so that scenarios can show
- * the wire format. Results are allocated in the scenario's arena.
+/* Converts between protobuf messages and the protobuf text format, as in
  *
- *      1:7  1:-7               varint
- *      1:z-7                   zigzag varint
- *      1:#7                    fixed64
- *      1:7.0  1:NaN  1:stale   double
- *      1:"a\xff"               bytes
- *      1{...}                  nested message
- *      1[7 z-7 7.0]            packed field
- *      x0a05                   raw bytes
- *      3*1{}                   a field that is repeated three times */
+ *      timeseries { labels { name: "job" value: "a" } samples { value: 1.5 timestamp: 10 } }
+ *
+ * Fields keep their order on the wire, and a list of numbers is a packed field. These extensions
+ * describe large, unusual and invalid messages:
+ *
+ *      3 times samples {}              a field that occurs three times
+ *      name: 300 times "a"             a long string or list
+ *      data: hex "0a05"                bytes
+ *      labels_refs: ["job", "a"]       the indices of symbols that precede the field
+ *      labels(as int): 5               a field with the wrong type
+ *      unknown_field_9(as int): 1      a field that the schema does not have
+ *      malformed: hex "0a05"           bytes that are inserted without a tag
+ *
+ * `type` names a message of pb_schema.c. Results are allocated in the scenario's arena, and invalid
+ * input fails the test. */
 #ifndef TOCSIN_TESTS_LIB_PB_TEXT_H
 #define TOCSIN_TESTS_LIB_PB_TEXT_H
 
 #include "base/str.h"
 
-/* Encodes the text form as a message. */
-struct str pb_of_text(struct str text);
+/* Encodes the text as a message. */
+struct str pb_of_text(const char *type, struct str text);
 
-/* Formats a message without a schema. Varints are shown without zigzag decoding and 64-bit fields
- * as doubles. A bytes field is shown as a message if it parses as one and is not text. */
-const char *pb_as_text(struct str message);
+/* Encodes the text as a message that is preceded by its length. */
+struct str pb_delimited_of_text(const char *type, struct str text);
+
+/* Formats a message, on several lines if it is long. */
+const char *pb_as_text(const char *type, struct str message);
 
 #endif

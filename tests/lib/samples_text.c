@@ -9,7 +9,8 @@ static double number_or(struct str text, double fallback)
     return text.n > 0 ? scenario_f64(text) : fallback;
 }
 
-/* Returns the value after a prefix such as "schema=" in "gauge:schema=1", or 0 if it is absent. */
+/* Returns the value after a prefix such as "schema=" in "hint=gauge:schema=1", or 0 if it is
+ * absent. */
 static double modifier_value(struct str modifiers, const char *prefix)
 {
     cut_before(&modifiers, prefix);
@@ -28,7 +29,7 @@ static struct int_histogram *two_bucket_histogram(double count, struct str modif
     *histogram = (struct int_histogram){
         .hint = RESET_UNKNOWN,
         .schema = (int32_t)modifier_value(modifiers, "schema="),
-        .zero_threshold = modifier_value(modifiers, "zero="),
+        .zero_threshold = modifier_value(modifiers, "zero_threshold="),
         .count = BUCKETS * (uint64_t)deltas[0],
         .sum = count,
         .positive = { .spans = &span, .spans_count = 1, .deltas = deltas, .deltas_count = BUCKETS },
@@ -57,23 +58,30 @@ static struct float_histogram *to_float_histogram(const struct int_histogram *hi
     return converted;
 }
 
-/* Appends the samples of a word of the form
- * START[..END[/STEP]]=[h|i]FIRST[+INCREMENT][:MODIFIERS]. */
+static double seconds_or(struct str text, double fallback)
+{
+    return number_or(cut_before(&text, "s"), fallback);
+}
+
+/* Appends the samples of a word of the form FIRST[,SECOND][..LAST]=VALUES[:MODIFIERS]. VALUES is
+ * FIRST[,SECOND..], alone or within histogram() or int-histogram(). */
 static void parse_samples(struct raw_samples *out, struct str word)
 {
     struct str times = cut_before(&word, "=");
-    const double start_s = number_or(cut_before(&times, ".."), 0);
-    const double end_s = number_or(cut_before(&times, "/"), start_s);
-    const double step_s = number_or(times, 1);
+    struct str listed_times = cut_before(&times, "..");
+    const double start_s = seconds_or(cut_before(&listed_times, ","), 0);
+    const double step_s = seconds_or(listed_times, start_s + 1) - start_s;
+    const double end_s = seconds_or(times.n > 0 ? times : listed_times, start_s);
 
     struct str values = cut_before(&word, ":");
     const struct str modifiers = word;
-    const bool is_float_histogram = cut_prefix(&values, "h");
-    const bool is_int_histogram = cut_prefix(&values, "i");
-    const double first = number_or(cut_before(&values, "+"), 0);
-    const double increment = number_or(values, 0);
+    const bool is_float_histogram = cut_prefix(&values, "histogram(");
+    const bool is_int_histogram = cut_prefix(&values, "int-histogram(");
+    struct str numbers = cut_before(&values, ")");
+    const double first = number_or(cut_before(&numbers, ","), 0);
+    const double increment = numbers.n > 0 ? scenario_f64(cut_before(&numbers, "..")) - first : 0;
 
-    for (int i = 0; start_s + i * step_s <= end_s; i++) {
+    for (int i = 0; llround((start_s + i * step_s) * 1000) <= llround(end_s * 1000); i++) {
         /* Arithmetic would change the bits of a staleness marker. */
         const double value = increment != 0 ? first + i * increment : first;
         struct raw_sample sample = { .t = llround((start_s + i * step_s) * 1000),
@@ -120,36 +128,48 @@ struct encoded_chunk chunk_of_text(struct str text)
 
 static void format_histogram(struct buf *out, const struct float_histogram *histogram)
 {
-    static const char *const hints[] = { [RESET_UNKNOWN] = ":unknown",
-                                         [RESET_YES] = ":reset",
+    static const char *const hints[] = { [RESET_UNKNOWN] = ":hint=unknown",
+                                         [RESET_YES] = ":hint=reset",
                                          [RESET_NO] = "",
-                                         [RESET_GAUGE] = ":gauge" };
+                                         [RESET_GAUGE] = ":hint=gauge" };
     const double per_bucket =
         float_histogram_is_stale(histogram) ? histogram->sum : histogram->count / 2;
 
-    buf_printf(out, "h%g%s", per_bucket, hints[histogram->hint]);
+    buf_printf(out, "histogram(%g)%s", per_bucket, hints[histogram->hint]);
     if (histogram->schema != 0)
         buf_printf(out, ":schema=%d", histogram->schema);
     if (histogram->zero_threshold != 0)
-        buf_printf(out, ":zero=%g", histogram->zero_threshold);
+        buf_printf(out, ":zero_threshold=%g", histogram->zero_threshold);
 }
 
 const char *columns_as_text(const struct columns *columns)
 {
     struct buf text = { 0 };
     for (size_t i = 0; i < columns->n; i++) {
-        buf_printf(&text, " %.15g=", (double)columns->t[i] / 1000);
+        buf_printf(&text, " %.15gs=", (double)columns->t[i] / 1000);
         if (is_stale_nan(columns->v[i]))
             buf_c(&text, "stale");
         else
             buf_printf(&text, "%.15g", columns->v[i]);
     }
     for (size_t i = 0; i < columns->hn; i++) {
-        buf_printf(&text, " %.15g=", (double)columns->ht[i] / 1000);
+        buf_printf(&text, " %.15gs=", (double)columns->ht[i] / 1000);
         format_histogram(&text, columns->h[i]);
     }
 
     if (text.n == 0)
         return "none";
     return str_trim(arena_str_take(scenario_arena(), &text)).p;
+}
+
+const char *aggregates_as_text(unsigned mask)
+{
+    static const char *const names[] = { "raw", "count", "sum", "min", "max", "counter" };
+    assert_int_equal(mask >> ARRAY_LEN(names), 0);
+
+    struct buf text = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (mask & 1u << i)
+            buf_printf(&text, "%s%s", text.n > 0 ? " " : "", names[i]);
+    return arena_str_take(scenario_arena(), &text).p;
 }

@@ -2,6 +2,7 @@
  * transcript. A test passes if the transcript equals its text in the file. */
 #include "lib/scenario.h"
 
+#include "base/base64.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
@@ -111,6 +112,17 @@ double scenario_f64(struct str text)
     if (!str_eq(text, STR("stale")) && !num_parse_f64(text, &value, NULL))
         fail_msg("no number: %.*s", STR_ARG(text));
     return value;
+}
+
+struct str scenario_named_hex(struct str text)
+{
+    struct buf bytes = { 0 };
+    while (text.n > 0) {
+        assert_true(str_contains(text, STR("=")));
+        cut_before(&text, "=");
+        assert_true(hex_decode(str_trim(cut_before(&text, " ")), &bytes));
+    }
+    return arena_str_take(&runner.arena, &bytes);
 }
 
 struct labels scenario_labels(struct str text)

@@ -73,6 +73,10 @@ int64_t scenario_ms(struct str text);
 /* Parses a number, or "stale" for the staleness marker, or fails the test. */
 double scenario_f64(struct str text);
 
+/* Decodes hexadecimal bytes such as "length=01 message=0a", or fails the test. The names only
+ * describe the bytes to the reader. */
+struct str scenario_named_hex(struct str text);
+
 /* Parses labels such as "up,job=a". An item without "=" is the metric name. */
 struct labels scenario_labels(struct str text);
 

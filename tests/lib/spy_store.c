@@ -42,27 +42,28 @@ static const char *format_value(double v)
     return is_stale_nan(v) ? "stale" : arena_printf(scenario_arena(), "%.15g", v).p;
 }
 
-static void format_spans(struct buf *out, char sign, const struct float_side *side)
+static void format_spans(struct buf *out, const char *sign, const struct float_side *side)
 {
     for (size_t i = 0; i < side->spans_count; i++)
-        buf_printf(out, " %c(%d,%u)", sign, side->spans[i].offset, side->spans[i].length);
+        buf_printf(out, ", %s_span(offset=%d length=%u)", sign, side->spans[i].offset,
+                   side->spans[i].length);
 }
 
 static const char *format_histogram(const struct float_histogram *histogram)
 {
-    static const char *const hints[] = { "", " reset", " no-reset", " gauge" };
+    static const char *const hints[] = { "", " hint=reset", " hint=no-reset", " hint=gauge" };
     struct buf text = { 0 };
     if (float_histogram_is_stale(histogram))
         buf_c(&text, "{stale}");
     else
         float_histogram_write(&text, histogram);
     buf_printf(&text, " schema=%d%s", histogram->schema, hints[histogram->hint]);
-    format_spans(&text, '-', &histogram->negative);
-    format_spans(&text, '+', &histogram->positive);
+    format_spans(&text, "negative", &histogram->negative);
+    format_spans(&text, "positive", &histogram->positive);
     if (histogram->custom_values_count)
-        buf_printf(&text, " bounds=%zu", histogram->custom_values_count);
+        buf_printf(&text, " custom_bounds=%zu", histogram->custom_values_count);
     if (histogram->zero_threshold != 0 && histogram->zero_count == 0)
-        buf_printf(&text, " zero=%g", histogram->zero_threshold);
+        buf_printf(&text, " zero_threshold=%g", histogram->zero_threshold);
     return move_to_arena(&text);
 }
 
@@ -96,7 +97,7 @@ static struct appender *inner_appender(struct appender *appender)
 }
 
 /* Returns the wrapped store's series reference, which is the lower half of `ref`. Returns 0 if the
- * upper half shows that `store --forgets` has invalidated it since. */
+ * upper half shows that `store --invalidates-refs` has invalidated it since. */
 static series_ref inner_ref(series_ref ref)
 {
     return ref >> 32 == spy.ref_epoch ? (uint32_t)ref : 0;
@@ -140,8 +141,7 @@ static bool is_rejected(const struct append *append)
            str_eq(labels_get(append->series, STR("__name__")), spy.rejected_metric);
 }
 
-/* Sets the appender's error, prints the append, and returns its status. The line starts with + if
- * the caller passed labels, and with * if it passed only a series reference. */
+/* Sets the appender's error, prints the append, and returns its status. */
 static enum append_status finish_append(struct appender *appender, const struct append *append,
                                         enum append_status status)
 {
@@ -150,15 +150,19 @@ static enum append_status finish_append(struct appender *appender, const struct 
     if (spy.quiet)
         return status;
 
+    const char *verb = append->by_ref ? "append by ref" : "append";
+    if (append->is_exemplar)
+        verb = "append exemplar";
+
     struct buf line = { 0 };
-    buf_printf(&line, "%s %s %s @%lld", append->by_ref ? "*" : "+", scenario_show(append->series),
-               append->value, (long long)append->t);
+    buf_printf(&line, "%s %s %s @%lld", verb, scenario_show(append->series), append->value,
+               (long long)append->t);
     if (appender->options.discard_out_of_order)
-        buf_c(&line, " in-order");
+        buf_c(&line, " (in order only)");
     if (appender->options.may_be_rejected)
-        buf_c(&line, " optional");
+        buf_c(&line, " (may be rejected)");
     if (appender->options.is_essential)
-        buf_c(&line, " vital");
+        buf_c(&line, " (essential)");
     if (status != APPEND_OK)
         buf_printf(&line, ": %.*s", STR_ARG(append_status_text(status)));
     scenario_print("%s", move_to_arena(&line));
@@ -191,7 +195,7 @@ static enum append_status spy_histogram(struct appender *appender, series_ref *r
 {
     assert_true((integers == NULL) != (floats == NULL));
     struct append append = {
-        .series = labels_of(*ref, labels), .by_ref = !labels, .value = "?", .t = t
+        .series = labels_of(*ref, labels), .by_ref = !labels, .value = "histogram", .t = t
     };
     const bool is_valid = integers ? int_histogram_check(integers, &appender->detail)
                                    : float_histogram_check(floats, &appender->detail);
@@ -221,7 +225,7 @@ static enum append_status spy_exemplar(struct appender *appender, series_ref ref
 {
     const struct str value =
         arena_printf(scenario_arena(), "# %s %g%s", scenario_show(exemplar->labels),
-                     exemplar->value, exemplar->has_t ? "" : " untimed");
+                     exemplar->value, exemplar->has_t ? "" : " (no timestamp)");
     const struct append append = { .series = labels_of(ref, NULL),
                                    .by_ref = true,
                                    .is_exemplar = true,
@@ -244,7 +248,7 @@ static enum append_status spy_metadata(struct appender *appender, series_ref ref
                                        const struct series_metadata *metadata)
 {
     if (!spy.quiet)
-        scenario_print("  %s is a %.*s, unit \"%.*s\", help \"%.*s\"",
+        scenario_print("set metadata of %s: type %.*s, unit \"%.*s\", help \"%.*s\"",
                        scenario_show(labels_of(ref, NULL)),
                        STR_ARG(series_type_text(metadata->type)), STR_ARG(metadata->unit),
                        STR_ARG(metadata->help));
@@ -541,20 +545,20 @@ void spy_store_end(void)
 /* Implements `store [OPTIONS]`, which replaces all earlier settings:
  * - --fails=OPERATION [--code=CODE] makes an operation fail.
  * - --rejects=METRIC --status=STATUS rejects the appends of a metric.
- * - --warns=TEXT adds a warning to queries, and --forgets invalidates series references.
+ * - --warns=TEXT adds a warning to queries, and --invalidates-refs invalidates series references.
  * - --trace-reads prints queries, and --quiet stops printing appends. */
 void spy_store_set(void)
 {
     static const char *const statuses[] = {
         [APPEND_OK] = "",
-        [APPEND_OUT_OF_BOUNDS] = "bounds",
-        [APPEND_OUT_OF_ORDER] = "late",
-        [APPEND_TOO_OLD] = "old",
+        [APPEND_OUT_OF_BOUNDS] = "out-of-bounds",
+        [APPEND_OUT_OF_ORDER] = "out-of-order",
+        [APPEND_TOO_OLD] = "too-old",
         [APPEND_DUPLICATE] = "duplicate",
         [APPEND_EXEMPLAR_DUPLICATE] = "exemplar-duplicate",
-        [APPEND_EXEMPLAR_OUT_OF_ORDER] = "exemplar-late",
-        [APPEND_STORAGE_FULL] = "full",
-        [APPEND_SERIES_CAPPED] = "capped",
+        [APPEND_EXEMPLAR_OUT_OF_ORDER] = "exemplar-out-of-order",
+        [APPEND_STORAGE_FULL] = "storage-full",
+        [APPEND_SERIES_CAPPED] = "series-limit",
     };
 
     for (size_t i = 0; i < ARRAY_LEN(statuses); i++)
@@ -567,17 +571,17 @@ void spy_store_set(void)
     spy.warning = scenario_option("warns");
     spy.traces_reads = scenario_has("trace-reads");
     spy.quiet = scenario_has("quiet");
-    if (scenario_has("forgets"))
+    if (scenario_has("invalidates-refs"))
         spy.ref_epoch++;
 }
 
-/* Appends a sample such as "10s=1", or "10s=h2" for a histogram with a count of 2. */
+/* Appends a sample such as "10s=1", or "10s=histogram(2)" for a histogram with a count of 2. */
 static void append_from_text(struct appender *appender, series_ref *ref,
                              const struct labels *labels, struct str text)
 {
     const int64_t t = scenario_ms(cut_before(&text, "="));
-    const bool is_histogram = cut_prefix(&text, "h");
-    double value = scenario_f64(text);
+    const bool is_histogram = cut_prefix(&text, "histogram(");
+    double value = scenario_f64(cut_before(&text, ")"));
     if (!is_histogram) {
         assert_int_equal(append_sample(appender, ref, labels, t, value), APPEND_OK);
         return;

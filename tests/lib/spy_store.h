@@ -1,12 +1,12 @@
 /* An in-memory store for scenarios that prints what is appended and can inject faults. Its chunks
  * hold four samples. It provides two commands:
  *
- *      series up,job=a 10s=1 20s=stale 30s=h2    adds samples; h2 is a histogram of count 2
+ *      series up,job=a 10s=1 30s=histogram(2)    adds samples; 2 is the histogram's count
  *            [--exemplar=20s] [--type=counter] [--help=] [--unit=]
  *            [--count=N]                         adds N series, numbered by the label i
  *      store [--fails=OPERATION] [--code=io]     makes an operation fail
- *            [--rejects=NAME --status=late]      rejects the metric's samples or exemplars
- *            [--forgets]                         invalidates series references
+ *            [--rejects=NAME --status=STATUS]    rejects the metric's samples or exemplars
+ *            [--invalidates-refs]                invalidates series references
  *            [--warns=TEXT]                      makes queriers return a warning
  *            [--trace-reads] [--quiet]           control the tracing
  *

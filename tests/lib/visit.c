@@ -22,11 +22,12 @@ static void finish(struct api_call *call)
     ((struct visit *)call->carrier)->finished++;
 }
 
-/* Encodes a request body as the options --pb, --snappy and --gzip specify. */
+/* Encodes a request body as the options --protobuf, --snappy and --gzip specify. */
 static struct str encode_body(struct str text)
 {
     struct buf packed = { 0 };
-    struct str plain = scenario_has("pb") ? pb_of_text(text) : str_trim(text);
+    struct str plain =
+        scenario_has("protobuf") ? pb_of_text(scenario_option("protobuf").p, text) : str_trim(text);
     if (scenario_has("snappy"))
         snappy_encode(plain, &packed);
     else if (scenario_has("gzip"))
@@ -212,11 +213,11 @@ static void print_text(struct str body)
 }
 
 /* Prints protobuf messages that are each preceded by a length and a checksum. */
-static void print_frames(struct str body, size_t checksum_bytes)
+static void print_frames(const char *type, struct str body, size_t checksum_bytes)
 {
     uint64_t length;
     while (uvarint_take(&body, &length)) {
-        scenario_print("frame %s", pb_as_text(str_sub(body, checksum_bytes, length)));
+        scenario_print("frame: %s", pb_as_text(type, str_sub(body, checksum_bytes, length)));
         body = str_from(body, checksum_bytes + length);
     }
 }
@@ -224,11 +225,11 @@ static void print_frames(struct str body, size_t checksum_bytes)
 static void print_body(struct str body, struct str content_type)
 {
     if (str_starts(content_type, STR("application/x-streamed-protobuf")))
-        print_frames(body, /*checksum_bytes=*/4);
+        print_frames("prometheus.ChunkedReadResponse", body, /*checksum_bytes=*/4);
     else if (str_starts(content_type, STR("application/vnd.google.protobuf")))
-        print_frames(body, /*checksum_bytes=*/0);
+        print_frames("client.MetricFamily", body, /*checksum_bytes=*/0);
     else if (str_eq(content_type, STR("application/x-protobuf")))
-        scenario_print("%s", pb_as_text(body));
+        scenario_print("%s", pb_as_text("prometheus.ReadResponse", body));
     else
         print_text(body);
 }

@@ -8,7 +8,7 @@
  *      GET /status --from=a --until=b     prints the body from text a up to, but excluding, b
  *      GET /alerts --headers              prints all headers and no body; aliases <etag>
  *
- * With --pb, the request body is in the notation of pb_text.h. --snappy and --gzip compress it.
+ * With --protobuf=TYPE, the body is a message (pb_text.h). --snappy and --gzip compress it.
  * Fractional numbers whose names end in "Time" are measurements and are printed as ~. */
 #ifndef TOCSIN_TESTS_LIB_VISIT_H
 #define TOCSIN_TESTS_LIB_VISIT_H

@@ -139,13 +139,12 @@ static struct str body(void)
     struct buf b = { 0 };
     for (int64_t i = 0; i < scenario_number("series", 0); i++)
         buf_printf(&b, "m%lld 1\n", (long long)(i + scenario_number("from", 0)));
-    buf_fill(&b, '\n', (size_t)scenario_number("blank", 0));
-    if (!scenario_has("pb")) {
+    buf_fill(&b, '\n', (size_t)scenario_number("blank-lines", 0));
+    if (!scenario_has("protobuf")) {
         buf_str(&b, scenario_more());
         return arena_str_take(scenario_arena(), &b);
     }
-    return str_from(pb_of_text(arena_printf(scenario_arena(), "1{%s}", scenario_more().p)),
-                    1); /* Write one metric family, preceded by its length. */
+    return pb_delimited_of_text("client.MetricFamily", scenario_more());
 }
 
 static void print_counts(const struct scrape_append_counts *c)
@@ -157,9 +156,9 @@ static void print_counts(const struct scrape_append_counts *c)
         { "scraped", c->scraped },
         { "kept", c->kept },
         { "added", c->added },
-        { "left out", c->series_limit_dropped },
+        { "over the series limit", c->series_limit_dropped },
         { "out of order", c->out_of_order },
-        { "twice", c->duplicates },
+        { "duplicates", c->duplicates },
         { "out of bounds", c->out_of_bounds },
         { "exemplars out of order", c->exemplars_out_of_order },
     };
@@ -170,8 +169,8 @@ static void print_counts(const struct scrape_append_counts *c)
     scenario_print("%s", arena_str_take(scenario_arena(), &b).p);
 }
 
-/* page [--om] [--pb] [--series=N --from=] [--blank=LINES] [--schema=] [--type-and-unit] [--times=]
- * processes a response as the scraper thread does. */
+/* scrape [--openmetrics] [--protobuf] [--series=N --from=] [--blank-lines=LINES] [--max-schema=]
+ * [--type-and-unit] [--times=] processes a response as the scraper thread does. */
 static void one_page(void)
 {
     const struct scrape_append_rules rules = { job(),
@@ -180,16 +179,17 @@ static void one_page(void)
                                                w.target->always_classic_histograms,
                                                w.target->classic_to_nhcb,
                                                scenario_has("type-and-unit"),
-                                               (int32_t)scenario_number("schema", 8) };
+                                               (int32_t)scenario_number("max-schema", 8) };
     struct scrape_append_input p = { .rules = &rules,
                                      .cache = &w.cache,
                                      .stats = &w.stats,
                                      .body = body(),
                                      .t = w.now += 1000,
-                                     .t_max = scenario_number("latest", 100000),
-                                     .syntax = scenario_has("pb")   ? EXPFMT_SYNTAX_PROTOBUF
-                                               : scenario_has("om") ? EXPFMT_SYNTAX_OPENMETRICS
-                                                                    : EXPFMT_SYNTAX_TEXT };
+                                     .t_max = scenario_number("max-timestamp", 100000),
+                                     .syntax = scenario_has("protobuf") ? EXPFMT_SYNTAX_PROTOBUF
+                                               : scenario_has("openmetrics")
+                                                   ? EXPFMT_SYNTAX_OPENMETRICS
+                                                   : EXPFMT_SYNTAX_TEXT };
     enum scrape_append_state state = SCRAPE_APPEND_MORE;
     struct err err = { 0 };
     assert_true(storage_appender(w.store, NULL, &p.appender, &err));

@@ -51,7 +51,7 @@ static void print_chunk(const struct encoded_chunk *c)
     assert_true(c->encoding == CHUNK_AGGR && aggr_chunk_decode(c->bytes, &aggr, &err));
     const struct aggr_part *counter = &aggr.parts[AGGR_COUNTER];
     scenario_print(
-        "[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
+        "chunk [%.15gs, %.15gs], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
         chunk_samples(c->encoding, c->bytes),
         counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
     for (size_t i = 0; i < AGGREGATES && !scenario_has("brief"); i++) {
@@ -63,13 +63,14 @@ static void print_chunk(const struct encoded_chunk *c)
     columns_deinit(&points);
 }
 
-/* downsample FROM TO [--brief] [--again]: with --again its result is what the next one is given */
+/* downsample --from-resolution= --to-resolution= [--brief] [--keep-as-input]: downsamples and
+ * consumes the chunks of the earlier steps. */
 static void downsample(void)
 {
     struct chunk_list out = { .arena = scenario_arena() };
     struct err err;
-    d.from_ms = scenario_ms(scenario_word(1));
-    d.to_ms = scenario_ms(scenario_word(2));
+    d.from_ms = scenario_ms(scenario_option("from-resolution"));
+    d.to_ms = scenario_ms(scenario_option("to-resolution"));
     const bool ok = downsample_series(&d, &in, &out, &err);
     for (size_t i = 0; i < out.n; i++)
         print_chunk(&out.v[i]);
@@ -77,7 +78,7 @@ static void downsample(void)
         scenario_print_err(&err);
     chunk_list_deinit(&in);
     in = out;
-    in.n = scenario_has("again") ? in.n : 0;
+    in.n = scenario_has("keep-as-input") ? in.n : 0;
 }
 
 int main(void)

@@ -113,7 +113,7 @@ static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
     arena_deinit(&c.arena);
 }
 
-/* Replicas a and b, as "seconds=value ...", where x is a marker. */
+/* Replicas a and b, as "seconds=value ...". */
 static void assert_spliced(const char *a, const char *b, const char *want)
 {
     struct chunks c = { 0 };
@@ -142,7 +142,7 @@ static void assert_spliced(const char *a, const char *b, const char *want)
     }
     assert_true(view_replicas_read(replicas, 2, 0, INT64_MAX, &out, &err));
     for (size_t i = 0; i < out.n; i++)
-        buf_printf(&got, is_stale_nan(out.v[i]) ? " %g=x" : " %g=%g", (double)out.t[i] / 1000,
+        buf_printf(&got, is_stale_nan(out.v[i]) ? " %g=stale" : " %g=%g", (double)out.t[i] / 1000,
                    out.v[i]);
     assert_string_equal(got.p + 1, want);
     buf_deinit(&got);
@@ -155,8 +155,9 @@ static void interval_deduplication_fills_one_missed_sample(void **state)
     (void)state;
     assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52",
                    "10=10 20=20 32=32 40=40 50=50");
-    assert_spliced("10=10 20=20 30=x 40=40", "12=12 22=22 32=32 42=42", "10=10 20=20 32=32 42=42");
-    assert_spliced("10=10 20=20 30=x", "12=12 22=22 32=x", "10=10 20=20 30=x");
+    assert_spliced("10=10 20=20 30=stale 40=40", "12=12 22=22 32=32 42=42",
+                   "10=10 20=20 32=32 42=42");
+    assert_spliced("10=10 20=20 30=stale", "12=12 22=22 32=stale", "10=10 20=20 30=stale");
     assert_spliced("60=1 120=2 180=3", "70=1 130=2 190=3", "60=1 120=2 180=3");
 }
 
@@ -220,8 +221,9 @@ static void chunk(void)
     }
 }
 
-/* read (by penalty, the first replica's chunks) or splice (by interval) [FUNCTION] [--one-lane]
- * [--from= --to=] [--query-from= --query-to=]. What the columns had before stays. */
+/* read-with-penalty-dedup (the first replica's chunks) or read-with-interval-dedup [FUNCTION]
+ * [--no-deduplication] [--from= --to=] [--query-from= --query-to=]. What the columns had before
+ * stays. */
 static void read_samples(void)
 {
     const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
@@ -235,10 +237,10 @@ static void read_samples(void)
                                      requested_aggregate,
                                      scenario_span("query-from", INT64_MIN),
                                      scenario_span("query-to", INT64_MAX),
-                                     !scenario_has("one-lane"),
+                                     !scenario_has("no-deduplication"),
                                      requested_aggregate == VIEW_AGGREGATE_COUNTER };
     columns_push(&out, INT64_MAX, 7);
-    if (str_eq(scenario_word(0), STR("read"))
+    if (str_eq(scenario_word(0), STR("read-with-penalty-dedup"))
             ? view_series_read(v, mint, maxt, &out, &err)
             : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
         assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
@@ -254,21 +256,23 @@ static void read_samples(void)
     columns_deinit(&out);
 }
 
-/* wants FUNCTION [--range=]: of chunks of up to an hour */
+/* aggregates-for FUNCTION [--range=]: prints what a query requests if it accepts a resolution of an
+ * hour. */
 static void wants(void)
 {
     scenario_print(
-        "aggregates %#x, of %lld ms at most", view_aggregates(view_aggregate_for(scenario_word(1))),
+        "aggregates [%s], resolution of %lld ms at most",
+        aggregates_as_text(view_aggregates(view_aggregate_for(scenario_word(1)))),
         (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
 }
 
 static const struct scenario_command commands[] = {
     { "reset", begin },
-    { "replica", replica },
+    { "next-replica", replica },
     { "chunk", chunk },
-    { "read", read_samples },
-    { "splice", read_samples },
-    { "aggregate", wants },
+    { "read-with-penalty-dedup", read_samples },
+    { "read-with-interval-dedup", read_samples },
+    { "aggregates-for", wants },
     { 0 },
 };
 

@@ -19,17 +19,18 @@ static void begin(void)
 static void merge_responses(void)
 {
     assert_true(messages_count < ARRAY_LEN(messages));
-    messages[messages_count++] = pb_of_text(scenario_more().n ? scenario_more() : scenario_word(1));
+    messages[messages_count++] = scenario_more();
 }
 
-/* Decodes the messages of the `merge` steps as the given type. */
+/* Decodes the messages of the `store-responds` steps as the given type. */
 static ProtobufCMessage **decode_all(const ProtobufCMessageDescriptor *type)
 {
     ProtobufCMessage **v =
         arena_alloc_array(scenario_arena(), messages_count, sizeof(ProtobufCMessage *));
     struct err err;
     for (size_t i = 0; i < messages_count; i++) {
-        v[i] = proto_decode(scenario_arena(), type, messages[i], PROTO_RESPONSE_MEMORY_MAX, &err);
+        v[i] = proto_decode(scenario_arena(), type, pb_of_text(type->name, messages[i]),
+                            PROTO_RESPONSE_MEMORY_MAX, &err);
         assert_non_null(v[i]);
     }
     return v;
@@ -123,7 +124,7 @@ static void respond(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "merge", merge_responses },
+        { "store-responds", merge_responses },
         { "exemplars", exemplars },
         { "rules", respond },
         { "alerts", respond },

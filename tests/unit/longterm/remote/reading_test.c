@@ -20,7 +20,7 @@ static struct {
 static bool stream(struct read_request *q, const struct read_source *from, struct buf *out,
                    struct err *err)
 {
-    struct read_stream *s = read_stream_new(q, from, (size_t)scenario_number("frame", 1000));
+    struct read_stream *s = read_stream_new(q, from, (size_t)scenario_number("frame-bytes", 1000));
     bool ok = true;
     size_t pieces = 0;
     for (bool done = false; ok && !done; pieces++)
@@ -31,35 +31,39 @@ static bool stream(struct read_request *q, const struct read_source *from, struc
     return ok;
 }
 
-/* serve [--external=] [--limit=] [--frame=] [--quiet] */
+/* serve-request [--external-labels=] [--sample-limit=] [--frame-bytes=] [--quiet] */
 static void serve(void)
 {
     const struct read_source from = { .storage = w.store,
-                                      .external = scenario_labels(scenario_option("external")) };
+                                      .external =
+                                          scenario_labels(scenario_option("external-labels")) };
     struct read_request q;
     struct buf out = { 0 };
     struct err err = { 0 };
-    bool ok = read_request_parse(scenario_arena(), pb_of_text(scenario_more()), &q, &err);
+    bool ok = read_request_parse(scenario_arena(),
+                                 pb_of_text("prometheus.ReadRequest", scenario_more()), &q, &err);
     w.streamed = q.streamed;
     if (ok && q.streamed) {
         ok = stream(&q, &from, &out, &err);
     } else if (ok) {
-        ok = read_samples(&q, &from, (uint64_t)scenario_number("limit", 0), &out, &err);
+        ok = read_samples(&q, &from, (uint64_t)scenario_number("sample-limit", 0), &out, &err);
         read_request_deinit(&q);
     }
     struct str body = w.served = arena_str_take(scenario_arena(), &out);
     if (!ok)
         scenario_print_err(&err);
     else if (!w.streamed && !scenario_has("quiet"))
-        scenario_print("%s", pb_as_text(body));
+        scenario_print("%s", pb_as_text("prometheus.ReadResponse", body));
     for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n);
          body = str_from(body, 4 + n))
-        scenario_print("frame %s", pb_as_text(str_sub(body, 4, n)));
+        scenario_print("frame: %s",
+                       pb_as_text("prometheus.ChunkedReadResponse", str_sub(body, 4, n)));
 }
 
 /* ---- client ---- */
 
-/* request MATCHERS [--external=] [--unfiltered] [--required=] [--hints] */
+/* encode-request MATCHERS [--external-labels=] [--no-external-filter] [--required-matchers=]
+ * [--hints] */
 static void encode_request(void)
 {
     const struct str grouping[] = { STR("a"), STR("b") };
@@ -71,22 +75,24 @@ static void encode_request(void)
                                         .by = true,
                                         .mint = 13,
                                         .maxt = 14 };
-    const struct labels required = scenario_labels(scenario_option("required"));
+    const struct labels required = scenario_labels(scenario_option("required-matchers"));
     struct str_pair pair = { required.n ? required.v->name : STR_EMPTY,
                              required.n ? required.v->value : STR_EMPTY };
-    const struct remote_read_config c = { .filter_external_labels = !scenario_has("unfiltered"),
+    const struct remote_read_config c = { .filter_external_labels =
+                                              !scenario_has("no-external-filter"),
                                           .required_matchers = { .v = &pair, .n = required.n } };
     struct matchers ms;
     struct read_selector q;
     struct buf out = { 0 };
     struct err err = { 0 };
     assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(1), &ms, NULL, &err));
-    if (read_selector_prepare(scenario_arena(), &c, scenario_labels(scenario_option("external")),
-                              &ms, &q)) {
+    if (read_selector_prepare(scenario_arena(), &c,
+                              scenario_labels(scenario_option("external-labels")), &ms, &q)) {
         read_selector_write(&out, &q, 1, 2, scenario_has("hints") ? &hints : NULL);
-        scenario_print("%s", pb_as_text(arena_str_take(scenario_arena(), &out)));
+        scenario_print(
+            "%s", pb_as_text("prometheus.ReadRequest", arena_str_take(scenario_arena(), &out)));
         for (size_t i = 0; i < q.added_count; i++)
-            scenario_print("added %.*s", STR_ARG(q.added[i]));
+            scenario_print("added matcher for %.*s", STR_ARG(q.added[i]));
     } else {
         scenario_print("not queried");
     }
@@ -110,7 +116,7 @@ static void print_series(struct series *s)
                   maxt = scenario_number("to", INT64_MAX);
     struct columns c = { 0 };
     struct err err = { 0 };
-    if (scenario_has("behind")) /* Start with a sample from another source. */
+    if (scenario_has("after-other-source")) /* Start with a sample from another source. */
         columns_push(&c, 9999, 0);
     bool ok = series_read(s, mint, maxt, &c, &err);
     spy_store_print_columns(s->labels, &c);
@@ -124,7 +130,7 @@ static struct str frames(void)
 {
     struct buf out = { 0 };
     for (struct str rest = str_trim(scenario_more()), line; str_split(&rest, '\n', &line);) {
-        struct str message = pb_of_text(line);
+        struct str message = pb_of_text("prometheus.ChunkedReadResponse", line);
         uvarint_write(&out, message.n);
         buf_be32(&out, crc32c(0, message.p, message.n));
         buf_str(&out, message);
@@ -132,25 +138,34 @@ static struct str frames(void)
     return arena_str_take(scenario_arena(), &out);
 }
 
-/* read [--frames] [--raw] [--twice] [--added=NAME] [--from=] [--to=] [--chunks] [--behind]
- * [--most=]: decodes the remaining lines, or the last served response if there are none. */
+/* Encodes the response in the body of the step. */
+static struct str given_response(void)
+{
+    if (scenario_has("hex"))
+        return scenario_named_hex(scenario_more());
+    return scenario_has("frames") ? frames()
+                                  : pb_of_text("prometheus.ReadResponse", scenario_more());
+}
+
+/* decode-response [--frames] [--hex] [--twice] [--added-label=NAME] [--from=] [--to=] [--chunks]
+ * [--after-other-source] [--max-frame-bytes=]: decodes the remaining lines. decode-served-response
+ * has no body, and decodes the last served response. */
 static void read_response(void)
 {
-    struct str added = scenario_option("added");
+    struct str added = scenario_option("added-label");
     const struct read_selector q = { .added = &added, .added_count = added.n > 0 };
     const bool given = scenario_more().n, framed = given ? scenario_has("frames") : w.streamed;
-    struct str body = !given                           ? w.served
-                      : framed && !scenario_has("raw") ? frames()
-                                                       : pb_of_text(scenario_more());
+    struct str body = given ? given_response() : w.served;
     struct series_set *set;
     struct series *s;
     struct err err = { 0 };
     size_t n = 0;
     if (scenario_has("twice"))
         body = arena_concat(scenario_arena(), (struct str[]){ body, body }, 2);
-    if (framed ? !read_response_frames(scenario_arena(), body, &q,
-                                       (uint64_t)scenario_number("most", 1000), &set, &err)
-               : !read_response_samples(scenario_arena(), body, &q, &set, &err)) {
+    if (framed
+            ? !read_response_frames(scenario_arena(), body, &q,
+                                    (uint64_t)scenario_number("max-frame-bytes", 1000), &set, &err)
+            : !read_response_samples(scenario_arena(), body, &q, &set, &err)) {
         scenario_print_err(&err);
         return;
     }
@@ -169,9 +184,13 @@ static void begin(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "serve", serve },         { "request", encode_request },
-        { "read", read_response },  { "series", spy_store_series },
-        { "store", spy_store_set }, { 0 },
+        { "serve-request", serve },
+        { "encode-request", encode_request },
+        { "decode-response", read_response },
+        { "decode-served-response", read_response },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/read.scn", NULL };
     return scenario_main(&(struct scenario_fixture){ begin, spy_store_end, commands }, paths);

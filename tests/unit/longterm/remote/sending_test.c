@@ -2,11 +2,15 @@
 #include "lib/scenario.h"
 
 #include "base/wire/snappy.h"
+#include "lib/cut.h"
 #include "lib/pb_text.h"
 #include "longterm/remote/send/batch_int.h"
 #include "longterm/remote/send/stats_int.h"
 
+enum { REFS_MAX = 100 };
+
 static struct {
+    struct str names[REFS_MAX]; /* The metric name of each series reference. */
     struct symtab *texts;
     struct series_table table;
     struct family_table families;
@@ -14,9 +18,14 @@ static struct {
     struct out_batch *batch;
 } w;
 
-static uint64_t number(size_t word)
+/* Returns the reference of the series that a word of the step names. If it is not defined, returns
+ * the first unused reference. */
+static uint64_t ref_of_word(size_t word)
 {
-    return (uint64_t)scenario_f64(scenario_word(word));
+    const size_t ref = str_index(w.names, REFS_MAX, scenario_word(word));
+    if (ref < REFS_MAX)
+        return ref;
+    return 1 + str_index(w.names + 1, REFS_MAX - 1, STR_EMPTY);
 }
 
 static struct out_series *series_of(uint64_t ref)
@@ -25,48 +34,52 @@ static struct out_series *series_of(uint64_t ref)
     return series_table_get(&w.table, ref, &dropped);
 }
 
-/* series REF LABELS [--segment=] [--help=]: adds a series as a WAL record would. */
+/* define-series LABELS --ref= [--segment=] [--help=]: adds a series as a WAL record would. */
 static void series(void)
 {
-    series_table_put(&w.table,
-                     &(struct tail_series){ number(1), scenario_labels(scenario_word(2)) },
+    const uint64_t ref = (uint64_t)scenario_number("ref", 0);
+    const struct labels labels = scenario_labels(scenario_word(1));
+    assert_true(ref < REFS_MAX);
+    w.names[ref] = labels_get(labels, STR("__name__"));
+
+    series_table_put(&w.table, &(struct tail_series){ ref, labels },
                      (uint32_t)scenario_number("segment", 1));
     if (scenario_has("help"))
-        series_table_describe(
-            &w.table, &(struct tail_metadata){
-                          number(1), { SERIES_COUNTER, STR("bytes"), scenario_option("help") } });
+        series_table_describe(&w.table,
+                              &(struct tail_metadata){
+                                  ref, { SERIES_COUNTER, STR("bytes"), scenario_option("help") } });
 }
 
-/* families NAME=HELP..: sets the gauge families of the scrape targets. */
+/* set-scraped-families NAME:help=TEXT..: sets the gauge families of the scrape targets. */
 static void families(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {
-        struct str help = scenario_word(i), name;
-        str_split(&help, '=', &name);
+        struct str help = scenario_word(i);
+        const struct str name = cut_before(&help, ":help=");
         family_table_add(&w.families, name, SERIES_GAUGE, help, STR_EMPTY);
     }
     family_table_end(&w.families);
-    scenario_print("generation %u", w.families.generation);
+    scenario_print("family table generation %u", w.families.generation);
 }
 
-/* floats TIME REF..: adds one record of floats with increasing values. --last=TIME sets the
- * timestamp of the last one. */
+/* add-floats NAME.. --time=: adds one record of floats with the values 1, 2 and so on.
+ * --last-time=TIME sets the timestamp of the last one. */
 static void floats(void)
 {
     struct tail_sample v[8];
     size_t n = 0;
-    for (; scenario_word(n + 2).n; n++)
-        v[n] = (struct tail_sample){ .ref = number(n + 2),
-                                     .t = (int64_t)number(1),
+    for (; scenario_word(n + 1).n; n++)
+        v[n] = (struct tail_sample){ .ref = ref_of_word(n + 1),
+                                     .t = scenario_number("time", 0),
                                      .v = (double)n + 1 };
-    v[n - 1].t = scenario_number("last", v[n - 1].t);
+    v[n - 1].t = scenario_number("last-time", v[n - 1].t);
     out_batch_float(w.batch, series_of(v->ref), v->t, v->v);
     size_t taken = 1 + out_batch_floats(w.batch, &w.table, v + 1, n - 1, v->t);
     if (taken < n)
-        scenario_print("%zu taken", taken);
+        scenario_print("the fast path stops after sample %zu", taken);
 }
 
-/* histogram TIME REF [--float] */
+/* add-histogram NAME --time= [--float] */
 static void histogram(void)
 {
     static const struct histogram_span spans[] = { { -1, 1 }, { 2, 1 } };
@@ -74,64 +87,89 @@ static void histogram(void)
     static int64_t deltas[] = { 3, -1 };
     static double buckets[] = { 3.5, 2.5 };
     const struct int_histogram h = {
-        RESET_NO, 1, 0.25, 4, 9, 7.5, { spans, 2, deltas, 2 }, { spans + 1, 1, deltas, 1 },
-        &bound,   1
+        .hint = RESET_NO,
+        .schema = 1,
+        .zero_threshold = 0.25,
+        .zero_count = 4,
+        .count = 9,
+        .sum = 7.5,
+        .positive = { .spans = spans, .spans_count = 2, .deltas = deltas, .deltas_count = 2 },
+        .negative = { .spans = spans + 1, .spans_count = 1, .deltas = deltas, .deltas_count = 1 },
+        .custom_values = &bound,
+        .custom_values_count = 1,
     };
-    const struct float_histogram fh = { RESET_GAUGE,
-                                        -2,
-                                        0.25,
-                                        4.5,
-                                        9.5,
-                                        7.5,
-                                        { spans, 2, buckets, 2 },
-                                        { spans + 1, 1, buckets, 1 },
-                                        &bound,
-                                        1 };
-    out_batch_histogram(w.batch, series_of(number(2)), (int64_t)number(1),
+    const struct float_histogram fh = {
+        .hint = RESET_GAUGE,
+        .schema = -2,
+        .zero_threshold = 0.25,
+        .zero_count = 4.5,
+        .count = 9.5,
+        .sum = 7.5,
+        .positive = { .spans = spans, .spans_count = 2, .buckets = buckets, .buckets_count = 2 },
+        .negative = { .spans = spans + 1,
+                      .spans_count = 1,
+                      .buckets = buckets,
+                      .buckets_count = 1 },
+        .custom_values = &bound,
+        .custom_values_count = 1,
+    };
+    out_batch_histogram(w.batch, series_of(ref_of_word(1)), scenario_number("time", 0),
                         scenario_has("float") ? NULL : &h, scenario_has("float") ? &fh : NULL);
 }
 
-/* exemplar TIME REF LABELS [--late] */
+/* add-exemplar NAME --time= --labels= [--deferred] */
 static void exemplar(void)
 {
     struct buf b = { 0 };
-    out_exemplar_write(
-        &b, &(struct exemplar){ scenario_labels(scenario_word(3)), 0.5, (int64_t)number(1), true });
-    if (scenario_has("late")) {
-        series_table_set_deferred(&w.table, series_of(number(2)), &b);
-        scenario_print("waits: %s",
-                       pb_as_text(series_table_deferred(&w.table, series_of(number(2)))));
+    out_exemplar_write(&b, &(struct exemplar){ scenario_labels(scenario_option("labels")), 0.5,
+                                               scenario_number("time", 0), true });
+    if (scenario_has("deferred")) {
+        series_table_set_deferred(&w.table, series_of(ref_of_word(1)), &b);
+        scenario_print("deferred: %s",
+                       pb_as_text("prometheus.Exemplar",
+                                  series_table_deferred(&w.table, series_of(ref_of_word(1)))));
     } else {
-        out_batch_exemplar(w.batch, series_of(number(2)), buf_view(&b));
+        out_batch_exemplar(w.batch, series_of(ref_of_word(1)), buf_view(&b));
         buf_deinit(&b);
     }
 }
 
 static const char *show_counts(const struct out_counts *c)
 {
-    return arena_printf(scenario_arena(), "%llu/%llu/%llu", (unsigned long long)c->of[OUT_FLOAT],
+    return arena_printf(scenario_arena(), "%llu floats, %llu histograms, %llu exemplars",
+                        (unsigned long long)c->of[OUT_FLOAT],
                         (unsigned long long)c->of[OUT_HISTOGRAM],
                         (unsigned long long)c->of[OUT_EXEMPLAR])
         .p;
 }
 
-/* v1, v2 [--oldest=] [--families] */
+/* encode-v1, encode-v2 [--drop-before=] [--use-scraped-families] */
 static void write_message(void)
 {
     const struct message_request q = { .batch = w.batch,
-                                       .oldest = scenario_number("oldest", INT64_MIN),
-                                       .families = scenario_has("families") ? &w.families : NULL };
+                                       .oldest = scenario_number("drop-before", INT64_MIN),
+                                       .families = scenario_has("use-scraped-families")
+                                                       ? &w.families
+                                                       : NULL };
     struct message_result r;
     struct buf packed = { 0 }, plain = { 0 };
     struct err err = { 0 };
     buf_c(&packed, "left from before");
-    (str_eq(scenario_word(0), STR("v1")) ? message_write_v1 : message_write_v2)(&w.writer, &q,
-                                                                                &packed, &r);
+    const bool is_v1 = str_eq(scenario_word(0), STR("encode-v1"));
+    if (is_v1)
+        message_write_v1(&w.writer, &q, &packed, &r);
+    else
+        message_write_v2(&w.writer, &q, &packed, &r);
+
     assert_true(snappy_decode(buf_view(&packed), SIZE_MAX, &plain, &err));
-    scenario_print("%s", pb_as_text(buf_view(&plain)));
-    scenario_print("%s of %zu samples in %lld..%lld, too old %s%s", show_counts(&r.sent),
-                   w.batch->samples, (long long)r.lowest, (long long)r.highest,
-                   show_counts(&r.too_old), w.families.missed ? "; a family is missed" : "");
+    scenario_print(
+        "%s", pb_as_text(is_v1 ? "prometheus.WriteRequest" : "write_v2.Request", buf_view(&plain)));
+    scenario_print("batch of %zu samples; sent %s; sample times %lld..%lld", w.batch->samples,
+                   show_counts(&r.sent), (long long)r.lowest, (long long)r.highest);
+    if (r.too_old.of[OUT_FLOAT] || r.too_old.of[OUT_HISTOGRAM] || r.too_old.of[OUT_EXEMPLAR])
+        scenario_print("too old: %s", show_counts(&r.too_old));
+    if (w.families.missed)
+        scenario_print("the family of a series was not found");
     buf_deinit(&packed);
     buf_deinit(&plain);
 }
@@ -142,13 +180,14 @@ static void next_batch(void)
     w.batch->number++;
 }
 
-/* cut SEGMENT: truncates the WAL while the batch is queued, and prints which of the first
- * references remain. */
+/* truncate-wal --before-segment=N: truncates the WAL while the batch is queued, and prints which of
+ * the first references remain. */
 static void cut(void)
 {
-    out_batch_hold(w.batch, (uint32_t)number(1));
-    series_table_collect(&w.table, number(1));
-    for (uint64_t ref = 0; ref < 100; ref++)
+    const uint32_t segment = (uint32_t)scenario_number("before-segment", 0);
+    out_batch_hold(w.batch, segment);
+    series_table_collect(&w.table, segment);
+    for (uint64_t ref = 0; ref < REFS_MAX; ref++)
         if (series_of(ref))
             scenario_print("%.*s stays", STR_ARG(out_series_name(w.texts, series_of(ref))));
 }
@@ -203,16 +242,16 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "series", series },
-        { "families", families },
-        { "floats", floats },
-        { "histogram", histogram },
-        { "exemplar", exemplar },
-        { "v1", write_message },
-        { "v2", write_message },
-        { "next", next_batch },
-        { "cut", cut },
-        { "queue-metrics", queue_manager_metrics },
+        { "define-series", series },
+        { "set-scraped-families", families },
+        { "add-floats", floats },
+        { "add-histogram", histogram },
+        { "add-exemplar", exemplar },
+        { "encode-v1", write_message },
+        { "encode-v2", write_message },
+        { "start-next-batch", next_batch },
+        { "truncate-wal", cut },
+        { "add-and-remove-queue-metrics", queue_manager_metrics },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/remote/send.scn", NULL };

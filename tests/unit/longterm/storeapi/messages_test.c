@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/wire/pb.h"
 #include "lib/pb_text.h"
+#include "lib/samples_text.h"
 #include "lib/scenario.h"
 
 #include <setjmp.h>
@@ -147,29 +148,34 @@ static void store_api_shards_partition_the_series(void **state)
 
 /* ---- scenario commands (messages use the text format of lib/pb_text.h) ---- */
 
-static void print_and_free(struct buf *message)
+static void print_and_free(const char *type, struct buf *message)
 {
-    scenario_print("%s", pb_as_text(buf_view(message)));
+    scenario_print("%s", pb_as_text(type, buf_view(message)));
     buf_deinit(message);
 }
 
-/* request series|names|values MESSAGE [--hints]: decodes the request and encodes it again. */
+/* reencode-request series|names|values [--hints]: decodes the request and encodes it again. */
 static void request(void)
 {
     static const struct str kinds[] = { STR_INIT("series"), STR_INIT("names"), STR_INIT("values") };
+    static const char *const types[] = { "thanos.SeriesRequest", "thanos.LabelNamesRequest",
+                                         "thanos.LabelValuesRequest" };
     const enum store_method kind =
         (enum store_method)str_index(kinds, STORE_METHODS, scenario_word(1));
     struct store_request q;
     struct buf b = { 0 };
     struct err err;
-    if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
+    if (store_request_read(scenario_arena(), kind, pb_of_text(types[kind], scenario_more()), &q,
+                           &err)) {
         matchers_write(&b, &q.matchers);
-        scenario_print("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", "
-                       "resolution %lld, aggregates "
-                       "%#x, skip %d, batch %zu, shards %lld.",
+        scenario_print("decoded: %s in [%lld, %lld] replica_labels=%zu limit=%zu abort=%d "
+                       "label=\"%.*s\"\n"
+                       "         resolution_ms=%lld aggregates=[%s] skip_chunks=%d "
+                       "batch_size=%zu total_shards=%lld",
                        b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort,
-                       STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates, q.skip_chunks,
-                       q.batch, (long long)q.shard.total);
+                       STR_ARG(q.label), (long long)q.resolution_ms,
+                       aggregates_as_text(q.aggregates), q.skip_chunks, q.batch,
+                       (long long)q.shard.total);
         if (scenario_has("hints"))
             q.hints = (struct select_hints){ .step_ms = 7,
                                              .range_ms = 8,
@@ -179,22 +185,21 @@ static void request(void)
                                              .by = true };
         buf_reset(&b);
         store_request_write(&b, q.kind, &q);
-        print_and_free(&b);
+        print_and_free(types[kind], &b);
     } else {
         scenario_print_err(&err);
     }
     store_request_deinit(&q);
 }
 
-/* shard SHARD_INFO LABELS...: which of the series are wanted */
+/* series-in-shard LABELS...: prints the series that belong to the shard of the request. */
 static void shard(void)
 {
     struct store_request q;
     struct err err;
-    const struct str message =
-        pb_of_text(arena_printf(scenario_arena(), "13{%.*s}", STR_ARG(scenario_word(1))));
+    const struct str message = pb_of_text("thanos.SeriesRequest", scenario_more());
     assert_true(store_request_read(scenario_arena(), STORE_METHOD_SERIES, message, &q, &err));
-    for (size_t i = 2; scenario_word(i).n; i++)
+    for (size_t i = 1; scenario_word(i).n; i++)
         if (store_shard_has(&q.shard, scenario_labels(scenario_word(i))))
             scenario_print("%s", scenario_word(i).p);
 }
@@ -215,17 +220,17 @@ static void print_warning(void *arg, struct str text)
 static void frame(void)
 {
     struct err err;
-    if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)),
+    if (!store_frame_read(scenario_arena(), pb_of_text("thanos.SeriesResponse", scenario_more()),
                           &(struct store_frame_calls){ print_series, print_warning, NULL }, &err))
         scenario_print_err(&err);
 }
 
-/* chunks SERIES [--ordered]: each is read, and written again */
+/* reencode-chunks [--ordered]: decodes the chunks of a series and encodes each again. */
 static void chunks(void)
 {
     struct store_chunks all = { 0 };
     struct store_chunk c;
-    struct str rest = pb_of_text(scenario_word(1));
+    struct str rest = pb_of_text("thanos.Series", scenario_more());
     bool failed = false;
     while (store_chunk_next(&rest, &c, &failed))
         store_chunks_add(&all, &c);
@@ -235,7 +240,7 @@ static void chunks(void)
         struct buf b = { 0 };
         store_chunk_write(&b, &all.v[i]);
         assert_int_equal(b.p[b.n], 0);
-        print_and_free(&b);
+        print_and_free("thanos.Series", &b);
     }
     if (failed)
         scenario_print("damaged, %zu bytes are left", rest.n);
@@ -247,30 +252,32 @@ static void texts(void)
     struct strs found, warnings;
     struct buf b = { 0 };
     struct err err;
-    if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings,
-                          &err)) {
+    if (!store_texts_read(scenario_arena(),
+                          pb_of_text("thanos.LabelValuesResponse", scenario_more()), &found,
+                          &warnings, &err)) {
         scenario_print_err(&err);
         return;
     }
     store_texts_write(&b, &found, &warnings);
-    print_and_free(&b);
+    print_and_free("thanos.LabelValuesResponse", &b);
 }
 
-/* info MESSAGE: it is read, and written again */
+/* reencode-info: decodes an InfoResponse and encodes it again. */
 static void info(void)
 {
     struct store_info i;
     struct buf b = { 0 };
     struct err err;
-    if (!store_info_read(scenario_arena(), pb_of_text(scenario_word(1)), &i, &err)) {
+    if (!store_info_read(scenario_arena(), pb_of_text("thanos.InfoResponse", scenario_more()), &i,
+                         &err)) {
         scenario_print_err(&err);
         return;
     }
-    scenario_print("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d",
-                   i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query,
-                   i.has_status);
+    scenario_print(
+        "has_rules=%d has_metadata=%d has_targets=%d has_exemplars=%d has_query=%d has_status=%d",
+        i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars, i.has_query, i.has_status);
     store_info_write(&b, &i);
-    print_and_free(&b);
+    print_and_free("thanos.InfoResponse", &b);
 }
 
 static void nothing(void)
@@ -278,12 +285,12 @@ static void nothing(void)
 }
 
 static const struct scenario_command commands[] = {
-    { "request", request },
-    { "shard", shard },
-    { "frame", frame },
-    { "chunks", chunks },
-    { "texts", texts },
-    { "info", info },
+    { "reencode-request", request },
+    { "series-in-shard", shard },
+    { "decode-frame", frame },
+    { "reencode-chunks", chunks },
+    { "reencode-label-values", texts },
+    { "reencode-info", info },
     { 0 },
 };
 

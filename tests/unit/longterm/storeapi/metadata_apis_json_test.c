@@ -13,24 +13,32 @@ static enum metadata_api topic(void)
     return (enum metadata_api)str_index(names, METADATA_APIS, scenario_word(1));
 }
 
+/* Returns the type of the "Request" or "Response" message of the step's topic. */
+static const char *message_type(const char *suffix)
+{
+    static const char *const methods[METADATA_APIS] = { "Rules", "Targets", "MetricMetadata",
+                                                        "Exemplars", "TSDBStatistics" };
+    return arena_printf(scenario_arena(), "thanos.%s%s", methods[topic()], suffix).p;
+}
+
 static struct str input(void)
 {
     return scenario_more().n ? scenario_more() : scenario_word(2);
 }
 
-/* path TOPIC MESSAGE */
+/* api-path-for TOPIC MESSAGE */
 static void path(void)
 {
     struct buf b = { 0 };
     struct err err;
-    if (metadata_api_path(topic(), pb_of_text(input()), &b, &err))
+    if (metadata_api_path(topic(), pb_of_text(message_type("Request"), input()), &b, &err))
         scenario_print("%s", b.p);
     else
         scenario_print_err(&err);
     buf_deinit(&b);
 }
 
-/* data --status=N BODY */
+/* extract-data --status=N BODY */
 static void data(void)
 {
     struct str found = STR("untouched");
@@ -45,11 +53,11 @@ static void data(void)
 static bool receive(void *arg, struct str message)
 {
     (void)arg;
-    scenario_print("%s", pb_as_text(message));
-    return !scenario_has("leaves");
+    scenario_print("%s", pb_as_text(message_type("Response"), message));
+    return !scenario_has("client-disconnects");
 }
 
-/* send TOPIC JSON [--external=LABELS] [--leaves] */
+/* send TOPIC JSON [--external=LABELS] [--client-disconnects] */
 static void send_topic(void)
 {
     struct err err;
@@ -61,14 +69,14 @@ static void send_topic(void)
 static const void *decode(const ProtobufCMessageDescriptor *type, struct str text)
 {
     struct err err;
-    const void *message =
-        proto_decode(scenario_arena(), type, pb_of_text(text), PROTO_REQUEST_MEMORY_MAX, &err);
+    const void *message = proto_decode(scenario_arena(), type, pb_of_text(type->name, text),
+                                       PROTO_REQUEST_MEMORY_MAX, &err);
     if (!message)
         fail_msg("%s", err.text);
     return message;
 }
 
-/* json rule|group|alert|active|dropped|meta MESSAGE [--without=LABEL] */
+/* to-json rule|group|alert|active|dropped|meta MESSAGE [--without=LABEL] */
 static void json(void)
 {
     static const struct str names[] = { STR_INIT("rule"),   STR_INIT("group"),   STR_INIT("alert"),
@@ -91,12 +99,11 @@ static void json(void)
     buf_deinit(&b);
 }
 
-/* time TIMESTAMP */
+/* format-time TIMESTAMP */
 static void timestamp(void)
 {
     struct buf b = { 0 };
-    rfc3339_write_nano(&b, proto_to_time(decode(&thanos__timestamp__descriptor, scenario_word(1))),
-                       0);
+    rfc3339_write_nano(&b, proto_to_time(decode(&thanos__timestamp__descriptor, input())), 0);
     scenario_print("%s", b.p);
     buf_deinit(&b);
 }
@@ -107,9 +114,10 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_command commands[] = { { "path", path },       { "data", data },
-                                                        { "send", send_topic }, { "json", json },
-                                                        { "time", timestamp },  { 0 } };
+    static const struct scenario_command commands[] = {
+        { "api-path-for", path }, { "extract-data", data },     { "send", send_topic },
+        { "to-json", json },      { "format-time", timestamp }, { 0 }
+    };
     return scenario_main(
         &(struct scenario_fixture){ nothing, nothing, commands },
         (const char *const[]){ "tests/unit/longterm/storeapi/metadata_apis.scn",

@@ -5,25 +5,26 @@
 #include "lib/pb_text.h"
 #include "lib/scenario.h"
 
-/* request REQUEST [--name]: prints the response, with one line per element of a file, or only the
+/* request [--header-only]: prints the response, with one line per element of a file, or only the
  * file name. */
 static void send_request(void)
 {
     struct buf out = { 0 };
     struct pb_field response[8], files[2], f;
     struct pb_reader pb;
-    const struct str request = pb_of_text(scenario_word(1));
+    const struct str request = pb_of_text("reflection.Request", scenario_more());
     store_reflect(request, &out);
     assert_true(pb_last_fields(buf_view(&out), response, ARRAY_LEN(response)) &&
                 str_eq(response[2].bytes, request));
     if (response[4].bytes.n == 0) {
-        scenario_print("%s", pb_as_text(buf_view(&out)));
+        scenario_print("%s", pb_as_text("reflection.Response", buf_view(&out)));
     } else {
         assert_true(pb_last_fields(response[4].bytes, files, ARRAY_LEN(files)));
         pb_reader_init(&pb, files[1].bytes);
         for (struct str from = pb.rest; pb_next(&pb, &f); from = pb.rest)
-            if (f.number <= 3 || !scenario_has("name"))
-                scenario_print("%s", pb_as_text(str_sub(from, 0, from.n - pb.rest.n)));
+            if (f.number <= 3 || !scenario_has("header-only"))
+                scenario_print("%s",
+                               pb_as_text("reflection.File", str_sub(from, 0, from.n - pb.rest.n)));
     }
     buf_deinit(&out);
 }

@@ -1,18 +1,19 @@
 /* Scenario driver for the exposition parsers. The commands are the formats: text, openmetrics and
  * protobuf.
  *
- * Each input line of a step is one scrape body and produces one output line. With --page, all lines
- * form one body and each entry produces a line. Text input uses Go escapes, and "# EOF" is appended
- * to OpenMetrics unless --bare is given. Protobuf input is one family per line, or raw bytes with
- * --bare.
+ * Each input line of a step is one scrape body and produces one output line. With --one-body, all
+ * lines form one body and each entry produces a line. Text input uses Go escapes, and "# EOF" is
+ * appended to OpenMetrics unless --unterminated is given. Protobuf input is one family per line,
+ * which indented lines continue, or raw bytes with --hex.
  *
- * The options --native, --classic, --nhcb, --starts, --keep-empty and
- * --type-and-unit configure the parser. --keys prints the cache key of each series. */
+ * The options --native, --classic, --nhcb, --start-timestamps, --keep-empty-labels and
+ * --type-and-unit configure the parser. --show-series-keys prints the cache key of each series. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
+#include "lib/cut.h"
 #include "lib/pb_text.h"
 #include "model/expfmt/starts.h"
 #include "model/sample.h"
@@ -31,12 +32,13 @@ static void show_number(struct buf *b, const char *before, double v)
     buf_c(b, is_stale_nan(v) ? "(stale)" : "");
 }
 
-static void show_side(struct buf *b, char sign, const struct float_side *side)
+static void show_side(struct buf *b, const char *sign, const struct float_side *side)
 {
     for (size_t i = 0; i < side->spans_count; i++)
-        buf_printf(b, " %c(%d,%u)", sign, side->spans[i].offset, side->spans[i].length);
+        buf_printf(b, ", %s_span(offset=%d length=%u)", sign, side->spans[i].offset,
+                   side->spans[i].length);
     for (size_t i = 0; i < side->buckets_count; i++)
-        show_number(b, i ? "," : " ", side->buckets[i]);
+        show_number(b, i ? "," : " buckets=", side->buckets[i]);
 }
 
 static void show_histogram(struct buf *b, const struct expfmt_parser *p)
@@ -55,9 +57,9 @@ static void show_histogram(struct buf *b, const struct expfmt_parser *p)
     show_number(b, " count=", h.count);
     show_number(b, " sum=", h.sum);
     if (h.zero_count != 0 || h.zero_threshold != 0)
-        buf_printf(b, " zero=%g within %g", h.zero_count, h.zero_threshold);
-    show_side(b, '+', &h.positive);
-    show_side(b, '-', &h.negative);
+        buf_printf(b, " zero_count=%g zero_threshold=%g", h.zero_count, h.zero_threshold);
+    show_side(b, "positive", &h.positive);
+    show_side(b, "negative", &h.negative);
     for (size_t i = 0; i < h.custom_values_count; i++)
         show_number(b, i ? "," : " bounds=", h.custom_values[i]);
 }
@@ -84,13 +86,14 @@ static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entr
     struct labels ls;
     bool duplicate = true;
     int64_t start = 0;
-    if (scenario_has("starts") && !expfmt_start_of(&fixture.starts, p, &start))
+    if (scenario_has("start-timestamps") && !expfmt_start_of(&fixture.starts, p, &start))
         buf_c(b, "no sample: ");
     if (!expfmt_labels(p, scenario_arena(), &ls, &duplicate, err))
         return false;
     for (size_t i = 1; i < ls.n; i++)
         assert_true(str_cmp(ls.v[i - 1].name, ls.v[i].name) <= 0);
-    buf_printf(b, "%s%s", scenario_has("keys") ? go_quoted(p->series).text : scenario_show(ls),
+    buf_printf(b, "%s%s",
+               scenario_has("show-series-keys") ? go_quoted(p->series).text : scenario_show(ls),
                duplicate ? " (a name twice)" : "");
     if (entry == EXPFMT_HISTOGRAM)
         show_histogram(b, p);
@@ -125,14 +128,14 @@ static struct str parse_body(struct str page, bool use_marks)
 {
     struct expfmt_parser *p = &fixture.parser;
     char *memory = mem_dup(page.p, page.n);
-    const char *separator = scenario_has("page") ? "\n" : " | ";
+    const char *separator = scenario_has("one-body") ? "\n" : " | ";
     struct buf b = { 0 };
     struct err err = { 0 };
     enum expfmt_entry entry;
     bool ok = true, hit;
     expfmt_parser_init(p, fixture.syntax, str_of(memory, page.n));
     p->seed = 7;
-    p->keep_empty = scenario_has("keep-empty");
+    p->keep_empty = scenario_has("keep-empty-labels");
     p->type_and_unit = scenario_has("type-and-unit");
     expfmt_parser_native(p, scenario_has("native"), scenario_has("classic"));
     if (scenario_has("nhcb"))
@@ -150,7 +153,7 @@ static struct str parse_body(struct str page, bool use_marks)
     }
     assert_int_equal(err.code, ok ? ERR_NONE : ERR_INVALID);
     buf_c(&b, ok || b.n == 0 || str_ends(buf_view(&b), str_c(separator)) ? "" : " ");
-    buf_printf(&b, "%s%s", !ok ? "! " : b.n ? "" : "nothing", err.text);
+    buf_printf(&b, "%s%s", !ok ? "error: " : b.n ? "" : "nothing", err.text);
     mem_free(memory);
     return arena_str_take(scenario_arena(), &b);
 }
@@ -165,8 +168,8 @@ static void print_body(struct str page)
     }
     const struct str output = parse_body(page, false);
     assert_string_equal(parse_body(page, true).p, output.p);
-    for (int use_marks = 0;
-         fixture.syntax == EXPFMT_SYNTAX_TEXT && !str_contains(output, STR("! ")) && use_marks < 2;
+    for (int use_marks = 0; fixture.syntax == EXPFMT_SYNTAX_TEXT &&
+                            !str_contains(output, STR("error: ")) && use_marks < 2;
          use_marks++)
         assert_string_equal(
             parse_body(arena_printf(scenario_arena(), "%.*s\n%64s", STR_ARG(page), ""), use_marks)
@@ -178,16 +181,13 @@ static void print_body(struct str page)
 static void add_line(struct buf *page, struct str line)
 {
     if (fixture.syntax == EXPFMT_SYNTAX_PROTOBUF) {
-        buf_str(page,
-                scenario_has("bare")
-                    ? pb_of_text(line)
-                    : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))),
-                               1));
+        buf_str(page, scenario_has("hex") ? scenario_named_hex(line)
+                                          : pb_delimited_of_text("client.MetricFamily", line));
         return;
     }
     while (line.n)
         assert_true(go_unquote_char(page, &line, '\0'));
-    buf_c(page, scenario_has("bare") ? "" : "\n");
+    buf_c(page, scenario_has("unterminated") ? "" : "\n");
 }
 
 static void read_pages(void)
@@ -197,11 +197,13 @@ static void read_pages(void)
     fixture.syntax = first == 't'   ? EXPFMT_SYNTAX_TEXT
                      : first == 'o' ? EXPFMT_SYNTAX_OPENMETRICS
                                     : EXPFMT_SYNTAX_PROTOBUF;
-    for (struct str rest = scenario_more(), line; rest.n && str_split(&rest, '\n', &line);) {
+    for (struct str rest = scenario_more(); rest.n > 0;) {
+        const struct str line = fixture.syntax == EXPFMT_SYNTAX_PROTOBUF ? cut_continued_line(&rest)
+                                                                         : cut_before(&rest, "\n");
         add_line(&page, line);
-        if (rest.n && scenario_has("page"))
+        if (rest.n && scenario_has("one-body"))
             continue;
-        buf_c(&page, fixture.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("bare")
+        buf_c(&page, fixture.syntax == EXPFMT_SYNTAX_OPENMETRICS && !scenario_has("unterminated")
                          ? "# EOF\n"
                          : "");
         print_body(arena_str_take(scenario_arena(), &page));

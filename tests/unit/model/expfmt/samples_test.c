@@ -7,7 +7,8 @@
 #include <cmocka.h>
 
 #include "base/bytes.h"
-#include "lib/pb_literal.h"
+#include "lib/pb_text.h"
+#include "lib/scenario.h"
 #include "model/expfmt/parse.h"
 #include "model/expfmt/samples.h"
 
@@ -132,8 +133,6 @@ static void federation_escapes_leading_digits_and_quotes(void **state)
     }
 }
 
-#define F(v) ((unsigned long long)f64_bits(v))
-
 static void federation_protobuf_fields_match_schema(void **state)
 {
     (void)state;
@@ -152,26 +151,50 @@ static void federation_protobuf_fields_match_schema(void **state)
     };
     struct buf out = { 0 };
     struct expfmt_samples w = { .out = &out, .choice.format = EXPFMT_PROTOBUF };
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+
     for (size_t i = 0; i < ARRAY_LEN(samples); i++)
         expfmt_samples_put(&w, &samples[i]);
     expfmt_samples_end(&w);
     expfmt_samples_end(&w);
-    const struct str families[] = {
-        pb_literal(&a, "{1'a_b' 3=3 4{1{1'la_bel' 2'1'} 5{1#%llu} 6=5} 4{5{1#%llu} 6=6}}", F(1.5),
-                   F(2.5)),
-        pb_literal(&a,
-                   "{1'a_b' 3=4 4{7{2#%llu 4#%llu 5=4 6#%llu 8#%llu 9{1=1 2=1} 11#%llu 12{1=0 2=1} "
-                   "12{1=2 2=1} 14#%llu 14#%llu} 6=7}}",
-                   F(-3), F(9), F(0.25), F(4), F(1.5), F(2), F(3)),
-        pb_literal(
-            &a,
-            "{1'c' 3=5 4{7{2#%llu 4#%llu 3{2#%llu 4#%llu} 3{2#%llu 4#%llu} 3{2#%llu 4#%llu}} 6=8}}",
-            F(7.5), F(6), F(0.5), F(2), F(1), F(2), F(2), F(5)),
+
+    struct str families[] = {
+        STR("name: \"a_b\" type: UNTYPED "
+            "metric { "
+            "  label { name: \"la_bel\" value: \"1\" } "
+            "  untyped { value: 1.5 } "
+            "  timestamp_ms: 5 "
+            "} "
+            "metric { untyped { value: 2.5 } timestamp_ms: 6 } "),
+        STR("name: \"a_b\" type: HISTOGRAM "
+            "metric { "
+            "  histogram { "
+            "    sample_sum: -3 sample_count_float: 9 schema: 2 zero_threshold: 0.25 "
+            "    zero_count_float: 4 "
+            "    negative_span { offset: -1 length: 1 } "
+            "    negative_count: 1.5 "
+            "    positive_span { offset: 0 length: 1 } "
+            "    positive_span { offset: 1 length: 1 } "
+            "    positive_count: 2 positive_count: 3 "
+            "  } "
+            "  timestamp_ms: 7 "
+            "} "),
+        STR("name: \"c\" type: GAUGE_HISTOGRAM "
+            "metric { "
+            "  histogram { "
+            "    sample_sum: 7.5 sample_count_float: 6 "
+            "    bucket { upper_bound: 0.5 cumulative_count_float: 2 } "
+            "    bucket { upper_bound: 1 cumulative_count_float: 2 } "
+            "    bucket { upper_bound: 2 cumulative_count_float: 5 } "
+            "  } "
+            "  timestamp_ms: 8 "
+            "} "),
     };
-    assert_true(str_eq(buf_view(&out), arena_concat(&a, families, ARRAY_LEN(families))));
-    arena_deinit(&a);
+    struct arena *arena = scenario_arena(); /* The text format allocates here. */
+    arena_init(arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(families); i++)
+        families[i] = pb_delimited_of_text("client.MetricFamily", families[i]);
+    assert_true(str_eq(buf_view(&out), arena_concat(arena, families, ARRAY_LEN(families))));
+    arena_deinit(arena);
     buf_deinit(&out);
 }
 
