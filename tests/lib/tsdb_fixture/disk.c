@@ -43,7 +43,7 @@ static struct str path_of(struct fs_file *file)
     return str_c(wrapper_of(file)->path);
 }
 
-/* Gives the next alias, such as <b1>, to a block directory that has none. */
+/* Gives the next alias, such as <block1>, to a block directory that has none. */
 static void name_block(struct str path)
 {
     struct ulid ulid;
@@ -54,7 +54,7 @@ static void name_block(struct str path)
             return;
     assert_true(disk.blocks_count < ARRAY_LEN(disk.blocks));
     disk.blocks[disk.blocks_count++] = ulid;
-    scenario_alias(PATH("<b%zu>", disk.blocks_count), ulid_str(&ulid));
+    scenario_alias(PATH("<block%zu>", disk.blocks_count), ulid_str(&ulid));
 }
 
 /* Records a call for disk_watch(). Returns true if it is the one that must fail. */
@@ -270,33 +270,33 @@ static void copy_tree(struct memfs *from, struct memfs *to, struct str path)
 struct memfs *disk_copy(struct memfs *from)
 {
     struct memfs *to = memfs_new();
-    copy_tree(from, to, STR("d"));
+    copy_tree(from, to, STR("data"));
     return to;
 }
 
 /* ---- Commands ---- */
 
-/* fail CALL PART [--after=N --times=N --as=CODE]: fails the call for paths that contain PART. A $
- * in PART matches the end of the path. */
+/* fail-disk-call CALL --path=PART [--after-calls=N --times=N --error=CODE]: fails the call for
+ * paths that contain PART. A $ in PART matches the end of the path. */
 static void fail_calls(void)
 {
     assert_true(disk.faults_count < ARRAY_LEN(disk.faults));
     disk.faults[disk.faults_count++] =
         (struct fault){ .call = scenario_word(1),
-                        .path_part = scenario_word(2),
-                        .calls_to_skip = scenario_number("after", 0),
+                        .path_part = scenario_option("path"),
+                        .calls_to_skip = scenario_number("after-calls", 0),
                         .times_left = scenario_number("times", INT64_MAX),
-                        .code =
-                            scenario_has("as") ? scenario_code(scenario_option("as")) : ERR_IO };
+                        .code = scenario_has("error") ? scenario_code(scenario_option("error"))
+                                                      : ERR_IO };
 }
 
-/* heal: removes the faults of all `fail` steps. */
+/* repair-disk: removes the faults of all `fail-disk-call` steps. */
 static void clear_faults(void)
 {
     disk.faults_count = 0;
 }
 
-/* trace on|off: prints the calls that modify the disk. */
+/* trace-disk-writes on|off: prints the calls that modify the disk. */
 static void set_tracing(void)
 {
     disk.tracing = str_eq(scenario_word(1), STR("on"));
@@ -310,7 +310,7 @@ static void print_directory(struct str dir)
     struct err err = { 0 };
     buf_printf(&line, "%.*s:", STR_ARG(dir));
     if (!real_fs()->list(real_fs(), dir, &names, &err))
-        buf_c(&line, " is not there");
+        buf_c(&line, " does not exist");
 
     struct str rest = buf_view(&names), name;
     while (file_names_next(&rest, &name)) {
@@ -321,13 +321,13 @@ static void print_directory(struct str dir)
         if (info.is_dir)
             buf_byte(&line, '/');
         else if (scenario_has("sizes"))
-            buf_printf(&line, "(%llu)", (unsigned long long)info.size_bytes);
+            buf_printf(&line, " (%llu bytes)", (unsigned long long)info.size_bytes);
     }
     buf_deinit(&names);
     print_and_free(&line);
 }
 
-/* files DIRECTORY... [--sizes]: lists directories. */
+/* list-files DIRECTORY... [--sizes]: lists directories. */
 static void list_files(void)
 {
     for (size_t i = 1; scenario_word(i).n > 0; i++)
@@ -341,39 +341,40 @@ static void touch(void)
     disk.touched[disk.touched_count++] = scenario_word(1);
 }
 
-/* put FILE [TEXT] */
+/* write-file FILE [TEXT] */
 static void write_file(void)
 {
     memfs_put(store.disk, scenario_word(1), scenario_word(2));
 }
 
-/* change FILE [--size=N] [--at=OFFSET --to=HEX] [--flip=OFFSET] [--unnoticed]: damages a file by
- * resizing it, overwriting bytes or flipping a bit. --unnoticed preserves its modification time. */
+/* damage-file FILE [--resize=N] [--at=OFFSET --write-hex=HEX] [--flip-bit-at=OFFSET]
+ * [--keep-mtime]: damages a file by resizing it, overwriting bytes or flipping a bit. --keep-mtime
+ * preserves its modification time. */
 static void modify_file(void)
 {
     const struct str path = scenario_word(1);
     struct buf contents = { 0 };
     assert_true(memfs_get(store.disk, path, &contents));
 
-    const size_t size = (size_t)scenario_number("size", (int64_t)contents.n);
+    const size_t size = (size_t)scenario_number("resize", (int64_t)contents.n);
     buf_fill(&contents, 0, size > contents.n ? size - contents.n : 0);
     buf_truncate(&contents, size);
 
     struct buf patch = { 0 };
     const size_t patch_at = (size_t)scenario_number("at", 0);
-    assert_true(hex_decode(scenario_option("to"), &patch));
+    assert_true(hex_decode(scenario_option("write-hex"), &patch));
     assert_true(patch_at + patch.n <= size);
     if (patch.n > 0)
         memcpy(contents.p + patch_at, patch.p, patch.n);
 
-    if (scenario_has("flip")) {
-        const size_t flip_at = (size_t)scenario_number("flip", 0);
+    if (scenario_has("flip-bit-at")) {
+        const size_t flip_at = (size_t)scenario_number("flip-bit-at", 0);
         assert_true(flip_at < size);
         contents.p[flip_at] ^= 1;
     }
 
     memfs_put(store.disk, path, buf_view(&contents));
-    if (!scenario_has("unnoticed"))
+    if (!scenario_has("keep-mtime"))
         touch();
     buf_deinit(&patch);
     buf_deinit(&contents);
@@ -396,9 +397,14 @@ static void move_path(void)
 }
 
 const struct scenario_command store_disk_commands[] = {
-    { "fail", fail_calls },    { "heal", clear_faults },
-    { "trace", set_tracing },  { "files", list_files },
-    { "touch", touch },        { "put", write_file },
-    { "change", modify_file }, { "remove", remove_paths },
-    { "move", move_path },     { 0 },
+    { "fail-disk-call", fail_calls },
+    { "repair-disk", clear_faults },
+    { "trace-disk-writes", set_tracing },
+    { "list-files", list_files },
+    { "touch", touch },
+    { "write-file", write_file },
+    { "damage-file", modify_file },
+    { "remove", remove_paths },
+    { "move", move_path },
+    { 0 },
 };

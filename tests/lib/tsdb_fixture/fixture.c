@@ -17,7 +17,7 @@ static struct fixture {
     double reported[128]; /* The last printed value of each metric, in name order. */
     size_t next_metric;
     struct storage_opening opening;
-    struct str held;         /* The blocks that a `hold` step protects. */
+    struct str held;         /* The blocks that a `protect-block` step protects. */
     enum tsdb_end held_from; /* Whether it protects them from merging or from deletion. */
     int64_t checks_until_overdue;
 } fixture;
@@ -34,21 +34,43 @@ int64_t parse_int(struct str text)
 
 size_t store_handle(struct str text)
 {
-    assert_in_range(parse_int(text), 0, STORE_HANDLES - 1);
-    return (size_t)parse_int(text);
+    static const struct str names[STORE_HANDLES] = { STR_INIT("first"), STR_INIT("second"),
+                                                     STR_INIT("third"), STR_INIT("fourth") };
+    const size_t handle = str_index(names, STORE_HANDLES, text);
+    assert_true(handle < STORE_HANDLES);
+    return handle;
 }
 
-/* Word 0 is the command. */
-int64_t word_as_int(size_t index, int64_t fallback)
+struct str cut_word(struct str *text)
 {
-    const struct str word = scenario_word(index);
-    return word.n > 0 ? parse_int(word) : fallback;
+    const struct str trimmed = str_trim(*text);
+    size_t length = 0;
+    while (length < trimmed.n && !ascii_is_space(trimmed.p[length]))
+        length++;
+    *text = str_trim(str_from(trimmed, length));
+    return str_sub(trimmed, 0, length);
 }
 
-/* Parses matchers such as "up,job!=a". Regular expressions are not supported, so the result needs
+int64_t cut_named_int(struct str *text, const char *prefix)
+{
+    if (!cut_prefix(text, prefix))
+        fail_msg("expected '%s' at: %.*s", prefix, STR_ARG(*text));
+    return parse_int(cut_word(text));
+}
+
+struct str without_braces(struct str selector)
+{
+    const struct str name = cut_before(&selector, "{");
+    const struct str labels = cut_before(&selector, "}");
+    const char *comma = name.n > 0 && labels.n > 0 ? "," : "";
+    return arena_printf(scenario_arena(), "%.*s%s%.*s", STR_ARG(name), comma, STR_ARG(labels));
+}
+
+/* Parses matchers such as "up{job!=a}". Regular expressions are not supported, so the result needs
  * no cleanup. */
 struct matchers parse_matchers(struct str text)
 {
+    text = without_braces(text);
     struct matchers matchers = {
         arena_alloc_array(scenario_arena(), text.n + 1, sizeof *matchers.v), 0
     };
@@ -124,15 +146,16 @@ static void collect_log(struct buf *out, enum log_filter filter)
 
 /* ---- Opening and closing ---- */
 
-/* The TSDB calls this before it merges or deletes a block. Returns true if a `hold` step forbids
- * that. */
+/* The TSDB calls this before it merges or deletes a block. Returns true if a `protect-block` step
+ * forbids that. */
 static bool is_held(void *arg, const struct ulid *ulid, int level, enum tsdb_end how)
 {
     (void)arg;
     return level >= 1 && how == fixture.held_from && str_contains(fixture.held, ulid_str(ulid));
 }
 
-/* With --overdue-after=N, shutdown runs out of time after N checks and abandons its snapshot. */
+/* With --shutdown-overdue-after-checks=N, shutdown runs out of time after N checks and abandons its
+ * snapshot. */
 static bool is_shutdown_overdue(void *arg)
 {
     (void)arg;
@@ -148,24 +171,25 @@ static uint64_t size_option(const char *name, uint64_t fallback)
 /* Applies the options of the current step. Most keep their value if the step omits them. */
 static void apply_step_options(struct tsdb_options *options)
 {
-    options->block_ms = scenario_number("block", options->block_ms);
-    options->block_max_ms = scenario_number("block-max", options->block_max_ms);
-    options->retention_ms = scenario_number("retention", options->retention_ms);
-    options->out_of_order_ms = scenario_number("window", options->out_of_order_ms);
+    options->block_ms = scenario_span("block-duration", options->block_ms);
+    options->block_max_ms = scenario_span("max-block-duration", options->block_max_ms);
+    options->retention_ms = scenario_span("retention", options->retention_ms);
+    options->out_of_order_ms = scenario_span("out-of-order-window", options->out_of_order_ms);
 
     options->retention_bytes = size_option("retention-bytes", options->retention_bytes);
-    options->out_of_order_chunk = size_option("late-chunk", options->out_of_order_chunk);
-    options->exemplars_max = size_option("exemplars", options->exemplars_max);
-    options->wal_segment_bytes = size_option("segment", options->wal_segment_bytes);
-    options->wal_max_bytes = size_option("log-max", options->wal_max_bytes);
-    options->stalled_max_bytes = size_option("stalled-max", options->stalled_max_bytes);
-    options->series_max_bytes = size_option("memory", options->series_max_bytes);
-    if (scenario_has("limit"))
-        options->memory = fake_memory_replace(size_option("limit", 0));
+    options->out_of_order_chunk =
+        size_option("out-of-order-chunk-samples", options->out_of_order_chunk);
+    options->exemplars_max = size_option("max-exemplars", options->exemplars_max);
+    options->wal_segment_bytes = size_option("wal-segment-bytes", options->wal_segment_bytes);
+    options->wal_max_bytes = size_option("max-unsent-wal-bytes", options->wal_max_bytes);
+    options->stalled_max_bytes = size_option("max-buffered-bytes", options->stalled_max_bytes);
+    options->series_max_bytes = size_option("replay-budget-bytes", options->series_max_bytes);
+    if (scenario_has("memory-limit"))
+        options->memory = fake_memory_replace(size_option("memory-limit", 0));
 
     options->quarantine_blocks |= scenario_has("quarantine");
-    options->snapshot_on_shutdown |= scenario_has("snapshot");
-    options->no_overlap_compaction |= scenario_has("leave-overlaps");
+    options->snapshot_on_shutdown |= scenario_has("snapshot-on-shutdown");
+    options->no_overlap_compaction |= scenario_has("no-overlap-compaction");
     options->agent_mode |= scenario_has("agent");
     if (scenario_has("lock"))
         options->no_lock = false;
@@ -181,9 +205,9 @@ static void apply_step_options(struct tsdb_options *options)
 
     /* These options are reset if the step omits them. */
     options->read_only = scenario_has("read-only");
-    options->replay = scenario_has("progress") ? &fixture.opening : NULL;
+    options->replay = scenario_has("report-progress") ? &fixture.opening : NULL;
     options->is_shutdown_overdue = is_shutdown_overdue;
-    fixture.checks_until_overdue = scenario_number("overdue-after", INT64_MAX);
+    fixture.checks_until_overdue = scenario_number("shutdown-overdue-after-checks", INT64_MAX);
 }
 
 /* The wall clock advances by one second at each start of the TSDB. */
@@ -243,15 +267,15 @@ static void restart(void)
     if (!open_db(&err))
         scenario_print_err(&err);
     if (store.options.replay)
-        scenario_print("at segment %u of %u to %u", fixture.opening.current, fixture.opening.first,
-                       fixture.opening.last);
+        scenario_print("replay is at segment %u of %u to %u", fixture.opening.current,
+                       fixture.opening.first, fixture.opening.last);
 }
 
 /* open [OPTIONS]: opens the TSDB with the default options and those of the step. */
 static void open_store(void)
 {
     store.options = (struct tsdb_options){ .fs = store.options.fs,
-                                           .dir = STR("d"),
+                                           .dir = STR("data"),
                                            .block_ms = 1000,
                                            .block_max_ms = 1000,
                                            .no_lock = true,
@@ -261,7 +285,7 @@ static void open_store(void)
     restart();
 }
 
-/* open-second: opens the TSDB as a second process would while it is already open. */
+/* open-in-second-process: opens the TSDB as a second process would while it is already open. */
 static void open_second(void)
 {
     struct err err = { 0 };
@@ -271,8 +295,8 @@ static void open_second(void)
     tsdb_close(db);
 }
 
-/* reconfigure [--window=MS --retention=MS --retention-bytes=N --exemplars=N]: changes the settings
- * of the open TSDB, as a configuration reload does. */
+/* reconfigure [--out-of-order-window=DURATION --retention=DURATION --retention-bytes=N
+ * --max-exemplars=N]: changes the settings of the open TSDB, as a configuration reload does. */
 static void reconfigure(void)
 {
     apply_step_options(&store.options);
@@ -280,28 +304,30 @@ static void reconfigure(void)
                      store.options.retention_bytes, store.options.exemplars_max);
 }
 
-/* hold merged|dropped [BLOCKS]: keeps blocks from being merged or deleted, as an upload would. */
+/* protect-block BLOCK --against=compaction|retention: keeps a block from being merged or deleted,
+ * as an upload would. */
 static void hold_blocks(void)
 {
-    fixture.held_from = str_eq(scenario_word(1), STR("merged")) ? TSDB_MERGED : TSDB_DROPPED;
-    fixture.held = scenario_word(2);
+    fixture.held_from =
+        str_eq(scenario_option("against"), STR("compaction")) ? TSDB_MERGED : TSDB_DROPPED;
+    fixture.held = scenario_word(1);
 }
 
 /* ---- Operations that can fail ---- */
 
 static size_t operation_word; /* The index of the word that names the operation. */
 
-/* maintain [--stopped]: runs compaction and retention once. With --stopped, shutdown has already
- * been requested. */
+/* run-maintenance [--shutting-down]: runs compaction and retention once. With --shutting-down,
+ * shutdown has already been requested. */
 static bool maintain(struct err *err)
 {
-    const _Atomic bool stopped = scenario_has("stopped");
+    const _Atomic bool stopped = scenario_has("shutting-down");
     (void)err;
     tsdb_maintain(store.db, now(), &stopped);
     return true;
 }
 
-/* delete MATCHERS... [--from=T --to=T] */
+/* delete-series MATCHERS... [--from=T --to=T] */
 static bool delete_series(struct err *err)
 {
     struct matchers sets[4];
@@ -312,7 +338,8 @@ static bool delete_series(struct err *err)
                           scenario_number("to", INT64_MAX), err);
 }
 
-/* clean: removes deleted samples from the blocks, as the admin API's clean_tombstones does. */
+/* clean-tombstones: removes deleted samples from the blocks, as the admin API's clean_tombstones
+ * does. */
 static bool clean_tombstones(struct err *err)
 {
     return storage_clean_tombstones(tsdb_storage(store.db), now(), err);
@@ -341,7 +368,8 @@ static bool snapshot(struct err *err)
     return ok;
 }
 
-/* catch-up: retries the writes that the TSDB buffered in memory while the disk was failing. */
+/* flush-buffered-writes: retries the writes that the TSDB buffered in memory while the disk was
+ * failing. */
 static bool flush_buffered(struct err *err)
 {
     return tsdb_flush_buffered(store.db, err);
@@ -354,8 +382,12 @@ static bool run_operation(struct err *err)
         const char *name;
         bool (*run)(struct err *err);
     } operations[] = {
-        { "maintain", maintain }, { "delete", delete_series },    { "clean", clean_tombstones },
-        { "snapshot", snapshot }, { "catch-up", flush_buffered }, { "open", open_db },
+        { "run-maintenance", maintain },
+        { "delete-series", delete_series },
+        { "clean-tombstones", clean_tombstones },
+        { "snapshot", snapshot },
+        { "flush-buffered-writes", flush_buffered },
+        { "open", open_db },
         { "close", close_db },
     };
     size_t i = 0;
@@ -365,7 +397,8 @@ static bool run_operation(struct err *err)
     return operations[i].run(err);
 }
 
-/* Runs an operation that is a command by itself, rather than the argument of `failing`. */
+/* Runs an operation that is a command by itself, rather than the argument of
+ * `fail-each-disk-call-of`. */
 static void run_operation_step(void)
 {
     struct err err = { 0 };
@@ -427,16 +460,17 @@ static void print_group(struct buf *calls, struct str reported)
 {
     if (calls->n == 0)
         return;
-    print_and_free(calls);
-    for (struct str rest = reported.n ? reported : STR("no callbacks"); rest.n;) {
+    scenario_print("if one fails: %.*s", STR_ARG(buf_view(calls)));
+    buf_deinit(calls);
+    for (struct str rest = reported.n ? reported : STR("no error is reported"); rest.n;) {
         const struct str line = cut_before(&rest, "\n");
         scenario_print("    %.*s", STR_ARG(line));
     }
 }
 
-/* failing OPERATION... [--only=PARTS --except=PARTS]: fails each disk call of the operation once,
- * and prints the calls and the reported errors. The TSDB must be closed. Unless the output shows
- * otherwise, a restart finds the same samples as without the failure. */
+/* fail-each-disk-call-of OPERATION... [--only=PARTS --except=PARTS]: fails each disk call of the
+ * operation once, and prints the calls and the reported errors. The TSDB must be closed. Unless the
+ * output shows otherwise, a restart finds the same samples as without the failure. */
 static void fail_each_disk_call(void)
 {
     struct memfs *origin = store.disk;
@@ -550,8 +584,8 @@ static struct str describe_start(struct memfs *origin)
     return arena_str_take(scenario_arena(), &out);
 }
 
-/* same-as-replay: closes the TSDB, and checks that the snapshot written at shutdown loads and gives
- * the same state as WAL replay. */
+/* close-and-check-snapshot-equals-replay: closes the TSDB, and checks that the snapshot written at
+ * shutdown loads and gives the same state as WAL replay. */
 static void same_as_replay(void)
 {
     struct buf warnings = { 0 };
@@ -572,8 +606,7 @@ static void same_as_replay(void)
 
 /* ---- Inspection ---- */
 
-/* head: prints the number of series, the time range and the condition of the head. "Late" samples
- * are out of order, and "stalled" means that WAL writes are failing. */
+/* show-head: prints the number of series, the time range and the condition of the head. */
 static void print_head(void)
 {
     struct head *head = &store.db->head;
@@ -582,20 +615,20 @@ static void print_head(void)
     if (!head_is_empty(head))
         buf_printf(&out, " from %s to %s", format_time(head->mint), format_time(head->maxt));
     if (head->min_valid > INT64_MIN + 1)
-        buf_printf(&out, ", valid from %s", format_time(head->min_valid));
+        buf_printf(&out, ", appendable from %s", format_time(head->min_valid));
     if (head->ooo.maxt != TIME_NONE_MAX)
-        buf_printf(&out, ", late ones from %s to %s", format_time(head->ooo.mint),
+        buf_printf(&out, ", out-of-order samples from %s to %s", format_time(head->ooo.mint),
                    format_time(head->ooo.maxt));
     if (head->free_count)
-        buf_printf(&out, ", %zu slots free", head->free_count);
-    buf_c(&out, tsdb_wants_maintenance(store.db) ? ", wants maintenance" : "");
-    buf_c(&out, tsdb_is_stalled(store.db) ? ", stalled" : "");
+        buf_printf(&out, ", %zu free series slots", head->free_count);
+    buf_c(&out, tsdb_wants_maintenance(store.db) ? ", maintenance is due" : "");
+    buf_c(&out, tsdb_is_stalled(store.db) ? ", WAL writes are failing" : "");
     print_and_free(&out);
 }
 
-/* kept: prints bookkeeping that the head must eventually release:
- * - Commit numbers, which hide newer samples from open queries. A series holds two, and older ones
- *   are stored beside it.
+/* show-unreleased: prints bookkeeping that the head must eventually release:
+ * - Commit IDs, which hide newer samples from open queries. A series holds two, and older ones
+ *   are in overflow lists.
  * - Files of chunks_head that were dropped but not yet released.
  * - References of removed series, whose records WAL checkpoints must still keep. */
 static void print_retained(void)
@@ -611,12 +644,13 @@ static void print_retained(void)
 
     for (size_t i = 0; i < STRIPES; i++)
         pushed_out += head->stripes[i].old_count;
-    scenario_print("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
-                   commits, pushed_out, head->mapper.dropped_count,
-                   (size_t)head->gc.kept_refs.count);
+    scenario_print("commit IDs for read isolation: %zu in series, %zu in overflow lists", commits,
+                   pushed_out);
+    scenario_print("dropped chunk files: %zu", head->mapper.dropped_count);
+    scenario_print("references of removed series: %zu", (size_t)head->gc.kept_refs.count);
 }
 
-/* tombstones: prints the deleted time ranges in the head. */
+/* show-head-tombstones: prints the deleted time ranges in the head. */
 static void print_tombstones(void)
 {
     struct head *head = &store.db->head;
@@ -628,7 +662,7 @@ static void print_tombstones(void)
     }
 }
 
-/* blocks: prints a line for each block, from its meta.json. */
+/* show-blocks: prints a line for each block, from its meta.json. */
 static void print_blocks(void)
 {
     const struct strs metas = storage_block_metas(tsdb_storage(store.db), scenario_arena());
@@ -643,25 +677,26 @@ static void print_blocks(void)
                    (unsigned long long)meta.stats.samples);
         if (meta.stats.tombstones)
             buf_printf(&out, ", %llu tombstones", (unsigned long long)meta.stats.tombstones);
-        buf_printf(&out, "%s%s%s", meta.from_out_of_order ? ", late" : "",
-                   meta.failed ? ", failed" : "", meta.deletable ? ", deletable" : "");
+        buf_printf(&out, "%s%s%s", meta.from_out_of_order ? ", out-of-order" : "",
+                   meta.failed ? ", compaction failed" : "", meta.deletable ? ", deletable" : "");
         for (size_t k = 0; k < meta.parents_count; k++)
-            buf_printf(&out, "%s %s", k ? "" : ", of", meta.parents[k].ulid.text);
+            buf_printf(&out, "%s %s", k ? "" : ", compacted from", meta.parents[k].ulid.text);
         block_meta_deinit(&meta);
         print_and_free(&out);
     }
 }
 
-/* holes MIN_MS: prints the start of the data, and the gaps of at least that length. */
+/* show-gaps --at-least=DURATION: prints the start of the data, and the gaps of at least that
+ * length. */
 static void print_gaps(void)
 {
     struct buf out = { 0 };
     size_t count;
     int64_t start_ms;
     const struct tsdb_gap *gaps =
-        tsdb_find_gaps(store.db, parse_int(scenario_word(1)), scenario_arena(), &count);
+        tsdb_find_gaps(store.db, scenario_span("at-least", 0), scenario_arena(), &count);
 
-    buf_printf(&out, "starts at %s; holes",
+    buf_printf(&out, "data starts at %s; gaps",
                storage_start_time(tsdb_storage(store.db), &start_ms) ? format_time(start_ms)
                                                                      : "no time");
     for (size_t i = 0; i < count; i++)
@@ -669,15 +704,15 @@ static void print_gaps(void)
     print_and_free(&out);
 }
 
-/* status LIMIT: prints the statistics of /api/v1/status/tsdb. */
+/* show-status --limit=N: prints the statistics of /api/v1/status/tsdb. */
 static void print_status(void)
 {
     struct storage_status status;
     struct buf out = { 0 };
     memset(&status, 0xff, sizeof status); /* This reveals a field that is not set. */
-    storage_status(tsdb_storage(store.db), (size_t)parse_int(scenario_word(1)), scenario_arena(),
-                   &status);
-    buf_printf(&out, "%llu series, %llu pairs, %llu chunks, from %s to %s\n",
+    storage_status(tsdb_storage(store.db), (size_t)parse_int(scenario_option("limit")),
+                   scenario_arena(), &status);
+    buf_printf(&out, "%llu series, %llu label pairs, %llu chunks, from %s to %s\n",
                (unsigned long long)status.series, (unsigned long long)status.label_pairs,
                (unsigned long long)status.chunks, format_time(status.mint),
                format_time(status.maxt));
@@ -725,48 +760,54 @@ static void write_changed_metric(void *arg, const struct metric_sample *metric)
         return;
     *last_printed = value;
 
-    buf_printf(out, "%s%s", out->n > 0 ? ", " : "", name);
+    buf_printf(out, "%s%s", name, metric->histogram ? "_count" : "");
     if (metric->labels_count > 0)
-        buf_printf(out, "{%.*s}", STR_ARG(metric->label_values[0]));
+        buf_printf(out, "{%.*s=\"%.*s\"}", STR_ARG(metric->label_names[0]),
+                   STR_ARG(metric->label_values[0]));
+    if (!metric->histogram && strstr(name, "duration") && value > 0)
+        buf_c(out, " is above 0");
+    else
+        buf_printf(out, " %.15g", value);
     if (metric->histogram && metric->histogram->bounds_count > 0)
-        buf_printf(out, "{%zu bounds}", metric->histogram->bounds_count);
-    buf_printf(out, " %.15g", value);
+        buf_printf(out, " (%zu bucket bounds)", metric->histogram->bounds_count);
+    buf_byte(out, '\n');
 }
 
-/* metrics [PART...] [--quietly]: prints the metrics that changed since they were last printed. For
- * measured durations, only the count is printed. */
+/* changed-metrics [PART...]: prints the metrics that changed since they were last printed. For
+ * measured durations, only the count is printed. set-metrics-baseline only records the values. */
 static void print_metrics(void)
 {
     struct buf out = { 0 };
     fixture.next_metric = 0;
     metric_registry_walk(fixture.metrics, write_changed_metric, &out);
-    if (scenario_has("quietly"))
+    if (str_eq(scenario_word(0), STR("set-metrics-baseline")))
         buf_reset(&out);
     print_and_free(&out);
 }
 
 static const struct scenario_command store_commands[] = {
     { "open", open_store },
-    { "open-second", open_second },
+    { "open-in-second-process", open_second },
     { "restart", restart },
     { "close", close_store },
     { "kill", kill_store },
     { "reconfigure", reconfigure },
-    { "hold", hold_blocks },
-    { "maintain", run_operation_step },
-    { "delete", run_operation_step },
-    { "clean", run_operation_step },
+    { "protect-block", hold_blocks },
+    { "run-maintenance", run_operation_step },
+    { "delete-series", run_operation_step },
+    { "clean-tombstones", run_operation_step },
     { "snapshot", run_operation_step },
-    { "catch-up", run_operation_step },
-    { "same-as-replay", same_as_replay },
-    { "failing", fail_each_disk_call },
-    { "head", print_head },
-    { "blocks", print_blocks },
-    { "holes", print_gaps },
-    { "status", print_status },
-    { "metrics", print_metrics },
-    { "tombstones", print_tombstones },
-    { "kept", print_retained },
+    { "flush-buffered-writes", run_operation_step },
+    { "close-and-check-snapshot-equals-replay", same_as_replay },
+    { "fail-each-disk-call-of", fail_each_disk_call },
+    { "show-head", print_head },
+    { "show-blocks", print_blocks },
+    { "show-gaps", print_gaps },
+    { "show-status", print_status },
+    { "changed-metrics", print_metrics },
+    { "set-metrics-baseline", print_metrics },
+    { "show-head-tombstones", print_tombstones },
+    { "show-unreleased", print_retained },
     { 0 },
 };
 

@@ -12,7 +12,8 @@
 
 #define STORE_NOW INT64_C(1700006400000)
 
-/* Appenders, queriers and WAL tailers that stay open between steps have the handles 0 to 3. */
+/* Appenders, queriers and WAL tailers that stay open between steps have a handle: "first",
+ * "second", "third" or "fourth". */
 enum { STORE_HANDLES = 4 };
 
 struct store_fixture {
@@ -32,8 +33,14 @@ extern const struct scenario_command store_disk_commands[], store_write_commands
 int64_t parse_int(struct str text);
 size_t store_handle(struct str text);
 
-/* Returns a word of the current step as an integer, or the fallback if there is no such word. */
-int64_t word_as_int(size_t index, int64_t fallback);
+/* Consumes and returns the next word, which is empty at the end of the text. */
+struct str cut_word(struct str *text);
+
+/* Consumes a prefix such as "ref=" and the integer after it, or fails the test. */
+int64_t cut_named_int(struct str *text, const char *prefix);
+
+/* Converts "up{job=a}" to the list "up,job=a". */
+struct str without_braces(struct str selector);
 
 /* Parses matchers. An empty text selects all series. */
 struct matchers parse_matchers(struct str text);
@@ -50,7 +57,7 @@ void store_write_counts(struct buf *out, const char *title, const struct storage
 
 /* ---- Disk.c ---- */
 
-struct disk_calls { /* Recorded file system calls, such as "sync d/wal/00000000". */
+struct disk_calls { /* Recorded file system calls, such as "sync data/wal/00000000". */
     struct str *v;
     size_t n, capacity;
     size_t failing; /* The number of the call that fails, or SIZE_MAX for none. */
@@ -70,27 +77,25 @@ struct memfs *disk_copy(struct memfs *from);
 
 /* ---- Samples.c ---- */
 
-/* The values are the letters of the notation. */
 enum value_kind {
-    VALUE_FLOAT = 0,
-    VALUE_NOISE = 'n',
-    VALUE_EXEMPLAR = 'e',
-    VALUE_HISTOGRAM = 'h',
-    VALUE_FLOAT_HISTOGRAM = 'f',
-    VALUE_CUSTOM_HISTOGRAM = 'c',
-    VALUE_CUSTOM_FLOAT_HISTOGRAM = 'd',
-    VALUE_GAUGE_HISTOGRAM = 'g',
-    VALUE_WIDE_HISTOGRAM = 'w',
+    VALUE_FLOAT,
+    VALUE_RANDOM_FLOAT, /* It does not compress. */
+    VALUE_EXEMPLAR,
+    VALUE_HISTOGRAM,
+    VALUE_FLOAT_HISTOGRAM,
+    VALUE_CUSTOM_HISTOGRAM, /* It has custom bucket bounds. */
+    VALUE_CUSTOM_FLOAT_HISTOGRAM,
+    VALUE_GAUGE_HISTOGRAM,
+    VALUE_WIDE_HISTOGRAM, /* It has many buckets. */
 };
 
-/* An iterator over the samples of a word such as "10..50/10=h3". */
+/* An iterator over the samples of a word such as "histogram(count=3)@10,20..50". */
 struct sample_range {
     int64_t t, last, step;
     bool done;
     enum value_kind kind;
     struct str value; /* If it is empty, each sample's value is its timestamp. */
 };
-bool is_sample_range(struct str word);
 struct sample_range sample_range_parse(struct str word);
 
 /* Stores the next sample in out. Histograms are allocated in the scenario's arena. */
@@ -99,6 +104,9 @@ bool sample_range_next(struct sample_range *range, struct raw_sample *out);
 /* These functions append one sample, or the result of a query, in the same notation. */
 void format_sample(struct buf *out, const struct raw_sample *sample);
 void format_columns(struct buf *out, const struct columns *columns);
+
+/* Appends the type, unit and help text of a series. */
+void format_metadata(struct buf *out, const struct series_metadata *metadata);
 
 /* ---- Write.c, read.c, logs.c ---- */
 

@@ -1,8 +1,8 @@
 /* Commands that print, construct and tail the WAL, the write-behind log and chunks_head on disk. An
- * item of a record is written as REF@VALUE. */
+ * item of a record starts with the reference of its series, as in "ref=1 float@10". */
 #include "lib/tsdb_fixture/fixture.h"
 
-enum { ITEMS_SHOWN = 12 };
+enum { ITEMS_SHOWN = 12, LABEL_BYTES_SHOWN = 12 };
 
 /* The index is the type byte of a record. */
 static const char *const record_names[] = { "unknown",
@@ -10,7 +10,7 @@ static const char *const record_names[] = { "unknown",
                                             "samples",
                                             "tombstones",
                                             "exemplars",
-                                            "markers",
+                                            "mmap-markers",
                                             "metadata",
                                             "histograms",
                                             "float-histograms",
@@ -19,47 +19,56 @@ static const char *const record_names[] = { "unknown",
 
 /* ---- Printing ---- */
 
+/* Appends the separator before an item of a list that starts after a colon. */
+static void begin_item(struct buf *out)
+{
+    buf_c(out, str_ends(buf_view(out), STR(":")) ? " " : ", ");
+}
+
 static void write_series(struct buf *out, uint64_t ref, struct labels labels)
 {
-    buf_printf(out, " %llu@%.12s", (unsigned long long)ref, scenario_show(labels));
+    const char *text = scenario_show(labels);
+    buf_printf(out, "ref=%llu %.*s", (unsigned long long)ref, LABEL_BYTES_SHOWN, text);
+    if (strlen(text) > LABEL_BYTES_SHOWN)
+        buf_c(out, "...");
 }
 
 static void write_sample(struct buf *out, uint64_t ref, struct raw_sample sample)
 {
-    buf_printf(out, " %llu@", (unsigned long long)ref);
+    buf_printf(out, "ref=%llu ", (unsigned long long)ref);
     format_sample(out, &sample);
 }
 
 static void write_exemplar(struct buf *out, uint64_t ref, const struct exemplar *exemplar)
 {
-    buf_printf(out, " %llu@%lld=e%g", (unsigned long long)ref, (long long)exemplar->t,
-               exemplar->value);
+    buf_printf(out, "ref=%llu exemplar(%g)@%lld", (unsigned long long)ref, exemplar->value,
+               (long long)exemplar->t);
 }
 
 static void write_metadata(struct buf *out, uint64_t ref, const struct series_metadata *metadata)
 {
-    buf_printf(out, " %llu@%.*s/%.*s/%.*s", (unsigned long long)ref,
-               STR_ARG(series_type_text(metadata->type)), STR_ARG(metadata->unit),
-               STR_ARG(metadata->help));
+    buf_printf(out, "ref=%llu ", (unsigned long long)ref);
+    format_metadata(out, metadata);
 }
 
 static void write_tombstone(struct buf *out, uint64_t ref, struct interval deleted)
 {
-    buf_printf(out, " %llu@%s..%s", (unsigned long long)ref, format_time(deleted.mint),
+    buf_printf(out, "ref=%llu [%s,%s]", (unsigned long long)ref, format_time(deleted.mint),
                format_time(deleted.maxt));
 }
 
-/* An m-map marker refers to a chunk in chunks_head. It is printed as REF@FILE:OFFSET. */
+/* An m-map marker refers to a chunk in chunks_head. */
 static void write_marker(struct buf *out, uint64_t ref, uint64_t chunk_ref)
 {
     const uint32_t file = (uint32_t)(chunk_ref >> 32);
     const uint32_t offset = (uint32_t)chunk_ref;
-    buf_printf(out, " %llu@%u:%u", (unsigned long long)ref, file, offset);
+    buf_printf(out, "ref=%llu file=%u offset=%u", (unsigned long long)ref, file, offset);
 }
 
-/* Appends item i of a WAL record as REF@VALUE, where REF identifies the series. */
+/* Appends item i of a WAL record. */
 static void write_item(struct buf *out, const struct record *record, size_t i)
 {
+    begin_item(out);
     if (record->type == RECORD_SERIES) {
         write_series(out, record->series[i].ref, record->series[i].labels);
     } else if (record->type == RECORD_SAMPLES) {
@@ -86,22 +95,15 @@ static void write_record(struct buf *out, struct record *record, struct str byte
 {
     struct err err = { 0 };
     assert_true(record_decode(record, bytes, &err));
-    buf_c(out, record_names[(uint8_t)bytes.p[0]]);
-    if (record->n > ITEMS_SHOWN)
-        buf_printf(out, " (%zu, the first and the last)", record->n);
-    for (size_t i = 0; i < record->n; i++)
-        if (record->n <= ITEMS_SHOWN || i == 0 || i == record->n - 1)
-            write_item(out, record, i);
-}
-
-/* Appends bytes in hexadecimal, 48 to a line. */
-static void write_hex(struct buf *out, struct str bytes)
-{
-    for (size_t i = 0; i < bytes.n; i++) {
-        if (i > 0 && i % 48 == 0)
-            buf_c(out, "\n   ");
-        buf_printf(out, "%02x", (uint8_t)bytes.p[i]);
+    buf_printf(out, "%s record:", record_names[(uint8_t)bytes.p[0]]);
+    if (record->n > ITEMS_SHOWN) {
+        write_item(out, record, 0);
+        buf_printf(out, ", (%zu more)", record->n - 2);
+        write_item(out, record, record->n - 1);
+        return;
     }
+    for (size_t i = 0; i < record->n; i++)
+        write_item(out, record, i);
 }
 
 static const char *compression_name(unsigned compression)
@@ -111,7 +113,7 @@ static const char *compression_name(unsigned compression)
     return compression == WAL_ZSTD ? "zstd" : "plain";
 }
 
-/* Prints the records for the `log` command below. */
+/* Prints the records for the `show-records` command below. */
 static void print_records(struct wal_reader *reader)
 {
     struct record record = { 0 };
@@ -125,24 +127,21 @@ static void print_records(struct wal_reader *reader)
         }
         if (!has_record)
             break;
-        if (number < scenario_number("skip", 0))
+        if (number < scenario_number("skip-records", 0))
             continue;
 
         struct buf line = { 0 };
-        buf_printf(&line, "%u: ", reader->segment);
+        buf_printf(&line, "segment %u, ", reader->segment);
         if (scenario_has("compression"))
             buf_printf(&line, "%s ", compression_name(reader->compression));
-        if (scenario_has("hex"))
-            write_hex(&line, bytes);
-        else
-            write_record(&line, &record, bytes);
+        write_record(&line, &record, bytes);
         print_and_free(&line);
     }
     record_deinit(&record);
 }
 
-/* log DIRECTORY [--skip=RECORDS --hex --compression]: prints each record after the number of its
- * segment. */
+/* show-records DIRECTORY [--skip-records=RECORDS --compression]: prints each record after the
+ * number of its segment. */
 static void show_log(void)
 {
     const struct str dir = scenario_word(1);
@@ -199,24 +198,34 @@ static void encode_samples(struct buf *record, uint64_t ref, struct str text)
     }
 }
 
-/* Appends an item REF@VALUE to a record. According to the type, VALUE is labels, [MINT]..[MAXT],
- * FILE:OFFSET, a help text, or samples. */
+/* Parses a timestamp that format_time() has formatted. */
+static int64_t parse_time(struct str text)
+{
+    if (str_eq(text, STR("min")))
+        return INT64_MIN;
+    return str_eq(text, STR("max")) ? INT64_MAX : parse_int(text);
+}
+
+/* Appends an item to a record. According to the type, "ref=N" is followed by labels, [MINT,MAXT],
+ * "file=N offset=N", "help=TEXT", or samples. */
 static void encode_item(struct buf *record, enum record_type type, struct str item)
 {
-    const uint64_t ref = (uint64_t)parse_int(cut_before(&item, "@"));
+    const uint64_t ref = (uint64_t)cut_named_int(&item, "ref=");
     if (type != RECORD_SAMPLES && record->n == 0)
         buf_byte(record, (char)type);
     if (type == RECORD_SERIES) {
         record_series_item(record, ref, scenario_labels(item));
     } else if (type == RECORD_TOMBSTONES) {
-        const struct str mint = cut_before(&item, "..");
-        record_tombstone_item(record, ref,
-                              (struct interval){ mint.n ? parse_int(mint) : INT64_MIN,
-                                                 item.n ? parse_int(item) : INT64_MAX });
+        assert_true(cut_prefix(&item, "["));
+        const int64_t mint = parse_time(cut_before(&item, ","));
+        const int64_t maxt = parse_time(cut_before(&item, "]"));
+        record_tombstone_item(record, ref, (struct interval){ mint, maxt });
     } else if (type == RECORD_MMAP_MARKERS) {
-        const uint64_t file = (uint64_t)parse_int(cut_before(&item, ":"));
-        record_marker_item(record, ref, file << 32 | (uint64_t)parse_int(item));
+        const uint64_t file = (uint64_t)cut_named_int(&item, "file=");
+        const uint64_t offset = (uint64_t)cut_named_int(&item, "offset=");
+        record_marker_item(record, ref, file << 32 | offset);
     } else if (type == RECORD_METADATA) {
+        assert_true(cut_prefix(&item, "help="));
         record_metadata_item(record, ref,
                              &(struct series_metadata){ SERIES_GAUGE, STR_EMPTY, item });
     } else {
@@ -224,26 +233,25 @@ static void encode_item(struct buf *record, enum record_type type, struct str it
     }
 }
 
-/* Encodes a line of the form "TYPE ITEM..." or "hex BYTES...". */
+/* Encodes a line of the form "TYPE record: ITEM, ITEM..." or "raw hex: NAME=BYTES...". */
 static void encode_record(struct buf *record, struct str line)
 {
-    const struct str type_name = cut_before(&line, " ");
-    if (str_eq(type_name, STR("hex"))) {
-        while (line.n > 0)
-            assert_true(hex_decode(cut_before(&line, " "), record));
+    if (cut_prefix(&line, "raw hex:")) {
+        buf_str(record, scenario_named_hex(line));
         return;
     }
 
+    const struct str type_name = cut_before(&line, " record: ");
     size_t type = 0;
     while (!str_eq(type_name, str_c(record_names[type])))
         type++;
     while (line.n > 0)
-        encode_item(record, (enum record_type)type, cut_before(&line, " "));
+        encode_item(record, (enum record_type)type, cut_before(&line, ", "));
 }
 
-/* make-segment DIRECTORY: writes a segment with one record for each line of the body. The record
- * types are series, samples (of any type, including exemplars), tombstones, markers, metadata and
- * hex. */
+/* write-segment DIRECTORY: writes a segment with one record for each line of the body. The record
+ * types are series, samples (of any type, including exemplars), tombstones, mmap-markers and
+ * metadata. */
 static void make_segment(void)
 {
     struct wal wal;
@@ -253,7 +261,7 @@ static void make_segment(void)
 
     for (struct str rest = scenario_more(); rest.n;) {
         struct buf record = { 0 };
-        encode_record(&record, cut_before(&rest, "\n"));
+        encode_record(&record, cut_continued_line(&rest));
         const struct wal_item item = { .bytes = buf_view(&record), .compression = WAL_PLAIN };
         assert_true(wal_log(&wal, &item, 1, &err));
         buf_deinit(&record);
@@ -278,25 +286,23 @@ static bool map_chunk(void *arg, const struct encoded_chunk *chunk, struct err *
     return true;
 }
 
-/* make-chunks [late] REF@SAMPLES... [--mint=T --encoding=N]: writes a chunks_head file with one
- * chunk for each word. `late` marks the next chunk as out of order. */
+/* write-head-chunk-file [--mint=T --encoding=N]: writes a chunks_head file with one
+ * chunk for each line of the body, which has the form "[out-of-order] chunk: ref=N SAMPLES". */
 static void make_chunks(void)
 {
     struct fs *fs = memfs_fs(store.disk);
     struct mapper mapper;
     struct err err = { 0 };
-    assert_true(fs_mkdir_all(fs, STR("d"), &err));
-    assert_true(mapper_open(&mapper, fs, STR("d/chunks_head"), /*read_only=*/false, &err));
+    assert_true(fs_mkdir_all(fs, STR("data"), &err));
+    assert_true(mapper_open(&mapper, fs, STR("data/chunks_head"), /*read_only=*/false, &err));
 
-    for (size_t i = 1; scenario_word(i).n > 0; i++) {
-        struct str word = scenario_word(i);
-        if (!is_sample_range(word))
-            continue;
+    for (struct str rest = scenario_more(); rest.n > 0;) {
+        struct str line = cut_before(&rest, "\n");
         struct chunk_target target = { .mapper = &mapper };
-        target.header.series_ref = (uint64_t)parse_int(cut_before(&word, "@"));
-        target.header.out_of_order = str_eq(scenario_word(i - 1), STR("late"));
+        target.header.out_of_order = cut_prefix(&line, "out-of-order ");
+        target.header.series_ref = (uint64_t)cut_named_int(&line, "chunk: ref=");
 
-        struct sample_range range = sample_range_parse(word);
+        struct sample_range range = sample_range_parse(line);
         struct raw_samples samples = { 0 };
         struct raw_sample sample;
         while (sample_range_next(&range, &sample))
@@ -325,74 +331,99 @@ void store_tails_end(void)
     }
 }
 
-/* Parses SEGMENT:OFFSET, or SEGMENT:wWINDOW.BATCH for a position in a segment summary. */
+/* Parses "segment N offset N" or "segment N summary window N batch N". */
 static struct tail_position parse_position(struct str text)
 {
-    struct tail_position position = { .segment = (uint32_t)parse_int(cut_before(&text, ":")) };
-    if (cut_prefix(&text, "w")) {
-        const uint64_t window = (uint64_t)parse_int(cut_before(&text, "."));
-        position.offset = IN_SUMMARY | window << 32;
+    struct tail_position position = { .segment = (uint32_t)cut_named_int(&text, "segment ") };
+    if (cut_prefix(&text, "summary ")) {
+        const uint64_t window = (uint64_t)cut_named_int(&text, "window ");
+        const uint64_t batch = (uint64_t)cut_named_int(&text, "batch ");
+        position.offset = IN_SUMMARY | window << 32 | batch;
+    } else {
+        position.offset = (uint64_t)cut_named_int(&text, "offset ");
     }
-    position.offset |= (uint64_t)parse_int(text);
     return position;
 }
 
 static void write_position(struct buf *out, struct tail_position position)
 {
-    buf_printf(out, "%u:", position.segment);
+    buf_printf(out, "segment %u ", position.segment);
     if (position.offset & IN_SUMMARY)
-        buf_printf(out, "w%u.", (uint32_t)((position.offset - IN_SUMMARY) >> 32));
+        buf_printf(out, "summary window %u batch ",
+                   (uint32_t)((position.offset - IN_SUMMARY) >> 32));
+    else
+        buf_c(out, "offset ");
     buf_u64(out, (uint32_t)position.offset);
 }
 
-/* tail HANDLE [POSITION]: opens a WAL tailer, in place of an earlier one with that handle. */
+/* open-tailer HANDLE [--at=POSITION]: opens a WAL tailer, in place of an earlier one with that
+ * handle. */
 static void open_tail(void)
 {
     struct tail **tail = &tails[store_handle(scenario_word(1))];
     struct err err = { 0 };
     const struct tail_position from =
-        scenario_word(2).n ? parse_position(scenario_word(2)) : (struct tail_position){ 0 };
+        scenario_has("at") ? parse_position(scenario_option("at")) : (struct tail_position){ 0 };
     if (*tail)
         tail_close(*tail);
-    if (!tsdb_tail_open(store.db, scenario_word(2).n ? &from : NULL, tail, &err))
+    if (!tsdb_tail_open(store.db, scenario_has("at") ? &from : NULL, tail, &err))
         scenario_print_err(&err);
 }
 
-/* Appends a line with the position, the flags and the items of a batch that a tailer returned.
- * "skipped" means that unread samples were lost. "collected before N" means that the WAL was
- * truncated, and that series not seen since segment N no longer exist. */
-static void write_batch(struct buf *out, const struct tail_batch *batch)
+static void write_batch_items(struct buf *out, const struct tail_batch *batch)
 {
-    write_position(out, batch->at);
-    if (tail_position_cmp(batch->at, batch->next) != 0) {
-        buf_byte(out, '-');
-        write_position(out, batch->next);
-    }
-    if (batch->segment != batch->at.segment)
-        buf_printf(out, " of %u", batch->segment);
-    buf_c(out, batch->skipped ? " skipped" : "");
-    if (batch->series_collected)
-        buf_printf(out, " collected before %u", batch->collected_before);
-    for (size_t i = 0; i < batch->series_count; i++)
+    for (size_t i = 0; i < batch->series_count; i++) {
+        begin_item(out);
+        buf_c(out, "series ");
         write_series(out, batch->series[i].ref, batch->series[i].labels);
-
+    }
     for (size_t i = 0; i < batch->samples_count; i++) {
         const struct tail_sample *item = &batch->samples[i];
+        begin_item(out);
         write_sample(out, item->ref, (struct raw_sample){ .t = item->t, .v = f64_bits(item->v) });
     }
     for (size_t i = 0; i < batch->histograms_count; i++) {
         const struct tail_histogram *item = &batch->histograms[i];
+        begin_item(out);
         write_sample(out, item->ref,
                      (struct raw_sample){ .t = item->t, .h = item->h, .fh = item->fh });
     }
-    for (size_t i = 0; i < batch->exemplars_count; i++)
+    for (size_t i = 0; i < batch->exemplars_count; i++) {
+        begin_item(out);
         write_exemplar(out, batch->exemplars[i].ref, &batch->exemplars[i].e);
-    for (size_t i = 0; i < batch->metadata_count; i++)
+    }
+    for (size_t i = 0; i < batch->metadata_count; i++) {
+        begin_item(out);
+        buf_c(out, "metadata ");
         write_metadata(out, batch->metadata[i].ref, &batch->metadata[i].m);
-    buf_byte(out, '\n');
+    }
 }
 
-/* follow HANDLE [BATCHES] [--quietly]: reads batches from a tailer, and prints them and where it
+/* Appends a line with the position, the flags and the items of a batch that a tailer returned. */
+static void write_batch(struct buf *out, const struct tail_batch *batch)
+{
+    /* A batch ends in the segment and window in which it starts, so they are printed once. */
+    assert_int_equal(batch->next.segment, batch->at.segment);
+    assert_int_equal(batch->next.offset >> 32, batch->at.offset >> 32);
+    write_position(out, batch->at);
+    if (batch->next.offset != batch->at.offset)
+        buf_printf(out, " to %u", (uint32_t)batch->next.offset);
+    if (batch->segment != batch->at.segment)
+        buf_printf(out, ", from checkpoint %u", batch->segment);
+    buf_byte(out, ':');
+
+    const size_t items_start = out->n;
+    if (batch->skipped)
+        buf_c(out, " earlier samples were skipped");
+    if (batch->series_collected) {
+        begin_item(out);
+        buf_printf(out, "forget series last seen before segment %u", batch->collected_before);
+    }
+    write_batch_items(out, batch);
+    buf_c(out, out->n == items_start ? " empty batch\n" : "\n");
+}
+
+/* read-tailer HANDLE [--batches=N]: reads batches from a tailer, and prints them and where it
  * has stopped. */
 static void follow(void)
 {
@@ -401,14 +432,13 @@ static void follow(void)
     struct buf out = { 0 };
     struct tail_batch batch;
     bool has_batch = true, ok = true;
-    const int64_t batches_max = word_as_int(2, /*fallback=*/100);
+    const int64_t batches_max = scenario_number("batches", 100);
 
     for (int64_t i = 0; i < batches_max; i++) {
         ok = tail_next(tail, &batch, &has_batch, &err);
         if (!ok || !has_batch)
             break;
-        if (!scenario_has("quietly"))
-            write_batch(&out, &batch);
+        write_batch(&out, &batch);
     }
 
     if (!ok) {
@@ -419,13 +449,13 @@ static void follow(void)
         assert_int_equal(err.code, ERR_NONE);
         assert_int_equal(tail_behind_bytes(tail), 0);
         assert_int_equal(tail_position_cmp(batch.next, tsdb_tail_end(store.db)), 0);
-        buf_c(&out, "the end is at ");
+        buf_c(&out, "caught up at ");
         write_position(&out, batch.next);
     }
     print_and_free(&out);
 }
 
-/* need [POSITION...]: sets the positions from which tailers still need the WAL. */
+/* set-tailer-positions [POSITION...]: sets the positions from which tailers still need the WAL. */
 static void set_tail_positions(void)
 {
     struct tail_position positions[STORE_HANDLES];
@@ -435,21 +465,21 @@ static void set_tail_positions(void)
     tsdb_set_tail_positions(store.db, positions, count);
 }
 
-/* next-segment [TIMES]: starts new WAL segments. */
+/* start-wal-segment [--times=N]: starts new WAL segments. */
 static void next_segment(void)
 {
     struct err err = { 0 };
-    for (int64_t i = 0; i < word_as_int(1, /*fallback=*/1); i++)
+    for (int64_t i = 0; i < scenario_number("times", 1); i++)
         assert_true(wal_cut(&store.db->head.wal, &err));
 }
 
 const struct scenario_command store_log_commands[] = {
-    { "log", show_log },
-    { "make-segment", make_segment },
-    { "make-chunks", make_chunks },
-    { "tail", open_tail },
-    { "follow", follow },
-    { "need", set_tail_positions },
-    { "next-segment", next_segment },
+    { "show-records", show_log },
+    { "write-segment", make_segment },
+    { "write-head-chunk-file", make_chunks },
+    { "open-tailer", open_tail },
+    { "read-tailer", follow },
+    { "set-tailer-positions", set_tail_positions },
+    { "start-wal-segment", next_segment },
     { 0 },
 };

@@ -1,10 +1,10 @@
-/* Commands that query the TSDB. Each accepts --from=T and --to=T. With --in=HANDLE, a command uses
- * an open querier, and the two options limit the samples read from each series. */
+/* Commands that query the TSDB. Each accepts --from=T and --to=T. With --querier=HANDLE, a command
+ * uses an open querier, and the two options limit the samples read from each series. */
 #include "lib/tsdb_fixture/fixture.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
 static struct querier *queriers[STORE_HANDLES];
-static struct arena limited_arena; /* The memory of a query with --room. */
+static struct arena limited_arena; /* The memory of a query with --head-query-memory. */
 
 static struct querier *new_querier(struct storage *storage, struct arena *arena, int64_t mint,
                                    int64_t maxt)
@@ -15,7 +15,7 @@ static struct querier *new_querier(struct storage *storage, struct arena *arena,
     return querier;
 }
 
-/* querier HANDLE: opens a querier, which `done HANDLE` closes. */
+/* open-querier HANDLE: opens a querier, which `close-querier HANDLE` closes. */
 static void open_querier(void)
 {
     queriers[store_handle(scenario_word(1))] =
@@ -35,18 +35,18 @@ static struct querier *limit_memory(struct querier *querier, size_t bytes)
     return querier;
 }
 
-/* Returns the querier for this step. --head queries only the head, so no merge sorts the result.
- * --room=BYTES does the same with a memory limit. */
+/* Returns the querier for this step. --head-only queries only the head, so no merge sorts the
+ * result. --head-query-memory=BYTES does the same with a memory limit. */
 static struct querier *step_querier(void)
 {
     const int64_t mint = scenario_number("from", INT64_MIN),
                   maxt = scenario_number("to", INT64_MAX);
-    if (scenario_has("in"))
-        return queriers[store_handle(scenario_option("in"))];
-    if (scenario_has("room"))
+    if (scenario_has("querier"))
+        return queriers[store_handle(scenario_option("querier"))];
+    if (scenario_has("head-query-memory"))
         return limit_memory(head_querier(&store.db->head, scenario_arena(), mint, maxt),
-                            (size_t)scenario_number("room", 0));
-    if (scenario_has("head"))
+                            (size_t)scenario_number("head-query-memory", 0));
+    if (scenario_has("head-only"))
         return head_querier(&store.db->head, scenario_arena(), mint, maxt);
     return new_querier(tsdb_storage(store.db), scenario_arena(), mint, maxt);
 }
@@ -57,9 +57,9 @@ static void finish_step(struct querier *querier, bool ok, const struct err *err,
     print_and_free(out);
     if (!ok)
         scenario_print_err(err);
-    if (!scenario_has("in"))
+    if (!scenario_has("querier"))
         querier_close(querier);
-    if (scenario_has("room"))
+    if (scenario_has("head-query-memory"))
         arena_deinit(&limited_arena);
 }
 
@@ -98,36 +98,38 @@ static bool write_samples(struct buf *out, struct series *series, int64_t mint, 
     return ok;
 }
 
-/* Returns the symbol for the counter reset header in the top two bits of a histogram chunk's third
- * byte. */
-static char reset_header_symbol(struct str chunk)
+/* Returns the counter reset header, which is the top two bits of a histogram chunk's third byte. */
+static const char *reset_header_name(struct str chunk)
 {
-    enum { UNKNOWN, NO_RESET, RESET, GAUGE };
-    static const char symbols[] = {
-        [UNKNOWN] = '?', [NO_RESET] = '=', [RESET] = '!', [GAUGE] = 'g'
-    };
-    return symbols[(uint8_t)chunk.p[2] >> 6];
+    static const char *const names[] = { "unknown", "no", "yes", "gauge" };
+    return names[(uint8_t)chunk.p[2] >> 6];
 }
 
-/* Appends the time range and the sample count of a chunk. Fails for the chunk at --refuse=MINT. */
+static const char *chunk_type_name(const struct encoded_chunk *chunk)
+{
+    if (chunk->encoding == CHUNK_XOR)
+        return "float";
+    return chunk->encoding == CHUNK_HISTOGRAM ? "histogram" : "float-histogram";
+}
+
+/* Appends the time range and the sample count of a chunk. Fails for the chunk at
+ * --cancel-at-chunk=MINT. */
 static bool write_chunk(void *arg, const struct encoded_chunk *chunk, struct err *err)
 {
     struct buf *out = arg;
     struct columns decoded = { 0 };
     assert_true(
         chunk_decode(chunk->encoding, chunk->bytes, chunk->mint, chunk->maxt, &decoded, err));
-    buf_printf(out, " [%lld,%lld]%zu", (long long)chunk->mint, (long long)chunk->maxt,
-               decoded.n + decoded.hn);
+    buf_printf(out, "\n  %s chunk [%lld,%lld] samples=%zu", chunk_type_name(chunk),
+               (long long)chunk->mint, (long long)chunk->maxt, decoded.n + decoded.hn);
     columns_deinit(&decoded);
 
-    if (chunk->encoding != CHUNK_XOR) {
-        buf_byte(out, chunk->encoding == CHUNK_HISTOGRAM ? VALUE_HISTOGRAM : VALUE_FLOAT_HISTOGRAM);
-        buf_byte(out, reset_header_symbol(chunk->bytes));
-    }
-    if (scenario_has("bytes"))
-        buf_printf(out, "(%zu)", chunk->bytes.n);
+    if (chunk->encoding != CHUNK_XOR)
+        buf_printf(out, " reset=%s", reset_header_name(chunk->bytes));
+    if (scenario_has("show-bytes"))
+        buf_printf(out, " bytes=%zu", chunk->bytes.n);
 
-    if (chunk->mint == scenario_number("refuse", INT64_MIN))
+    if (chunk->mint == scenario_number("cancel-at-chunk", INT64_MIN))
         return err_set(err, ERR_CANCELLED, "enough");
     return true;
 }
@@ -149,8 +151,11 @@ static bool write_selected(struct buf *out, struct querier *querier,
         ok = series_set_next(set, &series, err);
         if (!ok || !series)
             break;
-        buf_c(out, scenario_show(series->labels));
+        buf_printf(out, "%s:", scenario_show(series->labels));
+        const size_t samples_start = out->n;
         ok = request->write(out, series, request->mint, request->maxt, err);
+        if (out->n == samples_start)
+            buf_c(out, " no samples");
         buf_byte(out, '\n');
     }
     return ok;
@@ -168,20 +173,20 @@ void store_write_series(struct buf *out, struct storage *storage)
     querier_close(querier);
 }
 
-/* Fills in hints from [--newest --unsorted --limit=N --range=MS --step=MS]. Returns them, or NULL
- * if the step has none. */
+/* Fills in hints from [--hint-newest --hint-unsorted --limit=N --hint-range=DURATION
+ * --hint-step=DURATION]. Returns them, or NULL if the step has none. */
 static const struct select_hints *parse_hints(struct select_hints *hints)
 {
-    *hints = (struct select_hints){ .newest = scenario_has("newest"),
-                                    .unsorted = scenario_has("unsorted"),
+    *hints = (struct select_hints){ .newest = scenario_has("hint-newest"),
+                                    .unsorted = scenario_has("hint-unsorted"),
                                     .limit = (size_t)scenario_number("limit", 0),
-                                    .range_ms = scenario_number("range", 0),
-                                    .step_ms = scenario_number("step", 0) };
+                                    .range_ms = scenario_span("hint-range", 0),
+                                    .step_ms = scenario_span("hint-step", 0) };
     return hints->newest || hints->unsorted || hints->limit || hints->range_ms ? hints : NULL;
 }
 
-/* read|chunks [MATCHERS] [--bytes --refuse=MINT]: a chunk is printed as [mint,maxt] and its
- * samples. A histogram chunk also shows its type and its counter reset header. */
+/* query|query-chunks [MATCHERS] [--show-bytes --cancel-at-chunk=MINT]: prints the samples or the
+ * chunks of each series. */
 static void read_series(void)
 {
     struct select_hints hints;
@@ -190,9 +195,9 @@ static void read_series(void)
         .hints = parse_hints(&hints),
         .mint = INT64_MIN,
         .maxt = INT64_MAX,
-        .write = str_eq(scenario_word(0), STR("read")) ? write_samples : write_chunks,
+        .write = str_eq(scenario_word(0), STR("query")) ? write_samples : write_chunks,
     };
-    if (scenario_has("in")) { /* A new querier applies these options itself. */
+    if (scenario_has("querier")) { /* A new querier applies these options itself. */
         request.mint = scenario_number("from", INT64_MIN);
         request.maxt = scenario_number("to", INT64_MAX);
     }
@@ -204,8 +209,9 @@ static void read_series(void)
     finish_step(querier, ok, &err, &out);
 }
 
-/* count [MATCHERS] [--reuse]: counts series and samples, and checks that the series match and are
- * sorted. --reuse lets the TSDB reuse the memory of each series for the next. */
+/* query-count [MATCHERS] [--reuse-memory]: counts series and samples, and checks that the series
+ * match and are sorted. --reuse-memory lets the TSDB reuse the memory of each series for the
+ * next. */
 static void count_series(void)
 {
     const struct matchers matchers = parse_matchers(scenario_word(1));
@@ -214,7 +220,7 @@ static void count_series(void)
     struct series_set *set;
     struct err err = { 0 };
     bool ok = querier_select(querier, &matchers, parse_hints(&hints), &set, &err);
-    set->may_reuse = scenario_has("reuse");
+    set->may_reuse = scenario_has("reuse-memory");
 
     struct columns samples = { 0 };
     struct labels previous = { 0 };
@@ -237,32 +243,33 @@ static void count_series(void)
     finish_step(querier, ok, &err, &out);
 }
 
-/* recent: prints what the head caches for repeated queries: each bookmark, which is the sample
- * after which decoding of a series resumes, and the number of cached selector results. */
+/* show-query-caches: prints what the head caches for repeated queries: each bookmark, which is the
+ * sample after which decoding of a series resumes, and the number of cached selector results. */
 static void recent(void)
 {
     struct head *head = &store.db->head;
     for (uint32_t slot = 0; head->recents.segments[0] && slot < head_slots(head); slot++) {
         const struct xor_state *bookmark = head->recents.segments[0][slot];
         if (bookmark)
-            scenario_print("slot %u: after %s, sample %u", slot, format_time(bookmark->t),
-                           bookmark->n);
+            scenario_print("bookmark of series %u: decoding resumes after @%s, which is sample %u "
+                           "of its chunk",
+                           slot, format_time(bookmark->t), bookmark->n);
     }
-    scenario_print("%zu selections of %zu series", head->select_cache.by_text.count,
+    scenario_print("select cache: %zu selectors with %zu series", head->select_cache.by_text.count,
                    head->select_cache.ids);
 }
 
 /* ---- Labels, exemplars and metadata ---- */
 
-/* names [MATCHERS] [--limit=N], values NAME [MATCHERS] [--limit=N] */
+/* label-names, label-values NAME: both accept [--match=MATCHERS --limit=N]. */
 static void list_labels(void)
 {
     struct querier *querier = step_querier();
     struct err err = { 0 };
     struct buf out = { 0 };
     struct strs results = { .n = 1 }; /* The query must overwrite this. */
-    const bool lists_names = str_eq(scenario_word(0), STR("names"));
-    const struct str selector = scenario_word(lists_names ? 1 : 2);
+    const bool lists_names = str_eq(scenario_word(0), STR("label-names"));
+    const struct str selector = scenario_option("match");
     const struct matchers matchers = parse_matchers(selector);
     const size_t limit = (size_t)scenario_number("limit", 0);
     const struct matchers *filter = selector.n > 0 ? &matchers : NULL;
@@ -277,7 +284,7 @@ static void list_labels(void)
     finish_step(querier, ok, &err, &out);
 }
 
-/* exemplars [MATCHERS...] */
+/* query-exemplars [MATCHERS...] */
 static void print_exemplars(void)
 {
     struct querier *querier = step_querier();
@@ -294,42 +301,45 @@ static void print_exemplars(void)
 
     bool ok = querier_exemplars(querier, sets, sets_count, &found, &found_count, &err);
     for (size_t i = 0; ok && i < found_count; i++) {
-        buf_c(&out, scenario_show(found[i].labels));
+        buf_printf(&out, "%s:", scenario_show(found[i].labels));
         for (size_t k = 0; k < found[i].n; k++) {
             const struct exemplar *exemplar = &found[i].v[k];
             assert_true(exemplar->has_t);
-            buf_printf(&out, " %lld=%g(%.*s)", (long long)exemplar->t, exemplar->value,
-                       STR_ARG(str_sub(labels_get(exemplar->labels, STR("id")), 0, 8)));
+            buf_printf(&out, " exemplar(%g,id=%.*s)@%lld", exemplar->value,
+                       STR_ARG(str_sub(labels_get(exemplar->labels, STR("id")), 0, 8)),
+                       (long long)exemplar->t);
         }
         buf_byte(&out, '\n');
     }
     finish_step(querier, ok, &err, &out);
 }
 
-/* metadata SERIES... */
+/* query-metadata SERIES... */
 static void print_metadata(void)
 {
     struct querier *querier = step_querier();
     struct buf out = { 0 };
     struct series_metadata metadata;
-    for (size_t i = 1; scenario_word(i).n; i++)
-        if (querier_metadata(querier, scenario_labels(scenario_word(i)), &metadata))
-            buf_printf(&out, "%.*s: %.*s '%.*s' '%.*s'\n", STR_ARG(scenario_word(i)),
-                       STR_ARG(series_type_text(metadata.type)), STR_ARG(metadata.unit),
-                       STR_ARG(metadata.help));
+    for (size_t i = 1; scenario_word(i).n; i++) {
+        if (!querier_metadata(querier, scenario_labels(scenario_word(i)), &metadata))
+            continue;
+        buf_printf(&out, "%.*s: ", STR_ARG(scenario_word(i)));
+        format_metadata(&out, &metadata);
+        buf_byte(&out, '\n');
+    }
     finish_step(querier, /*ok=*/true, /*err=*/NULL, &out);
 }
 
 const struct scenario_command store_read_commands[] = {
-    { "querier", open_querier },
-    { "done", close_querier },
-    { "read", read_series },
-    { "chunks", read_series },
-    { "count", count_series },
-    { "recent", recent },
-    { "names", list_labels },
-    { "values", list_labels },
-    { "exemplars", print_exemplars },
-    { "metadata", print_metadata },
+    { "open-querier", open_querier },
+    { "close-querier", close_querier },
+    { "query", read_series },
+    { "query-chunks", read_series },
+    { "query-count", count_series },
+    { "show-query-caches", recent },
+    { "label-names", list_labels },
+    { "label-values", list_labels },
+    { "query-exemplars", print_exemplars },
+    { "query-metadata", print_metadata },
     { 0 },
 };

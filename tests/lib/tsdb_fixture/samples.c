@@ -1,7 +1,19 @@
 /* Parses and formats the sample notation of tsdb_fixture.h. */
 #include "lib/tsdb_fixture/fixture.h"
 
-enum { WIDE_BUCKETS = 40 };
+enum { WIDE_BUCKETS = 40, LINE_COLUMNS = 100 };
+
+static const struct str kind_names[] = {
+    [VALUE_FLOAT] = STR_INIT("float"),
+    [VALUE_RANDOM_FLOAT] = STR_INIT("random-float"),
+    [VALUE_EXEMPLAR] = STR_INIT("exemplar"),
+    [VALUE_HISTOGRAM] = STR_INIT("histogram"),
+    [VALUE_FLOAT_HISTOGRAM] = STR_INIT("float-histogram"),
+    [VALUE_CUSTOM_HISTOGRAM] = STR_INIT("custom-histogram"),
+    [VALUE_CUSTOM_FLOAT_HISTOGRAM] = STR_INIT("custom-float-histogram"),
+    [VALUE_GAUGE_HISTOGRAM] = STR_INIT("gauge-histogram"),
+    [VALUE_WIDE_HISTOGRAM] = STR_INIT("wide-histogram"),
+};
 
 /* Returns pseudo-random bits that depend only on t. */
 static uint64_t hash_of(int64_t t)
@@ -15,32 +27,26 @@ static uint64_t noise(int64_t t)
     return hash_of(t) & ~(UINT64_C(1) << 62); /* never NaN */
 }
 
-bool is_sample_range(struct str word)
-{
-    return word.n && (ascii_is_digit(word.p[0]) || word.p[0] == '-');
-}
-
-/* The word has the form FIRST[..LAST[/STEP]][=[KIND][VALUE]]. */
+/* The word has the form KIND[(VALUE)]@FIRST[,SECOND][..LAST]. */
 struct sample_range sample_range_parse(struct str word)
 {
-    static const char kinds[] = {
-        VALUE_NOISE,           VALUE_EXEMPLAR,         VALUE_HISTOGRAM,
-        VALUE_FLOAT_HISTOGRAM, VALUE_CUSTOM_HISTOGRAM, VALUE_CUSTOM_FLOAT_HISTOGRAM,
-        VALUE_GAUGE_HISTOGRAM, VALUE_WIDE_HISTOGRAM
-    };
-    struct str times = cut_before(&word, "=");
-    const struct str first = cut_before(&times, "..");
-    const struct str last = cut_before(&times, "/");
-    const struct str step = times;
+    struct str description = cut_before(&word, "@");
+    const size_t kind = str_index(kind_names, ARRAY_LEN(kind_names), cut_before(&description, "("));
+    assert_true(kind < ARRAY_LEN(kind_names));
+    cut_prefix(&description, "count=");
+    struct sample_range range = { .kind = (enum value_kind)kind,
+                                  .value = cut_before(&description, ")"),
+                                  .step = 1 };
 
-    struct sample_range range = { .t = parse_int(first),
-                                  .last = parse_int(last.n > 0 ? last : first),
-                                  .step = step.n > 0 ? parse_int(step) : 1,
-                                  .value = word };
-    if (word.n > 0 && memchr(kinds, word.p[0], sizeof kinds)) {
-        range.kind = (enum value_kind)word.p[0];
-        range.value = str_from(word, 1);
+    struct str listed_times = cut_before(&word, "..");
+    range.t = parse_int(cut_before(&listed_times, ","));
+    range.last = range.t;
+    if (listed_times.n > 0) {
+        range.last = parse_int(listed_times);
+        range.step = range.last - range.t;
     }
+    if (word.n > 0)
+        range.last = parse_int(word);
     return range;
 }
 
@@ -104,7 +110,7 @@ bool sample_range_next(struct sample_range *range, struct raw_sample *out)
     case VALUE_FLOAT:
     case VALUE_EXEMPLAR:
         break;
-    case VALUE_NOISE:
+    case VALUE_RANDOM_FLOAT:
         out->v = noise(range->t);
         break;
     case VALUE_HISTOGRAM:
@@ -127,15 +133,23 @@ bool sample_range_next(struct sample_range *range, struct raw_sample *out)
 
 /* ---- Formatting ---- */
 
-/* Appends a value, unless it equals its timestamp, which is the default. */
-static void write_number(struct buf *out, int64_t t, double value)
+/* Formats a value. The result is empty if the value equals its timestamp, which is the default. */
+static const char *format_value(const char *prefix, int64_t t, double value)
 {
     if (is_stale_nan(value))
-        buf_c(out, "stale");
-    else if (f64_bits(value) == noise(t) && t != 0)
-        buf_c(out, "n");
-    else if (value != (double)t)
-        buf_printf(out, "%g", value);
+        return "stale";
+    if (value == (double)t)
+        return "";
+    return arena_printf(scenario_arena(), "%s%g", prefix, value).p;
+}
+
+/* Returns KIND(VALUE,HINT) without the parts that are empty. */
+static const char *format_kind(enum value_kind kind, const char *value, const char *hint)
+{
+    if (!*value && !*hint)
+        return kind_names[kind].p;
+    const char *comma = *value && *hint ? "," : "";
+    return arena_printf(scenario_arena(), "%s(%s%s%s)", kind_names[kind].p, value, comma, hint).p;
 }
 
 /* A query returns every histogram as a float histogram, and determines its counter reset hint. */
@@ -152,46 +166,50 @@ static enum value_kind kind_of(const struct float_histogram *histogram, bool sto
     return stored_as_float ? VALUE_FLOAT_HISTOGRAM : VALUE_HISTOGRAM;
 }
 
-/* Appends the letter of the histogram's kind and its sum, as in "h3". In a query result, ! marks a
- * counter reset and ? a possible one. */
-static void write_histogram(struct buf *out, const struct raw_sample *sample,
-                            enum sample_origin origin)
+/* Returns the kind and the count of a histogram. A query result also has its counter reset hint,
+ * unless there was no reset. */
+static const char *describe_histogram(const struct raw_sample *sample, enum sample_origin origin)
 {
     const struct float_histogram *histogram =
         sample->h ? to_float_histogram(sample->h) : sample->fh;
 
-    /* Only the sum is printed, so check that the counts still agree with it. */
+    /* One number is printed, so check that the count, the sum and the bucket still agree. */
     if (histogram->positive.buckets_count == 1) {
         assert_true(histogram->count == histogram->sum);
         assert_true(histogram->positive.buckets[0] == histogram->sum);
     }
 
-    const bool stored_as_float = sample->fh && origin == FROM_LOG;
-    buf_byte(out, (char)kind_of(histogram, stored_as_float));
-    write_number(out, sample->t, histogram->sum);
+    const char *hint = "";
     if (origin == FROM_QUERY && histogram->hint == RESET_UNKNOWN)
-        buf_byte(out, '?');
+        hint = "reset=unknown";
     if (origin == FROM_QUERY && histogram->hint == RESET_YES)
-        buf_byte(out, '!');
+        hint = "reset=yes";
+
+    const enum value_kind kind = kind_of(histogram, sample->fh && origin == FROM_LOG);
+    const char *prefix = kind == VALUE_WIDE_HISTOGRAM ? "sum=" : "count=";
+    return format_kind(kind, format_value(prefix, sample->t, histogram->sum), hint);
 }
 
-/* Returns the text that follows the timestamp, such as "=h3". It is empty for the default value. */
-static const char *value_suffix(const struct raw_sample *sample, enum sample_origin origin)
+/* Returns the text that precedes the timestamp, such as "float(2.5)". */
+static const char *describe_value(const struct raw_sample *sample, enum sample_origin origin)
 {
-    struct buf text = { 0 };
-    buf_byte(&text, '=');
     if (sample->h || sample->fh)
-        write_histogram(&text, sample, origin);
-    else
-        write_number(&text, sample->t, f64_from_bits(sample->v));
-
-    const struct str suffix = arena_str_take(scenario_arena(), &text);
-    return str_eq(suffix, STR("=")) ? "" : suffix.p;
+        return describe_histogram(sample, origin);
+    if (sample->v == noise(sample->t) && sample->t != 0)
+        return kind_names[VALUE_RANDOM_FLOAT].p;
+    return format_kind(VALUE_FLOAT, format_value("", sample->t, f64_from_bits(sample->v)), "");
 }
 
 void format_sample(struct buf *out, const struct raw_sample *sample)
 {
-    buf_printf(out, "%lld%s", (long long)sample->t, value_suffix(sample, FROM_LOG));
+    buf_printf(out, "%s@%lld", describe_value(sample, FROM_LOG), (long long)sample->t);
+}
+
+void format_metadata(struct buf *out, const struct series_metadata *metadata)
+{
+    buf_printf(out, "type=%.*s unit=\"%.*s\" help=\"%.*s\"",
+               STR_ARG(series_type_text(metadata->type)), STR_ARG(metadata->unit),
+               STR_ARG(metadata->help));
 }
 
 struct formatted_sample {
@@ -209,21 +227,33 @@ static size_t run_length(const struct formatted_sample *samples, size_t count)
     return length;
 }
 
-/* Appends the samples, and abbreviates each run of four or more as FIRST..LAST/STEP. */
+/* Appends a space and a word, on a new line if the current one is full. */
+static void write_wrapped(struct buf *out, struct str word)
+{
+    const size_t newline = str_rfind_byte(buf_view(out), '\n');
+    const size_t column = newline == STR_NPOS ? out->n : out->n - newline;
+    buf_c(out, column + word.n > LINE_COLUMNS ? "\n    " : " ");
+    buf_str(out, word);
+}
+
+/* Appends the samples, and abbreviates the times of a run of four or more, as in 10,20..50. */
 static void write_runs(struct buf *out, const struct formatted_sample *samples, size_t count)
 {
     size_t done = 0;
     while (done < count) {
         const struct formatted_sample *run = samples + done;
         size_t length = run_length(run, count - done);
-
-        buf_printf(out, " %lld", (long long)run[0].t);
-        if (length >= 4)
-            buf_printf(out, "..%lld/%lld", (long long)run[length - 1].t,
-                       (long long)(run[1].t - run[0].t));
-        else
+        if (length < 4)
             length = 1;
-        buf_c(out, run[0].value);
+
+        struct buf word = { 0 };
+        buf_printf(&word, "%s@%lld", run[0].value, (long long)run[0].t);
+        if (length > 1 && run[1].t != run[0].t + 1)
+            buf_printf(&word, ",%lld", (long long)run[1].t);
+        if (length > 1)
+            buf_printf(&word, "..%lld", (long long)run[length - 1].t);
+        write_wrapped(out, buf_view(&word));
+        buf_deinit(&word);
         done += length;
     }
 }
@@ -249,8 +279,8 @@ void format_columns(struct buf *out, const struct columns *columns)
             sample.fh = columns->h[histograms];
             histograms++;
         }
-        merged[i] =
-            (struct formatted_sample){ .t = sample.t, .value = value_suffix(&sample, FROM_QUERY) };
+        merged[i] = (struct formatted_sample){ .t = sample.t,
+                                               .value = describe_value(&sample, FROM_QUERY) };
     }
 
     write_runs(out, merged, count);

@@ -25,14 +25,14 @@ static series_ref *ref_of(struct str series)
     return &writers.refs[i];
 }
 
-/* Opens an appender with the options [--in-order --uncounted --vital --source=N]. On failure,
- * prints the error and returns NULL. */
+/* Opens an appender with the options [--in-order-only --rejections-expected --essential
+ * --source=N]. On failure, prints the error and returns NULL. */
 static struct appender *new_appender(void)
 {
     const struct append_options options = {
-        .discard_out_of_order = scenario_has("in-order"),
-        .may_be_rejected = scenario_has("uncounted"),
-        .is_essential = scenario_has("vital"),
+        .discard_out_of_order = scenario_has("in-order-only"),
+        .may_be_rejected = scenario_has("rejections-expected"),
+        .is_essential = scenario_has("essential"),
         .source = (uint64_t)scenario_number("source", 0),
     };
     const bool has_options = options.discard_out_of_order || options.may_be_rejected ||
@@ -54,16 +54,17 @@ static void commit(struct appender *appender)
         scenario_print_err(&err);
 }
 
-/* Returns the appender that --in=HANDLE names, or a new one for this step. */
+/* Returns the appender that --appender=HANDLE names, or a new one for this step. */
 static struct appender *step_appender(void)
 {
-    return scenario_has("in") ? writers.open[store_handle(scenario_option("in"))] : new_appender();
+    return scenario_has("appender") ? writers.open[store_handle(scenario_option("appender"))]
+                                    : new_appender();
 }
 
 /* Commits the appender of this step, unless it stays open under a handle. */
 static void finish_step(struct appender *appender)
 {
-    if (!scenario_has("in"))
+    if (!scenario_has("appender"))
         commit(appender);
 }
 
@@ -74,24 +75,24 @@ static void print_rejection(struct appender *appender, const char *what, enum ap
     const struct str text = append_status_text(status);
     assert_int_equal(appender->detail.code, ERR_INVALID);
     if (str_eq(text, err_text(&appender->detail)))
-        scenario_print("%s: %s", what, appender->detail.text);
+        scenario_print("rejected %s: %s", what, appender->detail.text);
     else
-        scenario_print("%s: %.*s (%s)", what, STR_ARG(text), appender->detail.text);
+        scenario_print("rejected %s: %.*s (%s)", what, STR_ARG(text), appender->detail.text);
 }
 
-/* Appends an exemplar whose label `id` is --trace=TEXT, extended by --longer=BYTES. */
+/* Appends an exemplar whose label `id` is --trace-id=TEXT, extended by --trace-id-padding=BYTES. */
 static enum append_status add_exemplar(struct appender *appender, series_ref ref,
                                        const struct raw_sample *sample)
 {
     struct buf trace = { 0 };
-    buf_str(&trace, scenario_has("trace") ? scenario_option("trace") : STR("x"));
-    buf_fill(&trace, 'x', (size_t)scenario_number("longer", 0));
+    buf_str(&trace, scenario_has("trace-id") ? scenario_option("trace-id") : STR("x"));
+    buf_fill(&trace, 'x', (size_t)scenario_number("trace-id-padding", 0));
 
     const struct label id = { STR("id"), buf_view(&trace) };
     const struct exemplar exemplar = { .labels = { &id, 1 },
                                        .value = f64_from_bits(sample->v),
                                        .t = sample->t,
-                                       .has_t = !scenario_has("untimed") };
+                                       .has_t = !scenario_has("no-timestamp") };
     const enum append_status status = append_exemplar(appender, ref, &exemplar);
 
     buf_deinit(&trace);
@@ -109,15 +110,16 @@ static void add_sample(struct appender *appender, series_ref *ref, const struct 
     else
         status = append_sample(appender, ref, labels, sample->t, f64_from_bits(sample->v));
     if (status != APPEND_OK)
-        print_rejection(appender, format_time(sample->t), status);
+        print_rejection(appender, arena_printf(scenario_arena(), "@%lld", (long long)sample->t).p,
+                        status);
 }
 
-/* Parses labels without normalizing them. A leading underscore gives an empty set. */
+/* Parses labels without normalizing them. */
 static struct labels raw_labels(struct str text)
 {
     struct label *pairs = arena_alloc_array(scenario_arena(), text.n, sizeof *pairs);
     size_t count = 0;
-    while (text.n && text.p[0] != '_') {
+    while (text.n > 0) {
         struct str value = cut_before(&text, ",");
         const struct str name = cut_before(&value, "=");
         pairs[count++] = (struct label){ name, value };
@@ -125,28 +127,40 @@ static struct labels raw_labels(struct str text)
     return (struct labels){ pairs, count };
 }
 
-/* Appends the step's words, in which each series is followed by its samples. With --each, every
- * sample is committed separately. Returns the appender that is still open. */
+/* Returns the arguments of the current step, followed by its body. */
+static struct str step_text(void)
+{
+    struct buf text = { 0 };
+    for (size_t i = 1; scenario_word(i).n > 0; i++)
+        buf_printf(&text, "%.*s ", STR_ARG(scenario_word(i)));
+    buf_str(&text, scenario_more());
+    return arena_str_take(scenario_arena(), &text);
+}
+
+/* Appends the step's text, in which each series is followed by its samples. With --commit-each,
+ * every sample is committed separately. Returns the appender that is still open. */
 static struct appender *add_words(struct appender *appender)
 {
     struct labels labels = { 0 };
     series_ref *ref = NULL;
-    for (size_t i = 1; scenario_word(i).n > 0; i++) {
-        const struct str word = scenario_word(i);
-        if (!is_sample_range(word)) {
-            labels = scenario_has("raw") ? raw_labels(word) : scenario_labels(word);
-            ref = ref_of(word);
-            if (scenario_has("ref"))
-                *ref = (series_ref)scenario_number("ref", 0);
+    struct str rest = step_text();
+    for (struct str word = cut_word(&rest); word.n > 0; word = cut_word(&rest)) {
+        if (str_ends(word, STR(":"))) {
+            const struct str series = without_braces(cut_before(&word, ":"));
+            labels =
+                scenario_has("unchecked-labels") ? raw_labels(series) : scenario_labels(series);
+            ref = ref_of(series);
+            if (scenario_has("ref-id"))
+                *ref = (series_ref)(scenario_number("ref-slot", 0) << 32 |
+                                    scenario_number("ref-id", 0));
             continue;
         }
 
         struct sample_range range = sample_range_parse(word);
         struct raw_sample sample;
         while (sample_range_next(&range, &sample)) {
-            add_sample(appender, ref, scenario_has("no-labels") ? NULL : &labels, range.kind,
-                       &sample);
-            if (scenario_has("each")) {
+            add_sample(appender, ref, scenario_has("by-ref") ? NULL : &labels, range.kind, &sample);
+            if (scenario_has("commit-each")) {
                 commit(appender);
                 appender = new_appender();
             }
@@ -155,10 +169,11 @@ static struct appender *add_words(struct appender *appender)
     return appender;
 }
 
-/* add SERIES SAMPLES... [SERIES SAMPLES...]: appends samples and commits them.
- * - --each commits every sample separately, and --raw does not normalize the labels.
- * - --no-labels passes only the series reference, which --ref=N overrides.
- * - --trace=TEXT, --longer=N and --untimed apply to exemplars. */
+/* append SERIES: SAMPLES... [SERIES: SAMPLES...]: appends samples and commits them.
+ * - --commit-each commits every sample separately, and --unchecked-labels does not normalize the
+ *   labels.
+ * - --by-ref passes only the series reference, whose halves --ref-slot and --ref-id override.
+ * - --trace-id=TEXT, --trace-id-padding=N and --no-timestamp apply to exemplars. */
 static void add_samples(void)
 {
     struct appender *appender = step_appender();
@@ -166,16 +181,18 @@ static void add_samples(void)
         finish_step(add_words(appender));
 }
 
-/* add-many COUNT NAME SAMPLES [--first=N --padding=BYTES --labels=N]: appends the same samples to
- * the series NAME{i="0000"}, NAME{i="0001"} and so on. --first is the first number, --padding
- * lengthens the value of i, and --labels is the total number of labels. */
+/* append-to-many NAME: SAMPLES --series=N [--first-number=N --label-padding=BYTES --label-count=N]:
+ * appends the same samples to the series NAME{i="0000"}, NAME{i="0001"} and so on. --first-number
+ * is the first number, --label-padding lengthens the value of i, and --label-count is the total
+ * number of labels. */
 static void add_many(void)
 {
-    const int64_t series_count = parse_int(scenario_word(1));
-    const size_t labels_count = (size_t)scenario_number("labels", 2);
+    const int64_t series_count = parse_int(scenario_option("series"));
+    struct str name = scenario_word(1);
+    const size_t labels_count = (size_t)scenario_number("label-count", 2);
     struct label *pairs = arena_alloc_array(scenario_arena(), labels_count, sizeof *pairs);
     const struct labels labels = { pairs, labels_count };
-    pairs[0] = (struct label){ STR("__name__"), scenario_word(2) };
+    pairs[0] = (struct label){ STR("__name__"), cut_before(&name, ":") };
     for (size_t i = 2; i < labels_count; i++)
         pairs[i] = (struct label){ arena_printf(scenario_arena(), "l%05zu", i), STR("v") };
 
@@ -183,12 +200,12 @@ static void add_many(void)
     struct buf number = { 0 };
     for (int64_t i = 0; i < series_count; i++) {
         buf_reset(&number);
-        buf_printf(&number, "%04lld", (long long)(i + scenario_number("first", 0)));
-        buf_fill(&number, 'x', (size_t)scenario_number("padding", 0));
+        buf_printf(&number, "%04lld", (long long)(i + scenario_number("first-number", 0)));
+        buf_fill(&number, 'x', (size_t)scenario_number("label-padding", 0));
         pairs[1] = (struct label){ STR("i"), buf_view(&number) };
 
         series_ref ref = 0;
-        struct sample_range range = sample_range_parse(scenario_word(3));
+        struct sample_range range = sample_range_parse(scenario_word(2));
         struct raw_sample sample;
         while (sample_range_next(&range, &sample))
             add_sample(appender, &ref, &labels, range.kind, &sample);
@@ -197,22 +214,22 @@ static void add_many(void)
     finish_step(appender);
 }
 
-/* describe SERIES TYPE UNIT HELP: appends metadata. */
+/* append-metadata SERIES --type=TYPE [--unit=TEXT --help=TEXT]: appends metadata. */
 static void add_metadata(void)
 {
     struct appender *appender = step_appender();
     struct series_metadata metadata = { .type = SERIES_UNKNOWN,
-                                        .unit = scenario_word(3),
-                                        .help = scenario_word(4) };
+                                        .unit = scenario_option("unit"),
+                                        .help = scenario_option("help") };
     const struct labels labels = scenario_labels(scenario_word(1));
-    while (!str_eq(series_type_text(metadata.type), scenario_word(2)))
+    while (!str_eq(series_type_text(metadata.type), scenario_option("type")))
         metadata.type++;
     print_rejection(appender, "metadata",
                     append_metadata(appender, append_find(appender, &labels), &metadata));
     finish_step(appender);
 }
 
-/* begin HANDLE: opens an appender, which `commit HANDLE` or `rollback HANDLE` ends. */
+/* open-appender HANDLE: opens an appender, which `commit HANDLE` or `rollback HANDLE` ends. */
 static void begin_batch(void)
 {
     writers.open[store_handle(scenario_word(1))] = new_appender();
@@ -228,13 +245,13 @@ static void roll_back(void)
     append_rollback(writers.open[store_handle(scenario_word(1))]);
 }
 
-/* memory: prints the estimated memory of the series. */
+/* show-series-memory: prints the estimated memory of the series. */
 static void print_memory(void)
 {
     scenario_print("%llu bytes", (unsigned long long)tsdb_get_health(store.db).series_bytes);
 }
 
-/* backlog BYTES: simulates this many bytes of chunks waiting to be written. */
+/* set-unwritten-chunk-bytes BYTES: simulates this many bytes of chunks waiting to be written. */
 static void set_backlog(void)
 {
     store.db->head.mapper.pending_bytes = (uint64_t)parse_int(scenario_word(1));
@@ -243,30 +260,39 @@ static void set_backlog(void)
 static void print_commit(void *arg, const struct tsdb_commit *committed)
 {
     assert_ptr_equal(arg, &writers);
-    scenario_print("committed %llu floats, %llu histograms, %llu exemplars, up to %s",
+    const char *newest = "no in-order sample";
+    if (committed->maxt != INT64_MIN)
+        newest = arena_printf(scenario_arena(), "newest at %s", format_time(committed->maxt)).p;
+    scenario_print("committed %llu floats, %llu histograms, %llu exemplars, %s",
                    (unsigned long long)committed->floats, (unsigned long long)committed->histograms,
-                   (unsigned long long)committed->exemplars, format_time(committed->maxt));
+                   (unsigned long long)committed->exemplars, newest);
 }
 
-/* listen: prints a summary of each later commit. */
+/* report-commits: prints a summary of each later commit. */
 static void listen_to_commits(void)
 {
     tsdb_on_commit(store.db, print_commit, &writers);
 }
 
 const struct scenario_command store_write_commands[] = {
-    { "add", add_samples },       { "add-many", add_many },
-    { "describe", add_metadata }, { "begin", begin_batch },
-    { "commit", commit_batch },   { "rollback", roll_back },
-    { "memory", print_memory },   { "listen", listen_to_commits },
-    { "backlog", set_backlog },   { 0 },
+    { "append", add_samples },
+    { "append-to-many", add_many },
+    { "append-metadata", add_metadata },
+    { "open-appender", begin_batch },
+    { "commit", commit_batch },
+    { "rollback", roll_back },
+    { "show-series-memory", print_memory },
+    { "report-commits", listen_to_commits },
+    { "set-unwritten-chunk-bytes", set_backlog },
+    { 0 },
 };
 
 /* ---- Tools that work on the directory of a closed TSDB ---- */
 
 static void write_block_summary(struct buf *out, const struct tsdb_block_info *block)
 {
-    const uint64_t size = wal_dir_bytes(memfs_fs(store.disk), PATH("d/%.*s", STR_ARG(block->ulid)));
+    const uint64_t size =
+        wal_dir_bytes(memfs_fs(store.disk), PATH("data/%.*s", STR_ARG(block->ulid)));
     assert_int_equal(block->size_bytes, size);
     buf_printf(out, "%.*s [%lld,%lld): %llu series, %llu chunks, %llu samples\n",
                STR_ARG(block->ulid), (long long)block->mint, (long long)block->maxt,
@@ -274,7 +300,7 @@ static void write_block_summary(struct buf *out, const struct tsdb_block_info *b
                (unsigned long long)block->samples);
 }
 
-/* backfill SERIES SAMPLES... [--abandon]: writes a block directly, and prints its summary. */
+/* backfill SERIES: SAMPLES... [--abandon]: writes a block directly, and prints its summary. */
 static void backfill(void)
 {
     struct err err = { 0 };
@@ -286,7 +312,7 @@ static void backfill(void)
     store.starts++;
     rng_seed(&rng, (uint64_t)store.starts);
     struct tsdb_builder *builder =
-        tsdb_builder_new(store.options.fs, STR("d"), scenario_number("block", 1000),
+        tsdb_builder_new(store.options.fs, STR("data"), scenario_span("block-duration", 1000),
                          STORE_NOW + store.starts * 1000, &rng, &err);
     if (!builder) {
         scenario_print_err(&err);
@@ -313,7 +339,7 @@ static void list_blocks(void)
     struct buf out = { 0 };
     struct tsdb_block_info *blocks;
     size_t count = SIZE_MAX;
-    if (!tsdb_list_blocks(store.options.fs, STR("d"), scenario_arena(), &blocks, &count, &err))
+    if (!tsdb_list_blocks(store.options.fs, STR("data"), scenario_arena(), &blocks, &count, &err))
         scenario_print_err(&err);
     else
         for (size_t i = 0; i < count; i++)
@@ -360,7 +386,7 @@ static void analyze(void)
     const struct matchers matchers = parse_matchers(scenario_option("match"));
 
     memset(&analysis, 0xff, sizeof analysis); /* This reveals a field that is not set. */
-    if (tsdb_analyze_block(store.options.fs, STR("d"), scenario_word(1),
+    if (tsdb_analyze_block(store.options.fs, STR("data"), scenario_word(1),
                            scenario_has("match") ? &matchers : NULL,
                            (size_t)scenario_number("limit", 20), scenario_has("chunks"),
                            scenario_arena(), &analysis, &err))
