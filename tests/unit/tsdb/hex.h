@@ -2,14 +2,20 @@
 #ifndef TOCSIN_TESTS_UNIT_TSDB_HEX_H
 #define TOCSIN_TESTS_UNIT_TSDB_HEX_H
 
+#include "base/base64.h"
 #include "base/buf.h"
+#include "lib/cut.h"
 
-/* Appends the decoded bytes to b. Spaces are ignored. */
+/* Appends the decoded bytes to b. Words are separated by spaces, and may have a name for the
+ * reader, as in "type=01". */
 static inline struct str buf_unhex(struct buf *b, const char *hex)
 {
-    for (; *hex; hex += *hex == ' ' ? 1 : 2)
-        if (*hex != ' ')
-            buf_byte(b, (char)(ascii_xdigit_value(hex[0]) * 16 + ascii_xdigit_value(hex[1])));
+    for (struct str rest = str_c(hex); rest.n > 0;) {
+        struct str word = cut_before(&rest, " ");
+        if (str_contains(word, STR("=")))
+            cut_before(&word, "=");
+        assert_true(hex_decode(word, b));
+    }
     return buf_view(b);
 }
 

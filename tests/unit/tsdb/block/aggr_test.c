@@ -78,7 +78,8 @@ static void downsampled_counter_continues_across_chunks(void **state)
 static void non_xor_parts_of_downsampled_chunk_are_decoded_or_rejected(void **state)
 {
     (void)state;
-    const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
+    const struct str newer = bits_of("int16(1) int8(0) int8(2) double(5)"),
+                     older = bits_of("int16(1) int8(4) double(6)");
     struct aggr_chunk out;
     struct columns c = { 0 };
     assert_rejected(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT,

@@ -23,7 +23,7 @@ static const struct {
 
 static const char *in_class(size_t k, int64_t v)
 {
-    return text_of("%s %u:%lld", classes[k].prefix, classes[k].width, (long long)v).p;
+    return text_of("%s int%u(%lld)", classes[k].prefix, classes[k].width, (long long)v).p;
 }
 
 static void expect_signed(int64_t v, size_t k)
@@ -70,15 +70,15 @@ static void xor_encoding_reuses_bit_window_while_changes_fit(void **state)
         const char *bits;
     } steps[] = {
         { 0, "0" },
-        { 0x00f0000000000000, "11 5:8 6:4 1111" },
+        { 0x00f0000000000000, "11 int5(8) int6(4) 1111" },
         { 0x0090000000000000, "10 1001" },
         { 0x0020000000000000, "10 0010" },
-        { 0x0110000000000000, "11 5:7 6:5 10001" },
-        { 0x0008000000000000, "11 5:12 6:1 1" },
-        { 0x0000000080000000, "11 5:31 6:2 01" },
-        { 0x0000000000000001, "11 5:31 6:33 33:1" },
-        { 0x8000000000000001, "11 5:0 6:0 1 63:1" },
-        { 0x0000000000000002, "10 64:2" },
+        { 0x0110000000000000, "11 int5(7) int6(5) 10001" },
+        { 0x0008000000000000, "11 int5(12) int6(1) 1" },
+        { 0x0000000080000000, "11 int5(31) int6(2) 01" },
+        { 0x0000000000000001, "11 int5(31) int6(33) int33(1)" },
+        { 0x8000000000000001, "11 int5(0) int6(0) 1 int63(1)" },
+        { 0x0000000000000002, "10 int64(2)" },
     };
     struct xor_column out = { .lead = XOR_NO_WINDOW }, in = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
@@ -94,7 +94,7 @@ static void xor_encoding_reuses_bit_window_while_changes_fit(void **state)
 static void invalid_xor_bit_window_fails_and_changes_nothing(void **state)
 {
     (void)state;
-    const struct str bytes = bits_of("11 5:2 6:63 64:-1 64:-1");
+    const struct str bytes = bits_of("11 int5(2) int6(63) int64(-1) int64(-1)");
     struct bit_reader r = { .p = (const uint8_t *)bytes.p, .bytes = bytes.n };
     struct xor_column c = { 5, 1, 2 };
     xor_column_read(&c, &r);

@@ -23,11 +23,17 @@ static const char *decoded(struct encoded_chunk c, int64_t mint, int64_t maxt)
     return text;
 }
 
+/* Returns a sample for each even time. Without a kind of histogram, the samples are floats. */
 static const char *samples(const char *kind, int64_t from, int64_t to)
 {
     struct buf b = { 0 };
-    for (int64_t t = from + from % 2; t <= to; t += 2)
-        buf_printf(&b, "%s%lld=%s%lld", b.n ? " " : "", (long long)t, kind, (long long)t + 100);
+    for (int64_t t = from + from % 2; t <= to; t += 2) {
+        buf_printf(&b, "%s%lld=", b.n ? " " : "", (long long)t);
+        if (*kind)
+            buf_printf(&b, "%s(%lld)", kind, (long long)t + 100);
+        else
+            buf_printf(&b, "%lld", (long long)t + 100);
+    }
     return taken(&b);
 }
 
@@ -36,11 +42,12 @@ static void chunk_decode_returns_samples_in_range(void **state)
     (void)state;
     for (int64_t last = 2; last <= 18; last += 2) {
         const struct encoded_chunk floats = chunk_of(samples("", 2, last)),
-                                   histograms = chunk_of(samples("H", 2, last));
+                                   histograms = chunk_of(samples("gauge-histogram", 2, last));
         for (int64_t mint = 1; mint <= last + 1; mint++) {
             for (int64_t maxt = mint - 1; maxt <= last + 1; maxt++) {
                 assert_string_equal(decoded(floats, mint, maxt), samples("", mint, maxt));
-                assert_string_equal(decoded(histograms, mint, maxt), samples("F", mint, maxt));
+                assert_string_equal(decoded(histograms, mint, maxt),
+                                    samples("gauge-float-histogram", mint, maxt));
             }
         }
     }
@@ -66,16 +73,19 @@ static void corrupt_chunk_yields_no_samples(void **state)
         uint8_t encoding;
         const char *bits, *message;
     } cases[] = {
-        { 7, "16:0", "invalid chunk encoding \"<unknown>\" (7)" },
+        { 7, "int16(0)", "invalid chunk encoding \"<unknown>\" (7)" },
         { CHUNK_XOR, "", "" },
-        { CHUNK_XOR, "16:1 8:2", "chunk ends inside a sample" },
-        { CHUNK_XOR, "16:2 8:2 f:1 8:0 0", "chunk timestamps are not increasing" },
-        { CHUNK_XOR, "16:3 8:2 f:1 8:1 0 10 14:-2 0", "chunk timestamps are not increasing" },
-        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:1 0", "1=1 2=1" },
-        { CHUNK_XOR2, "16:2 8:0 8:2 f:1 8:0 0", "chunk timestamps are not increasing" },
-        { CHUNK_XOR2, "16:2 8:0 8:2 f:1", "chunk ends inside a sample" },
-        { CHUNK_HISTOGRAM, "16:1", "histogram chunk: shorter than its header" },
-        { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0",
+        { CHUNK_XOR, "int16(1) int8(2)", "chunk ends inside a sample" },
+        { CHUNK_XOR, "int16(2) int8(2) double(1) int8(0) 0",
+          "chunk timestamps are not increasing" },
+        { CHUNK_XOR, "int16(3) int8(2) double(1) int8(1) 0 10 int14(-2) 0",
+          "chunk timestamps are not increasing" },
+        { CHUNK_XOR2, "int16(2) int8(0) int8(2) double(1) int8(1) 0", "1=1 2=1" },
+        { CHUNK_XOR2, "int16(2) int8(0) int8(2) double(1) int8(0) 0",
+          "chunk timestamps are not increasing" },
+        { CHUNK_XOR2, "int16(2) int8(0) int8(2) double(1)", "chunk ends inside a sample" },
+        { CHUNK_HISTOGRAM, "int16(1)", "histogram chunk: shorter than its header" },
+        { CHUNK_HISTOGRAM, "int16(2) int8(0) int8(0) 0 0 0 0 0 0 double(0)",
           "histogram chunk: ends inside a sample" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)

@@ -16,7 +16,7 @@ static void given(const char *series)
 }
 
 /* Compacts the prepared blocks into [mint, maxt) and releases them. Returns the result as text, or
- * "!" and the error. */
+ * "error: " and the error. */
 static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
 {
     struct block_meta meta = { .ulid = ulid_of('Z'), .mint = mint, .maxt = maxt };
@@ -24,7 +24,7 @@ static const char *merged(int64_t mint, int64_t maxt, struct compact_options o)
     const bool ok =
         compact_blocks_with(w.fs, STR("d"), blocks, blocks_count, &meta, &o, &written, &w.err);
     struct block *b = written ? opened('Z') : NULL;
-    const char *text = !ok ? text_of("!%s", w.err.text).p : b ? shown_block(b) : "nothing";
+    const char *text = !ok ? text_of("error: %s", w.err.text).p : b ? shown_block(b) : "nothing";
     assert_int_equal(strchr(listing("d"), 'Z') != NULL, written);
     block_release(b);
     while (blocks_count)
@@ -46,8 +46,8 @@ static void compacted_series_are_sorted_and_unique(void **state)
         { "a=1,b=1: 1=1", "a=1: 2=2; a=1,b=2: 2=2", "a=1: 3=3; a=1,b=1: 3=3",
           "a=1: 2=2|3=3; a=1,b=1: 1=1|3=3; a=1,b=2: 2=2" },
         { "a=1: 1=1", "a=1,b=1: 2=2", NULL, "a=1: 1=1; a=1,b=1: 2=2" },
-        { "a=1: 3=1 5=1; b=1: 1=1", "a=1: 1=2 3=2", "a=1: 5=3|7=h1",
-          "a=1: 1=2 3=2 5=1|7=h1; b=1: 1=1" },
+        { "a=1: 3=1 5=1; b=1: 1=1", "a=1: 1=2 3=2", "a=1: 5=3|7=histogram(1)",
+          "a=1: 1=2 3=2 5=1|7=histogram(1); b=1: 1=1" },
         { "a=1: 1=1 2=1", "a=1: 1=2 2=2", "a=1: 1=1 2=1", "a=1: 1=1 2=1" },
         { "a=1: 0=1 1=1|9=1 10=1; b=1: 10=1", NULL, NULL, "a=1: 1=1|9=1" },
         { "a=1: 0=1", "b=1: 10=1", NULL, "nothing" },
@@ -80,7 +80,7 @@ static void compaction_requires_partly_deleted_chunk_to_decode(void **state)
     block_release(blocks[0]);
     memfs_put(w.disk, path, str_of(p, old.n));
     delete (blocks[0] = opened('A'), "", 2, 2);
-    assert_string_equal(merged(0, 10, plain), "!invalid chunk encoding \"<unknown>\" (9)");
+    assert_string_equal(merged(0, 10, plain), "error: invalid chunk encoding \"<unknown>\" (9)");
 }
 
 static void lossless_compaction_rejects_chunk_outside_range(void **state)
@@ -88,8 +88,8 @@ static void lossless_compaction_rejects_chunk_outside_range(void **state)
     (void)state;
     static const char *const cases[][2] = {
         { "a=1: 1=1 9=1 10=1", "a=1: 1=1 9=1" },
-        { "a=1: 0=1 9=1", "!" NAMED " has a chunk outside its time range" },
-        { "a=1: 1=1 11=1", "!" NAMED " has a chunk outside its time range" },
+        { "a=1: 0=1 9=1", "error: " NAMED " has a chunk outside its time range" },
+        { "a=1: 1=1 11=1", "error: " NAMED " has a chunk outside its time range" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         given(cases[i][0]);
@@ -120,7 +120,7 @@ static void compaction_applies_custom_merge_and_rewrite_callbacks(void **state)
                                    (struct compact_options){ .merge = second_wins,
                                                              .rewrite = keep_last,
                                                              .arg = &(size_t){ n } }),
-                            n == 1 ? "!enough" : "a=1: 2=1 3=2; a=2: 4=1");
+                            n == 1 ? "error: enough" : "a=1: 2=1 3=2; a=2: 4=1");
     }
 }
 
@@ -158,30 +158,31 @@ static void compaction_validates_and_merges_both_index_versions(void **state)
         { { 1, 1, SMALL_SYMBOLS, "01 0f 11" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
           "b=c: 2=2; b=x: 1=1" },
         { { 1, 1, SMALL_SYMBOLS, "01 0f 15" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
-          "!" NAMED ": unknown symbol" },
+          "error: " NAMED ": unknown symbol" },
         { { 1, 1, SMALL_SYMBOLS, "01 0f 09" CHUNK, "00000001 00000019", "00000001 02 00 00 28" },
-          "!" NAMED ": unknown symbol" },
+          "error: " NAMED ": unknown symbol" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000001 00000002", "00000001 02 00 00 2c" },
           "b=c: 2=2; b=y: 1=1" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 04" CHUNK, "00000001 00000002", "00000001 02 00 00 2c" },
-          "!" NAMED ": unknown symbol" },
+          "error: " NAMED ": unknown symbol" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03 01", "00000001 00000002", "00000001 02 00 00 2c" },
-          "!" NAMED ": index: series ends inside" },
+          "error: " NAMED ": index: series ends inside" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03 01 02 00 07", "00000001 00000002",
             "00000001 02 00 00 2c" },
-          "!" NAMED ": segment doesn't include enough bytes to read the chunk size data field" },
+          "error: " NAMED
+          ": segment doesn't include enough bytes to read the chunk size data field" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002", "00000001 02 00 00 2c" },
-          "!index: postings end inside" },
+          "error: index: postings end inside" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002 00000002",
             "00000001 02 00 00 2c" },
-          "!index: series are out of order" },
+          "error: index: series are out of order" },
         { { 2, 16, SMALL_SYMBOLS, "01 01 03" CHUNK, "00000002 00000002 00000003",
             "00000001 02 00 00 2c" },
-          "!" NAMED ": index: series reference past the series" },
+          "error: " NAMED ": index: series reference past the series" },
         { { 2, 16, "00000002 01 'b' 01 'a'", "", "", "00000000" },
-          "!" NAMED ": symbols are not sorted" },
+          "error: " NAMED ": symbols are not sorted" },
         { { 2, 16, "00000002 01 'a' 01 'a'", "", "", "00000000" },
-          "!" NAMED ": symbols are not sorted" },
+          "error: " NAMED ": symbols are not sorted" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         given("a=1: 1=1");

@@ -2,9 +2,9 @@
  * injection. Test data uses these text notations:
  *
  * - Bytes are hexadecimal or quoted: "85bd 40dd 'text'".
- * - Bits are literal or written as width:number: "10 011 12:4095 3:-1".
- * - A histogram is "gauge schema=1 threshold=0.5 zero=1 count=4 sum=2 +0:1,2 +3:4 -1:5 bounds=1,2".
- *   A span consists of its sign, its offset and its counts. Fields that are 0 are omitted. */
+ * - Bits are literal, or numbers of a given width: "10 011 int12(4095) int3(-1) double(2)".
+ * - A histogram is "gauge schema=1 threshold=0.5 zero=1 count=4 sum=2 bounds=1,2", with a word such
+ *   as "positive(offset=0)=[1,2]" for each span. Fields that are 0 are omitted. */
 #ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
 #define TOCSIN_TESTS_UNIT_TSDB_BLOCK_FIXTURE_H
 
@@ -19,6 +19,7 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "lib/cut.h"
 #include "lib/memfs.h"
 #include "model/histogram.h"
 #include "model/sample.h"
@@ -106,18 +107,21 @@ static inline const char *hex_of(struct str bytes)
 }
 #define assert_bytes(got, wanted) assert_string_equal(hex_of(got), hex_of(wanted))
 
-/* Parses the bit notation. A number after "f:" is a double. The last byte is padded with zeros. */
+/* Parses the bit notation. The last byte is padded with zeros. */
 static inline struct str bits_of(const char *text)
 {
     struct buf bits = { 0 }, b = { 0 };
-    for (struct str rest = str_c(text), word, width; next_fragment(&rest, ' ', &word);) {
-        if (str_split(&word, ':', &width) && !word.p) {
-            buf_str(&bits, width);
+    for (struct str rest = str_c(text), word; next_fragment(&rest, ' ', &word);) {
+        const bool is_double = cut_prefix(&word, "double(");
+        if (!is_double && !cut_prefix(&word, "int")) {
+            assert_int_equal(str_trim_set(word, STR("01")).n, 0);
+            buf_str(&bits, word);
             continue;
         }
-        const bool is_double = width.p[0] == 'f';
-        const uint64_t v = is_double ? f64_bits(number(word)) : (uint64_t)integer(word);
-        for (int64_t i = is_double ? 64 : integer(width); i--;)
+        const int64_t width = is_double ? 64 : integer(cut_before(&word, "("));
+        const struct str value = cut_before(&word, ")");
+        const uint64_t v = is_double ? f64_bits(number(value)) : (uint64_t)integer(value);
+        for (int64_t i = width; i--;)
             buf_byte(&bits, v >> i & 1 ? '1' : '0');
     }
     buf_fill(&b, 0, (bits.n + 7) / 8);
@@ -130,7 +134,7 @@ static inline struct str bits_of(const char *text)
 /* ---- histograms ---- */
 
 static const char *const hint_words[] = {
-    [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "on", [RESET_GAUGE] = "gauge"
+    [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "not-reset", [RESET_GAUGE] = "gauge"
 };
 
 static inline struct float_histogram *histogram_of(struct str text)
@@ -142,15 +146,17 @@ static inline struct float_histogram *histogram_of(struct str text)
     h->negative = (struct float_side){ spans + text.n, 0, numbers + 2 * text.n, 0 };
     h->custom_values = numbers;
     for (struct str word, key, one; next_fragment(&text, ' ', &word);) {
-        if (word.p[0] == '+' || word.p[0] == '-') {
-            struct float_side *side = word.p[0] == '+' ? &h->positive : &h->negative;
+        const bool is_positive = cut_prefix(&word, "positive(offset=");
+        if (is_positive || cut_prefix(&word, "negative(offset=")) {
+            struct float_side *side = is_positive ? &h->positive : &h->negative;
             struct histogram_span *span = spans + (side->spans - spans) + side->spans_count++;
-            str_split(&word, ':', &key);
-            for (span->offset = (int32_t)integer(str_from(key, 1)); next_fragment(&word, ',', &one);
+            span->offset = (int32_t)integer(cut_before(&word, ")=["));
+            for (struct str counts = cut_before(&word, "]"); next_fragment(&counts, ',', &one);
                  span->length++)
                 side->buckets[side->buckets_count++] = number(one);
             continue;
         }
+        assert_true(ascii_is_alpha(word.p[0]));
         str_split(&word, '=', &key);
         for (size_t i = 0; i < ARRAY_LEN(hint_words); i++)
             h->hint = str_eq(key, str_c(hint_words[i])) ? (enum counter_reset_hint)i : h->hint;
@@ -190,13 +196,14 @@ static inline struct int_histogram *int_histogram_of(struct str text)
     return h;
 }
 
-static inline void show_side(struct buf *b, char sign, const struct float_side *side)
+static inline void show_side(struct buf *b, const char *sign, const struct float_side *side)
 {
     size_t at = 0;
     for (size_t i = 0; i < side->spans_count; i++) {
-        buf_printf(b, " %c%d:", sign, side->spans[i].offset);
+        buf_printf(b, " %s(offset=%d)=[", sign, side->spans[i].offset);
         for (size_t k = 0; k < side->spans[i].length; k++)
             buf_printf(b, "%s%g", k ? "," : "", side->buckets[at++]);
+        buf_byte(b, ']');
     }
     assert_int_equal(at, side->buckets_count);
 }
@@ -213,8 +220,8 @@ static inline const char *shown_histogram(const struct float_histogram *h)
             show_number(&b, values[i]);
         }
     }
-    show_side(&b, '+', &h->positive);
-    show_side(&b, '-', &h->negative);
+    show_side(&b, "positive", &h->positive);
+    show_side(&b, "negative", &h->negative);
     for (size_t i = 0; i < h->custom_values_count; i++) {
         buf_c(&b, i ? "," : " bounds=");
         show_number(&b, h->custom_values[i]);

@@ -23,57 +23,79 @@ static const char *shown(uint8_t encoding, struct str bytes)
     }
     assert_true(w.err.code == ERR_CORRUPT || (ok && w.err.code == ERR_NONE));
     if (w.err.code)
-        buf_printf(&b, "!%s", w.err.text + strlen("histogram chunk: "));
+        buf_printf(&b, "error: %s", w.err.text + strlen("histogram chunk: "));
     w.err.code = ERR_NONE;
     mem_free(exact);
     return taken(&b);
 }
 
-#define ONE        "16:1 8:0 "
-#define NO_LAYOUT  " 8:0 0 0 0 "
-#define NOTHING    " 0 0 0 f:0 "
-#define ONE_LATER  " 10 001 0 0 0 "
-#define IN_STEP    " 0 0 0 0 "
-#define FLOAT_NONE " 0 f:0 f:0 f:0 "
-#define WIDE       " 11111110 56:"
+#define ONE_SAMPLE_HEADER        "int16(1) int8(0) "
+#define NO_LAYOUT                " int8(0) 0 0 0 "
+#define EMPTY_FIRST_SAMPLE       " 0 0 0 double(0) "
+#define SAME_1MS_LATER           " 10 001 0 0 0 "
+#define SAME_AT_NEXT_STEP        " 0 0 0 0 "
+#define EMPTY_FIRST_FLOAT_SAMPLE " 0 double(0) double(0) double(0) "
+#define PREFIX_56_BITS           " 11111110 "
 
 static const struct {
     uint8_t encoding;
     const char *bits, *message;
 } whole[] = {
     { 2,
-      "16:4 8:128 8:243 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 111 10 001 "
-      "f:2 10 010 10 111 10 011 "
-      "110 6:10 110 6:5 10 010 11 5:12 6:1 1 10 001 10 001 0  10 001 0 10 111 10 1 0 10 111 10 010 "
-      "0 0 0 11 5:2 6:61 61:2303591209400008705",
-      "3: schema=1 threshold=0.5 zero=1 count=7 sum=2 +-1:2,1 -2:3 | 13: on schema=1 threshold=0.5 "
-      "zero=3 count=12 sum=3 +-1:3,3 -2:3 | "
-      "24: on schema=1 threshold=0.5 zero=4 count=17 sum=2 +-1:4,4 -2:5 | 35: on sum=stale" },
+      "int16(4) int8(128) int8(243) 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 "
+      "111 10 001 "
+      "double(2) 10 010 10 111 10 011 "
+      "110 int6(10) 110 int6(5) 10 010 11 int5(12) int6(1) 1 10 001 10 001 0  10 001 0 10 111 10 1 "
+      "0 10 111 10 010 "
+      "0 0 0 11 int5(2) int6(61) int61(2303591209400008705)",
+      "3: schema=1 threshold=0.5 zero=1 count=7 sum=2 positive(offset=-1)=[2,1] "
+      "negative(offset=2)=[3] | 13: not-reset schema=1 threshold=0.5 "
+      "zero=3 count=12 sum=3 positive(offset=-1)=[3,3] negative(offset=2)=[3] | "
+      "24: not-reset schema=1 threshold=0.5 zero=4 count=17 sum=2 positive(offset=-1)=[4,4] "
+      "negative(offset=2)=[5] | 35: not-reset sum=stale" },
     { 3,
-      "16:3 8:192 8:255 f:0.75 0  10 001 10 010 0  10 001 10 001 0  10 111 f:4 f:2 f:8 f:2 f:1 f:4 "
-      "10 010 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 0 10 64:2251799813685248 11 5:12 6:1 1 "
-      "0 0 0 11 5:2 6:61 61:2300213509679480833",
-      "-1: gauge threshold=0.75 zero=2 count=4 sum=8 +0:2,1 -0:4 | "
-      "1: gauge threshold=0.75 zero=3 count=6 sum=12 +0:2,1.5 -0:6 | 3: gauge sum=stale" },
+      "int16(3) int8(192) int8(255) double(0.75) 0  10 001 10 010 0  10 001 10 001 0  10 111 "
+      "double(4) double(2) double(8) double(2) double(1) double(4) "
+      "10 010 11 int5(12) int6(1) 1 11 int5(12) int6(1) 1 11 int5(12) int6(1) 1 0 10 "
+      "int64(2251799813685248) 11 int5(12) int6(1) 1 "
+      "0 0 0 11 int5(2) int6(61) int61(2300213509679480833)",
+      "-1: gauge threshold=0.75 zero=2 count=4 sum=8 positive(offset=0)=[2,1] "
+      "negative(offset=0)=[4] | "
+      "1: gauge threshold=0.75 zero=3 count=6 sum=12 positive(offset=0)=[2,1.5] "
+      "negative(offset=0)=[6] | 3: gauge sum=stale" },
     { 2,
-      ONE
-      "8:0 1110 9:-53 10 010 10 001 10 001 10 001 0 0 10 011 0 f:-1 10 001 11110 12:1501" NOTHING
-      "10 010 10 001",
-      "0: schema=-53 +1:2 +0:3 bounds=-1,0,1.5" },
-    { 2, ONE "8:1 110 6:-4 0 0" NOTHING, "0: schema=-4 threshold=7.074749280333369e-74" },
-    { 2, ONE "8:254 110 6:8 0 0" NOTHING, "0: schema=8 threshold=1024" },
-    { 2, ONE "8:0 110 6:9 10 001 10 011 10 001 0" NOTHING "10 001 10 001 10 001",
-      "0: schema=8 +1:3,3" },
-    { 2, ONE "8:0 1110 9:52 0 0" NOTHING, "0: schema=8" },
-    { 2, ONE "8:0 0 10 001 0" WIDE "-2147483648 10 001 0" WIDE "2147483647" NOTHING,
-      "0: +-2147483648: -2147483647:" },
-    { 2, "16:2 8:64" NO_LAYOUT NOTHING ONE_LATER, "0:  | 1: on" },
-    { 5, "11 14:3 8:0" NO_LAYOUT NOTHING ONE_LATER IN_STEP, "0: gauge | 1: gauge | 2: gauge" },
-    { 5, "00 14:3 8:192" NO_LAYOUT NOTHING "8:255 8:127" ONE_LATER IN_STEP, "0:  | 1: on | 2: on" },
-    { 5, "10 14:3 8:129" NO_LAYOUT NOTHING "8:127" ONE_LATER "110 111111" IN_STEP "110 111111",
-      "0:  | 1: on | 2: on" },
-    { 6, "01 14:4 8:2" NO_LAYOUT FLOAT_NONE ONE_LATER IN_STEP "110 111111" IN_STEP "110 111111",
-      "0:  | 1: on | 2: on | 3: on" },
+      ONE_SAMPLE_HEADER "int8(0) 1110 int9(-53) 10 010 10 001 10 001 10 001 0 0 10 011 0 "
+                        "double(-1) 10 001 11110 int12(1501)" EMPTY_FIRST_SAMPLE "10 010 10 001",
+      "0: schema=-53 positive(offset=1)=[2] positive(offset=0)=[3] bounds=-1,0,1.5" },
+    { 2, ONE_SAMPLE_HEADER "int8(1) 110 int6(-4) 0 0" EMPTY_FIRST_SAMPLE,
+      "0: schema=-4 threshold=7.074749280333369e-74" },
+    { 2, ONE_SAMPLE_HEADER "int8(254) 110 int6(8) 0 0" EMPTY_FIRST_SAMPLE,
+      "0: schema=8 threshold=1024" },
+    { 2,
+      ONE_SAMPLE_HEADER "int8(0) 110 int6(9) 10 001 10 011 10 001 0" EMPTY_FIRST_SAMPLE
+                        "10 001 10 001 10 001",
+      "0: schema=8 positive(offset=1)=[3,3]" },
+    { 2, ONE_SAMPLE_HEADER "int8(0) 1110 int9(52) 0 0" EMPTY_FIRST_SAMPLE, "0: schema=8" },
+    { 2,
+      ONE_SAMPLE_HEADER "int8(0) 0 10 001 0" PREFIX_56_BITS
+                        "int56(-2147483648) 10 001 0" PREFIX_56_BITS
+                        "int56(2147483647)" EMPTY_FIRST_SAMPLE,
+      "0: positive(offset=-2147483648)=[] negative(offset=2147483647)=[]" },
+    { 2, "int16(2) int8(64)" NO_LAYOUT EMPTY_FIRST_SAMPLE SAME_1MS_LATER, "0:  | 1: not-reset" },
+    { 5, "11 int14(3) int8(0)" NO_LAYOUT EMPTY_FIRST_SAMPLE SAME_1MS_LATER SAME_AT_NEXT_STEP,
+      "0: gauge | 1: gauge | 2: gauge" },
+    { 5,
+      "00 int14(3) int8(192)" NO_LAYOUT EMPTY_FIRST_SAMPLE
+      "int8(255) int8(127)" SAME_1MS_LATER SAME_AT_NEXT_STEP,
+      "0:  | 1: not-reset | 2: not-reset" },
+    { 5,
+      "10 int14(3) int8(129)" NO_LAYOUT EMPTY_FIRST_SAMPLE "int8(127)" SAME_1MS_LATER
+      "110 111111" SAME_AT_NEXT_STEP "110 111111",
+      "0:  | 1: not-reset | 2: not-reset" },
+    { 6,
+      "01 int14(4) int8(2)" NO_LAYOUT EMPTY_FIRST_FLOAT_SAMPLE SAME_1MS_LATER SAME_AT_NEXT_STEP
+      "110 111111" SAME_AT_NEXT_STEP "110 111111",
+      "0:  | 1: not-reset | 2: not-reset | 3: not-reset" },
 };
 
 static void valid_histogram_chunks_decode_to_expected_samples(void **state)
@@ -81,7 +103,7 @@ static void valid_histogram_chunks_decode_to_expected_samples(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
         assert_string_equal(shown(whole[i].encoding, bits_of(whole[i].bits)), whole[i].message);
-    assert_string_equal(shown(2, bits_of("16:0 8:0")), "");
+    assert_string_equal(shown(2, bits_of("int16(0) int8(0)")), "");
 }
 
 static void truncated_histogram_chunks_are_rejected(void **state)
@@ -89,35 +111,49 @@ static void truncated_histogram_chunks_are_rejected(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
         for (struct str bytes = bits_of(whole[i].bits); bytes.n--;)
-            assert_non_null(strchr(shown(whole[i].encoding, bytes), '!'));
+            assert_non_null(strstr(shown(whole[i].encoding, bytes), "error: "));
 }
 
 static void histogram_chunk_corruption_errors_name_the_cause(void **state)
 {
     (void)state;
+    /* After the header come the zero threshold, the schema, the positive and the negative spans
+     * (their number, then each length and offset), and any custom bounds. Each number has a prefix
+     * for its width: 0 is zero, and 10 precedes three bits. */
     static const char *const cases[][2] = {
-        { "16:0", "!shorter than its header" },
-        { ONE "8:0 110 6:-5 0 0" NOTHING, "!unknown schema" },
-        { ONE "8:0 1110 9:53 0 0" NOTHING, "!unknown schema" },
-        { ONE "8:0 0 1111111", "!more spans than bytes" },
-        { ONE "8:0 0 10 011 00", "!more spans than bytes" },
-        { ONE "8:0 0 10 010 00", "!ends inside its layout" },
-        { ONE "8:0 0 0 10 010 0", "!more spans than bytes" },
-        { ONE "8:0 0 10 001" WIDE "4294967296 0", "!a span is out of range" },
-        { ONE "8:0 0 10 001" WIDE "4294967295 0", "!more buckets than bytes" },
-        { ONE "8:0 0 10 001 0" WIDE "2147483648", "!a span is out of range" },
-        { ONE "8:0 0 10 001 0" WIDE "-2147483649", "!a span is out of range" },
-        { ONE "8:0 0 10 010 0 0 0 10 111", "!a span is out of range" },
-        { ONE "8:0 0 10 001 10 101 0 0000", "!more buckets than bytes" },
-        { ONE "8:0 0 10 001 10 100 0 1111", "!more spans than bytes" },
-        { ONE "8:0 0 10 001 10 100 0 0 000", "!more buckets than bytes" },
-        { ONE "8:0 0 10 001 10 011 0 0 000", "!ends inside a sample" },
-        { ONE "8:0 0 10 001 10 001 0 10 001 10 001 0 0", "!more buckets than bytes" },
-        { ONE "8:0 1110 9:-53 0 0 1", "!more bounds than bytes" },
-        { ONE "8:0 1110 9:-53 0 0 10 101 0000", "!more bounds than bytes" },
-        { ONE "8:0 1110 9:-53 0 0 10 100 0000", "!ends inside its bounds" },
-        { "16:2 8:0" NO_LAYOUT NOTHING IN_STEP, "0: !times do not ascend" },
-        { "16:2 8:0" NO_LAYOUT NOTHING "10 111 0 0 0", "0: !times do not ascend" },
+        { "int16(0)", "error: shorter than its header" },
+        { ONE_SAMPLE_HEADER "int8(0) 110 int6(-5) 0 0" EMPTY_FIRST_SAMPLE,
+          "error: unknown schema" },
+        { ONE_SAMPLE_HEADER "int8(0) 1110 int9(53) 0 0" EMPTY_FIRST_SAMPLE,
+          "error: unknown schema" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 1111111", "error: more spans than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 011 00", "error: more spans than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 010 00", "error: ends inside its layout" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 0 10 010 0", "error: more spans than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001" PREFIX_56_BITS "int56(4294967296) 0",
+          "error: a span is out of range" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001" PREFIX_56_BITS "int56(4294967295) 0",
+          "error: more buckets than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 0" PREFIX_56_BITS "int56(2147483648)",
+          "error: a span is out of range" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 0" PREFIX_56_BITS "int56(-2147483649)",
+          "error: a span is out of range" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 010 0 0 0 10 111", "error: a span is out of range" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 10 101 0 0000", "error: more buckets than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 10 100 0 1111", "error: more spans than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 10 100 0 0 000", "error: more buckets than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 10 011 0 0 000", "error: ends inside a sample" },
+        { ONE_SAMPLE_HEADER "int8(0) 0 10 001 10 001 0 10 001 10 001 0 0",
+          "error: more buckets than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 1110 int9(-53) 0 0 1", "error: more bounds than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 1110 int9(-53) 0 0 10 101 0000",
+          "error: more bounds than bytes" },
+        { ONE_SAMPLE_HEADER "int8(0) 1110 int9(-53) 0 0 10 100 0000",
+          "error: ends inside its bounds" },
+        { "int16(2) int8(0)" NO_LAYOUT EMPTY_FIRST_SAMPLE SAME_AT_NEXT_STEP,
+          "0: error: times do not ascend" },
+        { "int16(2) int8(0)" NO_LAYOUT EMPTY_FIRST_SAMPLE "10 111 0 0 0",
+          "0: error: times do not ascend" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_text(text_of("%zu %s", i, shown(2, bits_of(cases[i][0]))),

@@ -4,7 +4,8 @@
 #define NAMED "block " ULID("A") ": "
 
 static const char series[] =
-    "a=1,b=1: 10=1 20=2|30=3 40=4|50=H5 60=H6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: 10=1";
+    "a=1,b=1: 10=1 20=2|30=3 40=4|50=gauge-histogram(5) 60=gauge-histogram(6); a=1,c=1: 70=7; "
+    "a=2,b=2,d=1: 20=2 40=4; a=3: 10=1";
 
 struct query {
     const char *matchers;
@@ -67,15 +68,16 @@ static void block_select_returns_matching_series_in_range(void **state)
     (void)state;
     struct block *b = given_block('A', series);
     expect(b, everything,
-           "a=1,b=1: 10=1 20=2 30=3 40=4 50=F5 60=F6; a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: "
+           "a=1,b=1: 10=1 20=2 30=3 40=4 50=gauge-float-histogram(5) 60=gauge-float-histogram(6); "
+           "a=1,c=1: 70=7; a=2,b=2,d=1: 20=2 40=4; a=3: "
            "10=1",
            series);
     expect(b, QUERY("b=1", 20, 30, 0, 99), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
     expect(b, QUERY("b=1", 0, 99, 20, 30), "a=1,b=1: 20=2 30=3", "a=1,b=1: 10=1 20=2|30=3 40=4");
     expect(b, QUERY("b=1", 0, 99, 21, 49), "a=1,b=1: 30=3 40=4", "a=1,b=1: 30=3 40=4");
     expect(b, QUERY("", 21, 29, 0, 99), "a=2,b=2,d=1: ", "a=2,b=2,d=1: 20=2 40=4");
-    expect(b, QUERY("", 60, 70, 0, 99), "a=1,b=1: 60=F6; a=1,c=1: 70=7",
-           "a=1,b=1: 50=H5 60=H6; a=1,c=1: 70=7");
+    expect(b, QUERY("", 60, 70, 0, 99), "a=1,b=1: 60=gauge-float-histogram(6); a=1,c=1: 70=7",
+           "a=1,b=1: 50=gauge-histogram(5) 60=gauge-histogram(6); a=1,c=1: 70=7");
     expect(b, QUERY("", 71, 99, 0, 99), "", "");
     expect(b, QUERY("a=4", 0, 99, 0, 99), "", "");
     expect(b, QUERY("", 0, 40, 0, 10, .limit = 2),
@@ -89,9 +91,11 @@ static void block_querier_hides_deleted_samples(void **state)
     struct block *b = given_block('A', series);
     delete (b, "", 20, 50);
     delete (b, "c=1", 0, 99);
-    expect(b, everything, "a=1,b=1: 10=1 60=F6; a=3: 10=1", "a=1,b=1: 10=1|60=H6; a=3: 10=1");
+    expect(b, everything, "a=1,b=1: 10=1 60=gauge-float-histogram(6); a=3: 10=1",
+           "a=1,b=1: 10=1|60=gauge-histogram(6); a=3: 10=1");
     expect(b, QUERY("", 30, 40, 0, 99), "", "");
-    expect(b, QUERY("", 30, 60, 0, 99), "a=1,b=1: 60=F6", "a=1,b=1: 60=H6");
+    expect(b, QUERY("", 30, 60, 0, 99), "a=1,b=1: 60=gauge-float-histogram(6)",
+           "a=1,b=1: 60=gauge-histogram(6)");
     block_release(b);
 }
 
@@ -111,7 +115,7 @@ static void block_querier_retains_block_and_appends_to_sample_arrays(void **stat
     while (series_set_next(set, &s, &w.err) && s)
         assert_true(series_read(s, 20, 20, &c, &w.err));
     assert_true(series_read(first, 0, 99, &c, &w.err));
-    assert_string_equal(shown_columns(&c), "20=2 10=1 60=F6");
+    assert_string_equal(shown_columns(&c), "20=2 10=1 60=gauge-float-histogram(6)");
     for (size_t n = 0; n < 2; n++)
         assert_rejected(series_chunks(first, 0, 99, take_few, &(size_t){ n }, &w.err), ERR_LIMIT,
                         "enough");

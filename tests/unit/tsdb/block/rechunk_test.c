@@ -27,10 +27,10 @@ static void chunk_decode_skips_deleted_and_out_of_range_samples(void **state)
     (void)state;
     static const char *const chunks[] = {
         "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9",
-        "9=h1 10=h2 20=h3 60=h4 61=h5",
-        "10=F1 50=F2 51=F3",
+        "9=histogram(1) 10=histogram(2) 20=histogram(3) 60=histogram(4) 61=histogram(5)",
+        "10=gauge-float-histogram(1) 50=gauge-float-histogram(2) 51=gauge-float-histogram(3)",
         "20=1 21=2",
-        "20=h1 21=h2",
+        "20=histogram(1) 21=histogram(2)",
         "11=stale",
     };
     struct raw_samples s = { 0 };
@@ -39,7 +39,8 @@ static void chunk_decode_skips_deleted_and_out_of_range_samples(void **state)
         assert_true(raw_decode(&c, 10, 60, &gone, &w.arena, &s, &w.err));
     }
     assert_string_equal(shown_samples(&s),
-                        "10=2 19=3 31=6 60=8 10=h2,on 60=h4,on 10=F1 51=F3 11=stale");
+                        "10=2 19=3 31=6 60=8 10=histogram(2),not-reset 60=histogram(4),not-reset "
+                        "10=gauge-float-histogram(1) 51=gauge-float-histogram(3) 11=stale");
     raw_samples_deinit(&s);
     assert_true(!s.v && !s.n);
 }
@@ -54,7 +55,8 @@ static void corrupt_chunk_fails_decode_trim_and_merge(void **state)
     } cases[] = {
         { { 1, 2, 9, STR("") }, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (9)" },
         { cut_short(chunk_of("1=1 2=2")), ERR_CORRUPT, "chunk ends inside a sample" },
-        { cut_short(chunk_of("1=h1 2=h2")), ERR_CORRUPT, "histogram chunk: ends inside a sample" },
+        { cut_short(chunk_of("1=histogram(1) 2=histogram(2)")), ERR_CORRUPT,
+          "histogram chunk: ends inside a sample" },
         { { 1, 2, CHUNK_HISTOGRAM, STR("") },
           ERR_CORRUPT,
           "histogram chunk: shorter than its header" },
@@ -89,10 +91,14 @@ static void chunk_merge_prefers_first_input_and_clears_reset_hints(void **state)
         { "2=1 3=1", "1=2 2=2", "1=2 2=1 3=1" },
         { "1=1", "", "1=1" },
         { "", "", "" },
-        { "0=h1 1=h1 2=h2 5=h5 6=h6", "0=f1 3=f3 4=f4",
-          "1=h1,on 2=h2,on 3=f3 4=f4,on 5=h5 6=h6,on" },
-        { "0=h1 2=h2", "0=h1 1=h1", "1=h1,on 2=h2" },
-        { "1=H1 3=H3", "2=F2", "1=H1 2=F2 3=H3" },
+        { "0=histogram(1) 1=histogram(1) 2=histogram(2) 5=histogram(5) 6=histogram(6)",
+          "0=float-histogram(1) 3=float-histogram(3) 4=float-histogram(4)",
+          "1=histogram(1),not-reset 2=histogram(2),not-reset 3=float-histogram(3) "
+          "4=float-histogram(4),not-reset 5=histogram(5) 6=histogram(6),not-reset" },
+        { "0=histogram(1) 2=histogram(2)", "0=histogram(1) 1=histogram(1)",
+          "1=histogram(1),not-reset 2=histogram(2)" },
+        { "1=gauge-histogram(1) 3=gauge-histogram(3)", "2=gauge-float-histogram(2)",
+          "1=gauge-histogram(1) 2=gauge-float-histogram(2) 3=gauge-histogram(3)" },
     };
     struct raw_samples out = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -117,19 +123,26 @@ static void chunks_end_at_limit_type_change_or_reset(void **state)
         const char *chunks;
     } cases[] = {
         { { 0 }, "" },
-        { { 0 }, "1=1 2=2|3=h1 4=h2,on|5=f2 6=f3,on|7=3 8=4" },
-        { { 0 }, "1=h2 2=h3,on|3=h1 4=h1,on|5=H1 6=H0" },
-        { { .samples = 2 }, "1=1 2=2|3=3 4=4|5=5|6=H1 7=H2|8=H3" },
+        { { 0 },
+          "1=1 2=2|3=histogram(1) 4=histogram(2),not-reset|5=float-histogram(2) "
+          "6=float-histogram(3),not-reset|7=3 8=4" },
+        { { 0 },
+          "1=histogram(2) 2=histogram(3),not-reset|3=histogram(1) "
+          "4=histogram(1),not-reset|5=gauge-histogram(1) 6=gauge-histogram(0)" },
+        { { .samples = 2 },
+          "1=1 2=2|3=3 4=4|5=5|6=gauge-histogram(1) 7=gauge-histogram(2)|8=gauge-histogram(3)" },
         { { .samples = 1 }, "1=1|2=2" },
-        { { .float_bytes = 10 }, "1=1|2=1|3=H1 4=H1" },
+        { { .float_bytes = 10 }, "1=1|2=1|3=gauge-histogram(1) 4=gauge-histogram(1)" },
         { { .float_bytes = 11 }, "1=1 2=1|3=1" },
-        { { .histogram_bytes = 16 }, "1=H1|2=H1|3=1 4=2 5=3 6=4" },
-        { { .histogram_bytes = 17 }, "1=H1 2=H1|3=H1" },
-        { { .histogram_bytes = 1, .histogram_samples = 2 }, "1=H1 2=H1 3=H1|4=H1" },
+        { { .histogram_bytes = 16 }, "1=gauge-histogram(1)|2=gauge-histogram(1)|3=1 4=2 5=3 6=4" },
+        { { .histogram_bytes = 17 },
+          "1=gauge-histogram(1) 2=gauge-histogram(1)|3=gauge-histogram(1)" },
+        { { .histogram_bytes = 1, .histogram_samples = 2 },
+          "1=gauge-histogram(1) 2=gauge-histogram(1) 3=gauge-histogram(1)|4=gauge-histogram(1)" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf plain = { 0 }, got = { 0 };
-        for (const char *c = cases[i].chunks; *c; c += *c == ',' ? strlen(",on") : 1)
+        for (const char *c = cases[i].chunks; *c; c += *c == ',' ? strlen(",not-reset") : 1)
             buf_byte(&plain, *c == '|' || *c == ',' ? ' ' : *c);
         struct raw_samples s = samples_of(str_c(taken(&plain)));
         assert_true(raw_encode(&s, cases[i].limits, show_chunk, &got, &w.err));
@@ -141,7 +154,7 @@ static void chunks_end_at_limit_type_change_or_reset(void **state)
 static void chunk_after_counter_reset_has_reset_flag(void **state)
 {
     (void)state;
-    struct chunk_list l = chunks_of(STR("1=h2 2=h1 3=H1"));
+    struct chunk_list l = chunks_of(STR("1=histogram(2) 2=histogram(1) 3=gauge-histogram(1)"));
     assert_int_equal(l.n, 3);
     assert_true(l.v[0].bytes.p[2] == '\0' && l.v[1].bytes.p[2] == '\x80' &&
                 l.v[2].bytes.p[2] == '\xc0');
@@ -164,7 +177,7 @@ static void chunk_without_limit_ends_at_maximum_sample_count(void **state)
 static void callback_error_stops_chunk_encoding(void **state)
 {
     (void)state;
-    struct raw_samples s = samples_of(STR("1=1 2=h2 3=h1 4=h0 5=1"));
+    struct raw_samples s = samples_of(STR("1=1 2=histogram(2) 3=histogram(1) 4=histogram(0) 5=1"));
     for (size_t n = 0; n < 5; n++) {
         size_t left = n;
         assert_rejected(raw_encode(&s, (struct raw_limits){ 0 }, take_few, &left, &w.err),
@@ -180,7 +193,8 @@ static void deleting_samples_does_not_split_chunk(void **state)
     static const char *const cases[][2] = {
         { "-5=1 20=2 40=3 50=4", "-5=1 40=3" },
         { "20=1 30=2", "" },
-        { "10=h1 20=h2 40=h3", "10=h1 40=h3,on" },
+        { "10=histogram(1) 20=histogram(2) 40=histogram(3)",
+          "10=histogram(1) 40=histogram(3),not-reset" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         const struct encoded_chunk c = chunk_of(cases[i][0]);
@@ -209,7 +223,7 @@ static void only_overlapping_or_partial_chunks_are_reencoded(void **state)
         { "10=1 11=1|10=2 12=2", "10=1 11=1|12=2" },
         { "10=1 40=1|20=2|30=3 50=3|50=4 60=4|61=5 62=5 63=5",
           "10=1 20=2|30=3 40=1|50=3 60=4|61=5 62=5 63=5" },
-        { "10=h1 12=h3|11=1", "10=h1|11=1|12=h3" },
+        { "10=histogram(1) 12=histogram(3)|11=1", "10=histogram(1)|11=1|12=histogram(3)" },
     };
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
         struct arena other;
@@ -255,9 +269,12 @@ static void sample_arrays_drop_deleted_samples_from_given_offset(void **state)
     }
     rechunk_drop_deleted(&c, 0, 0, NULL);
     rechunk_drop_deleted(&c, 1, 2, &gone);
-    assert_string_equal(shown_columns(&c), "20=20 40=40 60=60 20=f20 30=f30 40=f40 60=f60");
+    assert_string_equal(shown_columns(&c),
+                        "20=20 40=40 60=60 20=float-histogram(20) 30=float-histogram(30) "
+                        "40=float-histogram(40) 60=float-histogram(60)");
     rechunk_drop_deleted(&c, 0, 0, &(struct intervals){ holes, 1, 1 });
-    assert_string_equal(shown_columns(&c), "40=40 60=60 40=f40 60=f60");
+    assert_string_equal(shown_columns(&c),
+                        "40=40 60=60 40=float-histogram(40) 60=float-histogram(60)");
     columns_deinit(&c);
 }
 

@@ -1,8 +1,7 @@
 /* Builds samples, chunks, indexes and blocks from text, and prints them in the same notation.
  *
- * - Samples are "10=1.5 20=stale 30=h2 40=f3 50=H4,on". The letters h and f denote an integer or
- *   float histogram with that count, and H and F a gauge histogram. The suffix ",on" appears only
- *   in output and means "not a counter reset".
+ * - Samples are TIME=VALUE: "10=1.5 20=stale 30=histogram(2) 40=gauge-float-histogram(3)". The
+ *   number of a histogram is its count. The hint ",not-reset" appears only in output.
  * - Chunks are separated by bars: "10=1 20=2|30=3".
  * - Series are listed in label order: "a=1,b=2: 10=1|20=2; a=2: 10=5". */
 #ifndef TOCSIN_TESTS_UNIT_TSDB_BLOCK_TEXT_FIXTURE_H
@@ -20,17 +19,18 @@ static inline struct raw_samples samples_of(struct str text)
     struct raw_samples s = { 0 };
     for (struct str word, t; next_fragment(&text, ' ', &word) && str_split(&word, '=', &t);) {
         struct raw_sample x = { .t = integer(t) };
-        const char kind = word.p[0];
-        const struct str n = str_from(word, 1);
-        const struct str h =
-            text_of("%s count=%.*s +0:%.*s", kind == ascii_upper(kind) ? "gauge" : "", STR_ARG(n),
-                    STR_ARG(n));
-        if (ascii_lower(kind) == 'h')
-            x.h = int_histogram_of(h);
-        else if (ascii_lower(kind) == 'f')
-            x.fh = histogram_of(h);
+        const char *hint = cut_prefix(&word, "gauge-") ? "gauge" : "";
+        const bool is_integer_histogram = cut_prefix(&word, "histogram(");
+        const bool is_float_histogram = cut_prefix(&word, "float-histogram(");
+        const struct str value = cut_before(&word, ")");
+        const struct str histogram = text_of("%s count=%.*s positive(offset=0)=[%.*s]", hint,
+                                             STR_ARG(value), STR_ARG(value));
+        if (is_integer_histogram)
+            x.h = int_histogram_of(histogram);
+        else if (is_float_histogram)
+            x.fh = histogram_of(histogram);
         else
-            x.v = f64_bits(number(word));
+            x.v = f64_bits(number(value));
         raw_samples_push(&s, &x);
     }
     return s;
@@ -40,14 +40,17 @@ static inline const char *shown_samples(const struct raw_samples *s)
 {
     struct buf b = { 0 };
     for (const struct raw_sample *x = s->v; x < s->v + s->n; x++) {
-        const enum counter_reset_hint hint = x->h    ? x->h->hint
-                                             : x->fh ? x->fh->hint
-                                                     : RESET_UNKNOWN;
         buf_printf(&b, "%s%lld=", b.n ? " " : "", (long long)x->t);
-        if (x->h || x->fh)
-            buf_byte(&b, (x->h ? "hH" : "fF")[hint == RESET_GAUGE]);
-        show_number(&b, x->h ? (double)x->h->count : x->fh ? x->fh->count : f64_from_bits(x->v));
-        buf_c(&b, hint == RESET_NO ? ",on" : "");
+        if (!x->h && !x->fh) {
+            show_number(&b, f64_from_bits(x->v));
+            continue;
+        }
+
+        const enum counter_reset_hint hint = x->h ? x->h->hint : x->fh->hint;
+        buf_c(&b, hint == RESET_GAUGE ? "gauge-" : "");
+        buf_c(&b, x->h ? "histogram(" : "float-histogram(");
+        show_number(&b, x->h ? (double)x->h->count : x->fh->count);
+        buf_c(&b, hint == RESET_NO ? "),not-reset" : ")");
     }
     return taken(&b);
 }

@@ -90,7 +90,8 @@ static void block_write_error_is_reported_by_next_series(void **state)
 
 /* ---- the block ---- */
 
-static const char series[] = "a=1: 1=1 2=2|3=h1 4=h2 5=h3|6=f1; a=2:; a=3: 7=1; b=1: 8=1";
+static const char series[] = "a=1: 1=1 2=2|3=histogram(1) 4=histogram(2) "
+                             "5=histogram(3)|6=float-histogram(1); a=2:; a=3: 7=1; b=1: 8=1";
 
 static bool write_whole_block(void)
 {
@@ -112,7 +113,8 @@ static void written_block_is_durable_or_leaves_no_files(void **state)
     assert_string_equal(listing("d/" ULID("A")), "chunks index meta.json tombstones ");
     struct block *b = opened('A');
     assert_string_equal(shown_block(b),
-                        "a=1: 1=1 2=2|3=h1 4=h2,on 5=h3,on|6=f1; a=3: 7=1; b=1: 8=1");
+                        "a=1: 1=1 2=2|3=histogram(1) 4=histogram(2),not-reset "
+                        "5=histogram(3),not-reset|6=float-histogram(1); a=3: 7=1; b=1: 8=1");
     block_release(b);
 }
 
@@ -124,7 +126,8 @@ static void block_stats_count_written_data(void **state)
     assert_true(write_block(&meta, series, &written));
 
     /* The second series takes 14 bytes of padding, a length, 7 bytes and a checksum. */
-    const struct block_stats wanted = { 8, 4, 4, 3, 5, 0, 26, 6 + chunk_of("6=f1").bytes.n };
+    const struct block_stats wanted = { 8, 4, 4,  3,
+                                        5, 0, 26, 6 + chunk_of("6=float-histogram(1)").bytes.n };
     assert_memory_equal(&meta.stats, &wanted, sizeof wanted);
 }
 

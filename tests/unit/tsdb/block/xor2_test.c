@@ -49,8 +49,9 @@ static void xor2_chunks_decode_and_truncation_is_an_error(void **state)
  * sample or the error. */
 static const char *last_of(unsigned n, const char *bits)
 {
-    const struct str bytes =
-        bits_of(text_of("16:%u 8:0 8:2 f:2 8:128 8:137 8:122 0 %s", n, bits).p);
+    const struct str bytes = bits_of(
+        text_of("int16(%u) int8(0) int8(2) double(2) int8(128) int8(137) int8(122) 0 %s", n, bits)
+            .p);
     int64_t t[4];
     double v[4];
     if (!xor2_decode((const uint8_t *)bytes.p, bytes.n, t, v, &w.err))
@@ -68,19 +69,19 @@ static void each_xor2_bit_prefix_decodes_its_time_and_value(void **state)
         const char *bits, *last;
     } cases[] = {
         { 3, "0", "0 2" },
-        { 3, "10 1 5:12 6:1 1", "0 3" },
-        { 3, "10 1 5:0 6:0 1 63:0", "0 -2" },
-        { 3, "10 0 1 63:0", "0 -2" },
-        { 3, "10 1 5:2 6:63 64:0 64:0", "chunk ends inside a sample" },
-        { 3, "110 13:4095 0", "4095 2" },
-        { 3, "110 13:-4096 110 5:12 6:1 1", "-4096 3" },
-        { 3, "1110 20:524287 111", "524287 stale" },
-        { 3, "1110 20:-524288 110 5:12 6:1 1", "-524288 3" },
-        { 3, "11110 64:-1000000 110 5:12 6:1 1", "-1000000 3" },
+        { 3, "10 1 int5(12) int6(1) 1", "0 3" },
+        { 3, "10 1 int5(0) int6(0) 1 int63(0)", "0 -2" },
+        { 3, "10 0 1 int63(0)", "0 -2" },
+        { 3, "10 1 int5(2) int6(63) int64(0) int64(0)", "chunk ends inside a sample" },
+        { 3, "110 int13(4095) 0", "4095 2" },
+        { 3, "110 int13(-4096) 110 int5(12) int6(1) 1", "-4096 3" },
+        { 3, "1110 int20(524287) 111", "524287 stale" },
+        { 3, "1110 int20(-524288) 110 int5(12) int6(1) 1", "-524288 3" },
+        { 3, "11110 int64(-1000000) 110 int5(12) int6(1) 1", "-1000000 3" },
         { 3, "11111", "0 stale" },
         { 4, "11111 0", "0 2" },
-        { 4, "11111 110 13:1 0", "1 2" },
-        { 4, "10 1 5:12 6:2 10  110 13:1 10 11", "1 2.5" },
+        { 4, "11111 110 int13(1) 0", "1 2" },
+        { 4, "10 1 int5(12) int6(2) 10  110 int13(1) 10 11", "1 2.5" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
@@ -89,8 +90,8 @@ static void each_xor2_bit_prefix_decodes_its_time_and_value(void **state)
 static void xor2_decoder_skips_start_times_and_never_xors_with_stale_nan(void **state)
 {
     (void)state;
-    const struct str bytes =
-        bits_of("16:3 8:129 8:2 f:stale 8:255 8:127  8:1 110 5:1 6:1 1 10 111  0 110 111111");
+    const struct str bytes = bits_of("int16(3) int8(129) int8(2) double(stale) int8(255) int8(127) "
+                                     " int8(1) 110 int5(1) int6(1) 1 10 111  0 110 111111");
     int64_t t[3];
     double v[3];
     assert_true(xor2_decode((const uint8_t *)bytes.p, bytes.n, t, v, &w.err));

@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/wire/crc.h"
+#include "lib/cut.h"
 #include "lib/memfs.h"
 #include "tsdb/wal/checkpoint_int.h"
 #include "tsdb/wal/record_int.h"
@@ -215,27 +216,42 @@ static void wal_dir_size_includes_one_level_of_subdirectories(void **state)
 
 /* ---- reading ---- */
 
-/* Creates a segment from words. TYPE:TEXT is a fragment whose first byte is TYPE in hex, =N fills
- * the page except for N bytes, and any other word is hex data. */
+/* Appends a record fragment with a valid length and checksum. */
+static void append_fragment(struct str type, struct str data)
+{
+    static const struct str types[] = {
+        [0x01] = STR_INIT("full"),      [0x02] = STR_INIT("first"),
+        [0x03] = STR_INIT("middle"),    [0x04] = STR_INIT("last"),
+        [0x05] = STR_INIT("type5"),     [0x09] = STR_INIT("full+snappy"),
+        [0x11] = STR_INIT("full+zstd"),
+    };
+    const size_t type_byte = str_index(types, ARRAY_LEN(types), type);
+    assert_true(type_byte < ARRAY_LEN(types));
+
+    buf_byte(&bytes, (char)type_byte);
+    buf_be16(&bytes, (uint16_t)data.n);
+    buf_be32(&bytes, crc32c(0, data.p, data.n));
+    buf_str(&bytes, data);
+}
+
+/* Creates a segment from fragments such as first(TEXT) and from hex(BYTES). fill-page-except(N) is
+ * a record of equals signs that leaves N bytes of its page free. */
 static void give_segment(uint32_t number, const char *text)
 {
-    struct str word;
     buf_reset(&bytes);
-    for (struct str rest = str_c(text); str_split(&rest, ' ', &word);) {
-        const bool is_fragment = str_contains(word, STR(":")), fills = str_starts(word, STR("="));
-        const size_t n =
-            fills ? ROOM - bytes.n % PAGE - (size_t)(word.p[1] - '0') : str_from(word, 3).n;
-        buf_unhex(&bytes,
-                  fills ? "01" : PATH("%.*s", STR_ARG(is_fragment ? str_sub(word, 0, 2) : word)).p);
-        if (!is_fragment && !fills)
-            continue;
-        buf_be16(&bytes, (uint16_t)n);
-        buf_be32(&bytes, 0);
-        if (fills)
-            buf_fill(&bytes, '=', n);
-        else
-            buf_str(&bytes, str_from(word, 3));
-        put_be32(bytes.p + bytes.n - n - 4, crc32c(0, bytes.p + bytes.n - n, n));
+    for (struct str rest = str_c(text); rest.n > 0;) {
+        const struct str name = str_trim(cut_before(&rest, "("));
+        const struct str argument = cut_before(&rest, ")");
+        if (str_eq(name, STR("hex"))) {
+            buf_unhex(&bytes, PATH("%.*s", STR_ARG(argument)).p);
+        } else if (str_eq(name, STR("fill-page-except"))) {
+            struct buf filler = { 0 };
+            buf_fill(&filler, '=', ROOM - bytes.n % PAGE - (size_t)(argument.p[0] - '0'));
+            append_fragment(STR("full"), buf_view(&filler));
+            buf_deinit(&filler);
+        } else {
+            append_fragment(name, argument);
+        }
     }
     memfs_put(disk, WAL_SEGMENT_PATH(STR("w"), number), buf_view(&bytes));
 }
@@ -251,11 +267,12 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
     if (!ok)
         return err.text;
     while ((ok = wal_reader_next(&r, &record, &got, &err)) && got)
-        buf_printf(&bytes, "%.*s@%u:%d-%d ", STR_ARG(str_sub(record, 0, 3)), r.segment,
-                   (int)r.record_at, (int)r.record_end);
+        buf_printf(&bytes, "'%.*s' in segment %u at %d-%d; ", STR_ARG(str_sub(record, 0, 3)),
+                   r.segment, (int)r.record_at, (int)r.record_end);
     assert_false(got);
     if (!ok)
-        buf_printf(&bytes, "| %s | %u:%d", err.text, r.segment, (int)r.record_end);
+        buf_printf(&bytes, "| %s | valid up to segment %u offset %d", err.text, r.segment,
+                   (int)r.record_end);
     wal_reader_close(&r);
     wal_reader_close(&r);
     return buf_view(&bytes).p;
@@ -263,44 +280,66 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
 
 static void wal_reader_reports_corruption_and_last_record_end(void **state)
 {
-#define AT "| corruption in segment w/00000001 at "
+#define CORRUPTION_AT "| corruption in segment w/00000001 at "
     static const char *const cases[][2] = {
         { "", "" },
-        { "01:b 02:c 03:d 04:e 09: 01:f", "b@1:0-8 cde@1:8-32 @1:32-39 f@1:39-47 " },
-        { "=6 000000000000 01:b", "===@1:0-32762 b@1:32768-32776 " },
-        { "=7 02: 04:b", "===@1:0-32761 b@1:32761-32776 " },
-        { "01:b 0100", "b@1:0-8 @1:8-15 " }, /* A segment reads as if zeros followed its end. */
-        { "=6 01", "===@1:0-32762 " AT "32768: unexpected non-zero byte in padded page | 1:32762" },
-        { "01:b 000001", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
-        { "01:b 08", "b@1:0-8 " AT "32768: unexpected non-zero byte in padded page | 1:8" },
-        { "01:b 05:c", "b@1:0-8 " AT "8: unexpected record type 5 | 1:8" },
-        { "017ffa", AT "0: invalid record size 32762 | 1:0" },
-        { "01000100000001 00", AT "8: unexpected checksum 527d5351, expected 1 | 1:0" },
-        { "02:b 01:c", AT "8: unexpected full record | 1:0" },
-        { "02:b 02:c", AT "8: unexpected first record | 1:0" },
-        { "03:b", AT "0: unexpected middle record, dropping buffer | 1:0" },
-        { "01:b 04:c", "b@1:0-8 " AT "8: unexpected last record, dropping buffer | 1:8" },
-        { "01:b 02:c", "b@1:0-8 " AT "32768: last record is torn | 1:8" },
+        { "full(b) first(c) middle(d) last(e) full+snappy() full(f)",
+          "'b' in segment 1 at 0-8; 'cde' in segment 1 at 8-32; '' in segment 1 at "
+          "32-39; 'f' in segment 1 at 39-47; " },
+        { "fill-page-except(6) hex(000000000000) full(b)",
+          "'===' in segment 1 at 0-32762; 'b' in segment 1 at 32768-32776; " },
+        { "fill-page-except(7) first() last(b)",
+          "'===' in segment 1 at 0-32761; 'b' in segment 1 at 32761-32776; " },
+        { "full(b) hex(0100)", "'b' in segment 1 at 0-8; '' in segment 1 at "
+                               "8-15; " }, /* A segment reads as if zeros followed its end. */
+        { "fill-page-except(6) hex(01)",
+          "'===' in segment 1 at 0-32762; " CORRUPTION_AT
+          "32768: unexpected non-zero byte in padded page | valid up to segment 1 "
+          "offset 32762" },
+        { "full(b) hex(000001)", "'b' in segment 1 at 0-8; " CORRUPTION_AT
+                                 "32768: unexpected non-zero byte in padded page | "
+                                 "valid up to segment 1 offset 8" },
+        { "full(b) hex(08)", "'b' in segment 1 at 0-8; " CORRUPTION_AT
+                             "32768: unexpected non-zero byte in padded page | "
+                             "valid up to segment 1 offset 8" },
+        { "full(b) type5(c)", "'b' in segment 1 at 0-8; " CORRUPTION_AT
+                              "8: unexpected record type 5 | valid up to segment 1 offset 8" },
+        { "hex(017ffa)",
+          CORRUPTION_AT "0: invalid record size 32762 | valid up to segment 1 offset 0" },
+        { "hex(01000100000001) hex(00)",
+          CORRUPTION_AT "8: unexpected checksum 527d5351, expected 1 | valid up to "
+                        "segment 1 offset 0" },
+        { "first(b) full(c)",
+          CORRUPTION_AT "8: unexpected full record | valid up to segment 1 offset 0" },
+        { "first(b) first(c)",
+          CORRUPTION_AT "8: unexpected first record | valid up to segment 1 offset 0" },
+        { "middle(b)", CORRUPTION_AT "0: unexpected middle record, dropping buffer "
+                                     "| valid up to segment 1 offset 0" },
+        { "full(b) last(c)", "'b' in segment 1 at 0-8; " CORRUPTION_AT
+                             "8: unexpected last record, dropping buffer | valid "
+                             "up to segment 1 offset 8" },
+        { "full(b) first(c)", "'b' in segment 1 at 0-8; " CORRUPTION_AT
+                              "32768: last record is torn | valid up to segment 1 offset 8" },
     };
-#undef AT
+#undef CORRUPTION_AT
     (void)state;
-    give_segment(0, "01:a");
+    give_segment(0, "full(a)");
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         give_segment(1, cases[i][0]);
-        assert_string_equal(read_all(0, 1, 0), PATH("a@0:0-8 %s", cases[i][1]).p);
+        assert_string_equal(read_all(0, 1, 0), PATH("'a' in segment 0 at 0-8; %s", cases[i][1]).p);
     }
-    give_segment(1, "09:b");
-    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| 1:0")));
-    give_segment(1, "01:b 11:c");
-    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| 1:8")));
-    assert_true(str_ends(str_c(read_all(1, 1, 8)), STR("| 1:8")));
+    give_segment(1, "full+snappy(b)");
+    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| valid up to segment 1 offset 0")));
+    give_segment(1, "full(b) full+zstd(c)");
+    assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| valid up to segment 1 offset 8")));
+    assert_true(str_ends(str_c(read_all(1, 1, 8)), STR("| valid up to segment 1 offset 8")));
     assert_string_equal(read_all(1, 0, 0), "");
     assert_string_equal(read_all(2, 2, 0),
                         "open WAL segment: 2: open w/00000002: no such file or directory");
-    give_segment(1, "01:b 01:c");
-    assert_string_equal(
-        read_all(1, 2, 8),
-        "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
+    give_segment(1, "full(b) full(c)");
+    assert_string_equal(read_all(1, 2, 8),
+                        "'c' in segment 1 at 8-16; | open WAL segment: 2: open w/00000002: no such "
+                        "file or directory | valid up to segment 1 offset 16");
 }
 
 static void wal_segment_truncated_during_read_is_corrupt(void **state)
@@ -311,7 +350,9 @@ static void wal_segment_truncated_during_read_is_corrupt(void **state)
     (void)state;
 
     /* The read-ahead that starts at b ends after c. */
-    give_segment(0, "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d");
+    give_segment(0, "full(a) full(b) fill-page-except(0) fill-page-except(0) fill-page-except(0) "
+                    "fill-page-except(0) fill-page-except(0) fill-page-except(0) "
+                    "fill-page-except(0) fill-page-except(0) full(c) full(d)");
     assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
     while (r.offset < 8 * PAGE)
         assert_true(wal_reader_next(&r, &record, &got, &err) && got);
@@ -347,8 +388,8 @@ static void wal_segments_are_sorted_and_repair_is_durable(void **state)
     (void)state;
     memfs_put(disk, STR("w/10"), STR(""));
     memfs_put(disk, STR("w/other"), STR(""));
-    give_segment(11, "01:a");
-    give_segment(9, "=0 01:b");
+    give_segment(11, "full(a)");
+    give_segment(9, "fill-page-except(0) full(b)");
     assert_true(wal_segments_list(fs, STR("w"), &s, &err));
     assert_true(s.n == 3 && s.v[0] == 9 && s.v[1] == 10 && s.v[2] == 11);
     wal_segments_deinit(&s);
@@ -476,7 +517,7 @@ static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
     const char *records = read_all(9, 9, 0);
     size_t n = 0;
     for (size_t i = 0; i < bytes.n; i++)
-        n += records[i] == '@';
+        n += records[i] == ';';
     assert_int_equal(n, 3);
     wal_times_deinit(&times);
 }
