@@ -1,6 +1,6 @@
 /* Fuzzes the exposition reader of `check metrics` and `push metrics`. Accepted input must give
  * metric families whose samples match the reported count. */
-#include "cmd/tocsinctl/metrics/promtool_exposition_int.h"
+#include "cmd/tocsinctl/metrics/exposition_int.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 

@@ -4,7 +4,7 @@
  * The tables follow the same conventions as those in commands.c. */
 #include "base/compiler.h"
 #include "cmd/tocsinctl/commands_int.h"
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #define SERVER_ARG   "Base URL of the server, unless --url gives it."
 #define LOCAL_SERVER "Without --url, the server is " PROMTOOL_DEFAULT_URL "."

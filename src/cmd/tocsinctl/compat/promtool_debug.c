@@ -1,6 +1,6 @@
 /* The `debug` subcommands, which download a server's metrics and Go profiles into debug.tar.gz. An
  * endpoint that the server does not provide is skipped with a warning. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #include "base/wire/gzip.h"
 #include "io/os/fs_posix.h"

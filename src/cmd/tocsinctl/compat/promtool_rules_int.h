@@ -2,7 +2,7 @@
 #ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_RULES_INT_H
 #define TOCSIN_CMD_TOCSINCTL_PROMTOOL_RULES_INT_H
 
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 struct promtool_lint {
     bool duplicates;     /* Report duplicate rules. */

@@ -1,4 +1,5 @@
 /* The schema of the YAML files that `test rules` reads. */
+#include "cmd/tocsinctl/query/query_int.h"
 #include "cmd/tocsinctl/test/rule_test_int.h"
 
 #include "model/config_types.h"

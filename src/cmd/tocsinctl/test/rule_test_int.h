@@ -4,7 +4,7 @@
 #define TOCSIN_CMD_TOCSINCTL_RULE_TEST_INT_H
 
 #include "base/yaml/bind.h"
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 #include "config/finding.h"
 
 /* ---- Test files (rule_test_file.c) ---- */

@@ -1,11 +1,11 @@
 /* The subcommand `check metrics`. It checks an exposition against the Prometheus naming conventions
  * and, with --extended, counts the series of each metric. The checks correspond to those of
  * promlint in client_golang. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #include "base/map.h"
 #include "base/mem.h"
-#include "cmd/tocsinctl/metrics/promtool_exposition_int.h"
+#include "cmd/tocsinctl/metrics/exposition_int.h"
 
 #define COLUMN_GAP 4
 

@@ -1,7 +1,7 @@
 /* The subcommand `push metrics`. It sends each file in the text format as one remote write request,
  * in protocol version 1.0 or 2.0. The field numbers are those of the remote write specifications.
  */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #include "base/backoff.h"
 #include "base/map.h"
@@ -10,7 +10,7 @@
 #include "base/wire/pb.h"
 #include "base/wire/snappy.h"
 #include "base/wire/varint.h"
-#include "cmd/tocsinctl/metrics/promtool_exposition_int.h"
+#include "cmd/tocsinctl/metrics/exposition_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "longterm/remote/remote_config.h"

@@ -3,7 +3,7 @@
  * A query is sent to a server or, with --storage.tsdb.path, evaluated on a data directory that is
  * opened read-only. Both paths produce the JSON of the HTTP API, so they share the code that prints
  * results. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/query/query_int.h"
 
 #include "base/json/writer.h"
 #include "base/num.h"

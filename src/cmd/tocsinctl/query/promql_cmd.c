@@ -1,6 +1,6 @@
 /* The `promql` subcommands, which format an expression and set or delete a label matcher in all of
  * its selectors, and `test promql`, which runs PromQL test scripts. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #include "promql/promql.h"
 #include "promql/testscript.h"

@@ -7,8 +7,8 @@
  *
  * Memory use is proportional to the size of the text. The upstream counterpart is
  * expfmt/text_parse.go in prometheus/common. */
-#ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_EXPOSITION_INT_H
-#define TOCSIN_CMD_TOCSINCTL_PROMTOOL_EXPOSITION_INT_H
+#ifndef TOCSIN_CMD_TOCSINCTL_EXPOSITION_INT_H
+#define TOCSIN_CMD_TOCSINCTL_EXPOSITION_INT_H
 
 #include "base/clock.h"
 #include "model/expfmt/parse.h"

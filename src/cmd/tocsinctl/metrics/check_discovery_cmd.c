@@ -1,6 +1,6 @@
 /* The subcommand `check service-discovery`. It runs discovery for one job and prints each target's
  * labels before and after relabeling. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
 #include "base/version.h"
 #include "cmd/tocsinctl/config/config_int.h"

@@ -1,7 +1,7 @@
 /* The subcommand `query analyze`, which reports how many buckets of each histogram are populated. A
  * native histogram sample lists its buckets. A classic histogram is assembled from its series,
  * ordered by the `le` label. The output format is promtool's. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/query/query_int.h"
 
 #include "base/map.h"
 #include "base/num.h"

@@ -1,6 +1,6 @@
 /* A line-by-line parser of the Prometheus text format for `check metrics` and `push metrics`. The
  * header describes how it differs from the scrape parser. Syntax errors have promtool's wording. */
-#include "cmd/tocsinctl/metrics/promtool_exposition_int.h"
+#include "cmd/tocsinctl/metrics/exposition_int.h"
 
 #include "base/map.h"
 #include "base/mem.h"

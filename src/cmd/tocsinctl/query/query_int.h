@@ -1,38 +1,12 @@
-/* The promtool subcommands and their shared helpers. Scripts parse promtool's output, so these
- * subcommands use its wording, and keep its order of messages on stdout and stderr. Results are
- * allocated in ctl->arena. A function without an err parameter reports errors in ctl->err. */
-#ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
-#define TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
+/* Sends PromQL queries to a server, and reads and prints their results in promtool's formats.
+ * Results are allocated in ctl->arena. A function without an err parameter reports errors in
+ * ctl->err. */
+#ifndef TOCSIN_CMD_TOCSINCTL_QUERY_INT_H
+#define TOCSIN_CMD_TOCSINCTL_QUERY_INT_H
 
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/compat/promtool_int.h"
 
-#include <stdbool.h>
-
-#define PROMTOOL_LINT_CODE 3 /* The exit code when only lint checks failed. */
-
-#define PROMTOOL_DEFAULT_URL "http://localhost:9090" /* For the commands that have a default. */
-
-/* The subcommands. Each returns the exit code. */
-int promtool_check_config(struct ctl *ctl);
-int promtool_check_rules(struct ctl *ctl);
-int promtool_check_web_config(struct ctl *ctl);
-int promtool_check_healthy(struct ctl *ctl);
-int promtool_check_ready(struct ctl *ctl);
-int promtool_check_metrics(struct ctl *ctl);
-int promtool_check_sd(struct ctl *ctl);
-int promtool_query_analyze(struct ctl *ctl);
-int promtool_test_rules(struct ctl *ctl);
-int promtool_debug_pprof(struct ctl *ctl);
-int promtool_debug_metrics(struct ctl *ctl);
-int promtool_debug_all(struct ctl *ctl);
-int promtool_push_metrics(struct ctl *ctl);
-int promtool_promql_format(struct ctl *ctl);
-int promtool_promql_set(struct ctl *ctl);
-int promtool_promql_delete(struct ctl *ctl);
-int promtool_create_rule_blocks(struct ctl *ctl);
-
-/* Flushes ctl->out to stdout and then prints a message to stderr, which preserves their order. */
-void promtool_eprintf(struct ctl *ctl, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* ---- Queries (query_cmd.c) ---- */
 
 /* Parses Unix seconds or an RFC 3339 time into milliseconds. */
 MUST_CHECK bool promtool_parse_time(struct str text, wall_ms *t, struct err *err);
@@ -40,16 +14,6 @@ MUST_CHECK bool promtool_parse_time(struct str text, wall_ms *t, struct err *err
 /* Parses the value of a time flag. Leaves *t unchanged if text is empty. `what` names the time in
  * the error message, for example "start". */
 MUST_CHECK bool promtool_flag_time(struct ctl *ctl, struct str text, const char *what, wall_ms *t);
-
-/* A growing list of paths in the arena. */
-struct promtool_files {
-    struct str *v;
-    size_t n, capacity;
-};
-
-/* Appends the paths that match a glob pattern to files. It is not an error if none match. */
-MUST_CHECK bool promtool_glob(struct ctl *ctl, struct str pattern, struct promtool_files *files,
-                              struct err *err);
 
 /* The parameters of a query. */
 struct promtool_query {
@@ -72,7 +36,7 @@ MUST_CHECK bool promtool_fetch_range(struct ctl *ctl, const struct promtool_quer
 MUST_CHECK bool promtool_fetch_instant(struct ctl *ctl, const struct promtool_query *query,
                                        struct promtool_result *result);
 
-/* ---- Query results (promtool_response.c) ---- */
+/* ---- Query results (results.c) ---- */
 
 struct promtool_series {
     struct labels labels;          /* Allocated in the reader's arena. */

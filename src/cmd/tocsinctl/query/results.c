@@ -1,7 +1,7 @@
 /* Prints query results as promtool does. The API's JSON is decoded and formatted again, so sample
  * values never have an exponent. Text output sorts the series of a matrix by labels. The text
  * format is that of the model package in prometheus/common. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/query/query_int.h"
 
 #include "base/json/writer.h"
 #include "base/mem.h"

@@ -4,7 +4,7 @@
  * The results of all rules for one block's time range are collected as OpenMetrics text and passed
  * to the importer. The importer cannot add samples that are older than the last sample of their
  * series. A rule whose name already occurs in the text therefore starts another block. */
-#include "cmd/tocsinctl/promtool_int.h"
+#include "cmd/tocsinctl/query/query_int.h"
 
 #include "base/map.h"
 #include "base/minmax.h"
