@@ -18,20 +18,32 @@ struct shared_options {
     struct role_options o;
 };
 
+/* A subcommand for each role, which has only the role's name. */
+struct role_commands {
+    struct command commands[ARRAY_LEN(roles)];
+    const struct command *list[ARRAY_LEN(roles)];
+};
+
+static void role_commands_init(struct role_commands *subcommands)
+{
+    for (size_t i = 0; i < ARRAY_LEN(roles); i++) {
+        subcommands->commands[i] = (struct command){ .name = roles[i]->name };
+        subcommands->list[i] = &subcommands->commands[i];
+    }
+}
+
 const struct role *role_find(struct arena *arena, int argc, char **argv)
 {
     static const struct flag shared[] = { ROLE_FLAGS(struct shared_options, o) };
-    struct command subcommands[ARRAY_LEN(roles)];
+    struct role_commands subcommands;
+    role_commands_init(&subcommands);
 
     /* Parsing fails at the first role-specific flag. By then the name has been read. */
     struct err ignored = { 0 };
-    for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        subcommands[i] = (struct command){ .name = roles[i]->name };
-
     const struct command program = { .flags = shared,
                                      .flags_count = ARRAY_LEN(shared),
-                                     .commands = subcommands,
-                                     .commands_count = ARRAY_LEN(subcommands) };
+                                     .commands = subcommands.list,
+                                     .commands_count = ARRAY_LEN(roles) };
 
     struct command_line line = { .arena = arena,
                                  .values = ARENA_NEW(arena, struct shared_options) };
@@ -39,7 +51,7 @@ const struct role *role_find(struct arena *arena, int argc, char **argv)
         return NULL;
     /* line.path[0] is the program, and line.path[1] is the subcommand that was named. */
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        if (line.path[1] == &subcommands[i])
+        if (line.path[1] == subcommands.list[i])
             return roles[i];
     return NULL;
 }
@@ -53,11 +65,11 @@ void roles_write(struct buf *out)
 
 struct str roles_similar(struct str word)
 {
-    struct command subcommands[ARRAY_LEN(roles)];
-    for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        subcommands[i] = (struct command){ .name = roles[i]->name };
+    struct role_commands subcommands;
+    role_commands_init(&subcommands);
     return command_line_similar_child(
-        &(struct command){ .commands = subcommands, .commands_count = ARRAY_LEN(roles) }, word);
+        &(struct command){ .commands = subcommands.list, .commands_count = ARRAY_LEN(roles) },
+        word);
 }
 
 int roles_usage_error(const char *program, const struct command_line *line, const struct err *err)
@@ -100,7 +112,7 @@ int role_main(const struct role *role, struct arena *arena, int argc, char **arg
     struct buf out = { 0 };
     int code = 0;
     struct str name = arena_printf(arena, "tocsin %s", role->name);
-    const struct command subcommand = { .name = role->name };
+    const struct command *subcommand = &(struct command){ .name = role->name };
     const struct command program = { .flags = role->flags->flags,
                                      .flags_count = role->flags->flags_count,
                                      .commands = &subcommand,

@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 #include "base/version.h"
 #include "base/yaml/doc.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "io/net/host_plugins.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
@@ -187,9 +188,8 @@ void ctl_write_time(struct json_writer *writer, struct str key, const struct go_
     writer->need_comma = true;
 }
 
-struct str_list ctl_matcher_texts(struct ctl *ctl)
+struct str_list ctl_matcher_texts(struct ctl *ctl, struct str_list texts)
 {
-    struct str_list texts = ctl->flags.matchers;
     struct matcher m;
     struct err ignored = { 0 };
     if (texts.n == 0)
@@ -443,8 +443,9 @@ static void note_implied_command(struct ctl *ctl)
 {
     const struct command_line *line = ctl->line;
     struct str word = line->implying_word;
-    if (ctl->persona != CTL_TOCSINCTL || word.n == 0 || !ctl_shows_notes(ctl) ||
-        ctl->flags.matchers.n == 0)
+    const struct command *leaf = command_line_leaf(line);
+    const bool takes_matchers = leaf->args_count && strcmp(leaf->args[0].name, "matcher") == 0;
+    if (ctl->persona != CTL_TOCSINCTL || word.n == 0 || !ctl_shows_notes(ctl) || !takes_matchers)
         return;
     for (size_t i = 0; i < word.n; i++)
         if (word.p[i] < 'a' || word.p[i] > 'z')
@@ -463,7 +464,7 @@ static void note_implied_command(struct ctl *ctl)
 static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, char **argv)
 {
     struct command_line line = { .arena = ctl->arena,
-                                 .values = ctl,
+                                 .values = &ctl->flags,
                                  .source = default_for,
                                  .source_arg = defaults,
                                  .rejects_typos = ctl->persona == CTL_TOCSINCTL };
@@ -478,7 +479,7 @@ static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, 
         ctl_reject_command_line(ctl);
 
         /* The exit code 1 of this command means that it found differences. */
-        return line.depth > 0 && line.path[line.depth - 1]->run == ctl_shadow_report ? 2 : 1;
+        return line.depth > 0 && line.path[line.depth - 1] == &shadow_report_command ? 2 : 1;
     }
 
     if (line.version) {
@@ -488,6 +489,8 @@ static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, 
 
     const struct command *leaf = command_line_leaf(&line);
     if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run) {
+        ctl->command_flags = line.path_values[line.depth - 1];
+        ctl->group_flags = line.path_values[line.depth - 2];
         note_implied_command(ctl);
         return read_features(ctl) ? leaf->run(ctl) : 1;
     }
@@ -503,48 +506,52 @@ static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, 
 
 /* Returns a copy of a command without aliases and extensions. amtool reads these words as alert
  * names, and so must a replacement. */
-static struct command without_extensions(struct arena *arena, const struct command *command)
+static const struct command *without_extensions(struct arena *arena, const struct command *command)
 {
-    struct command copy = *command,
-                   *kept = arena_alloc_array(arena, command->commands_count, sizeof *kept);
-    copy.aliases = NULL;
-    copy.is_unlisted = false;
-    copy.commands = kept;
-    copy.commands_count = 0;
+    const struct command **kept =
+        arena_alloc_array(arena, command->commands_count, sizeof(struct command *));
+    struct command *copy = ARENA_NEW(arena, struct command);
+    *copy = *command;
+    copy->aliases = NULL;
+    copy->is_unlisted = false;
+    copy->commands = kept;
+    copy->commands_count = 0;
     for (size_t i = 0; i < command->commands_count; i++)
-        if (!command->commands[i].is_extension)
-            kept[copy.commands_count++] = without_extensions(arena, &command->commands[i]);
+        if (!command->commands[i]->is_extension)
+            kept[copy->commands_count++] = without_extensions(arena, command->commands[i]);
     return copy;
 }
 
 /* Returns the commands of amtool and promtool in one table, which starts with those for
  * alerting. */
-static struct command combined_program(struct arena *arena)
+static const struct command *combined_program(struct arena *arena)
 {
     static const char *const leading[] = { "alert",    "silence",  "check",  "config",
                                            "receiver", "template", "listen", "heartbeat",
                                            "cluster",  "shadow",   "reload", "token",
                                            "backup",   "restore",  NULL };
     static const struct command *const tables[] = { &amtool_program, &promtool_program };
-    struct command *all = arena_alloc_array(
-        arena, amtool_program.commands_count + promtool_program.commands_count, sizeof *all);
+    const struct command **all =
+        arena_alloc_array(arena, amtool_program.commands_count + promtool_program.commands_count,
+                          sizeof(struct command *));
     size_t count = 0;
 
     for (const char *const *name = leading; *name; name++) {
         for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
             const struct command *command = command_line_find_child(tables[i], str_c(*name));
             if (command)
-                all[count++] = *command;
+                all[count++] = command;
         }
     }
     for (size_t i = 0; i < ARRAY_LEN(tables); i++)
         for (size_t k = 0; k < tables[i]->commands_count; k++)
-            if (!str_is_one_of(str_c(tables[i]->commands[k].name), leading))
+            if (!str_is_one_of(str_c(tables[i]->commands[k]->name), leading))
                 all[count++] = tables[i]->commands[k];
 
-    struct command program = amtool_program;
-    program.commands = all;
-    program.commands_count = count;
+    struct command *program = ARENA_NEW(arena, struct command);
+    *program = amtool_program;
+    program->commands = all;
+    program->commands_count = count;
     return program;
 }
 
@@ -568,18 +575,16 @@ int ctl_main(int argc, char **argv, const char *commit)
 
     const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
     struct ctl ctl = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
-    struct command program;
     if (strcmp(ctl.name, "promtool") == 0) {
         ctl.persona = CTL_PROMTOOL;
-        program = without_extensions(&arena, &promtool_program);
+        ctl.program = without_extensions(&arena, &promtool_program);
     } else if (strcmp(ctl.name, "amtool") == 0) {
         ctl.persona = CTL_AMTOOL;
-        program = without_extensions(&arena, &amtool_program);
+        ctl.program = without_extensions(&arena, &amtool_program);
     } else {
         ctl.persona = CTL_TOCSINCTL;
-        program = combined_program(&arena);
+        ctl.program = combined_program(&arena);
     }
-    ctl.program = &program;
 
     log_configure(LOG_WARN, LOG_LOGFMT);
     int code = run_subcommand(&ctl, &defaults, argc, argv);

@@ -1,7 +1,8 @@
 /* The command-line client. tocsinctl offers the subcommands of amtool and promtool, and some of its
  * own. When invoked as amtool or promtool, it replaces that program.
  *
- * A subcommand is a function that receives a struct ctl. It reads its flags from ctl->flags,
+ * A subcommand is a struct command (see commands_int.h) with a struct for its flags, and a function
+ * that receives a struct ctl. The function takes its flags from ctl->command_flags,
  * appends its output to ctl->out and returns the exit code. ctl_main() writes ctl->out to stdout
  * whether or not the subcommand succeeded. On failure, the subcommand sets ctl->err and returns
  * ctl_fail(ctl).
@@ -32,92 +33,17 @@
 
 #define CTL_NS_PER_MS 1000000 /* Duration flags hold nanoseconds. */
 
-/* The values of flags that only promtool's subcommands have. */
-struct promtool_flags {
-    bool experimental, syntax_only, lint_fatal, ignore_unknown, agent, debug, diff, coverage;
-    struct str lint, server, job, junit, match_type, write_path, message, metric_type, sandbox;
-    int64_t eval_interval_ns, span_ns;
-    int64_t lookback_ns, wait_ns;
-    struct str_list run;
-};
-
-/* The values of all flags and arguments. The command tables describe each of them. */
-struct ctl_flags {
-    /* Global flags. */
+/* The values of the flags that no single command owns. */
+struct ctl_shared_flags {
+    /* The global flags, which commands.c describes. */
     struct str date_format, output, http_config_file;
-    struct str_list urls;
-    bool verbose, version_check;
+    struct str_list urls, enable_features;
+    bool verbose, version_check, experimental;
     int64_t timeout_ns;
-    struct str_list enable_features;
 
-    /* Flags and arguments that several groups of commands have. */
-    struct str_list matchers; /* Also holds the labels of `alert add` and `config routes test`. */
-    struct str_list headers;  /* Each is "NAME=VALUE". ctl_http() sends them. */
-    struct str_list labels, annotations, ids, queries, files, test_files;
-    struct str receiver, fingerprint, author, comment, start, end, config_file, input_file, format;
-    struct str extensions_file, production_url;
-    int64_t within_ns, limit;
-    bool quiet, extended;
-
-    /* The remaining flags, by the command that they mainly belong to. */
-    struct {
-        bool inhibited, silenced, active, unprocessed, failed, missed;
-        struct str generator_url, sort;
-    } alert;
-    struct {
-        bool expired, require_comment, force, preview, dry_run;
-        struct str created_by, id, duration, during, owner;
-        int64_t workers;
-    } silence;
-    struct {
-        struct str verify_receivers;
-        bool tree;
-    } routes;
-    struct {
-        struct str_list globs;
-        struct str text, type, data;
-    } template;
-    struct {
-        int64_t interval_ns, polls;
-    } watch;
-    struct {
-        bool lint, strict, rollback;
-        struct str_list ignored, path_maps;
-    } check;
-    struct {
-        struct str address;
-        int64_t count;
-    } listen;
-    struct {
-        struct str config, config_file, marker, details;
-        bool unmark;
-    } bucket;
-    struct {
-        struct str name;
-        struct str_list roles;
-    } token;
-    struct {
-        struct str file, storage_path, ruler_path;
-        struct str_list skipped_parts;
-        bool tsdb, verify_only;
-    } backup;
-    struct {
-        bool resolved, send;
-        struct str external_url;
-    } receiver_test;
-    struct {
-        bool all_rules;
-    } backtest;
-    struct {
-        struct str start, end, step, time;
-    } query;
-    struct {
-        struct str path, match, output_dir, out_path;
-        struct str_list args;
-        bool human, exact_block_duration;
-        int64_t min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
-    } tsdb;
-    struct promtool_flags promtool;
+    /* Only some commands offer these flags, but shared code applies them. */
+    struct str_list headers; /* Each is "NAME=VALUE". ctl_http() sends them. */
+    bool quiet;              /* ctl_progress() prints nothing. */
 };
 
 /* The state of one invocation. */
@@ -128,8 +54,10 @@ struct ctl {
     const struct command *program;
     struct arena *arena;
     struct command_line *line;
-    struct ctl_flags flags;
-    struct buf out; /* Output that has not been written to stdout yet. */
+    struct ctl_shared_flags flags;
+    void *command_flags;     /* The struct that the running subcommand declares. */
+    const void *group_flags; /* That of its parent, such as `query` for `query range`. */
+    struct buf out;          /* Output that has not been written to stdout yet. */
     struct err err;
     struct str hint;    /* How to correct the error, or empty. Only tocsinctl prints it. */
     bool no_blank_line; /* No blank line follows the error message. */
@@ -288,11 +216,11 @@ MUST_CHECK bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path,
  * must be connected. Fails like ctl_api_ok(). */
 MUST_CHECK bool ctl_server_post(struct ctl *ctl, struct str path);
 
-/* Fails with a suggestion unless the server has a receiver with the name in --receiver, or one that
+/* Fails with a suggestion unless the server has a receiver with the name `wanted`, or one that
  * matches it if it is a regular expression. Commands call it when their result is empty. Succeeds
- * if the flag is not given, under the name amtool, or if the server does not list its receivers. */
+ * if `wanted` is empty, under the name amtool, or if the server does not list its receivers. */
 enum ctl_receiver_form { CTL_RECEIVER_NAME, CTL_RECEIVER_REGEX };
-MUST_CHECK bool ctl_check_receiver(struct ctl *ctl, enum ctl_receiver_form form);
+MUST_CHECK bool ctl_check_receiver(struct ctl *ctl, struct str wanted, enum ctl_receiver_form form);
 
 /* A POST request whose response is processed in chunks. */
 struct ctl_download {
@@ -394,9 +322,9 @@ void ctl_write_date(struct ctl *ctl, struct buf *out, const struct go_time *at);
 /* Like ctl_write_date(), but adds the text as the next cell of a table. */
 void ctl_table_date(struct ctl *ctl, struct ctl_table *table, const struct go_time *at);
 
-/* Returns the matcher arguments. If the first one is not a valid matcher, it is replaced with
+/* Returns the given matcher arguments. If the first one is not a valid matcher, it is replaced with
  * alertname="<argument>". */
-struct str_list ctl_matcher_texts(struct ctl *ctl);
+struct str_list ctl_matcher_texts(struct ctl *ctl, struct str_list texts);
 
 /* Parses one matcher from each text. On success, the caller must call matchers_deinit(). */
 MUST_CHECK bool ctl_parse_matchers(struct ctl *ctl, struct str_list texts, struct matchers *out);
@@ -419,57 +347,8 @@ MUST_CHECK bool ctl_split_pairs(struct ctl *ctl, struct str_list texts, struct l
 MUST_CHECK bool ctl_parse_pairs(struct ctl *ctl, struct str_list texts, const char *error,
                                 struct labels *out);
 
-/* The subcommands. Each returns the exit code. The command tables contain their help texts. */
-int ctl_alert_query(struct ctl *ctl);
-int ctl_alert_add(struct ctl *ctl);
-int ctl_alert_watch(struct ctl *ctl);
-int ctl_alert_history(struct ctl *ctl);
-int ctl_alert_top(struct ctl *ctl);
-int ctl_alert_why(struct ctl *ctl);
-int ctl_alert_ack(struct ctl *ctl);
-int ctl_alert_unack(struct ctl *ctl);
-int ctl_silence_query(struct ctl *ctl);
-int ctl_silence_add(struct ctl *ctl);
-int ctl_silence_expire(struct ctl *ctl);
-int ctl_silence_update(struct ctl *ctl);
-int ctl_silence_import(struct ctl *ctl);
-int ctl_silence_sync(struct ctl *ctl);
-int ctl_check(struct ctl *ctl);
-int ctl_check_config(struct ctl *ctl);
-int ctl_config_show(struct ctl *ctl);
-int ctl_routes_show(struct ctl *ctl);
-int ctl_routes_test(struct ctl *ctl);
-int ctl_config_diff(struct ctl *ctl);
-int ctl_cluster_show(struct ctl *ctl);
-int ctl_cluster_watch(struct ctl *ctl);
-int ctl_reload(struct ctl *ctl);
-int ctl_listen(struct ctl *ctl);
-int ctl_shadow_report(struct ctl *ctl);
-int ctl_backtest(struct ctl *ctl);
-int ctl_receiver_list(struct ctl *ctl);
-int ctl_receiver_test(struct ctl *ctl);
-int ctl_heartbeat_list(struct ctl *ctl);
-int ctl_bucket_ls(struct ctl *ctl);
-int ctl_bucket_mark(struct ctl *ctl);
-int ctl_token_create(struct ctl *ctl);
-int ctl_backup(struct ctl *ctl);
-int ctl_restore(struct ctl *ctl);
-int ctl_template_render(struct ctl *ctl);
-int ctl_tsdb_list(struct ctl *ctl);
-int ctl_tsdb_dump(struct ctl *ctl);
-int ctl_tsdb_dump_openmetrics(struct ctl *ctl);
-int ctl_tsdb_analyze(struct ctl *ctl);
-int ctl_tsdb_create_blocks(struct ctl *ctl);
-int ctl_tsdb_bench_write(struct ctl *ctl);
-
-int ctl_query_instant(struct ctl *ctl);
-int ctl_query_range(struct ctl *ctl);
-int ctl_query_series(struct ctl *ctl);
-int ctl_query_labels(struct ctl *ctl);
-int ctl_test_promql(struct ctl *ctl);
-
-/* The command tables. tocsinctl uses both. amtool and promtool use one without its extensions. */
-extern const struct command amtool_program;   /* commands.c */
-extern const struct command promtool_program; /* promtool_commands.c */
+/* The trees of commands (commands.c). tocsinctl uses both. amtool and promtool use one without its
+ * extensions. */
+extern const struct command amtool_program, promtool_program;
 
 #endif

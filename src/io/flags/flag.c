@@ -49,6 +49,23 @@ static const struct command *current_command(const struct command_line *line)
     return line->path[line->depth - 1];
 }
 
+/* Returns the field that holds the value of a flag of a command on the path. */
+static void *flag_field(const struct command_line *line, const struct flag *flag)
+{
+    char *values = line->values;
+    for (size_t level = 0; !flag->is_shared && level < line->depth; level++)
+        for (size_t i = 0; i < line->path[level]->flags_count; i++)
+            if (flag == &line->path[level]->flags[i])
+                values = line->path_values[level];
+    return values + flag->offset;
+}
+
+/* Returns the field that holds an argument of the current command. */
+static void *arg_field(const struct command_line *line, const struct command_arg *arg)
+{
+    return (char *)line->path_values[line->depth - 1] + arg->offset;
+}
+
 /* Parses a number like Go's ParseFloat, including underscores as in 50_000_000. */
 static bool parse_decimal(struct str value, double *number)
 {
@@ -110,7 +127,7 @@ static int64_t saturate_to_i64(double value)
 static bool parse_value(struct command_line *line, const struct flag *flag, struct str value,
                         struct err *err)
 {
-    void *field = (char *)line->values + flag->offset;
+    void *field = flag_field(line, flag);
     double decimal;
     switch (flag->kind) {
     case FLAG_BOOL:
@@ -179,16 +196,16 @@ const struct flag *command_line_find_flag(const struct command *const *path, siz
 const struct command *command_line_find_child(const struct command *command, struct str name)
 {
     for (size_t i = 0; i < command->commands_count; i++)
-        if (is_named(command->commands[i].name, command->commands[i].aliases, name))
-            return &command->commands[i];
+        if (is_named(command->commands[i]->name, command->commands[i]->aliases, name))
+            return command->commands[i];
     return NULL;
 }
 
 const struct command *command_line_default_child(const struct command *command)
 {
     for (size_t i = 0; i < command->commands_count; i++)
-        if (command->commands[i].is_default)
-            return &command->commands[i];
+        if (command->commands[i]->is_default)
+            return command->commands[i];
     return NULL;
 }
 
@@ -231,8 +248,12 @@ static bool set_built_in_flag(struct parser *parser, struct str name)
 
 static void enter_command(struct parser *parser, const struct command *command)
 {
-    ASSERT(parser->line->depth < COMMAND_DEPTH_MAX);
-    parser->line->path[parser->line->depth++] = command;
+    struct command_line *line = parser->line;
+    ASSERT(line->depth < COMMAND_DEPTH_MAX);
+    line->path[line->depth] = command;
+    line->path_values[line->depth] =
+        command->values_bytes ? arena_alloc(line->arena, command->values_bytes) : line->values;
+    line->depth++;
     parser->args_seen = 0;
 }
 
@@ -418,15 +439,15 @@ static bool parse_word(struct parser *parser, struct str word)
     }
 
     const struct command_arg *arg = &leaf->args[parser->args_seen];
-    char *field = (char *)parser->line->values + arg->offset;
+    void *field = arg_field(parser->line, arg);
     if (arg->existing && !check_file(parser->line, word, parser->err))
         return false;
     if (arg->repeated) {
-        list_add(parser->line->arena, (struct str_list *)(void *)field, word);
+        list_add(parser->line->arena, field, word);
         return true;
     }
 
-    *(struct str *)(void *)field = word;
+    *(struct str *)field = word;
     parser->args_seen++;
     return true;
 }
@@ -570,7 +591,7 @@ static bool check_args(const struct parser *parser)
     if (parser->args_seen == leaf->args_count)
         return true;
     const struct command_arg *next = &leaf->args[parser->args_seen];
-    const struct str_list *list = (const void *)((const char *)parser->line->values + next->offset);
+    const struct str_list *list = arg_field(parser->line, next);
     if (!next->required || (next->repeated && list->n))
         return true;
     return err_set(parser->err, ERR_INVALID, "required argument '%s' not provided", next->name);

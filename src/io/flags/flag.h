@@ -5,8 +5,9 @@
  * -isa), flags before and after commands, `--` to end the flags, @FILE to insert the lines of a
  * file, and default subcommands.
  *
- * Flags and commands are declared in tables. Each value is stored at its entry's offset in one
- * struct. Strings point into argv or the arena. */
+ * Flags and commands are declared in tables. Each value is stored at its entry's offset in the
+ * struct of its command, or in that of the program if the command has none.
+ * Strings point into argv or the arena. */
 #ifndef TOCSIN_IO_FLAGS_FLAG_H
 #define TOCSIN_IO_FLAGS_FLAG_H
 
@@ -54,6 +55,9 @@ struct flag {
     bool common;   /* If a program marks any flags as common, --help lists only those. */
     bool secret;   /* The value may contain passwords and is never displayed. */
     bool inactive; /* The flag is validated but has no effect. Using it logs one warning. */
+
+    /* The offset refers to the program's struct, even if the flag's command has its own. */
+    bool is_shared;
 };
 
 /* A table entry that starts a topic in the help. The topic extends to the next heading. Inactive
@@ -78,7 +82,8 @@ struct command {
     size_t flags_count;
     const struct command_arg *args;
     size_t args_count;
-    const struct command *commands; /* subcommands */
+    size_t values_bytes;                   /* size of the command's own struct of values; 0: none */
+    const struct command *const *commands; /* subcommands */
     size_t commands_count;
     bool is_default;           /* selected if no subcommand of its parent is named */
     bool is_extension;         /* the program that this one can replace has no such command */
@@ -93,7 +98,7 @@ typedef bool flag_source(void *arg, struct str name, struct str *value);
 #define COMMAND_DEPTH_MAX 6
 struct command_line {
     struct arena *arena;
-    void *values;
+    void *values; /* The program's struct. */
 
     /* Optional. It is queried for unset flags of the program and of the last command. */
     flag_source *source;
@@ -111,6 +116,9 @@ struct command_line {
     /* The remaining fields are the result of parsing. */
     const struct command *path[COMMAND_DEPTH_MAX];
     size_t depth; /* path[0] is the program itself */
+
+    /* The values of each command on the path: its own struct in the arena, or else `values`. */
+    void *path_values[COMMAND_DEPTH_MAX];
 
     /* The number of path entries that the user named. The rest are default commands. */
     size_t named_depth;
@@ -133,9 +141,9 @@ struct command_line {
  * does this itself; call it directly only if the arguments are parsed twice. */
 MUST_CHECK bool command_line_expand(struct arena *arena, int *argc, char ***argv, struct err *err);
 
-/* Parses argv[1..] into line->values and fills in defaults. program is the unnamed root command.
- * --help and --version are built in and suppress the check for required flags. Returns false and
- * sets err on invalid usage. */
+/* Parses argv[1..] into line->path_values and fills in defaults. program is the unnamed root
+ * command. --help and --version are built in and suppress the check for required flags. Returns
+ * false and sets err on invalid usage. */
 MUST_CHECK bool command_line_parse(struct command_line *line, const struct command *program,
                                    int argc, char **argv, struct err *err);
 bool command_line_given(const struct command_line *line, struct str name);

@@ -339,7 +339,7 @@ static void page_subcommands(const struct page *page, const struct command *comm
     if (command->commands_count)
         page_heading(page, "Commands");
     for (size_t i = 0; i < command->commands_count; i++) {
-        const struct command *sub = &command->commands[i];
+        const struct command *sub = command->commands[i];
         if (sub->is_unlisted)
             continue;
 
@@ -383,7 +383,7 @@ static void page_descendants(const struct page *page, const struct command **pat
     const struct command *parent = path[depth - 1];
     for (size_t i = 0; i < parent->commands_count; i++) {
         ASSERT(depth < COMMAND_DEPTH_MAX);
-        path[depth] = &parent->commands[i];
+        path[depth] = parent->commands[i];
         if (!page->man)
             buf_c(page->out, "\n\n");
         page_command(page, path, depth + 1, path[depth]->help);
@@ -511,7 +511,7 @@ void command_line_complete(const struct command *program, int argc, char **argv,
     if (depth == 1 && command->commands_count)
         buf_c(out, "help\n");
     for (size_t i = 0; i < command->commands_count; i++)
-        offer_names("", command->commands[i].name, command->commands[i].aliases, out);
+        offer_names("", command->commands[i]->name, command->commands[i]->aliases, out);
 }
 
 /* In these scripts, % stands for the program's name. The shell completes file names when the

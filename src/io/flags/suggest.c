@@ -49,7 +49,7 @@ struct str command_line_similar_child(const struct command *command, struct str 
 {
     struct spelling spelling = spelling_of(word);
     for (size_t i = 0; i < command->commands_count; i++)
-        consider_names(&spelling, command->commands[i].name, command->commands[i].aliases);
+        consider_names(&spelling, command->commands[i]->name, command->commands[i]->aliases);
     return spelling.best;
 }
 
@@ -62,8 +62,8 @@ static void suggest_descendants(struct suggestions *suggestions, struct arena *a
         suggest(suggestions, arena_printf(arena, "\"%.*s%.*s\"", STR_ARG(prefix), STR_ARG(word)));
     for (size_t i = 0; i < command->commands_count; i++)
         suggest_descendants(
-            suggestions, arena, &command->commands[i],
-            arena_printf(arena, "%.*s%s ", STR_ARG(prefix), command->commands[i].name), word);
+            suggestions, arena, command->commands[i],
+            arena_printf(arena, "%.*s%s ", STR_ARG(prefix), command->commands[i]->name), word);
 }
 
 struct str command_line_command_hint(const struct command_line *line, struct str word)
@@ -88,7 +88,7 @@ struct str command_line_command_hint(const struct command_line *line, struct str
 
     struct buf list = { 0 };
     for (size_t i = 0; i < command->commands_count; i++)
-        buf_printf(&list, "%s%s", i ? ", " : "The commands are: ", command->commands[i].name);
+        buf_printf(&list, "%s%s", i ? ", " : "The commands are: ", command->commands[i]->name);
     buf_byte(&list, '.');
     return arena_str_take(line->arena, &list);
 }
@@ -121,7 +121,7 @@ static struct str sibling_flag_hint(const struct command_line *line, struct str 
         level--;
 
     for (size_t i = 0; level > 0 && i < line->path[level]->commands_count; i++) {
-        const struct command *sibling = &line->path[level]->commands[i];
+        const struct command *sibling = line->path[level]->commands[i];
         if (command_line_find_flag(&sibling, 1, name, letter))
             suggest(&suggestions,
                     arena_printf(line->arena, "\"%s %s\"", line->path[level]->name, sibling->name));

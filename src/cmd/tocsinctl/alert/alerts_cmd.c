@@ -356,9 +356,9 @@ bool alerts_print(struct ctl *ctl, struct str body)
 }
 
 /* The filters are sent unparsed, so the server validates them. */
-void alerts_filter_query(struct ctl *ctl, struct buf *query)
+void alerts_filter_query(struct ctl *ctl, struct str_list arguments, struct buf *query)
 {
-    struct str_list texts = ctl_matcher_texts(ctl);
+    struct str_list texts = ctl_matcher_texts(ctl, arguments);
     for (size_t i = 0; i < texts.n; i++)
         http_form_add(query, "filter", texts.v[i]);
 }
@@ -386,40 +386,99 @@ struct matchers alerts_matchers(struct ctl *ctl, const struct shown_alert *alert
     return matchers;
 }
 
-int ctl_alert_query(struct ctl *ctl)
+struct alert_query_flags {
+    struct str_list matchers;
+    struct str receiver;
+    bool active, silenced, inhibited, unprocessed;
+};
+
+static const struct flag alert_query_flags[] = {
+    CTL_FLAG(BOOL, struct alert_query_flags, active, "active", 'a', "false",
+             "Include alerts that are neither silenced nor inhibited."),
+    CTL_FLAG(BOOL, struct alert_query_flags, silenced, "silenced", 's', "false",
+             "Include alerts that a silence mutes."),
+    CTL_FLAG(BOOL, struct alert_query_flags, inhibited, "inhibited", 'i', "false",
+             "Include alerts that an inhibition rule mutes."),
+    CTL_FLAG(BOOL, struct alert_query_flags, unprocessed, "unprocessed", 'u', "false",
+             "Include alerts whose state the server has not determined yet."),
+    RECEIVER_FILTER(struct alert_query_flags),
+};
+static const struct command_arg alert_query_args[] = {
+    MATCHER_ARG(struct alert_query_flags, matchers),
+};
+
+static int run_alert_query(struct ctl *ctl)
 {
+    const struct alert_query_flags *flags = ctl->command_flags;
     struct buf query = { 0 };
-    bool no_state_flag = !ctl->flags.alert.silenced && !ctl->flags.alert.inhibited &&
-                         !ctl->flags.alert.active && !ctl->flags.alert.unprocessed;
-    buf_printf(&query, "/alerts?active=%s",
-               ctl->flags.alert.active || no_state_flag ? "true" : "false");
-    alerts_filter_query(ctl, &query);
-    buf_printf(&query, "&inhibited=%s", ctl->flags.alert.inhibited ? "true" : "false");
-    if (ctl->flags.receiver.n)
-        http_form_add(&query, "receiver", ctl->flags.receiver);
-    buf_printf(&query, "&silenced=%s&unprocessed=%s", ctl->flags.alert.silenced ? "true" : "false",
-               ctl->flags.alert.unprocessed ? "true" : "false");
+    bool no_state_flag =
+        !flags->silenced && !flags->inhibited && !flags->active && !flags->unprocessed;
+    buf_printf(&query, "/alerts?active=%s", flags->active || no_state_flag ? "true" : "false");
+    alerts_filter_query(ctl, flags->matchers, &query);
+    buf_printf(&query, "&inhibited=%s", flags->inhibited ? "true" : "false");
+    if (flags->receiver.n)
+        http_form_add(&query, "receiver", flags->receiver);
+    buf_printf(&query, "&silenced=%s&unprocessed=%s", flags->silenced ? "true" : "false",
+               flags->unprocessed ? "true" : "false");
 
     struct str path = arena_str_take(ctl->arena, &query), body;
     if (!ctl_replicas_get(ctl, path, "/alerts", "getAlerts", "fingerprint", &body))
         return ctl_fail(ctl);
-    if (str_eq(str_trim(body), STR("[]")) && !ctl_check_receiver(ctl, CTL_RECEIVER_REGEX))
+    if (str_eq(str_trim(body), STR("[]")) &&
+        !ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_REGEX))
         return ctl_fail(ctl);
     return alerts_print(ctl, body) ? 0 : ctl_fail(ctl);
 }
 
-int ctl_alert_add(struct ctl *ctl)
+static const struct command alert_query_command = {
+    .name = "query",
+    .aliases = "list,ls",
+    .run = run_alert_query,
+    .values_bytes = sizeof(struct alert_query_flags),
+    FLAGS(alert_query_flags),
+    ARGS(alert_query_args),
+    .is_default = true,
+    .help = "List the alerts that are firing.\n\n"
+            "Without a state flag, the list omits silenced and inhibited alerts. " MATCHER_SYNTAX,
+    .examples = "% alert query DiskFull 'instance=~db.*'\n"
+                "% alert query --silenced --inhibited -o extended",
+};
+
+struct alert_add_flags {
+    struct str_list annotations, labels;
+    struct str start, end, generator_url;
+};
+
+static const struct flag alert_add_flags[] = {
+    CTL_FLAG(STRS, struct alert_add_flags, annotations, "annotation", 0, NULL,
+             "Annotation of the alert. Repeatable.", .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STR, struct alert_add_flags, start, "start", 0, NULL,
+             "When the alert began, as " TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, struct alert_add_flags, end, "end", 0, NULL,
+             "When the alert resolves. By default the server's resolve_timeout applies.",
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, struct alert_add_flags, generator_url, "generator-url", 0, NULL,
+             "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
+};
+static const struct command_arg alert_add_args[] = {
+    ARG(struct alert_add_flags, labels, "label", /*repeated=*/true,
+        "Label of the alert, as name=value."),
+};
+
+static int run_alert_add(struct ctl *ctl)
 {
+    const struct alert_add_flags *flags = ctl->command_flags;
     struct labels labels, annotations;
-    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl), "labels must be specified as key=value pairs",
-                         &labels) ||
-        !ctl_parse_pairs(ctl, ctl->flags.annotations,
+    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl, flags->labels),
+                         "labels must be specified as key=value pairs", &labels) ||
+        !ctl_parse_pairs(ctl, flags->annotations,
                          "annotations must be specified as key=value pairs", &annotations))
         return ctl_fail(ctl);
 
     struct go_time start = { .t = WIRE_TIME_ZERO }, end = { .t = WIRE_TIME_ZERO };
-    if ((ctl->flags.start.n && !ctl_parse_flag_time(ctl, ctl->flags.start, &start)) ||
-        (ctl->flags.end.n && !ctl_parse_flag_time(ctl, ctl->flags.end, &end)))
+    if ((flags->start.n && !ctl_parse_flag_time(ctl, flags->start, &start)) ||
+        (flags->end.n && !ctl_parse_flag_time(ctl, flags->end, &end)))
         return ctl_fail(ctl);
 
     struct buf body = { 0 };
@@ -431,8 +490,8 @@ int ctl_alert_add(struct ctl *ctl)
     labels_write_json(&writer, annotations);
     ctl_write_time(&writer, STR("endsAt"), &end);
     ctl_write_time(&writer, STR("startsAt"), &start);
-    if (ctl->flags.alert.generator_url.n)
-        jw_kv(&writer, STR("generatorURL"), ctl->flags.alert.generator_url);
+    if (flags->generator_url.n)
+        jw_kv(&writer, STR("generatorURL"), flags->generator_url);
     jw_key(&writer, STR("labels"));
     labels_write_json(&writer, labels);
     jw_object_end(&writer);
@@ -443,3 +502,23 @@ int ctl_alert_add(struct ctl *ctl)
                ? 0
                : ctl_fail(ctl);
 }
+
+static const struct command alert_add_command = {
+    .name = "add",
+    .run = run_alert_add,
+    .values_bytes = sizeof(struct alert_add_flags),
+    FLAGS(alert_add_flags),
+    ARGS(alert_add_args),
+    .help = "Post an alert to the server.\n\n"
+            "The alert is routed and notified like any other, which makes this command useful for "
+            "testing a route. A plain word as the first argument is the alert's name.",
+    .examples = "% alert add DiskFull instance=db1 --annotation='summary=\"Only a test\"'",
+};
+
+const struct command alert_command = {
+    .name = "alert",
+    COMMANDS(&alert_query_command, &alert_add_command, &alert_watch_command, &alert_history_command,
+             &alert_top_command, &alert_why_command, &alert_ack_command, &alert_unack_command),
+    .help = "List, post, explain and acknowledge alerts.",
+    .examples = "% alert severity=critical",
+};

@@ -3,7 +3,14 @@
 #ifndef TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
 #define TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
 
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
+
+/* The flag --receiver, for a struct with the field `receiver`. */
+#define RECEIVER_FILTER(type_)                                                                     \
+    CTL_FLAG(STR, type_, receiver, "receiver", 'r', NULL,                                          \
+             "Include only alerts that are routed to a receiver whose name matches this regular "  \
+             "expression.",                                                                        \
+             .placeholder = "REGEX")
 
 /* An alert from an API response. */
 struct shown_alert {
@@ -42,8 +49,8 @@ struct str alerts_labels_text(struct arena *arena, struct labels labels);
 /* Returns the value of a label or annotation, or an empty string. labels need not be sorted. */
 struct str alerts_label_value(struct labels labels, struct str name);
 
-/* Appends a filter parameter for each text that ctl_matcher_texts() returns. */
-void alerts_filter_query(struct ctl *ctl, struct buf *query);
+/* Appends a filter parameter for each text that ctl_matcher_texts() makes of the arguments. */
+void alerts_filter_query(struct ctl *ctl, struct str_list arguments, struct buf *query);
 
 /* Appends a filter parameter for each matcher. */
 void alerts_matchers_query(const struct matchers *matchers, struct buf *query);

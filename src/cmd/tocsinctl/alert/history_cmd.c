@@ -11,20 +11,42 @@
 
 #define PAGE_EVENTS_MAX 5000 /* The largest limit that the API accepts. */
 
+struct history_flags {
+    struct str_list matchers;
+    struct str receiver;
+    int64_t since_ns, limit;
+    bool failed, missed;
+};
+
+static const struct flag alert_history_flags[] = {
+    CTL_FLAG(GO_DURATION, struct history_flags, since_ns, "since", 0, "24h",
+             "List the events of this period, which ends now."),
+    CTL_FLAG(I64, struct history_flags, limit, "limit", 0, "100",
+             "List at most this many events, counted from the newest."),
+    CTL_FLAG(STR, struct history_flags, receiver, "receiver", 'r', NULL,
+             "List only the events of the receiver with this name.", .placeholder = "NAME"),
+    CTL_FLAG(BOOL, struct history_flags, failed, "failed", 0, "false",
+             "List only notifications that failed."),
+    CTL_FLAG(BOOL, struct history_flags, missed, "missed", 0, "false",
+             "List the incidents that reached nobody, or not --receiver, with the reason."),
+};
+static const struct command_arg alert_history_args[] = {
+    MATCHER_ARG(struct history_flags, matchers),
+};
+
 /* Returns the path without the parameters that select a page. */
-static struct str request_path(struct ctl *ctl)
+static struct str request_path(struct ctl *ctl, const struct history_flags *flags)
 {
     struct buf path = { 0 };
     buf_c(&path, "/tocsin/events?from=");
-    rfc3339_write_ms(&path,
-                     wire_time_from_ms(clock_wall_ms() - ctl->flags.within_ns / CTL_NS_PER_MS));
+    rfc3339_write_ms(&path, wire_time_from_ms(clock_wall_ms() - flags->since_ns / CTL_NS_PER_MS));
 
-    alerts_filter_query(ctl, &path);
-    if (ctl->flags.receiver.n)
-        http_form_add(&path, "receiver", ctl->flags.receiver);
-    if (ctl->flags.alert.missed)
+    alerts_filter_query(ctl, flags->matchers, &path);
+    if (flags->receiver.n)
+        http_form_add(&path, "receiver", flags->receiver);
+    if (flags->missed)
         buf_c(&path, "&kind=missed");
-    if (ctl->flags.alert.failed)
+    if (flags->failed)
         buf_c(&path, "&failed=true");
     return arena_str_take(ctl->arena, &path);
 }
@@ -89,11 +111,11 @@ static bool print_missed(struct ctl *ctl, const json_t *incidents)
 }
 
 /* Appends the newest --limit events to the array, with as many requests as necessary. */
-static bool fetch_events(struct ctl *ctl, json_t *events)
+static bool fetch_events(struct ctl *ctl, const struct history_flags *flags, json_t *events)
 {
-    const struct str base_path = request_path(ctl);
+    const struct str base_path = request_path(ctl, flags);
     struct str cursor = STR_EMPTY;
-    for (int64_t wanted = ctl->flags.limit; wanted > 0; wanted -= PAGE_EVENTS_MAX) {
+    for (int64_t wanted = flags->limit; wanted > 0; wanted -= PAGE_EVENTS_MAX) {
         struct buf path = { 0 };
         struct str body;
         buf_printf(&path, "%.*s&limit=%lld", STR_ARG(base_path),
@@ -118,20 +140,37 @@ static bool fetch_events(struct ctl *ctl, json_t *events)
     return true;
 }
 
-int ctl_alert_history(struct ctl *ctl)
+static int run_alert_history(struct ctl *ctl)
 {
-    if (ctl->flags.within_ns <= 0 || ctl->flags.limit <= 0)
+    const struct history_flags *flags = ctl->command_flags;
+    if (flags->since_ns <= 0 || flags->limit <= 0)
         return ctl_failf(ctl, "--since and --limit must be greater than 0");
 
     json_t *events = json_array();
-    bool ok = fetch_events(ctl, events) &&
-              (json_array_size(events) > 0 || ctl_check_receiver(ctl, CTL_RECEIVER_NAME));
+    bool ok = fetch_events(ctl, flags, events) &&
+              (json_array_size(events) > 0 ||
+               ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME));
     if (ok && str_eq(ctl->flags.output, STR("json"))) {
         buf_str(&ctl->out, js_format(ctl->arena, events));
         buf_byte(&ctl->out, '\n');
     } else if (ok) {
-        ok = ctl->flags.alert.missed ? print_missed(ctl, events) : print_events(ctl, events);
+        ok = flags->missed ? print_missed(ctl, events) : print_events(ctl, events);
     }
     json_decref(events);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command alert_history_command = {
+    .name = "history",
+    .run = run_alert_history,
+    .is_extension = true,
+    .values_bytes = sizeof(struct history_flags),
+    FLAGS(alert_history_flags),
+    ARGS(alert_history_args),
+    .help =
+        "List past alerts and their notifications.\n\n"
+        "The events are listed oldest first and include the notifications of all replicas. Without "
+        "matchers, changes of silences and of the cluster are listed too.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert history DiskFull --since=7d\n"
+                "% alert history --failed --receiver=on-call",
+};

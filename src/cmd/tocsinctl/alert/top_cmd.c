@@ -5,6 +5,25 @@
 #include "base/url/url.h"
 #include "model/duration.h"
 
+struct top_flags {
+    struct str_list matchers;
+    struct str sort, receiver;
+    int64_t since_ns, limit;
+};
+
+static const struct flag alert_top_flags[] = {
+    CTL_FLAG(GO_DURATION, struct top_flags, since_ns, "since", 0, "7d",
+             "Report on this period, which ends now."),
+    CTL_FLAG(ENUM, struct top_flags, sort, "sort", 0, "notifications",
+             "Column by which the rows are ranked.",
+             .choices = "notifications,failures,firings,flaps,firing-time,acks,ack-time"),
+    CTL_FLAG(I64, struct top_flags, limit, "limit", 0, "10",
+             "List at most this many alert names and receivers."),
+    CTL_FLAG(STR, struct top_flags, receiver, "receiver", 'r', NULL,
+             "Count only what was sent to the receiver with this name.", .placeholder = "NAME"),
+};
+static const struct command_arg alert_top_args[] = { MATCHER_ARG(struct top_flags, matchers) };
+
 static const struct {
     const char *title, *key;
     bool is_duration;
@@ -21,15 +40,15 @@ static const struct {
 /* The last column does not apply to a receiver. */
 #define RECEIVER_COLUMNS (ARRAY_LEN(columns) - 1)
 
-static struct str request_path(struct ctl *ctl)
+static struct str request_path(struct ctl *ctl, const struct top_flags *flags)
 {
     struct buf path = { 0 };
-    buf_printf(&path, "/tocsin/noise?limit=%lld&since=%lldms", (long long)ctl->flags.limit,
-               (long long)(ctl->flags.within_ns / CTL_NS_PER_MS));
-    http_form_add(&path, "sort", ctl->flags.alert.sort);
-    alerts_filter_query(ctl, &path);
-    if (ctl->flags.receiver.n)
-        http_form_add(&path, "receiver", ctl->flags.receiver);
+    buf_printf(&path, "/tocsin/noise?limit=%lld&since=%lldms", (long long)flags->limit,
+               (long long)(flags->since_ns / CTL_NS_PER_MS));
+    http_form_add(&path, "sort", flags->sort);
+    alerts_filter_query(ctl, flags->matchers, &path);
+    if (flags->receiver.n)
+        http_form_add(&path, "receiver", flags->receiver);
     return arena_str_take(ctl->arena, &path);
 }
 
@@ -40,7 +59,7 @@ static void write_duration(struct buf *out, int64_t ms)
     duration_write(out, ms - ms % unit_ms);
 }
 
-static bool print_coverage(struct ctl *ctl, const json_t *coverage)
+static bool print_coverage(struct ctl *ctl, const struct top_flags *flags, const json_t *coverage)
 {
     struct go_time from;
     if (!ctl_json_time(coverage, "from", &from, &ctl->err))
@@ -51,7 +70,7 @@ static bool print_coverage(struct ctl *ctl, const json_t *coverage)
 
     if (js_bool(coverage, "shortened")) {
         buf_c(&ctl->out, "This is less than the requested ");
-        duration_write(&ctl->out, ctl->flags.within_ns / CTL_NS_PER_MS);
+        duration_write(&ctl->out, flags->since_ns / CTL_NS_PER_MS);
         if (js_bool(coverage, "full"))
             buf_c(&ctl->out, ": the history is full (see TOCSIN_HISTORY_MAX_SIZE).\n");
         else
@@ -96,8 +115,8 @@ static void add_row(struct ctl_table *table, struct str name, const json_t *row,
 }
 
 /* Appends a table with the rows of a ranking, followed by `total` unless that is NULL. */
-static void print_ranking(struct ctl *ctl, struct str title, const json_t *ranking,
-                          const json_t *total, size_t columns_count)
+static void print_ranking(struct ctl *ctl, const struct top_flags *flags, struct str title,
+                          const json_t *ranking, const json_t *total, size_t columns_count)
 {
     struct ctl_table table;
     ctl_table_init(&table, ctl->arena, columns_count + 1);
@@ -116,37 +135,38 @@ static void print_ranking(struct ctl *ctl, struct str title, const json_t *ranki
     buf_byte(&ctl->out, '\n');
     ctl_table_print(ctl, &table);
     const long long count = js_i64(ranking, "count");
-    if (count > ctl->flags.limit)
+    if (count > flags->limit)
         buf_printf(&ctl->out, "Showing %zu of %lld; raise --limit to list more.\n",
                    json_array_size(rows), count);
 }
 
-static bool print_report(struct ctl *ctl, const json_t *report)
+static bool print_report(struct ctl *ctl, const struct top_flags *flags, const json_t *report)
 {
-    if (!print_coverage(ctl, js_at(report, "coverage")))
+    if (!print_coverage(ctl, flags, js_at(report, "coverage")))
         return false;
     print_outcomes(ctl, report);
 
-    print_ranking(ctl, STR("Alert name"), js_at(report, "alerts"), js_at(report, "total"),
-                  ctl->flags.receiver.n ? RECEIVER_COLUMNS : ARRAY_LEN(columns));
+    print_ranking(ctl, flags, STR("Alert name"), js_at(report, "alerts"), js_at(report, "total"),
+                  flags->receiver.n ? RECEIVER_COLUMNS : ARRAY_LEN(columns));
     const long long partly_attributed = js_i64(report, "partlyAttributed");
     if (partly_attributed)
         buf_printf(&ctl->out,
                    "The counts may be too low: the history lacks some alerts for %lld of the "
                    "notifications.\n",
                    partly_attributed);
-    print_ranking(ctl, STR("Receiver"), js_at(report, "receivers"), /*total=*/NULL,
+    print_ranking(ctl, flags, STR("Receiver"), js_at(report, "receivers"), /*total=*/NULL,
                   RECEIVER_COLUMNS);
     return true;
 }
 
-int ctl_alert_top(struct ctl *ctl)
+static int run_alert_top(struct ctl *ctl)
 {
+    const struct top_flags *flags = ctl->command_flags;
     struct str body;
-    if (ctl->flags.within_ns <= 0 || ctl->flags.limit <= 0)
+    if (flags->since_ns <= 0 || flags->limit <= 0)
         return ctl_failf(ctl, "--since and --limit must be greater than 0");
-    if (!ctl_api_ok(ctl, "GET", request_path(ctl), /*body=*/STR_EMPTY, "/tocsin/noise", "getNoise",
-                    &body))
+    if (!ctl_api_ok(ctl, "GET", request_path(ctl, flags), /*body=*/STR_EMPTY, "/tocsin/noise",
+                    "getNoise", &body))
         return ctl_fail(ctl);
 
     json_t *report = ctl_json_parse(body, &ctl->err);
@@ -156,11 +176,26 @@ int ctl_alert_top(struct ctl *ctl)
     /* The history may have a receiver that the configuration no longer has. */
     bool ok = js_i64(js_at(report, "total"), "notifications") > 0 ||
               js_i64(js_at(report, "total"), "failures") > 0 ||
-              ctl_check_receiver(ctl, CTL_RECEIVER_NAME);
+              ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME);
     if (ok && str_eq(ctl->flags.output, STR("json")))
         buf_str(&ctl->out, body);
     else if (ok)
-        ok = print_report(ctl, report);
+        ok = print_report(ctl, flags, report);
     json_decref(report);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command alert_top_command = {
+    .name = "top",
+    .run = run_alert_top,
+    .is_extension = true,
+    .values_bytes = sizeof(struct top_flags),
+    FLAGS(alert_top_flags),
+    ARGS(alert_top_args),
+    .help = "Rank alert names and receivers by their notifications.\n\n"
+            "The report includes all replicas, and states the period that the history covers. A "
+            "flap is a firing within 30 minutes of the alert's last end. The ack time is the "
+            "median time from the first notification to the acknowledgement.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert top --since=30d --receiver=on-call\n"
+                "% alert top team=db --sort=flaps",
+};

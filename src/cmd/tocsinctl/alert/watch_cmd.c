@@ -10,7 +10,6 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "cmd/tocsinctl/alert/alerts_int.h"
-#include "cmd/tocsinctl/ctl.h"
 
 #include "base/json/writer.h"
 #include "base/url/url.h"
@@ -25,6 +24,22 @@
 #define WRAP_OFF     "\033[?7l"
 #define WRAP_ON      "\033[?7h"
 #define CLEAR_SCREEN "\033[H\033[2J"
+
+struct watch_flags {
+    struct str_list matchers;
+    struct str receiver;
+    int64_t interval_ns, polls;
+};
+
+#define POLLING                                                                                    \
+    CTL_FLAG(GO_DURATION, struct watch_flags, interval_ns, "interval", 0, "2s",                    \
+             "Time between polls of the server."),                                                 \
+        CTL_FLAG(I64, struct watch_flags, polls, "count", 0, "0",                                  \
+                 "Exit after this many polls. With 0, run until interrupted.")
+
+static const struct flag alert_watch_flags[] = { RECEIVER_FILTER(struct watch_flags), POLLING };
+static const struct command_arg alert_watch_args[] = { MATCHER_ARG(struct watch_flags, matchers) };
+static const struct flag cluster_watch_flags[] = { POLLING };
 
 struct item {
     struct str key;   /* Identifies the item across polls. */
@@ -41,7 +56,7 @@ struct items {
 
 struct watch {
     /* Polls the server once. Allocates the items in ctl->arena. */
-    bool (*fetch)(struct ctl *c, struct items *out);
+    bool (*fetch)(struct ctl *ctl, const struct watch_flags *flags, struct items *out);
     const char *noun; /* The key of the item in JSON output. */
 };
 
@@ -166,7 +181,7 @@ static bool sleep_unless_closed(int64_t ms)
 }
 
 /* Polls until --count is reached or stdout is closed. Returns the exit code. */
-static int run_watch(struct ctl *ctl, const struct watch *watch)
+static int run_watch(struct ctl *ctl, const struct watch_flags *flags, const struct watch *watch)
 {
     struct arena arenas[2];
     struct items items[2] = { { .n = 0 }, { .n = 0 } };
@@ -174,22 +189,21 @@ static int run_watch(struct ctl *ctl, const struct watch *watch)
     size_t current = 0;
     bool failing = false;
     int code = 0;
-    int64_t pause_ms = ctl->flags.watch.interval_ns / CTL_NS_PER_MS;
+    int64_t pause_ms = flags->interval_ns / CTL_NS_PER_MS;
 
     if (!ctl_connect(ctl))
         return ctl_fail(ctl);
 
     arena_init(&arenas[0], ARENA_NO_LIMIT);
     arena_init(&arenas[1], ARENA_NO_LIMIT);
-    for (int64_t polls = 1; ctl->flags.watch.polls == 0 || polls <= ctl->flags.watch.polls;
-         polls++) {
+    for (int64_t polls = 1; flags->polls == 0 || polls <= flags->polls; polls++) {
         size_t next = 1 - current;
         struct items fresh = { .n = 0 };
         arena_reset(&arenas[next]);
         ctl->arena = &arenas[next];
         ctl_client_reset_deadline(ctl);
 
-        if (watch->fetch(ctl, &fresh)) {
+        if (watch->fetch(ctl, flags, &fresh)) {
             if (failing)
                 fprintf(stderr, "%s: server is responding again\n", ctl->name);
             failing = false;
@@ -208,7 +222,7 @@ static int run_watch(struct ctl *ctl, const struct watch *watch)
 
         if (ferror(stdout))
             break; /* The output can no longer be written. */
-        if (polls != ctl->flags.watch.polls && !sleep_unless_closed(pause_ms))
+        if (polls != flags->polls && !sleep_unless_closed(pause_ms))
             break;
     }
 
@@ -220,7 +234,7 @@ static int run_watch(struct ctl *ctl, const struct watch *watch)
 
 /* ---- Alerts ---- */
 
-static bool fetch_alerts(struct ctl *ctl, struct items *out)
+static bool fetch_alerts(struct ctl *ctl, const struct watch_flags *flags, struct items *out)
 {
     struct buf query = { 0 };
     struct str body;
@@ -228,10 +242,10 @@ static bool fetch_alerts(struct ctl *ctl, struct items *out)
     size_t n;
 
     buf_c(&query, "/alerts?active=true");
-    alerts_filter_query(ctl, &query);
+    alerts_filter_query(ctl, flags->matchers, &query);
     buf_c(&query, "&inhibited=true");
-    if (ctl->flags.receiver.n)
-        http_form_add(&query, "receiver", ctl->flags.receiver);
+    if (flags->receiver.n)
+        http_form_add(&query, "receiver", flags->receiver);
     buf_c(&query, "&silenced=true&unprocessed=true");
 
     struct str path = arena_str_take(ctl->arena, &query);
@@ -253,11 +267,26 @@ static bool fetch_alerts(struct ctl *ctl, struct items *out)
     return true;
 }
 
-int ctl_alert_watch(struct ctl *ctl)
+static int run_alert_watch(struct ctl *ctl)
 {
     static const struct watch watch = { fetch_alerts, "alert" };
-    return run_watch(ctl, &watch);
+    const struct watch_flags *flags = ctl->command_flags;
+    return run_watch(ctl, flags, &watch);
 }
+
+const struct command alert_watch_command = {
+    .name = "watch",
+    .run = run_alert_watch,
+    .is_extension = true,
+    .values_bytes = sizeof(struct watch_flags),
+    FLAGS(alert_watch_flags),
+    ARGS(alert_watch_args),
+    .help = "Follow alerts as they fire, change and resolve.\n\n"
+            "On a terminal the list is redrawn. Otherwise each change is one line, which starts "
+            "with + for a new alert, ~ for a new state, or - for an alert that ended. With -o json "
+            "each line is an object.",
+    .examples = "% alert watch severity=critical --interval=5s",
+};
 
 /* ---- Cluster ---- */
 
@@ -277,8 +306,9 @@ static struct item member_item(struct arena *arena, const json_t *peer)
     };
 }
 
-static bool fetch_cluster(struct ctl *ctl, struct items *out)
+static bool fetch_cluster(struct ctl *ctl, const struct watch_flags *flags, struct items *out)
 {
+    (void)flags;
     struct str body;
     json_t *response = ctl_status(ctl, &body);
     if (!response)
@@ -313,8 +343,22 @@ static bool fetch_cluster(struct ctl *ctl, struct items *out)
     return true;
 }
 
-int ctl_cluster_watch(struct ctl *ctl)
+static int run_cluster_watch(struct ctl *ctl)
 {
     static const struct watch watch = { fetch_cluster, "member" };
-    return run_watch(ctl, &watch);
+    const struct watch_flags *flags = ctl->command_flags;
+    return run_watch(ctl, flags, &watch);
 }
+
+const struct command cluster_watch_command = {
+    .name = "watch",
+    .run = run_cluster_watch,
+    .is_extension = true,
+    .values_bytes = sizeof(struct watch_flags),
+    FLAGS(cluster_watch_flags),
+    .help = "Follow members as they join and leave.\n\n"
+            "On a terminal the list is redrawn. Otherwise each change is one line, which starts "
+            "with + for a new member, - for a member that left, or ~ for a new cluster state. With "
+            "-o json each line is an object.",
+    .examples = "% cluster watch --interval=1s",
+};

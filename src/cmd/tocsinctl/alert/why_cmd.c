@@ -10,6 +10,12 @@
 #define EXPLAINED_MAX      100
 #define EXPLAIN_TIMEOUT_MS 5000
 
+struct why_flags {
+    struct str_list matchers;
+};
+
+static const struct command_arg alert_why_args[] = { MATCHER_ARG(struct why_flags, matchers) };
+
 /* Requests the explanations of the alerts that the query selects. Frees the query. */
 static bool request_explanations(struct ctl *ctl, struct buf *query, struct str *body)
 {
@@ -114,11 +120,12 @@ static void print_explanation(struct ctl *ctl, const json_t *explanation)
     }
 }
 
-int ctl_alert_why(struct ctl *ctl)
+static int run_alert_why(struct ctl *ctl)
 {
+    const struct why_flags *flags = ctl->command_flags;
     struct buf query = { 0 };
     struct str body;
-    alerts_filter_query(ctl, &query);
+    alerts_filter_query(ctl, flags->matchers, &query);
     if (query.n == 0)
         return ctl_failf(ctl, "no matchers specified");
     if (!request_explanations(ctl, &query, &body))
@@ -144,6 +151,19 @@ int ctl_alert_why(struct ctl *ctl)
     json_decref(explanations);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command alert_why_command = {
+    .name = "why",
+    .run = run_alert_why,
+    .is_extension = true,
+    .values_bytes = sizeof(struct why_flags),
+    ARGS(alert_why_args),
+    .help = "Explain why an alert was or was not notified.\n\n"
+            "The output shows the alert's route and group, what mutes it, and the last result of "
+            "each integration. If no alert has the labels, it shows how such an alert would be "
+            "routed.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert why DiskFull instance=db1",
+};
 
 /* Reduces the steps of an explanation to the state that the alert table shows. The steps of a
  * route's integrations follow the step of that route. */

@@ -24,6 +24,29 @@
 #include <fnmatch.h>
 #include <sys/stat.h>
 
+struct check_files_flags {
+    struct str_list ignored, path_maps, files;
+    bool strict, rollback;
+};
+
+static const struct flag check_files_flags[] = {
+    CTL_FLAG(BOOL, struct check_files_flags, strict, "strict", 0, "false",
+             "Exit with 1 after a warning too."),
+    CTL_FLAG(STRS, struct check_files_flags, ignored, "ignore", 0, NULL,
+             "Leave out the findings with this name, such as unused-receiver. Repeatable.",
+             .placeholder = "NAME"),
+    CTL_FLAG(STRS, struct check_files_flags, path_maps, "path-map", 0, NULL,
+             "Read the files that a configuration expects in the directory FROM from the directory "
+             "TO. Repeatable.",
+             .placeholder = "FROM=TO"),
+    CTL_FLAG(BOOL, struct check_files_flags, rollback, "rollback", 0, "false",
+             "Also report what Alertmanager would reject or fail to render."),
+};
+static const struct command_arg check_files_args[] = {
+    ARG(struct check_files_flags, files, "file", /*repeated=*/true,
+        "File of any kind, a directory, or - for standard input.", .required = true),
+};
+
 static const struct {
     const char *name, *noun; /* For JSON and for the summary. */
 } kinds[FILE_OTHER] = {
@@ -53,6 +76,7 @@ struct documents {
 
 struct check {
     struct ctl *ctl;
+    const struct check_files_flags *flags;
     struct path_map paths;
     struct config_check_options options;
     bool is_ignored[FINDING_KINDS];
@@ -583,8 +607,8 @@ static bool read_ignored_names(struct check *check)
     for (enum finding_kind kind = 0; kind < FINDING_KINDS; kind++)
         names[kind] = str_c(finding_kind_name(kind));
 
-    for (size_t i = 0; i < ctl->flags.check.ignored.n; i++) {
-        const struct str name = ctl->flags.check.ignored.v[i];
+    for (size_t i = 0; i < check->flags->ignored.n; i++) {
+        const struct str name = check->flags->ignored.v[i];
         const size_t kind = str_index(names, FINDING_KINDS, name);
         if (kind == FINDING_KINDS)
             return ctl_unknown_name(ctl, "finding", name,
@@ -595,14 +619,15 @@ static bool read_ignored_names(struct check *check)
 }
 
 /* Applies the flags. Sets ctl->err if one is invalid, and then nothing needs to be freed. */
-static bool check_init(struct check *check, struct ctl *ctl)
+static bool check_init(struct check *check, struct ctl *ctl, const struct check_files_flags *flags,
+                       int64_t lookback_ms)
 {
-    *check = (struct check){ .ctl = ctl };
+    *check = (struct check){ .ctl = ctl, .flags = flags };
     check->options = (struct config_check_options){
         .fs = &check->paths.fs,
         .promql_features = ctl->promql_features,
-        .lookback_ms = ctl->flags.promtool.lookback_ns / CTL_NS_PER_MS,
-        .rollback = ctl->flags.check.rollback,
+        .lookback_ms = lookback_ms,
+        .rollback = flags->rollback,
         .zone = zones_hook,
         .environment = env_get,
         .report = add_finding,
@@ -610,7 +635,7 @@ static bool check_init(struct check *check, struct ctl *ctl)
         .arg = check,
     };
     return read_ignored_names(check) &&
-           path_map_init(&check->paths, ctl->arena, ctl->flags.check.path_maps, &ctl->err);
+           path_map_init(&check->paths, ctl->arena, flags->path_maps, &ctl->err);
 }
 
 /* Checks the files that have been read, prints the result, and returns the exit code. */
@@ -645,16 +670,23 @@ static int check_finish(struct check *check)
         print_json(check);
     else
         print_text(check);
-    return check->errors || (ctl->flags.check.strict && check->findings_count) ? 1 : 0;
+    return check->errors || (check->flags->strict && check->findings_count) ? 1 : 0;
 }
 
-int ctl_check(struct ctl *ctl)
+static const struct flag check_group_flags[] = {
+    CTL_FLAG(GO_DURATION, struct check_group_flags, lookback_ns, "query.lookback-delta", 0, "5m",
+             "Lookback of the server's queries, which scrape intervals must be shorter than."),
+};
+
+static int run_check_files(struct ctl *ctl)
 {
+    const struct check_files_flags *flags = ctl->command_flags;
+    const struct check_group_flags *group = ctl->group_flags;
     struct check check;
-    if (!check_init(&check, ctl))
+    if (!check_init(&check, ctl, flags, group->lookback_ns / CTL_NS_PER_MS))
         return ctl_fail(ctl);
-    for (size_t i = 0; i < ctl->flags.files.n; i++) {
-        const struct str path = ctl->flags.files.v[i];
+    for (size_t i = 0; i < flags->files.n; i++) {
+        const struct str path = flags->files.v[i];
         struct fs_stat status;
         if (fs_posix()->stat(fs_posix(), path, &status, &(struct err){ 0 }) && status.is_dir)
             read_directory(&check, path);
@@ -664,15 +696,47 @@ int ctl_check(struct ctl *ctl)
     return check_finish(&check);
 }
 
-int check_configs_strictly(struct ctl *ctl, struct str_list paths)
+static const struct command check_files_command = {
+    .name = "files",
+    .run = run_check_files,
+    .is_default = true,
+    .is_extension = true,
+    .values_bytes = sizeof(struct check_files_flags),
+    FLAGS(check_files_flags),
+    ARGS(check_files_args),
+    .help =
+        "Find errors and likely mistakes in any file.\n\n"
+        "The command recognizes configurations, rules, templates, extensions, web and access "
+        "files, silences, and tests of rules and routes, also in PrometheusRule resources, Secrets "
+        "and ConfigMaps. It follows their references and runs the tests. Each finding has a name, "
+        "a place and a remedy. The exit code is 1 if there is an error, or nothing to check.",
+    .examples = "% check alertmanager.yml prometheus.yml\n"
+                "% check --strict --ignore=unused-receiver monitoring/\n"
+                "% check files rules.yml\n"
+                "% check --path-map=/etc/alertmanager/config=templates alertmanager.yml",
+};
+
+int check_configs_strictly(struct ctl *ctl, struct str_list paths, struct str extensions_file,
+                           bool rollback)
 {
     struct check check;
-    ctl->flags.check.strict = true;
-    if (!check_init(&check, ctl))
+    const struct check_files_flags flags = { .strict = true, .rollback = rollback };
+    if (!check_init(&check, ctl, &flags, /*lookback_ms=*/0))
         return ctl_fail(ctl);
     for (size_t i = 0; i < paths.n; i++)
         read_file(&check, paths.v[i], FILE_NAMED, FILE_CONFIG);
-    if (ctl->flags.extensions_file.n)
-        read_file(&check, ctl->flags.extensions_file, FILE_NAMED, FILE_EXTENSIONS);
+    if (extensions_file.n)
+        read_file(&check, extensions_file, FILE_NAMED, FILE_EXTENSIONS);
     return check_finish(&check);
 }
+
+const struct command check_command = {
+    .name = "check",
+    .values_bytes = sizeof(struct check_group_flags),
+    FLAGS(check_group_flags),
+    COMMANDS(&check_files_command, &check_discovery_command, &check_config_command,
+             &check_web_config_command, &check_healthy_command, &check_ready_command,
+             &check_rules_command, &check_metrics_command),
+    .help = "Check files, metrics or the health of a server.",
+    .examples = "% check rules rules.yml",
+};

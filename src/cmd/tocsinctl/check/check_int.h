@@ -9,6 +9,11 @@
 #include "base/yaml/notice.h"
 #include "cmd/tocsinctl/ctl.h"
 
+/* The flags of `check` itself, which all of its subcommands accept. */
+struct check_group_flags {
+    int64_t lookback_ns;
+};
+
 enum file_kind {
     FILE_CONFIG,
     FILE_EXTENSIONS,
@@ -88,8 +93,9 @@ struct str path_map_apply(const struct path_map *map, struct str path);
 MUST_CHECK bool check_web_config(struct ctl *ctl, struct fs *fs, struct str path, struct str text,
                                  struct notices *notices, struct err *err);
 
-/* Runs `check --strict` on configurations and on --config.extensions-file, without recognizing
- * their kinds. Returns the exit code. */
-int check_configs_strictly(struct ctl *ctl, struct str_list paths);
+/* Runs `check --strict` on configurations and on extensions_file, which may be empty, without
+ * recognizing their kinds. Returns the exit code. */
+int check_configs_strictly(struct ctl *ctl, struct str_list paths, struct str extensions_file,
+                           bool rollback);
 
 #endif

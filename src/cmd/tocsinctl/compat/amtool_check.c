@@ -1,5 +1,6 @@
 /* The subcommand `check-config`, whose checks and output are those of amtool. */
 #include "cmd/tocsinctl/check/check_int.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
 
 #include "config/template_files.h"
@@ -8,6 +9,25 @@
 #include "model/template/template.h"
 
 #include <unistd.h>
+
+struct amtool_check_flags {
+    struct str_list files;
+    struct str extensions_file;
+    bool lint, rollback;
+};
+
+static const struct flag amtool_check_config_flags[] = {
+    CTL_FLAG(EXISTING_FILE, struct amtool_check_flags, extensions_file, "config.extensions-file", 0,
+             NULL, "Also check this extensions file against each configuration file."),
+    CTL_FLAG(BOOL, struct amtool_check_flags, lint, "lint", 0, NULL,
+             "Run \"tocsinctl check --strict\" instead."),
+    CTL_FLAG(BOOL, struct amtool_check_flags, rollback, "rollback", 0, NULL,
+             "Run \"tocsinctl check --strict --rollback\" instead."),
+};
+static const struct command_arg amtool_check_config_args[] = {
+    ARG(struct amtool_check_flags, files, "file", /*repeated=*/true,
+        "Configuration file. The default is standard input.", .existing = true),
+};
 
 /* Parses the template files that the configuration names. */
 static bool check_templates(const struct config *config, struct err *err)
@@ -27,7 +47,7 @@ static bool print_result(struct ctl *ctl, bool ok, const char *error)
 }
 
 /* Checks one file and its templates. Prints the result to ctl->out and notices to stderr. */
-static bool check_file(struct ctl *ctl, struct str path)
+static bool check_file(struct ctl *ctl, const struct amtool_check_flags *flags, struct str path)
 {
     struct notices notices;
     struct err err = { 0 };
@@ -48,9 +68,10 @@ static bool check_file(struct ctl *ctl, struct str path)
                    config->receivers_count, config->templates.n);
         ok = config->templates.n == 0 || print_result(ctl, check_templates(config, &err), err.text);
     }
-    if (config && ctl->flags.extensions_file.n) {
-        buf_printf(&ctl->out, "Checking '%.*s'", STR_ARG(ctl->flags.extensions_file));
-        if (!print_result(ctl, ctl_extend_config(ctl, config, &err), err.text))
+    if (config && flags->extensions_file.n) {
+        buf_printf(&ctl->out, "Checking '%.*s'", STR_ARG(flags->extensions_file));
+        if (!print_result(ctl, ctl_extend_config(ctl, flags->extensions_file, config, &err),
+                          err.text))
             ok = false;
     }
     config_release(config);
@@ -61,22 +82,35 @@ static bool check_file(struct ctl *ctl, struct str path)
     return ok;
 }
 
-int ctl_check_config(struct ctl *ctl)
+static int run_amtool_check_config(struct ctl *ctl)
 {
     static const struct str standard_input = STR_INIT("/dev/stdin");
-    struct str_list files =
-        ctl->flags.files.n ? ctl->flags.files : (struct str_list){ &standard_input, 1 };
-    if (ctl->flags.files.n == 0 && isatty(STDIN_FILENO))
+    const struct amtool_check_flags *flags = ctl->command_flags;
+    struct str_list files = flags->files.n ? flags->files : (struct str_list){ &standard_input, 1 };
+    if (flags->files.n == 0 && isatty(STDIN_FILENO))
         return ctl_failf(ctl, "Failed to read from standard input");
 
-    if (ctl->flags.check.lint || ctl->flags.check.rollback)
-        return check_configs_strictly(ctl, files);
+    if (flags->lint || flags->rollback)
+        return check_configs_strictly(ctl, files, flags->extensions_file, flags->rollback);
 
     size_t failed = 0;
     for (size_t i = 0; i < files.n; i++)
-        if (!check_file(ctl, files.v[i]))
+        if (!check_file(ctl, flags, files.v[i]))
             failed++;
     if (failed)
         return ctl_failf(ctl, "failed to validate %zu file(s)", failed);
     return 0;
 }
+
+const struct command amtool_check_config_command = {
+    .name = "check-config",
+    .run = run_amtool_check_config,
+    .is_unlisted = true,
+    .values_bytes = sizeof(struct amtool_check_flags),
+    FLAGS(amtool_check_config_flags),
+    ARGS(amtool_check_config_args),
+    .help = "Validate alerting configurations as amtool does.\n\n"
+            "The command loads each file and parses its template files. \"tocsinctl check\" finds "
+            "more mistakes.",
+    .examples = "% check-config alertmanager.yml",
+};

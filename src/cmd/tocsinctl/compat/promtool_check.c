@@ -36,10 +36,11 @@ bool promtool_glob(struct ctl *ctl, struct str pattern, struct promtool_files *f
     return ok;
 }
 
-struct promtool_lint promtool_read_lint(struct ctl *ctl, bool for_config)
+struct promtool_lint promtool_read_lint(struct ctl *ctl, struct str checks, bool for_config)
 {
+    const struct check_group_flags *group = ctl->group_flags;
     struct promtool_lint lint = { .duplicates = false };
-    struct str rest = ctl->flags.promtool.lint, option;
+    struct str rest = checks, option;
     while (rest.n && str_split(&rest, ',', &option)) {
         bool all = str_eq(option, STR("all"));
         /* For `check config`, "none" overrides all other options. For `check rules`, it does
@@ -54,17 +55,37 @@ struct promtool_lint promtool_read_lint(struct ctl *ctl, bool for_config)
         else if (!for_config || !str_eq(option, STR("too-long-scrape-interval")))
             buf_printf(&ctl->out, "WARNING: unknown lint option: %s\n", bind_quote(option).text);
         if (for_config && (all || str_eq(option, STR("too-long-scrape-interval"))))
-            lint.lookback_ms = ctl->flags.promtool.lookback_ns / CTL_NS_PER_MS;
+            lint.lookback_ms = group->lookback_ns / CTL_NS_PER_MS;
     }
     return lint;
 }
+
+struct check_config_flags {
+    struct str_list files;
+    struct rule_check_flags rules;
+    bool syntax_only, agent;
+};
+
+static const struct flag check_config_flags[] = {
+    CTL_FLAG(BOOL, struct check_config_flags, syntax_only, "syntax-only", 0, "false",
+             "Do not open the rule files, certificates and other files that the configuration "
+             "refers to."),
+    CTL_FLAG(BOOL, struct check_config_flags, agent, "agent", 0, "false",
+             "Apply the restrictions of agent mode: no rule_files, alerting or remote_read."),
+    LINT(struct check_config_flags, "duplicate-rules, too-long-scrape-interval"),
+    IGNORE_UNKNOWN(struct check_config_flags, rules.ignore_unknown),
+};
+static const struct command_arg check_config_args[] = {
+    ARG(struct check_config_flags, files, "config-files", /*repeated=*/true,
+        "Files in the format of prometheus.yml.", .required = true, .existing = true),
+};
 
 /* ---- Files that a configuration refers to ---- */
 
 /* Checks the files from which an HTTP client reads its credentials. Each must exist, unless only
  * syntax is checked, and a certificate file and a key file must be configured together. */
-static bool check_credential_files(const struct ctl *ctl, const struct http_client_config *http,
-                                   struct err *err)
+static bool check_credential_files(const struct check_config_flags *flags,
+                                   const struct http_client_config *http, struct err *err)
 {
     const struct http_tls_config *tls = &http->tls_config;
     const struct {
@@ -87,7 +108,7 @@ static bool check_credential_files(const struct ctl *ctl, const struct http_clie
         if (files[i].missing_partner)
             return err_set(err, ERR_INVALID, "%s file %s specified without %s file", files[i].role,
                            bind_quote(path).text, files[i].missing_partner);
-        if (!ctl->flags.promtool.syntax_only && !fs->stat(fs, path, &unused, err))
+        if (!flags->syntax_only && !fs->stat(fs, path, &unused, err))
             return err_wrap(err, "error checking %s file %s", files[i].role, bind_quote(path).text);
     }
     return true;
@@ -111,11 +132,12 @@ static bool find_rule_files(struct ctl *ctl, struct str_list patterns, struct pr
 /* ---- check config ---- */
 
 /* Checks agent mode restrictions, credential files and targets, and collects the rule files. */
-static bool check_parts(struct ctl *ctl, const struct prometheus_config *prometheus,
+static bool check_parts(struct ctl *ctl, const struct check_config_flags *flags,
+                        const struct prometheus_config *prometheus,
                         struct promtool_files *rule_files, struct err *err)
 {
-    bool syntax_only = ctl->flags.promtool.syntax_only;
-    if ((ctl->flags.promtool.agent && !prometheus_config_check_agent(prometheus, err)) ||
+    bool syntax_only = flags->syntax_only;
+    if ((flags->agent && !prometheus_config_check_agent(prometheus, err)) ||
         (!syntax_only && !find_rule_files(ctl, prometheus->rule_files, rule_files, err)))
         return false;
 
@@ -123,7 +145,7 @@ static bool check_parts(struct ctl *ctl, const struct prometheus_config *prometh
                                             .fs = syntax_only ? NULL : fs_posix(),
                                             .warnings = &ctl->out };
     for (size_t i = 0; i < prometheus->jobs_count; i++)
-        if (!check_credential_files(ctl, &prometheus->jobs[i]->http, err) ||
+        if (!check_credential_files(flags, &prometheus->jobs[i]->http, err) ||
             !listed_targets_check_job(&targets, prometheus->jobs[i], err))
             return false;
 
@@ -144,13 +166,13 @@ struct config_report {
 };
 
 /* Loads and checks one file. A lookback_ms of 0 disables the search for a slow job. */
-static struct config_report inspect_config(struct ctl *ctl, struct str path, int64_t lookback_ms)
+static struct config_report inspect_config(struct ctl *ctl, const struct check_config_flags *flags,
+                                           struct str path, int64_t lookback_ms)
 {
     struct config_report report = { 0 };
     struct buf errors = { 0 };
     const struct config_options options = { .path = path,
-                                            .fs =
-                                                ctl->flags.promtool.syntax_only ? NULL : fs_posix(),
+                                            .fs = flags->syntax_only ? NULL : fs_posix(),
                                             .tsdb_path_given = true,
                                             .errors = &errors };
     struct config *config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &report.error);
@@ -159,7 +181,7 @@ static struct config_report inspect_config(struct ctl *ctl, struct str path, int
         return report;
 
     const struct prometheus_config *prometheus = &config->prometheus;
-    if (check_parts(ctl, prometheus, &report.rule_files, &report.error) && lookback_ms > 0) {
+    if (check_parts(ctl, flags, prometheus, &report.rule_files, &report.error) && lookback_ms > 0) {
         size_t i = 0;
         while (i < prometheus->jobs_count && prometheus->jobs[i]->interval_ms < lookback_ms)
             i++;
@@ -201,16 +223,17 @@ static void print_config_report(struct ctl *ctl, struct str path,
     }
 }
 
-int promtool_check_config(struct ctl *ctl)
+static int run_check_config(struct ctl *ctl)
 {
-    struct promtool_lint lint = promtool_read_lint(ctl, /*for_config=*/true);
+    const struct check_config_flags *flags = ctl->command_flags;
+    struct promtool_lint lint = promtool_read_lint(ctl, flags->rules.lint, /*for_config=*/true);
     struct promtool_outcome outcome = { .failed = false };
-    int64_t lookback_ms = ctl->flags.promtool.syntax_only ? 0 : lint.lookback_ms;
+    int64_t lookback_ms = flags->syntax_only ? 0 : lint.lookback_ms;
 
-    for (size_t i = 0; i < ctl->flags.files.n; i++) {
-        struct str path = ctl->flags.files.v[i];
+    for (size_t i = 0; i < flags->files.n; i++) {
+        struct str path = flags->files.v[i];
         buf_printf(&ctl->out, "Checking %.*s\n", STR_ARG(path));
-        struct config_report report = inspect_config(ctl, path, lookback_ms);
+        struct config_report report = inspect_config(ctl, flags, path, lookback_ms);
         print_config_report(ctl, path, &report);
 
         bool invalid = report.error.code != ERR_NONE;
@@ -218,11 +241,21 @@ int promtool_check_config(struct ctl *ctl)
         outcome.failed |= invalid || report.slow_interval_ms > 0;
         if (!invalid) {
             struct str_list rule_files = { report.rule_files.v, report.rule_files.n };
-            promtool_check_rule_files(ctl, rule_files, lint.duplicates, &outcome);
+            promtool_check_rule_files(ctl, &flags->rules, rule_files, lint.duplicates, &outcome);
         }
     }
-    return promtool_exit_code(ctl, &outcome);
+    return promtool_exit_code(&flags->rules, &outcome);
 }
+
+const struct command check_config_command = {
+    .name = "config",
+    .run = run_check_config,
+    .values_bytes = sizeof(struct check_config_flags),
+    FLAGS(check_config_flags),
+    ARGS(check_config_args),
+    .help = "Validate scrape settings as promtool does.",
+    .examples = "% check config prometheus.yml --lint=all --lint-fatal",
+};
 
 /* ---- check web-config ---- */
 
@@ -234,11 +267,21 @@ static void print_warnings(struct ctl *ctl, struct str path, const struct notice
                                        notices->v[i].line, STR_ARG(notices->v[i].text)));
 }
 
-int promtool_check_web_config(struct ctl *ctl)
+struct web_config_flags {
+    struct str_list files;
+};
+
+static const struct command_arg check_web_config_args[] = {
+    ARG(struct web_config_flags, files, "web-config-files", /*repeated=*/true,
+        "Files for --web.config.file.", .required = true, .existing = true),
+};
+
+static int run_check_web_config(struct ctl *ctl)
 {
+    const struct web_config_flags *flags = ctl->command_flags;
     int code = 0;
-    for (size_t i = 0; i < ctl->flags.files.n; i++) {
-        const struct str path = ctl->flags.files.v[i];
+    for (size_t i = 0; i < flags->files.n; i++) {
+        const struct str path = flags->files.v[i];
         struct str text;
         struct notices notices;
         struct err err = { 0 };
@@ -255,6 +298,15 @@ int promtool_check_web_config(struct ctl *ctl)
     }
     return code;
 }
+
+const struct command check_web_config_command = {
+    .name = "web-config",
+    .run = run_check_web_config,
+    .values_bytes = sizeof(struct web_config_flags),
+    ARGS(check_web_config_args),
+    .help = "Validate web configurations as promtool does.",
+    .examples = "% check web-config web.yml",
+};
 
 /* ---- check healthy, check ready ---- */
 
@@ -277,12 +329,30 @@ static int check_server(struct ctl *ctl, const char *path)
     return 0;
 }
 
-int promtool_check_healthy(struct ctl *ctl)
+static int run_check_healthy(struct ctl *ctl)
 {
     return check_server(ctl, "/-/healthy");
 }
 
-int promtool_check_ready(struct ctl *ctl)
+static const struct flag check_server_flags[] = { HTTP_CONFIG };
+
+const struct command check_healthy_command = {
+    .name = "healthy",
+    .run = run_check_healthy,
+    FLAGS(check_server_flags),
+    .help = "Exit with 0 if /-/healthy reports success.\n\n" LOCAL_SERVER,
+    .examples = "% check healthy --url=http://localhost:9093",
+};
+
+static int run_check_ready(struct ctl *ctl)
 {
     return check_server(ctl, "/-/ready");
 }
+
+const struct command check_ready_command = {
+    .name = "ready",
+    .run = run_check_ready,
+    FLAGS(check_server_flags),
+    .help = "Exit with 0 if /-/ready reports success.\n\n" LOCAL_SERVER,
+    .examples = "% check ready --url=http://localhost:9093",
+};

@@ -15,6 +15,14 @@
 /* Two of the profiles take 30 seconds each. */
 #define TIMEOUT_NS INT64_C(120000000000)
 
+struct debug_flags {
+    struct str server;
+};
+
+static const struct command_arg debug_args[] = {
+    ARG(struct debug_flags, server, "server", /*repeated=*/false, SERVER_ARG),
+};
+
 enum { PROFILES = 1, METRICS = 2 };
 static const struct endpoint {
     int group;
@@ -65,14 +73,15 @@ static void add_file(struct buf *tar, const char *name, struct str bytes)
 }
 
 /* Downloads one endpoint into the archive. A status other than 200 is only a warning. */
-static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf *tar)
+static bool collect(struct ctl *ctl, struct str server, const struct endpoint *endpoint,
+                    struct buf *tar)
 {
     struct ctl_response response;
     struct buf plain = { 0 };
 
-    buf_printf(&ctl->out, "collecting: %.*s%s\n",
-               STR_ARG(ctl_server_url(ctl, ctl->flags.promtool.server)), endpoint->path);
-    if (!ctl_http(ctl, "GET", ctl->flags.promtool.server, str_c(endpoint->path), /*body=*/STR_EMPTY,
+    buf_printf(&ctl->out, "collecting: %.*s%s\n", STR_ARG(ctl_server_url(ctl, server)),
+               endpoint->path);
+    if (!ctl_http(ctl, "GET", server, str_c(endpoint->path), /*body=*/STR_EMPTY,
                   /*content_type=*/STR_EMPTY, &response))
         return err_wrap(&ctl->err, "error executing HTTP request");
     if (response.status != 200) {
@@ -92,17 +101,18 @@ static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf
 }
 
 /* Writes an archive with the endpoints in `groups`, and returns the exit code. */
-static int write_archive(struct ctl *ctl, int groups)
+static int write_archive(struct ctl *ctl, const struct debug_flags *flags, int groups)
 {
     struct buf tar = { 0 }, compressed = { 0 };
-    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
+    struct str server = flags->server;
+    if (!ctl_default_server(ctl, &server, /*fallback=*/NULL,
                             "required argument 'server' not provided"))
         return ctl_fail(ctl);
 
     bool ok = true;
     ctl->flags.timeout_ns = TIMEOUT_NS;
     for (size_t i = 0; ok && i < ARRAY_LEN(endpoints); i++)
-        ok = !(endpoints[i].group & groups) || collect(ctl, &endpoints[i], &tar);
+        ok = !(endpoints[i].group & groups) || collect(ctl, server, &endpoints[i], &tar);
 
     buf_fill(&tar, '\0', (size_t)2 * TAR_BLOCK); /* Two empty blocks end the archive. */
     if (ok) {
@@ -119,17 +129,52 @@ static int write_archive(struct ctl *ctl, int groups)
     return 0;
 }
 
-int promtool_debug_pprof(struct ctl *ctl)
+static int run_debug_pprof(struct ctl *ctl)
 {
-    return write_archive(ctl, PROFILES);
+    return write_archive(ctl, ctl->command_flags, PROFILES);
 }
 
-int promtool_debug_metrics(struct ctl *ctl)
+static const struct command debug_pprof_command = {
+    .name = "pprof",
+    .run = run_debug_pprof,
+    .values_bytes = sizeof(struct debug_flags),
+    ARGS(debug_args),
+    .help = "Save the Go profiles of a Prometheus server.\n\n"
+            "This takes about a minute. A tocsin server has no such profiles.",
+    .examples = "% debug pprof --url=http://localhost:9090",
+};
+
+static int run_debug_metrics(struct ctl *ctl)
 {
-    return write_archive(ctl, METRICS);
+    return write_archive(ctl, ctl->command_flags, METRICS);
 }
 
-int promtool_debug_all(struct ctl *ctl)
+static const struct command debug_metrics_command = {
+    .name = "metrics",
+    .run = run_debug_metrics,
+    .values_bytes = sizeof(struct debug_flags),
+    ARGS(debug_args),
+    .help = "Save the server's /metrics response.",
+    .examples = "% debug metrics --url=http://localhost:9090",
+};
+
+static int run_debug_all(struct ctl *ctl)
 {
-    return write_archive(ctl, PROFILES | METRICS);
+    return write_archive(ctl, ctl->command_flags, PROFILES | METRICS);
 }
+
+static const struct command debug_all_command = {
+    .name = "all",
+    .run = run_debug_all,
+    .values_bytes = sizeof(struct debug_flags),
+    ARGS(debug_args),
+    .help = "Save the metrics and any profiles.",
+    .examples = "% debug all --url=http://localhost:9090",
+};
+
+const struct command debug_command = {
+    .name = "debug",
+    COMMANDS(&debug_pprof_command, &debug_metrics_command, &debug_all_command),
+    .help = "Save a server's diagnostics in debug.tar.gz.",
+    .examples = "% debug all --url=http://localhost:9090",
+};

@@ -6,6 +6,20 @@
 #include "base/mem.h"
 #include "rules/rule_file.h"
 
+struct check_rules_flags {
+    struct str_list files;
+    struct rule_check_flags rules;
+};
+
+static const struct flag check_rules_flags[] = {
+    LINT(struct check_rules_flags, "duplicate-rules"),
+    IGNORE_UNKNOWN(struct check_rules_flags, rules.ignore_unknown),
+};
+static const struct command_arg check_rules_args[] = {
+    ARG(struct check_rules_flags, files, "rule-files", /*repeated=*/true,
+        "Files of rule groups. Without one, standard input is checked.", .existing = true),
+};
+
 struct named_rule {
     struct str name;
     struct labels labels;
@@ -74,12 +88,11 @@ static void lint(struct ctl *ctl, struct rule_file *file, bool report_duplicates
 }
 
 /* Checks the contents of one rule file. `prefix` precedes each error message. */
-static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool report_duplicates,
-                       struct promtool_outcome *outcome)
+static void check_text(struct ctl *ctl, const struct rule_check_flags *flags, struct str text,
+                       struct str prefix, bool report_duplicates, struct promtool_outcome *outcome)
 {
     const struct rule_file_options options = { .features = ctl->promql_features,
-                                               .ignores_unknown =
-                                                   ctl->flags.promtool.ignore_unknown };
+                                               .ignores_unknown = flags->ignore_unknown };
     struct rule_file file;
     bool ok = rule_file_parse(&file, text, &options);
 
@@ -99,7 +112,8 @@ static void check_text(struct ctl *ctl, struct str text, struct str prefix, bool
     rule_file_deinit(&file);
 }
 
-void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool report_duplicates,
+void promtool_check_rule_files(struct ctl *ctl, const struct rule_check_flags *flags,
+                               struct str_list files, bool report_duplicates,
                                struct promtool_outcome *outcome)
 {
     for (size_t i = 0; i < files.n; i++) {
@@ -107,7 +121,7 @@ void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool repo
         struct err err = { 0 };
         buf_printf(&ctl->out, "Checking %.*s\n", STR_ARG(files.v[i]));
         if (ctl_read_file(ctl, files.v[i], &text, &err)) {
-            check_text(ctl, text, arena_printf(ctl->arena, "%.*s: ", STR_ARG(files.v[i])),
+            check_text(ctl, flags, text, arena_printf(ctl->arena, "%.*s: ", STR_ARG(files.v[i])),
                        report_duplicates, outcome);
         } else {
             promtool_eprintf(ctl, "  FAILED:\n%.*s: %s\n", STR_ARG(files.v[i]), err.text);
@@ -117,26 +131,38 @@ void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool repo
     }
 }
 
-int promtool_exit_code(const struct ctl *ctl, const struct promtool_outcome *outcome)
+int promtool_exit_code(const struct rule_check_flags *flags, const struct promtool_outcome *outcome)
 {
     if (outcome->errors)
         return 1;
-    return outcome->failed && ctl->flags.promtool.lint_fatal ? PROMTOOL_LINT_CODE : 0;
+    return outcome->failed && flags->lint_fatal ? PROMTOOL_LINT_CODE : 0;
 }
 
-int promtool_check_rules(struct ctl *ctl)
+static int run_check_rules(struct ctl *ctl)
 {
+    const struct check_rules_flags *flags = ctl->command_flags;
     struct promtool_outcome outcome = { .failed = false };
-    bool report_duplicates = promtool_read_lint(ctl, /*for_config=*/false).duplicates;
-    if (ctl->flags.files.n) {
-        promtool_check_rule_files(ctl, ctl->flags.files, report_duplicates, &outcome);
-        return promtool_exit_code(ctl, &outcome);
+    bool report_duplicates =
+        promtool_read_lint(ctl, flags->rules.lint, /*for_config=*/false).duplicates;
+    if (flags->files.n) {
+        promtool_check_rule_files(ctl, &flags->rules, flags->files, report_duplicates, &outcome);
+        return promtool_exit_code(&flags->rules, &outcome);
     }
 
     struct str text;
     buf_c(&ctl->out, "Checking standard input\n");
     if (!ctl_read_file(ctl, STR("-"), &text, &ctl->err))
         return ctl_fail(ctl);
-    check_text(ctl, text, STR_EMPTY, report_duplicates, &outcome);
-    return promtool_exit_code(ctl, &outcome);
+    check_text(ctl, &flags->rules, text, STR_EMPTY, report_duplicates, &outcome);
+    return promtool_exit_code(&flags->rules, &outcome);
 }
+
+const struct command check_rules_command = {
+    .name = "rules",
+    .run = run_check_rules,
+    .values_bytes = sizeof(struct check_rules_flags),
+    FLAGS(check_rules_flags),
+    ARGS(check_rules_args),
+    .help = "Validate rule files as promtool does.",
+    .examples = "% check rules rules.yml",
+};

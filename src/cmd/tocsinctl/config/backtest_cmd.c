@@ -1,5 +1,5 @@
 /* The subcommand `backtest`. It starts a backtest on the server, polls it and prints its report. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 #include "base/minmax.h"
 #include "base/url/url.h"
@@ -10,6 +10,27 @@
 
 #define POLL_MS               200
 #define WIDE_TERMINAL_COLUMNS 120
+
+struct backtest_flags {
+    struct str end, config_file, rule_file;
+    int64_t since_ns;
+    bool all_rules;
+};
+
+static const struct flag backtest_flags[] = {
+    CTL_FLAG(GO_DURATION, struct backtest_flags, since_ns, "since", 0, "24h",
+             "Length of the period to replay."),
+    CTL_FLAG(STR, struct backtest_flags, end, "end", 0, NULL,
+             "End of the period, as " TIME_SYNTAX ". The default is now.", .placeholder = "TIME"),
+    CTL_FLAG(EXISTING_FILE, struct backtest_flags, config_file, "config.file", 0, NULL,
+             "Proposed routing configuration. The default is that of the server."),
+    CTL_FLAG(BOOL, struct backtest_flags, all_rules, "all-rules", 0, "false",
+             "Also replay the loaded groups that the rule file does not replace."),
+};
+static const struct command_arg backtest_args[] = {
+    ARG(struct backtest_flags, rule_file, "rule-file", /*repeated=*/false,
+        "Proposed rules. The default is all loaded rules."),
+};
 
 static volatile sig_atomic_t interrupted;
 
@@ -71,18 +92,18 @@ static bool add_file(struct ctl *ctl, struct buf *form, const char *name, struct
     return text.n > 0 || err_set(&ctl->err, ERR_INVALID, "%.*s is empty", STR_ARG(path));
 }
 
-static bool build_form(struct ctl *ctl, struct buf *form)
+static bool build_form(struct ctl *ctl, const struct backtest_flags *flags, struct buf *form)
 {
     struct go_time end = { .t = clock_wall() };
-    if (ctl->flags.end.n && !ctl_parse_flag_time(ctl, ctl->flags.end, &end))
+    if (flags->end.n && !ctl_parse_flag_time(ctl, flags->end, &end))
         return err_wrap(&ctl->err, "--end");
 
     const wall_ms end_ms = wire_time_to_ms(end.t),
-                  start_ms = end_ms - ctl->flags.within_ns / CTL_NS_PER_MS;
+                  start_ms = end_ms - flags->since_ns / CTL_NS_PER_MS;
     buf_printf(form, "start=%.3f&end=%.3f&all_rules=%s", (double)start_ms / 1000,
-               (double)end_ms / 1000, ctl->flags.backtest.all_rules ? "true" : "false");
-    return add_file(ctl, form, "rules", ctl->flags.input_file) &&
-           add_file(ctl, form, "config", ctl->flags.config_file);
+               (double)end_ms / 1000, flags->all_rules ? "true" : "false");
+    return add_file(ctl, form, "rules", flags->rule_file) &&
+           add_file(ctl, form, "config", flags->config_file);
 }
 
 /* ---- Printing ---- */
@@ -256,12 +277,13 @@ static bool print_report(struct ctl *ctl, struct str text)
     return ok;
 }
 
-int ctl_backtest(struct ctl *ctl)
+static int run_backtest(struct ctl *ctl)
 {
+    const struct backtest_flags *flags = ctl->command_flags;
     struct buf buffer = { 0 };
     struct str server = STR_EMPTY;
     bool ok = ctl_default_server(ctl, &server, /*fallback=*/NULL, "no server is given") &&
-              build_form(ctl, &buffer);
+              build_form(ctl, flags, &buffer);
     const struct str form = arena_str_take(ctl->arena, &buffer);
 
     /* The first signal cancels the backtest, and the second one ends the program. */
@@ -283,3 +305,19 @@ int ctl_backtest(struct ctl *ctl)
                               : ctl_failf(ctl, "the backtest was cancelled");
     return ok && print_report(ctl, status.report) ? 0 : ctl_fail(ctl);
 }
+
+const struct command backtest_command = {
+    .name = "backtest",
+    .run = run_backtest,
+    .is_extension = true,
+    .values_bytes = sizeof(struct backtest_flags),
+    FLAGS(backtest_flags),
+    ARGS(backtest_args),
+    .help = "Replay rules and routes over stored data.\n\n"
+            "The server compares the alerts and notifications of the proposed files with those of "
+            "its current configuration. A proposed group replaces the loaded group of the same "
+            "name. Nothing is sent or stored. With -o extended the output lists the notifications. "
+            "The command needs the admin role, and Ctrl-C cancels it.",
+    .examples = "% backtest rules.yml --since=7d\n"
+                "% backtest --config.file=tocsin.new.yml -o extended",
+};

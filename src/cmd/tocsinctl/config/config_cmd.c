@@ -1,7 +1,7 @@
 /* The subcommands `config show` and `config routes`, and the functions that load a
  * configuration for other subcommands. */
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
-#include "cmd/tocsinctl/ctl.h"
 #include "cmd/tocsinctl/test/route_tests_int.h"
 
 #include "config/extensions.h"
@@ -53,12 +53,12 @@ void ctl_exclude_absent_component(struct config *config)
         config->excluded = CONFIG_ALERTMANAGER;
 }
 
-bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err)
+bool ctl_extend_config(struct ctl *ctl, struct str path, struct config *config, struct err *err)
 {
     ctl_exclude_absent_component(config);
     struct notices notices;
     notices_init(&notices);
-    struct config_input input = { .path = ctl->flags.extensions_file, .notices = &notices };
+    struct config_input input = { .path = path, .notices = &notices };
     const bool ok = ctl_read_file(ctl, input.path, &input.text, err) &&
                     config_extend_strictly(config, &input, err);
     ctl_print_notices(&notices, input.path);
@@ -68,7 +68,7 @@ bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err)
 
 /* ---- config show ---- */
 
-int ctl_config_show(struct ctl *ctl)
+static int run_config_show(struct ctl *ctl)
 {
     static const char *const build_keys[] = { "buildUser", "goVersion", "revision",
                                               "version",   "branch",    "buildDate" };
@@ -96,6 +96,16 @@ int ctl_config_show(struct ctl *ctl)
     return 0;
 }
 
+static const struct command config_show_command = {
+    .name = "show",
+    .run = run_config_show,
+    .is_default = true,
+    .help = "Print the configuration that the server uses.\n\n"
+            "Secrets are hidden. With -o extended the output includes the server's version and "
+            "start time, and with -o json its whole status.",
+    .examples = "% config show",
+};
+
 /* ---- config routes ---- */
 
 struct config *ctl_load_config_dump(struct ctl *ctl, struct str dump, struct str extensions)
@@ -121,28 +131,29 @@ struct config *ctl_load_running_config(struct ctl *ctl)
     return ctl_load_config_dump(ctl, original, extensions);
 }
 
-struct config *ctl_load_file_or_running(struct ctl *ctl)
+struct config *ctl_load_file_or_running(struct ctl *ctl, const struct config_file_flags *files)
 {
     ctl->no_blank_line = true;
-    if (ctl->flags.extensions_file.n && ctl->flags.config_file.n == 0) {
+    if (files->extensions_file.n && files->config_file.n == 0) {
         err_set(&ctl->err, ERR_INVALID, "--config.extensions-file needs --config.file");
         return NULL;
     }
-    if (ctl->flags.config_file.n == 0 && ctl->flags.urls.n == 0) {
+    if (files->config_file.n == 0 && ctl->flags.urls.n == 0) {
         ctl_no_server(ctl, "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
     }
 
-    if (ctl->flags.config_file.n) {
+    if (files->config_file.n) {
         /* amtool also warns about a URL from a defaults file. tocsinctl warns only if the command
          * line has both flags. */
         if (ctl->persona == CTL_AMTOOL ? ctl->flags.urls.n > 0
                                        : command_line_given(ctl->line, STR("url")))
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
         struct config *config = ctl_load_config_file(
-            ctl, (struct config_options){ .path = ctl->flags.config_file, .fs = fs_posix() },
+            ctl, (struct config_options){ .path = files->config_file, .fs = fs_posix() },
             /*notices=*/NULL, &ctl->err);
-        if (config && ctl->flags.extensions_file.n && !ctl_extend_config(ctl, config, &ctl->err)) {
+        if (config && files->extensions_file.n &&
+            !ctl_extend_config(ctl, files->extensions_file, config, &ctl->err)) {
             config_release(config);
             return NULL;
         }
@@ -173,9 +184,9 @@ static bool shows_route_details(const struct ctl *ctl)
                                              str_eq(ctl->flags.output, STR("extended")));
 }
 
-int ctl_routes_show(struct ctl *ctl)
+static int run_routes_show(struct ctl *ctl)
 {
-    struct config *config = ctl_load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl, ctl->group_flags);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     int code = tree ? 0 : ctl_fail(ctl);
     if (tree && !shows_route_details(ctl)) {
@@ -190,13 +201,45 @@ int ctl_routes_show(struct ctl *ctl)
     return code;
 }
 
+static const struct command routes_show_command = {
+    .name = "show",
+    .run = run_routes_show,
+    .is_default = true,
+    .help = "Draw the routing tree.\n\n"
+            "Each branch shows the matchers and the receiver of one route. On a terminal or with "
+            "-o extended, tocsinctl adds its time intervals, escalation steps and fallbacks, and "
+            "its grouping and timers unless they are inherited.",
+    .examples = "% config routes show --config.file=tocsin.yml",
+};
+
+struct routes_test_flags {
+    struct str_list test_files, labels;
+    struct str verify_receivers;
+    bool tree;
+};
+
+static const struct flag routes_test_flags[] = {
+    CTL_FLAG(STR, struct routes_test_flags, verify_receivers, "verify.receivers", 0, NULL,
+             "Exit with 1 unless the result is exactly this list of receivers.",
+             .placeholder = "NAME,..."),
+    CTL_FLAG(BOOL, struct routes_test_flags, tree, "tree", 0, "false",
+             "Also draw the branches of the routing tree that match."),
+    CTL_FLAG(STRS, struct routes_test_flags, test_files, "test-file", 0, NULL,
+             "Run the routing tests in this file, and exit with 1 if any fails. Repeatable.",
+             .placeholder = "FILE"),
+};
+static const struct command_arg routes_test_args[] = {
+    ARG(struct routes_test_flags, labels, "label", /*repeated=*/true,
+        "Label of the imaginary alert, as name=value."),
+};
+
 /* Parses the name=value arguments into a sorted label set. */
-static bool parse_labels(struct ctl *ctl, struct labels *out)
+static bool parse_labels(struct ctl *ctl, const struct routes_test_flags *flags, struct labels *out)
 {
-    struct label *pairs = arena_alloc_array(ctl->arena, ctl->flags.matchers.n, sizeof *pairs);
-    for (size_t i = 0; i < ctl->flags.matchers.n; i++) {
+    struct label *pairs = arena_alloc_array(ctl->arena, flags->labels.n, sizeof *pairs);
+    for (size_t i = 0; i < flags->labels.n; i++) {
         struct matcher m;
-        if (!matcher_parse(ctl->arena, ctl->matcher_mode, ctl->flags.matchers.v[i], &m,
+        if (!matcher_parse(ctl->arena, ctl->matcher_mode, flags->labels.v[i], &m,
                            /*notice=*/NULL, &ctl->err))
             return err_wrap(&ctl->err, "Failed to parse labels");
         pairs[i] = (struct label){ m.name, m.value };
@@ -206,19 +249,19 @@ static bool parse_labels(struct ctl *ctl, struct labels *out)
             return err_set(&ctl->err, ERR_INVALID, "Labels must be specified as key=value pairs");
     }
 
-    *out = labels_normalize(pairs, ctl->flags.matchers.n);
+    *out = labels_normalize(pairs, flags->labels.n);
     return true;
 }
 
 /* Runs each --test-file. Returns true if all files are valid and all tests pass. */
-static bool run_test_files(struct ctl *ctl, const struct config *config,
-                           const struct route_tree *tree)
+static bool run_test_files(struct ctl *ctl, const struct routes_test_flags *flags,
+                           const struct config *config, const struct route_tree *tree)
 {
     struct routing routing;
     routing_init(&routing, ctl->arena, config, tree);
     struct route_test_totals totals = { 0 };
-    for (size_t i = 0; i < ctl->flags.test_files.n; i++) {
-        const struct str path = ctl->flags.test_files.v[i];
+    for (size_t i = 0; i < flags->test_files.n; i++) {
+        const struct str path = flags->test_files.v[i];
         struct str text;
         if (!ctl_read_file(ctl, path, &text, &ctl->err) ||
             !route_tests_run(&routing, path, text, &ctl->out, &totals, &ctl->err))
@@ -228,40 +271,40 @@ static bool run_test_files(struct ctl *ctl, const struct config *config,
                                          totals.failed, totals.passed + totals.failed);
 }
 
-static int test_routes_from_files(struct ctl *ctl)
+static int test_routes_from_files(struct ctl *ctl, const struct routes_test_flags *flags)
 {
-    if (ctl->flags.matchers.n || ctl->flags.routes.verify_receivers.n || ctl->flags.routes.tree)
+    if (flags->labels.n || flags->verify_receivers.n || flags->tree)
         return ctl_failf(ctl,
                          "--test-file cannot be used with labels, --verify.receivers or --tree");
 
-    struct config *config = ctl_load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl, ctl->group_flags);
     struct route_tree *tree = ctl_routes_of(ctl, config);
-    const bool ok = tree && run_test_files(ctl, config, tree);
+    const bool ok = tree && run_test_files(ctl, flags, config, tree);
     route_tree_release(tree);
     config_release(config);
     return ok ? 0 : ctl_fail(ctl);
 }
 
-int ctl_routes_test(struct ctl *ctl)
+static int run_routes_test(struct ctl *ctl)
 {
-    if (ctl->flags.test_files.n)
-        return test_routes_from_files(ctl);
+    const struct routes_test_flags *flags = ctl->command_flags;
+    if (flags->test_files.n)
+        return test_routes_from_files(ctl, flags);
 
-    struct config *config = ctl_load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl, ctl->group_flags);
     struct route_tree *tree = ctl_routes_of(ctl, config);
     struct labels labels;
-    bool ok = tree && parse_labels(ctl, &labels);
+    bool ok = tree && parse_labels(ctl, flags, &labels);
     int code = 0;
 
     if (ok) {
         struct buf receivers = { 0 };
-        if (ctl->flags.routes.tree)
+        if (flags->tree)
             route_print_match(&ctl->out, tree, labels);
         route_print_receivers(&receivers, tree, labels);
         buf_str(&ctl->out, buf_view(&receivers));
         buf_byte(&ctl->out, '\n');
-        if (ctl->flags.routes.verify_receivers.n &&
-            !str_eq(ctl->flags.routes.verify_receivers, buf_view(&receivers))) {
+        if (flags->verify_receivers.n && !str_eq(flags->verify_receivers, buf_view(&receivers))) {
             buf_c(&ctl->out, "WARNING: Expected receivers did not match resolved receivers.\n");
             code = 1;
         }
@@ -272,3 +315,41 @@ int ctl_routes_test(struct ctl *ctl)
     config_release(config);
     return ok ? code : ctl_fail(ctl);
 }
+
+static const struct command routes_test_command = {
+    .name = "test",
+    .run = run_routes_test,
+    .values_bytes = sizeof(struct routes_test_flags),
+    FLAGS(routes_test_flags),
+    ARGS(routes_test_args),
+    .help = "Print the receivers that a label set reaches.\n\n"
+            "No alert is sent. Several receivers are separated by commas and appear in the order "
+            "of their routes.",
+    .examples = "% config routes test team=storage severity=critical\n"
+                "% config routes test --verify.receivers=on-call severity=critical\n"
+                "% config routes test --config.file=tocsin.yml --test-file=routing.yml",
+};
+
+static const struct flag routes_flags[] = {
+    CTL_FLAG(EXISTING_FILE, struct config_file_flags, config_file, "config.file", 0, NULL,
+             "Read the routes from this file, not from the server."),
+    CTL_FLAG(EXISTING_FILE, struct config_file_flags, extensions_file, "config.extensions-file", 0,
+             NULL, "Add this extensions file to --config.file."),
+};
+
+static const struct command routes_command = {
+    .name = "routes",
+    .values_bytes = sizeof(struct config_file_flags),
+    FLAGS(routes_flags),
+    COMMANDS(&routes_show_command, &routes_test_command),
+    .help = "Draw or test the routing tree.\n\n"
+            "These commands use the routes of the server at --url, unless --config.file is given.",
+    .examples = "% config routes --config.file=tocsin.yml",
+};
+
+const struct command config_command = {
+    .name = "config",
+    COMMANDS(&config_show_command, &routes_command, &config_diff_command),
+    .help = "Inspect the configuration and its routes.",
+    .examples = "% config routes",
+};

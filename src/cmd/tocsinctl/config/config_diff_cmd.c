@@ -23,6 +23,19 @@
 
 #define EXAMPLES_MAX 5 /* The alerts that are listed for one kind of change. */
 
+struct diff_flags {
+    struct str extensions_file, input_file;
+};
+
+static const struct flag config_diff_flags[] = {
+    CTL_FLAG(EXISTING_FILE, struct diff_flags, extensions_file, "config.extensions-file", 0, NULL,
+             "Extensions file that you plan to load. The default is that of the server."),
+};
+static const struct command_arg config_diff_args[] = {
+    ARG(struct diff_flags, input_file, "new-file", /*repeated=*/false,
+        "Configuration file that you plan to load.", .required = true),
+};
+
 /* One of the two configurations. */
 struct side {
     struct route_tree *tree;
@@ -53,29 +66,29 @@ struct diff {
 
 /* ---- Loading ---- */
 
-static bool extend_proposed(struct ctl *ctl, struct diff *diff)
+static bool extend_proposed(struct ctl *ctl, const struct diff_flags *flags, struct diff *diff)
 {
-    if (ctl->flags.extensions_file.n)
-        return ctl_extend_config(ctl, diff->proposed, &ctl->err);
+    if (flags->extensions_file.n)
+        return ctl_extend_config(ctl, flags->extensions_file, diff->proposed, &ctl->err);
     const struct config_input running = { .path = STR("extensions of the server"),
                                           .text = diff->dumps[RUNNING]->extensions.alerting };
     return config_extend(diff->proposed, &running, &ctl->err);
 }
 
-static bool load_configs(struct ctl *ctl, struct diff *diff)
+static bool load_configs(struct ctl *ctl, const struct diff_flags *flags, struct diff *diff)
 {
     /* The file is not in its final directory yet, so its relative paths must stay relative. */
-    const struct config_options options = { .path = fs_name_of(ctl->flags.input_file),
+    const struct config_options options = { .path = fs_name_of(flags->input_file),
                                             .fs = fs_posix(),
                                             .excluded = CONFIG_PROMETHEUS };
     struct str text;
-    if (!ctl_read_file(ctl, ctl->flags.input_file, &text, &ctl->err))
+    if (!ctl_read_file(ctl, flags->input_file, &text, &ctl->err))
         return false;
     diff->proposed = ctl_load_config_text(ctl, text, options, /*notices=*/NULL, &ctl->err);
     if (!diff->proposed)
         return false;
     diff->dumps[RUNNING] = ctl_load_running_config(ctl);
-    if (!diff->dumps[RUNNING] || !extend_proposed(ctl, diff))
+    if (!diff->dumps[RUNNING] || !extend_proposed(ctl, flags, diff))
         return false;
 
     struct buf dump = { 0 };
@@ -370,14 +383,30 @@ static void diff_deinit(struct diff *diff)
     }
 }
 
-int ctl_config_diff(struct ctl *ctl)
+static int run_config_diff(struct ctl *ctl)
 {
+    const struct diff_flags *flags = ctl->command_flags;
     struct diff diff = { 0 };
-    const int code = load_configs(ctl, &diff) ? compare_and_print(ctl, &diff) : EXIT_ERROR;
+    const int code = load_configs(ctl, flags, &diff) ? compare_and_print(ctl, &diff) : EXIT_ERROR;
     diff_deinit(&diff);
     config_release(diff.proposed);
     return code;
 }
+
+const struct command config_diff_command = {
+    .name = "diff",
+    .run = run_config_diff,
+    .is_extension = true,
+    .values_bytes = sizeof(struct diff_flags),
+    FLAGS(config_diff_flags),
+    ARGS(config_diff_args),
+    .help = "Show how a new file would change notifications.\n\n"
+            "The command lists the current alerts that would be treated differently, the changes "
+            "to routes, receivers, inhibition, time intervals and heartbeats, and anything that it "
+            "could not compare, such as secrets. It exits with 0 if it finds no difference, 1 if "
+            "it finds one, and 2 after an error.",
+    .examples = "% config diff tocsin.new.yml",
+};
 
 int ctl_config_diff_servers(struct ctl *ctl, struct config *proposed)
 {

@@ -26,21 +26,29 @@ void ctl_print_notices(const struct notices *notices, struct str path);
  * get the sections of that component from another file. */
 void ctl_exclude_absent_component(struct config *config);
 
-/* Adds --config.extensions-file, which must be set, to a configuration that was just loaded, and
+/* Adds the extensions file at `path` to a configuration that was just loaded, and
  * prints its warnings to stderr. Returns false and sets err if the file has a mistake. */
-MUST_CHECK bool ctl_extend_config(struct ctl *ctl, struct config *config, struct err *err);
+MUST_CHECK bool ctl_extend_config(struct ctl *ctl, struct str path, struct config *config,
+                                  struct err *err);
 
 /* Loads the configuration that the server reports, with its extensions. Returns NULL and sets
  * ctl->err on failure. */
 struct config *ctl_load_running_config(struct ctl *ctl);
 
+/* The values of --config.file and --config.extensions-file. Either may be empty. */
+struct config_file_flags {
+    struct str config_file, extensions_file;
+};
+
 /* Loads --config.file with its extensions if it is given, and the server's configuration otherwise.
  * Returns NULL and sets ctl->err on failure. */
-struct config *ctl_load_file_or_running(struct ctl *ctl);
+struct config *ctl_load_file_or_running(struct ctl *ctl, const struct config_file_flags *files);
 
 /* Does what POST /api/v2/tocsin/receivers/test does, in this process and with --config.file. `body`
  * and *response are the JSON texts of that endpoint. Sets ctl->err if the test cannot start. */
-MUST_CHECK bool ctl_test_receiver_locally(struct ctl *ctl, struct str body, struct str *response);
+MUST_CHECK bool ctl_test_receiver_locally(struct ctl *ctl, const struct config_file_flags *files,
+                                          struct str external_url, struct str body,
+                                          struct str *response);
 
 /* Runs the comparison of `config diff` between the current server and `proposed`, which is the
  * configuration of another server. Appends the result in the format of --output. Returns 0 if they

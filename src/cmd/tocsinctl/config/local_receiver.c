@@ -31,9 +31,10 @@ static bool select_receiver(struct ctl *ctl, struct config *config, struct str n
                             (struct str_list){ names, config->receivers_count });
 }
 
-static struct compiled_config *compile_file(struct ctl *ctl, struct str receiver)
+static struct compiled_config *compile_file(struct ctl *ctl, const struct config_file_flags *files,
+                                            struct str external_url, struct str receiver)
 {
-    struct config *config = ctl_load_file_or_running(ctl);
+    struct config *config = ctl_load_file_or_running(ctl, files);
     if (!config || !select_receiver(ctl, config, receiver)) {
         config_release(config);
         return NULL;
@@ -42,7 +43,7 @@ static struct compiled_config *compile_file(struct ctl *ctl, struct str receiver
     /* The checks are left out because they would need the certificates of all other receivers. */
     char host[HOST_NAME_MAX + 1] = "";
     const struct compiled_config_options options = {
-        .external_url = ctl_server_url(ctl, ctl->flags.receiver_test.external_url),
+        .external_url = ctl_server_url(ctl, external_url),
         .hostname = gethostname(host, sizeof host - 1) == 0 ? str_c(host) : STR("localhost"),
         .fs = fs_posix(),
         .is_checked = true,
@@ -110,12 +111,13 @@ static struct test_report *run_attempts(struct ctl *ctl, struct compiled_config 
     return reports;
 }
 
-bool ctl_test_receiver_locally(struct ctl *ctl, struct str body, struct str *response)
+bool ctl_test_receiver_locally(struct ctl *ctl, const struct config_file_flags *files,
+                               struct str external_url, struct str body, struct str *response)
 {
     struct test_request request;
     if (!test_request_parse(ctl->arena, body, &request, &ctl->err))
         return false;
-    struct compiled_config *compiled = compile_file(ctl, request.receiver);
+    struct compiled_config *compiled = compile_file(ctl, files, external_url, request.receiver);
     if (!compiled)
         return false;
 

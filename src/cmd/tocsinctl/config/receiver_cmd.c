@@ -1,16 +1,15 @@
 /* The subcommands `receiver list`, which reads the server's configuration, and `receiver test`,
  * which prints the report of a test notification. */
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
-#include "cmd/tocsinctl/ctl.h"
 
 #include "config/template_error.h"
 #include "model/duration.h"
 
 /* ---- Names ---- */
 
-bool ctl_check_receiver(struct ctl *ctl, enum ctl_receiver_form form)
+bool ctl_check_receiver(struct ctl *ctl, struct str wanted, enum ctl_receiver_form form)
 {
-    const struct str wanted = ctl->flags.receiver;
     if (wanted.n == 0 || ctl->persona != CTL_TOCSINCTL)
         return true;
 
@@ -80,7 +79,7 @@ static void add_receiver_row(struct ctl_table *table, const struct config_receiv
     ctl_table_cell(table, receiver->used ? STR("yes") : STR("no"));
 }
 
-int ctl_receiver_list(struct ctl *ctl)
+static int run_receiver_list(struct ctl *ctl)
 {
     static const char *const headings[] = { "Name", "Integrations", "Fallback", "Used" };
     struct config *config = ctl_load_running_config(ctl);
@@ -107,6 +106,16 @@ int ctl_receiver_list(struct ctl *ctl)
     config_release(config);
     return 0;
 }
+
+static const struct command receiver_list_command = {
+    .name = "list",
+    .aliases = "ls",
+    .run = run_receiver_list,
+    .help = "List the receivers of the server.\n\n"
+            "Each line shows the integrations and the fallback of a receiver, and whether any "
+            "route uses it.",
+    .examples = "% receiver list",
+};
 
 /* ---- receiver test ---- */
 
@@ -137,8 +146,39 @@ static void print_request(struct ctl *ctl, const json_t *request)
     print_text(&ctl->out, STR("Response body"), js_str(request, "response"));
 }
 
+struct receiver_test_flags {
+    struct str_list annotations, labels;
+    struct str external_url, receiver;
+    struct config_file_flags files;
+    bool send, resolved;
+};
+
+static const struct flag receiver_test_flags[] = {
+    CTL_FLAG(EXISTING_FILE, struct receiver_test_flags, files.config_file, "config.file", 0, NULL,
+             "Test the receiver in this file from this host, without a server."),
+    CTL_FLAG(EXISTING_FILE, struct receiver_test_flags, files.extensions_file,
+             "config.extensions-file", 0, NULL, "Add this extensions file to --config.file."),
+    CTL_FLAG(STR, struct receiver_test_flags, external_url, "web.external-url", 0,
+             "http://localhost:9093",
+             "With --config.file, the URL that links in the notification start with.",
+             .placeholder = "URL"),
+    CTL_FLAG(BOOL, struct receiver_test_flags, send, "send", 0, "false",
+             "Send the notification instead of only printing it."),
+    CTL_FLAG(BOOL, struct receiver_test_flags, resolved, "resolved", 0, "false",
+             "Present the alert as resolved."),
+    CTL_FLAG(STRS, struct receiver_test_flags, annotations, "annotation", 0, NULL,
+             "Annotation of the alert. Repeatable.", .placeholder = "NAME=VALUE"),
+};
+static const struct command_arg receiver_test_args[] = {
+    ARG(struct receiver_test_flags, receiver, "receiver", /*repeated=*/false,
+        "Name of the receiver.", .required = true),
+    ARG(struct receiver_test_flags, labels, "label", /*repeated=*/true,
+        "Label of the alert, as name=value."),
+};
+
 /* Prints the result of one integration, and returns whether it succeeded. */
-static bool print_integration(struct ctl *ctl, const json_t *integration)
+static bool print_integration(struct ctl *ctl, const struct receiver_test_flags *flags,
+                              const json_t *integration)
 {
     const struct str error = js_str(integration, "error");
     const struct str template_error = js_str(integration, "templateError");
@@ -146,7 +186,7 @@ static bool print_integration(struct ctl *ctl, const json_t *integration)
                STR_ARG(js_str(integration, "result")));
     print_text(&ctl->out, STR("Error"), template_error_reword(ctl->arena, error));
     print_text(&ctl->out, STR("Template error"), template_error_reword(ctl->arena, template_error));
-    if (ctl->flags.receiver_test.resolved && json_is_false(js_at(integration, "sendResolved")))
+    if (flags->resolved && json_is_false(js_at(integration, "sendResolved")))
         buf_c(&ctl->out, "  Note: send_resolved is false, so real resolutions are not sent.\n");
 
     struct js_cursor field = { .object = js_at(integration, "fields") };
@@ -159,12 +199,13 @@ static bool print_integration(struct ctl *ctl, const json_t *integration)
     return error.n == 0 && template_error.n == 0;
 }
 
-int ctl_receiver_test(struct ctl *ctl)
+static int run_receiver_test(struct ctl *ctl)
 {
+    const struct receiver_test_flags *flags = ctl->command_flags;
     struct labels labels, annotations;
-    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl), "labels must have the form name=value",
-                         &labels) ||
-        !ctl_parse_pairs(ctl, ctl->flags.annotations, "annotations must have the form name=value",
+    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl, flags->labels),
+                         "labels must have the form name=value", &labels) ||
+        !ctl_parse_pairs(ctl, flags->annotations, "annotations must have the form name=value",
                          &annotations))
         return ctl_fail(ctl);
 
@@ -172,27 +213,29 @@ int ctl_receiver_test(struct ctl *ctl)
     struct json_writer writer;
     json_writer_init(&writer, &request);
     jw_object(&writer);
-    jw_kv(&writer, STR("receiver"), ctl->flags.receiver);
+    jw_kv(&writer, STR("receiver"), flags->receiver);
     jw_key(&writer, STR("labels"));
     labels_write_json(&writer, labels);
     jw_key(&writer, STR("annotations"));
     labels_write_json(&writer, annotations);
-    jw_kv_bool(&writer, STR("resolved"), ctl->flags.receiver_test.resolved);
-    jw_kv_bool(&writer, STR("send"), ctl->flags.receiver_test.send);
+    jw_kv_bool(&writer, STR("resolved"), flags->resolved);
+    jw_kv_bool(&writer, STR("send"), flags->send);
     jw_object_end(&writer);
 
     const struct str request_body = arena_str_take(ctl->arena, &request);
     struct str body;
 
     /* A config.file among the defaults of amtool must not replace the test of a server. */
-    if (command_line_given(ctl->line, STR("config.file")) || ctl->flags.extensions_file.n ||
+    if (command_line_given(ctl->line, STR("config.file")) || flags->files.extensions_file.n ||
         ctl->flags.urls.n == 0) {
-        if (!ctl_test_receiver_locally(ctl, request_body, &body))
+        if (!ctl_test_receiver_locally(ctl, &flags->files, flags->external_url, request_body,
+                                       &body))
             return ctl_fail(ctl);
     } else if (!ctl_api_ok(ctl, "POST", STR("/tocsin/receivers/test"), request_body,
                            "/tocsin/receivers/test", "testReceiver", &body)) {
         /* Replace the error if a misspelled name has caused it. */
-        if (ctl->err.code == ERR_NOT_FOUND && !ctl_check_receiver(ctl, CTL_RECEIVER_NAME))
+        if (ctl->err.code == ERR_NOT_FOUND &&
+            !ctl_check_receiver(ctl, flags->receiver, CTL_RECEIVER_NAME))
             return 1;
         return ctl_fail(ctl);
     }
@@ -206,7 +249,7 @@ int ctl_receiver_test(struct ctl *ctl)
     size_t failed = 0;
     for (size_t i = 0; i < count; i++) {
         buf_c(&ctl->out, i > 0 ? "\n" : "");
-        if (!print_integration(ctl, json_array_get(integrations, i)))
+        if (!print_integration(ctl, flags, json_array_get(integrations, i)))
             failed++;
     }
     json_decref(report);
@@ -217,8 +260,31 @@ int ctl_receiver_test(struct ctl *ctl)
         buf_str(&ctl->out, body);
     } else if (count == 0) {
         buf_c(&ctl->out, "The receiver has no integrations, so it discards notifications.\n");
-    } else if (!ctl->flags.receiver_test.send) {
+    } else if (!flags->send) {
         buf_c(&ctl->out, "\nNothing was sent. Add --send to send this notification.\n");
     }
     return failed ? ctl_failf(ctl, "%zu of %zu integrations failed", failed, count) : 0;
 }
+
+static const struct command receiver_test_command = {
+    .name = "test",
+    .run = run_receiver_test,
+    .values_bytes = sizeof(struct receiver_test_flags),
+    FLAGS(receiver_test_flags),
+    ARGS(receiver_test_args),
+    .help = "Preview or send a test notification.\n\n"
+            "The command renders a notification with one made-up alert for each integration of the "
+            "receiver. With --send it makes one attempt to deliver each and reports the responses. "
+            "Secrets are redacted. Without --config.file, the server does this, which needs the "
+            "admin role. The exit code is 1 if an integration or a template fails.",
+    .examples = "% receiver test on-call severity=critical\n"
+                "% receiver test on-call --config.file=alertmanager.yml --send",
+};
+
+const struct command receiver_command = {
+    .name = "receiver",
+    COMMANDS(&receiver_list_command, &receiver_test_command),
+    .is_extension = true,
+    .help = "List and test receivers.",
+    .examples = "% receiver test on-call",
+};

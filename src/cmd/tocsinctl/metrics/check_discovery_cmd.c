@@ -10,6 +10,21 @@
 #include "io/os/loop.h"
 #include "scrape/target.h"
 
+struct discovery_flags {
+    struct str config_file, job;
+    int64_t wait_ns;
+};
+
+static const struct flag check_discovery_flags[] = {
+    CTL_FLAG(GO_DURATION, struct discovery_flags, wait_ns, "timeout", 0, "30s",
+             "How long to collect targets."),
+};
+static const struct command_arg check_discovery_args[] = {
+    ARG(struct discovery_flags, config_file, "config-file", /*repeated=*/false,
+        "File that defines the scrape job.", .required = true, .existing = true),
+    ARG(struct discovery_flags, job, "job", /*repeated=*/false, "Its job_name.", .required = true),
+};
+
 struct search {
     struct loop *loop;
     const struct target_set *found;
@@ -42,7 +57,8 @@ static bool only_statics(const struct discovery_configs *configs)
 
 /* Runs discovery for a job until the timeout. Returns the last target set, which the caller must
  * release, or NULL if there was no update. */
-static const struct target_set *find_targets(struct ctl *ctl, const struct scrape_config *job)
+static const struct target_set *find_targets(const struct discovery_flags *flags,
+                                             const struct scrape_config *job)
 {
     struct search search = { .loop = loop_new("ctl"),
                              .static_only = only_statics(&job->discovery) };
@@ -59,7 +75,7 @@ static const struct target_set *find_targets(struct ctl *ctl, const struct scrap
     struct loop_timer timer = { .fire = on_timeout, .arg = search.loop };
 
     struct discovery *d = discovery_new(&options);
-    loop_timer_in(search.loop, &timer, ctl->flags.promtool.wait_ns / CTL_NS_PER_MS);
+    loop_timer_in(search.loop, &timer, flags->wait_ns / CTL_NS_PER_MS);
     discovery_apply(d, &consumer, 1);
     loop_run(search.loop);
 
@@ -104,9 +120,10 @@ static void write_target(struct ctl *ctl, const struct scrape_config *job,
     buf_c(&ctl->out, "\n  }");
 }
 
-static int show_targets(struct ctl *ctl, const struct scrape_config *job)
+static int show_targets(struct ctl *ctl, const struct discovery_flags *flags,
+                        const struct scrape_config *job)
 {
-    const struct target_set *found = find_targets(ctl, job);
+    const struct target_set *found = find_targets(flags, job);
     bool first = true;
 
     buf_byte(&ctl->out, '[');
@@ -120,10 +137,11 @@ static int show_targets(struct ctl *ctl, const struct scrape_config *job)
     return 0;
 }
 
-int promtool_check_sd(struct ctl *ctl)
+static int run_check_discovery(struct ctl *ctl)
 {
+    const struct discovery_flags *flags = ctl->command_flags;
     struct err err = { 0 };
-    const struct config_options options = { .path = ctl->flags.config_file,
+    const struct config_options options = { .path = flags->config_file,
                                             .fs = fs_posix(),
                                             .tsdb_path_given = true };
     struct config *config = ctl_load_config_file(ctl, options, /*notices=*/NULL, &err);
@@ -137,17 +155,26 @@ int promtool_check_sd(struct ctl *ctl)
     const struct prometheus_config *prometheus = &config->prometheus;
     const struct scrape_config *job = NULL;
     for (size_t i = 0; i < prometheus->jobs_count && !job; i++)
-        job = str_eq(prometheus->jobs[i]->job_name, ctl->flags.promtool.job) ? prometheus->jobs[i]
-                                                                             : NULL;
+        job = str_eq(prometheus->jobs[i]->job_name, flags->job) ? prometheus->jobs[i] : NULL;
 
     if (job) {
-        code = show_targets(ctl, job);
+        code = show_targets(ctl, flags, job);
     } else {
-        promtool_eprintf(ctl, "Job %.*s not found. Select one of:\n",
-                         STR_ARG(ctl->flags.promtool.job));
+        promtool_eprintf(ctl, "Job %.*s not found. Select one of:\n", STR_ARG(flags->job));
         for (size_t i = 0; i < prometheus->jobs_count; i++)
             promtool_eprintf(ctl, "\t%.*s\n", STR_ARG(prometheus->jobs[i]->job_name));
     }
     config_release(config);
     return code;
 }
+
+const struct command check_discovery_command = {
+    .name = "service-discovery",
+    .run = run_check_discovery,
+    .values_bytes = sizeof(struct discovery_flags),
+    FLAGS(check_discovery_flags),
+    ARGS(check_discovery_args),
+    .help = "Print the targets that a scrape job discovers.\n\n"
+            "The output is JSON and has each target's labels before and after relabeling.",
+    .examples = "% check service-discovery tocsin.yml node --timeout=5s",
+};

@@ -9,6 +9,18 @@
 
 #define COLUMN_GAP 4
 
+struct check_metrics_flags {
+    struct str lint;
+    bool extended;
+};
+
+static const struct flag check_metrics_flags[] = {
+    CTL_FLAG(BOOL, struct check_metrics_flags, extended, "extended", 0, "false",
+             "Also print the number of series of each metric."),
+    CTL_FLAG(STR, struct check_metrics_flags, lint, "lint", 0, "all",
+             "Set to none to skip the checks of naming conventions.", .placeholder = "all|none"),
+};
+
 /* ---- Lint ---- */
 
 struct problem {
@@ -241,14 +253,15 @@ static void write_cardinality(struct ctl *ctl, const struct exposition_family *f
 
 /* ---- Subcommand ---- */
 
-int promtool_check_metrics(struct ctl *ctl)
+static int run_check_metrics(struct ctl *ctl)
 {
-    bool lints = !str_eq(ctl->flags.promtool.lint, STR("none"));
+    const struct check_metrics_flags *flags = ctl->command_flags;
+    bool lints = !str_eq(flags->lint, STR("none"));
     struct exposition_family *family_list;
     struct str text;
     struct err err = { 0 };
 
-    if (!lints && !ctl->flags.extended) {
+    if (!lints && !flags->extended) {
         promtool_eprintf(
             ctl,
             "error: at least one of --extended or linting must be enabled\n"
@@ -266,7 +279,18 @@ int promtool_check_metrics(struct ctl *ctl)
     }
 
     size_t problems = lints ? lint(ctl, family_list) : 0;
-    if (ctl->flags.extended)
+    if (flags->extended)
         write_cardinality(ctl, family_list);
     return problems ? PROMTOOL_LINT_CODE : 0;
 }
+
+const struct command check_metrics_command = {
+    .name = "metrics",
+    .run = run_check_metrics,
+    .values_bytes = sizeof(struct check_metrics_flags),
+    FLAGS(check_metrics_flags),
+    .help = "Validate an exporter's output.\n\n"
+            "The command reads the text exposition format from standard input. It reports syntax "
+            "errors, missing help texts, and names that break the Prometheus conventions.",
+    .examples = "% check metrics --extended < exposition.txt",
+};

@@ -18,6 +18,32 @@
 #include <math.h>
 #include <poll.h>
 
+struct push_flags {
+    struct str_list labels, files;
+    struct str message, write_path, server;
+    int64_t wait_ns;
+};
+
+static const struct flag push_metrics_flags[] = {
+    CTL_FLAG(STRS, struct push_flags, labels, "label", 0, "job=promtool",
+             "Add this label to every series. Repeatable.", .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STR, struct push_flags, message, "protobuf_message", 0, "prometheus.WriteRequest",
+             "Set to io.prometheus.write.v2.Request for remote write 2.0.", .placeholder = "NAME"),
+    CTL_FLAG(STR, struct push_flags, write_path, "remote-write.path", 0, "/api/v1/write",
+             "Path of the receiving endpoint.", .placeholder = "PATH"),
+    CTL_FLAG(GO_DURATION, struct push_flags, wait_ns, "timeout", 0, "30s",
+             "Give up when the receiver has not responded within this time."),
+    HEADER_FLAG,
+    HTTP_CONFIG,
+};
+static const struct command_arg push_metrics_args[] = {
+    ARG(struct push_flags, server, "remote-write-url", /*repeated=*/false,
+        "URL of the receiver, unless --url gives it."),
+    ARG(struct push_flags, files, "metric-files", /*repeated=*/true,
+        "Files in the text exposition format. Without one, standard input is sent.",
+        .existing = true),
+};
+
 /* The retry limits, which are the same as promtool's. */
 #define RETRIES_MAX 10
 static const struct backoff retry_backoff = { .first_ms = 1000, .max_ms = 10000, .factor = 2 };
@@ -35,6 +61,7 @@ enum { METADATA_TYPE = 1, METADATA_V1_NAME = 2, METADATA_V2_HELP = 3, METADATA_V
 
 struct push {
     struct ctl *ctl;
+    const struct push_flags *flags;
     struct labels extra; /* From --label. */
     bool v2;
     wall_ms now;
@@ -185,7 +212,7 @@ static bool send_exposition(struct push *push, struct str text, struct err *err)
 
     bool ok;
     for (unsigned retries = 0;; retries++) {
-        ok = ctl_http(ctl, "POST", ctl->flags.promtool.server, ctl->flags.promtool.write_path,
+        ok = ctl_http(ctl, "POST", push->flags->server, push->flags->write_path,
                       buf_view(&compressed),
                       push->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
                                : STR("application/x-protobuf"),
@@ -237,49 +264,50 @@ static void add_header(struct ctl *ctl, const char *text)
 }
 
 /* Resolves the receiver. If --url names it, the first argument may be a file instead of a URL. */
-static bool read_receiver(struct ctl *ctl)
+static bool read_receiver(struct ctl *ctl, struct push_flags *flags)
 {
-    struct str first = ctl->flags.promtool.server;
+    struct str first = flags->server;
     if (ctl->flags.urls.n && first.n && !str_contains(first, STR("://")) &&
         fs_exists(fs_posix(), first)) {
-        struct str *files = arena_alloc_array(ctl->arena, ctl->flags.files.n + 1, sizeof *files);
+        struct str *files = arena_alloc_array(ctl->arena, flags->files.n + 1, sizeof *files);
         files[0] = first;
-        for (size_t i = 0; i < ctl->flags.files.n; i++)
-            files[i + 1] = ctl->flags.files.v[i];
-        ctl->flags.files = (struct str_list){ files, ctl->flags.files.n + 1 };
-        ctl->flags.promtool.server = STR_EMPTY;
+        for (size_t i = 0; i < flags->files.n; i++)
+            files[i + 1] = flags->files.v[i];
+        flags->files = (struct str_list){ files, flags->files.n + 1 };
+        flags->server = STR_EMPTY;
     }
-    return ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
+    return ctl_default_server(ctl, &flags->server, /*fallback=*/NULL,
                               "required argument 'remote-write-url' not provided");
 }
 
-int promtool_push_metrics(struct ctl *ctl)
+static int run_push_metrics(struct ctl *ctl)
 {
+    struct push_flags *flags = ctl->command_flags;
     static const struct str standard_input = STR_INIT("-");
-    if (!read_receiver(ctl))
+    if (!read_receiver(ctl, flags))
         return ctl_fail(ctl);
 
     struct push push = { .ctl = ctl,
-                         .v2 = str_eq(ctl->flags.promtool.message, STR(REMOTE_WRITE_V2)),
+                         .flags = flags,
+                         .v2 = str_eq(flags->message, STR(REMOTE_WRITE_V2)),
                          .now = clock_wall_ms() };
-    struct str_list files =
-        ctl->flags.files.n ? ctl->flags.files : (struct str_list){ &standard_input, 1 };
+    struct str_list files = flags->files.n ? flags->files : (struct str_list){ &standard_input, 1 };
     bool ok = true;
 
-    if (!push.v2 && !str_eq(ctl->flags.promtool.message, STR(REMOTE_WRITE_V1))) {
+    if (!push.v2 && !str_eq(flags->message, STR(REMOTE_WRITE_V1))) {
         promtool_eprintf(ctl,
                          "  FAILED: invalid protobuf message \"%.*s\", must be " REMOTE_WRITE_V1
                          " or " REMOTE_WRITE_V2 "\n",
-                         STR_ARG(ctl->flags.promtool.message));
+                         STR_ARG(flags->message));
         return 1;
     }
 
-    if (!ctl_split_pairs(ctl, ctl->flags.labels, &push.extra))
+    if (!ctl_split_pairs(ctl, flags->labels, &push.extra))
         return ctl_fail(ctl);
     add_header(ctl, "Content-Encoding=snappy");
     add_header(ctl, push.v2 ? "X-Prometheus-Remote-Write-Version=2.0.0"
                             : "X-Prometheus-Remote-Write-Version=0.1.0");
-    ctl->flags.timeout_ns = ctl->flags.promtool.wait_ns;
+    ctl->flags.timeout_ns = flags->wait_ns;
 
     for (size_t i = 0; i < files.n; i++)
         ok &= push_file(&push, files.v[i]);
@@ -290,3 +318,21 @@ int promtool_push_metrics(struct ctl *ctl)
     ctl->err = (struct err){ 0 }; /* push_file() has already printed the errors. */
     return ok ? 0 : 1;
 }
+
+static const struct command push_metrics_command = {
+    .name = "metrics",
+    .run = run_push_metrics,
+    .values_bytes = sizeof(struct push_flags),
+    FLAGS(push_metrics_flags),
+    ARGS(push_metrics_args),
+    .help = "Send samples from files by remote write.\n\n"
+            "Use it to check that a receiver accepts writes.",
+    .examples = "% push metrics --label=job=trial --url=http://localhost:9090 exposition.txt",
+};
+
+const struct command push_command = {
+    .name = "push",
+    COMMANDS(&push_metrics_command),
+    .help = "Send samples to a remote write receiver.",
+    .examples = "% push metrics --url=http://localhost:9090 exposition.txt",
+};

@@ -8,6 +8,24 @@
 #include "io/os/clock_io.h"
 #include "model/duration.h"
 
+struct analyze_flags {
+    struct str_list selectors;
+    struct str metric_type, time;
+    int64_t span_ns;
+};
+
+static const struct flag query_analyze_flags[] = {
+    CTL_FLAG(STR, struct analyze_flags, metric_type, "type", 0, NULL,
+             "Kind of metric to analyze. Only histograms are supported.", .required = true,
+             .placeholder = "histogram"),
+    MATCH_FLAG(struct analyze_flags, .required = true),
+    CTL_FLAG(GO_DURATION, struct analyze_flags, span_ns, "duration", 0, "1h",
+             "Length of the period to examine."),
+    CTL_FLAG(STR, struct analyze_flags, time, "time", 0, NULL,
+             "End of that period, " QUERY_TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
+};
+
 /* The count, sum and range of some numbers. The zero value describes no numbers. */
 struct summary {
     size_t count, sum, min, max;
@@ -45,6 +63,8 @@ struct classic {
 
 struct analysis {
     struct ctl *ctl;
+    const struct analyze_flags *flags;
+    struct str server;
     struct map classics_by_name;
     struct classic *classics, **end; /* In order of appearance. */
     struct summary native[FIGURES], classic[FIGURES];
@@ -313,10 +333,10 @@ static bool analyze(struct analysis *analysis, struct str matcher, wall_ms end)
     struct promtool_result response;
 
     buf_printf(&expr, "%.*s[", STR_ARG(matcher));
-    duration_write(&expr, ctl->flags.promtool.span_ns / CTL_NS_PER_MS);
+    duration_write(&expr, analysis->flags->span_ns / CTL_NS_PER_MS);
     buf_byte(&expr, ']');
     if (!promtool_fetch_instant(ctl,
-                                &(struct promtool_query){ ctl->flags.promtool.server,
+                                &(struct promtool_query){ analysis->server,
                                                           arena_str_take(ctl->arena, &expr),
                                                           .end = end },
                                 &response))
@@ -333,18 +353,19 @@ static bool analyze(struct analysis *analysis, struct str matcher, wall_ms end)
     return jr_finish(&reader, &ctl->err) && write_classics(analysis);
 }
 
-int promtool_query_analyze(struct ctl *ctl)
+static int run_query_analyze(struct ctl *ctl)
 {
-    struct analysis analysis = { .ctl = ctl };
+    const struct analyze_flags *flags = ctl->command_flags;
+    struct analysis analysis = { .ctl = ctl, .flags = flags };
     wall_ms end = clock_wall_ms();
 
-    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, /*fallback=*/NULL,
+    if (!ctl_default_server(ctl, &analysis.server, /*fallback=*/NULL,
                             "required flag(s) '--server' not provided"))
         return ctl_fail(ctl);
-    if (!str_eq(ctl->flags.promtool.metric_type, STR("histogram")))
+    if (!str_eq(flags->metric_type, STR("histogram")))
         return ctl_failf(ctl, "analyze type is %.*s, must be 'histogram'",
-                         STR_ARG(ctl->flags.promtool.metric_type));
-    if (ctl->flags.query.time.n && !promtool_parse_time(ctl->flags.query.time, &end, &ctl->err))
+                         STR_ARG(flags->metric_type));
+    if (flags->time.n && !promtool_parse_time(flags->time, &end, &ctl->err))
         return ctl_fail(ctl);
 
     buf_c(&ctl->out, "Bucket stats for each histogram series over time\n"
@@ -353,8 +374,8 @@ int promtool_query_analyze(struct ctl *ctl)
                      "fourth value, if present, counts all buckets including the empty ones.\n\n");
 
     bool ok = true;
-    for (size_t i = 0; ok && i < ctl->flags.matchers.n; i++)
-        ok = analyze(&analysis, ctl->flags.matchers.v[i], end);
+    for (size_t i = 0; ok && i < flags->selectors.n; i++)
+        ok = analyze(&analysis, flags->selectors.v[i], end);
     map_deinit(&analysis.classics_by_name);
     if (!ok)
         return ctl_fail(ctl);
@@ -365,3 +386,13 @@ int promtool_query_analyze(struct ctl *ctl)
     write_report(&ctl->out, "Classic", analysis.classic);
     return 0;
 }
+
+const struct command query_analyze_command = {
+    .name = "analyze",
+    .run = run_query_analyze,
+    .values_bytes = sizeof(struct analyze_flags),
+    FLAGS(query_analyze_flags),
+    .help = "Report how many buckets histograms really use.",
+    .examples = "% query analyze --url=http://localhost:9090 --type=histogram "
+                "--match=tocsin_loop_lag_seconds_bucket",
+};

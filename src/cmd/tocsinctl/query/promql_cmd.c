@@ -46,17 +46,40 @@ static bool change_selector(void *arg, const struct promql_node *node)
     return true;
 }
 
+struct promql_flags {
+    struct str_list args;
+    struct str match_type;
+};
+
+static const struct command_arg promql_format_args[] = {
+    ARG(struct promql_flags, args, "query", /*repeated=*/true, "Expression to reformat.",
+        .required = true),
+};
+static const struct flag promql_set_flags[] = {
+    CTL_FLAG(ENUM, struct promql_flags, match_type, "type", 't', "=",
+             "Operator of the matcher: =, !=, =~ or !~.", .choices = "=,!=,=~,!~",
+             .placeholder = "OPERATOR"),
+};
+static const struct command_arg promql_set_args[] = {
+    ARG(struct promql_flags, args, "query name value", /*repeated=*/true,
+        "The expression, the label name, and the value to match.", .required = true),
+};
+static const struct command_arg promql_delete_args[] = {
+    ARG(struct promql_flags, args, "query name", /*repeated=*/true,
+        "The expression and the label name.", .required = true),
+};
+
 /* Parses the query argument, applies the change unless it is NULL, and prints the result. */
-static int print_expression(struct ctl *ctl, struct change *change)
+static int print_expression(struct ctl *ctl, const struct promql_flags *flags,
+                            struct change *change)
 {
-    if (ctl->persona == CTL_PROMTOOL && !ctl->flags.promtool.experimental) {
+    if (ctl->persona == CTL_PROMTOOL && !ctl->flags.experimental) {
         promtool_eprintf(
             ctl, "This command is experimental and requires the --experimental flag to be set.\n");
         return 1;
     }
 
-    struct promql_expr *expr =
-        promql_parse(ctl->flags.queries.v[0], ctl->promql_features, &ctl->err);
+    struct promql_expr *expr = promql_parse(flags->args.v[0], ctl->promql_features, &ctl->err);
     if (!expr)
         return ctl_fail(ctl);
 
@@ -68,15 +91,25 @@ static int print_expression(struct ctl *ctl, struct change *change)
     return 0;
 }
 
-int promtool_promql_format(struct ctl *ctl)
+static int run_promql_format(struct ctl *ctl)
 {
-    return print_expression(ctl, /*change=*/NULL);
+    return print_expression(ctl, ctl->command_flags, /*change=*/NULL);
 }
 
-static int change_matchers(struct ctl *ctl, size_t arg_count, bool deletes)
+static const struct command promql_format_command = {
+    .name = "format",
+    .run = run_promql_format,
+    .values_bytes = sizeof(struct promql_flags),
+    ARGS(promql_format_args),
+    .help = "Print an expression in canonical layout.",
+    .examples = "% promql format 'sum(up)by(job)>1'",
+};
+
+static int change_matchers(struct ctl *ctl, const struct promql_flags *flags, size_t arg_count,
+                           bool deletes)
 {
     static const char *const missing[] = { "query", "name", "value" };
-    const struct str_list *args = &ctl->flags.queries;
+    const struct str_list *args = &flags->args;
     if (args->n < arg_count)
         return ctl_failf(ctl, "required argument '%s' not provided", missing[args->n]);
     if (args->n > arg_count)
@@ -88,28 +121,57 @@ static int change_matchers(struct ctl *ctl, size_t arg_count, bool deletes)
                              .deletes = deletes };
 
     /* The loop ends because the flag parser accepts only valid operators. */
-    while (!deletes && !str_eq(ctl->flags.promtool.match_type, match_op_text(change.op)))
+    while (!deletes && !str_eq(flags->match_type, match_op_text(change.op)))
         change.op++;
-    return print_expression(ctl, &change);
+    return print_expression(ctl, flags, &change);
 }
 
-int promtool_promql_set(struct ctl *ctl)
+static int run_promql_set(struct ctl *ctl)
 {
-    return change_matchers(ctl, /*arg_count=*/3, /*deletes=*/false);
+    return change_matchers(ctl, ctl->command_flags, /*arg_count=*/3, /*deletes=*/false);
 }
 
-int promtool_promql_delete(struct ctl *ctl)
+static const struct command promql_set_command = {
+    .name = "set",
+    .run = run_promql_set,
+    .values_bytes = sizeof(struct promql_flags),
+    FLAGS(promql_set_flags),
+    ARGS(promql_set_args),
+    .help = "Add or replace a matcher in every selector.",
+    .examples = "% promql label-matchers set 'sum(up)' job db",
+};
+
+static int run_promql_delete(struct ctl *ctl)
 {
-    return change_matchers(ctl, /*arg_count=*/2, /*deletes=*/true);
+    return change_matchers(ctl, ctl->command_flags, /*arg_count=*/2, /*deletes=*/true);
 }
+
+static const struct command promql_delete_command = {
+    .name = "delete",
+    .run = run_promql_delete,
+    .values_bytes = sizeof(struct promql_flags),
+    ARGS(promql_delete_args),
+    .help = "Remove a matcher from every selector.",
+    .examples = "% promql label-matchers delete 'sum(up{job=\"db\"})' job",
+};
 
 /* ---- test promql ---- */
 
-int ctl_test_promql(struct ctl *ctl)
+struct test_promql_flags {
+    struct str_list test_files;
+};
+
+static const struct command_arg test_promql_args[] = {
+    ARG(struct test_promql_flags, test_files, "test-file", /*repeated=*/true,
+        "Script of load and eval commands.", .required = true),
+};
+
+static int run_test_promql(struct ctl *ctl)
 {
+    const struct test_promql_flags *flags = ctl->command_flags;
     bool all_passed = true;
-    for (size_t i = 0; i < ctl->flags.test_files.n; i++) {
-        struct str path = ctl->flags.test_files.v[i];
+    for (size_t i = 0; i < flags->test_files.n; i++) {
+        struct str path = flags->test_files.v[i];
         struct str text;
         struct buf report = { 0 };
         struct testscript_counts counts = { 0 };
@@ -133,3 +195,27 @@ int ctl_test_promql(struct ctl *ctl)
     }
     return all_passed ? 0 : 1;
 }
+
+const struct command test_promql_command = {
+    .name = "promql",
+    .run = run_test_promql,
+    .values_bytes = sizeof(struct test_promql_flags),
+    ARGS(test_promql_args),
+    .help = "Run scripts in the promqltest language.",
+    .examples = "% test promql rates.test",
+};
+
+static const struct command label_matchers_command = {
+    .name = "label-matchers",
+    COMMANDS(&promql_set_command, &promql_delete_command),
+    .help = "Change the selectors of an expression.",
+    .examples = "% promql label-matchers set --type='!=' up job db",
+};
+
+const struct command promql_command = {
+    .name = "promql",
+    COMMANDS(&promql_format_command, &label_matchers_command),
+    .help = "Format and rewrite PromQL expressions.\n\n"
+            "When the program runs under the name promtool, these commands require --experimental.",
+    .examples = "% promql format 'sum(up)by(job)'",
+};

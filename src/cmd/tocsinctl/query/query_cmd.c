@@ -57,18 +57,71 @@ static bool ends_with_port(struct str text)
     return n && n < text.n && text.p[n - 1] == ':';
 }
 
+struct query_flags {
+    struct str_list args, selectors;
+    struct str time, tsdb_path, step, start, end;
+};
+
+#define QUERY_SPAN                                                                                 \
+    CTL_FLAG(STR, struct query_flags, start, "start", 0, NULL,                                     \
+             "Beginning of the time range, " QUERY_TIME_SYNTAX ".", .placeholder = "TIME"),        \
+        CTL_FLAG(STR, struct query_flags, end, "end", 0, NULL,                                     \
+                 "End of the time range, in the same form as --start.", .placeholder = "TIME")
+
+#define QUERY_PATH                                                                                 \
+    CTL_FLAG(STR, struct query_flags, tsdb_path, "storage.tsdb.path", 0, NULL,                     \
+             "Read this TSDB directory instead of querying a server.", .placeholder = "DIR")
+
+static const struct flag query_instant_flags[] = {
+    CTL_FLAG(STR, struct query_flags, time, "time", 0, NULL,
+             "Moment at which to evaluate, " QUERY_TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
+    HEADER_FLAG,
+    QUERY_PATH,
+};
+static const struct command_arg expression_args[] = {
+    ARG(struct query_flags, args, "expr", /*repeated=*/true,
+        "The PromQL expression. The URL of the server may precede it, in place of --url."),
+};
+static const struct flag query_range_flags[] = {
+    QUERY_SPAN,
+    CTL_FLAG(STR, struct query_flags, step, "step", 0, NULL,
+             "Time between evaluations. The default gives about 250 points, at least 1s apart.",
+             .placeholder = "DURATION"),
+    HEADER_FLAG,
+    QUERY_PATH,
+};
+static const struct flag query_series_flags[] = {
+    MATCH_FLAG(struct query_flags, .required = true),
+    QUERY_SPAN,
+    QUERY_PATH,
+};
+static const struct command_arg query_series_args[] = {
+    ARG(struct query_flags, args, "server", /*repeated=*/true, SERVER_ARG),
+};
+static const struct flag query_labels_flags[] = {
+    MATCH_FLAG(struct query_flags, .required = false),
+    QUERY_SPAN,
+    QUERY_PATH,
+};
+static const struct command_arg query_labels_args[] = {
+    ARG(struct query_flags, args, "name", /*repeated=*/true,
+        "The label name. The URL of the server may precede it, in place of --url."),
+};
+
 /* Reads the arguments [<server>] <operand>. `operand` is the name of the last argument in error
  * messages, or NULL if the command has none. The server may be omitted if --url names it, and must
  * be if a data directory is given. */
-static bool read_arguments(struct ctl *ctl, const char *operand, struct promtool_query *query)
+static bool read_arguments(struct ctl *ctl, const struct query_flags *flags, const char *operand,
+                           struct promtool_query *query)
 {
-    struct str_list args = ctl->flags.queries;
+    struct str_list args = flags->args;
     const size_t operands = operand ? 1 : 0;
 
     /* With --url, the first of several words is more likely part of an unquoted expression, unless
      * it has the form of a server. Without --url, promtool takes even a single word as the
      * server. */
-    if (!ctl->flags.tsdb.path.n) {
+    if (!flags->tsdb_path.n) {
         struct str first = args.n ? args.v[0] : STR_EMPTY;
         bool is_url = str_starts(first, STR("http://")) || str_starts(first, STR("https://"));
         bool is_server = args.n > operands
@@ -96,9 +149,20 @@ static bool read_arguments(struct ctl *ctl, const char *operand, struct promtool
 
 /* ---- Printing ---- */
 
+struct query_group_flags {
+    struct str format;
+};
+
+static const struct flag query_group_flags[] = {
+    CTL_FLAG(ENUM, struct query_group_flags, format, "format", 'o', "promql",
+             "Print results in PromQL notation or as JSON.", .choices = "promql,json"),
+    HTTP_CONFIG,
+};
+
 static bool wants_json(const struct ctl *ctl)
 {
-    return str_eq(ctl->flags.format, STR("json")) || str_eq(ctl->flags.output, STR("json"));
+    const struct query_group_flags *group = ctl->group_flags;
+    return str_eq(group->format, STR("json")) || str_eq(ctl->flags.output, STR("json"));
 }
 
 static void write_seconds(struct buf *out, int64_t ms)
@@ -184,16 +248,17 @@ static bool print_result(struct ctl *ctl, struct str type, struct str result)
 
 /* ---- Querying a data directory ---- */
 
-static bool open_directory(struct ctl *ctl, struct tsdb **db)
+static bool open_directory(struct ctl *ctl, const struct query_flags *flags, struct tsdb **db)
 {
     const struct tsdb_options options = {
-        .fs = fs_posix(), .dir = ctl->flags.tsdb.path, .read_only = true, .no_lock = true
+        .fs = fs_posix(), .dir = flags->tsdb_path, .read_only = true, .no_lock = true
     };
     return tsdb_open(&options, clock_wall_ms(), db, &ctl->err);
 }
 
 /* Evaluates a query locally and prints the result. A step of 0 selects an instant query. */
-static bool query_directory(struct ctl *ctl, const struct promtool_query *query)
+static bool query_directory(struct ctl *ctl, const struct query_flags *flags,
+                            const struct promtool_query *query)
 {
     struct tsdb *db;
     struct promql_result *result = NULL;
@@ -201,7 +266,7 @@ static bool query_directory(struct ctl *ctl, const struct promtool_query *query)
     if (!expr)
         return false;
 
-    bool ok = open_directory(ctl, &db);
+    bool ok = open_directory(ctl, flags, &db);
     if (ok) {
         const struct promql_run run = { .storage = tsdb_storage(db),
                                         .start_ms = query->start,
@@ -350,48 +415,71 @@ static int query_exit_code(struct ctl *ctl, bool ok)
     return ok ? 0 : ctl_fail_in(ctl, "query error");
 }
 
-int ctl_query_instant(struct ctl *ctl)
+static int run_query_instant(struct ctl *ctl)
 {
+    const struct query_flags *flags = ctl->command_flags;
     struct promtool_query query = { .end = clock_wall_ms() };
     struct promtool_result result;
-    if (!read_arguments(ctl, "expr", &query) ||
-        !promtool_flag_time(ctl, ctl->flags.query.time, "evaluation", &query.end))
+    if (!read_arguments(ctl, flags, "expr", &query) ||
+        !promtool_flag_time(ctl, flags->time, "evaluation", &query.end))
         return ctl_fail(ctl);
     query.start = query.end;
-    if (ctl->flags.tsdb.path.n)
-        return query_exit_code(ctl, query_directory(ctl, &query));
+    if (flags->tsdb_path.n)
+        return query_exit_code(ctl, query_directory(ctl, flags, &query));
     return query_exit_code(ctl, promtool_fetch_instant(ctl, &query, &result) &&
                                     print_result(ctl, result.result_type, result.result));
 }
 
-int ctl_query_range(struct ctl *ctl)
+static const struct command query_instant_command = {
+    .name = "instant",
+    .run = run_query_instant,
+    .values_bytes = sizeof(struct query_flags),
+    FLAGS(query_instant_flags),
+    ARGS(expression_args),
+    .help = "Evaluate an expression at one moment.",
+    .examples = "% query instant --url=http://localhost:9090 'up == 0'\n"
+                "% query instant --storage.tsdb.path=data 'count(up)'",
+};
+
+static int run_query_range(struct ctl *ctl)
 {
+    const struct query_flags *flags = ctl->command_flags;
     struct promtool_query query = { .end = clock_wall_ms() };
     struct promtool_result result;
     int64_t step_ns = 0;
 
-    if (!read_arguments(ctl, "expr", &query) ||
-        (ctl->flags.query.step.n &&
-         !flag_duration_parse(ctl->flags.query.step, &step_ns, &ctl->err)) ||
-        !promtool_flag_time(ctl, ctl->flags.query.end, "end", &query.end))
+    if (!read_arguments(ctl, flags, "expr", &query) ||
+        (flags->step.n && !flag_duration_parse(flags->step, &step_ns, &ctl->err)) ||
+        !promtool_flag_time(ctl, flags->end, "end", &query.end))
         return ctl_fail(ctl);
 
     query.start = query.end - RANGE_DEFAULT_MS;
-    if (!promtool_flag_time(ctl, ctl->flags.query.start, "start", &query.start))
+    if (!promtool_flag_time(ctl, flags->start, "start", &query.start))
         return ctl_fail(ctl);
     if (query.start >= query.end)
         return ctl_failf(ctl, "start time is not before end time");
 
     double default_step_s = floor((double)(query.end - query.start) / 1000 / POINTS_DEFAULT);
     query.step_ms = step_ns ? step_ns / CTL_NS_PER_MS : (int64_t)(fmax(default_step_s, 1) * 1000);
-    if (ctl->flags.tsdb.path.n == 0)
+    if (flags->tsdb_path.n == 0)
         return query_exit_code(ctl, promtool_fetch_range(ctl, &query, &result) &&
                                         print_result(ctl, STR("matrix"), result.result));
 
     if (query.step_ms <= 0 || (query.end - query.start) / query.step_ms > PROMQL_STEPS_MAX)
         return ctl_failf(ctl, "exceeded maximum resolution of 11,000 points per timeseries");
-    return query_exit_code(ctl, query_directory(ctl, &query));
+    return query_exit_code(ctl, query_directory(ctl, flags, &query));
 }
+
+static const struct command query_range_command = {
+    .name = "range",
+    .run = run_query_range,
+    .values_bytes = sizeof(struct query_flags),
+    FLAGS(query_range_flags),
+    ARGS(expression_args),
+    .help = "Evaluate an expression over a time range.\n\n"
+            "By default the range ends now and is five minutes long.",
+    .examples = "% query range --step=1m --url=http://localhost:9090 'sum(up)'",
+};
 
 /* Prints a JSON array of label sets or strings, one per line, or as JSON if that was requested. */
 static bool print_list(struct ctl *ctl, struct str list)
@@ -418,19 +506,21 @@ static bool print_list(struct ctl *ctl, struct str list)
 }
 
 /* Writes the elements of a series or label value list from a local querier. */
-typedef bool list_elements(struct ctl *ctl, const struct promtool_query *query,
-                           struct querier *querier, struct json_writer *writer);
+typedef bool list_elements(struct ctl *ctl, const struct query_flags *flags,
+                           const struct promtool_query *query, struct querier *querier,
+                           struct json_writer *writer);
 
-static bool list_series(struct ctl *ctl, const struct promtool_query *query,
-                        struct querier *querier, struct json_writer *writer)
+static bool list_series(struct ctl *ctl, const struct query_flags *flags,
+                        const struct promtool_query *query, struct querier *querier,
+                        struct json_writer *writer)
 {
     bool ok = true;
     (void)query;
-    for (size_t i = 0; ok && i < ctl->flags.matchers.n; i++) {
+    for (size_t i = 0; ok && i < flags->selectors.n; i++) {
         struct matchers matchers;
         struct series_set *set;
         struct series *series;
-        if (!promql_parse_selector(ctl->arena, ctl->flags.matchers.v[i], &matchers, &ctl->err))
+        if (!promql_parse_selector(ctl->arena, flags->selectors.v[i], &matchers, &ctl->err))
             return false;
         ok = querier_select(querier, &matchers, /*hints=*/NULL, &set, &ctl->err);
         while (ok) {
@@ -444,9 +534,11 @@ static bool list_series(struct ctl *ctl, const struct promtool_query *query,
     return ok;
 }
 
-static bool list_values(struct ctl *ctl, const struct promtool_query *query,
-                        struct querier *querier, struct json_writer *writer)
+static bool list_values(struct ctl *ctl, const struct query_flags *flags,
+                        const struct promtool_query *query, struct querier *querier,
+                        struct json_writer *writer)
 {
+    (void)flags;
     struct strs values = { 0 };
     bool ok = querier_label_values(querier, query->expr, /*matchers=*/NULL, /*limit=*/0, &values,
                                    &ctl->err);
@@ -455,14 +547,14 @@ static bool list_values(struct ctl *ctl, const struct promtool_query *query,
     return ok;
 }
 
-static bool list_directory(struct ctl *ctl, const struct promtool_query *query,
-                           list_elements *elements)
+static bool list_directory(struct ctl *ctl, const struct query_flags *flags,
+                           const struct promtool_query *query, list_elements *elements)
 {
     struct tsdb *db;
     struct querier *querier;
     struct buf json = { 0 };
     struct json_writer writer;
-    if (!open_directory(ctl, &db))
+    if (!open_directory(ctl, flags, &db))
         return false;
 
     json_writer_init(&writer, &json);
@@ -470,7 +562,7 @@ static bool list_directory(struct ctl *ctl, const struct promtool_query *query,
                               &ctl->err);
     if (ok) {
         jw_array(&writer);
-        ok = elements(ctl, query, querier, &writer);
+        ok = elements(ctl, flags, query, querier, &writer);
         jw_array_end(&writer);
         querier_close(querier);
     }
@@ -483,8 +575,9 @@ static bool list_directory(struct ctl *ctl, const struct promtool_query *query,
 
 /* Runs `query series` or `query labels`. It requests `path` from the server, or calls list_local
  * for a data directory. */
-static int run_list_query(struct ctl *ctl, struct promtool_query query, const char *method,
-                          struct str path, list_elements *list_local)
+static int run_list_query(struct ctl *ctl, const struct query_flags *flags,
+                          struct promtool_query query, const char *method, struct str path,
+                          list_elements *list_local)
 {
     struct promtool_result result;
     struct buf form = { 0 };
@@ -492,38 +585,70 @@ static int run_list_query(struct ctl *ctl, struct promtool_query query, const ch
     /* Without --start and --end, the range is practically unbounded. */
     query.start = INT64_MIN / 2;
     query.end = INT64_MAX / 2;
-    if (!promtool_flag_time(ctl, ctl->flags.query.start, "start", &query.start) ||
-        !promtool_flag_time(ctl, ctl->flags.query.end, "end", &query.end))
+    if (!promtool_flag_time(ctl, flags->start, "start", &query.start) ||
+        !promtool_flag_time(ctl, flags->end, "end", &query.end))
         return ctl_fail(ctl);
-    if (ctl->flags.tsdb.path.n)
-        return query_exit_code(ctl, list_directory(ctl, &query, list_local));
+    if (flags->tsdb_path.n)
+        return query_exit_code(ctl, list_directory(ctl, flags, &query, list_local));
 
-    if (ctl->flags.query.start.n)
+    if (flags->start.n)
         form_add_time(&form, "start", query.start);
-    if (ctl->flags.query.end.n)
+    if (flags->end.n)
         form_add_time(&form, "end", query.end);
-    for (size_t i = 0; i < ctl->flags.matchers.n; i++)
-        form_add(&form, "match[]", ctl->flags.matchers.v[i]);
+    for (size_t i = 0; i < flags->selectors.n; i++)
+        form_add(&form, "match[]", flags->selectors.v[i]);
     return query_exit_code(ctl, api_request(ctl, query.server, method, path, &form, &result) &&
                                     print_list(ctl, result.result));
 }
 
-int ctl_query_series(struct ctl *ctl)
+static int run_query_series(struct ctl *ctl)
 {
+    const struct query_flags *flags = ctl->command_flags;
     struct promtool_query query = { 0 };
-    if (!read_arguments(ctl, /*operand=*/NULL, &query))
+    if (!read_arguments(ctl, flags, /*operand=*/NULL, &query))
         return ctl_fail(ctl);
-    return run_list_query(ctl, query, "POST", STR("/api/v1/series"), list_series);
+    return run_list_query(ctl, flags, query, "POST", STR("/api/v1/series"), list_series);
 }
 
-int ctl_query_labels(struct ctl *ctl)
+static const struct command query_series_command = {
+    .name = "series",
+    .run = run_query_series,
+    .values_bytes = sizeof(struct query_flags),
+    FLAGS(query_series_flags),
+    ARGS(query_series_args),
+    .help = "List the series that match selectors.",
+    .examples = "% query series --match='up{job=\"db\"}' --url=http://localhost:9090",
+};
+
+static int run_query_labels(struct ctl *ctl)
 {
+    const struct query_flags *flags = ctl->command_flags;
     struct promtool_query query = { 0 };
     struct buf path = { 0 };
-    if (!read_arguments(ctl, "name", &query))
+    if (!read_arguments(ctl, flags, "name", &query))
         return ctl_fail(ctl);
     buf_c(&path, "/api/v1/label/");
     write_escaped(&path, query.expr, STR("_"));
     buf_c(&path, "/values");
-    return run_list_query(ctl, query, "GET", arena_str_take(ctl->arena, &path), list_values);
+    return run_list_query(ctl, flags, query, "GET", arena_str_take(ctl->arena, &path), list_values);
 }
+
+static const struct command query_labels_command = {
+    .name = "labels",
+    .run = run_query_labels,
+    .values_bytes = sizeof(struct query_flags),
+    FLAGS(query_labels_flags),
+    ARGS(query_labels_args),
+    .help = "List the values of a label.",
+    .examples = "% query labels --url=http://localhost:9090 instance",
+};
+
+const struct command query_command = {
+    .name = "query",
+    .values_bytes = sizeof(struct query_group_flags),
+    FLAGS(query_group_flags),
+    COMMANDS(&query_analyze_command, &query_instant_command, &query_range_command,
+             &query_series_command, &query_labels_command),
+    .help = "Query a server or a TSDB directory.",
+    .examples = "% query -o json instant --url=http://localhost:9090 up",
+};

@@ -7,7 +7,7 @@
  * a failed backup to a pipe is never a valid archive.
  *
  * Both subcommands catch SIGINT, SIGTERM and SIGHUP in order to remove their incomplete files. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 #include "backup/unpack.h"
 #include "base/minmax.h"
@@ -147,10 +147,28 @@ struct output {
     const char *temporary; /* The file that is written, or NULL for standard output. */
 };
 
+struct backup_flags {
+    struct str file;
+    bool tsdb;
+};
+
+#define NO_PROGRESS                                                                                \
+    SHARED_FLAG(BOOL, quiet, "quiet", 'q', "false", "Print neither progress nor a summary.")
+
+static const struct flag backup_flags[] = {
+    CTL_FLAG(BOOL, struct backup_flags, tsdb, "tsdb", 0, "false",
+             "Include the samples. The server must run with --web.enable-admin-api."),
+    NO_PROGRESS,
+};
+static const struct command_arg backup_args[] = {
+    ARG(struct backup_flags, file, "file", /*repeated=*/false,
+        "Archive to write, or - for standard output.", .required = true),
+};
+
 /* Opens standard output, or a temporary file next to the destination. */
-static bool output_open(struct ctl *ctl, struct output *output)
+static bool output_open(struct ctl *ctl, const struct backup_flags *flags, struct output *output)
 {
-    if (is_standard_stream(ctl->flags.backup.file)) {
+    if (is_standard_stream(flags->file)) {
         *output = (struct output){ .fd = STDOUT_FILENO, .path = "standard output" };
         return !isatty(STDOUT_FILENO) ||
                err_set(&ctl->err, ERR_INVALID, "cannot write an archive to a terminal");
@@ -158,7 +176,7 @@ static bool output_open(struct ctl *ctl, struct output *output)
 
     /* The final rename would replace a device or a link, such as /dev/stdout. */
     struct stat st;
-    *output = (struct output){ .path = arena_cstr(ctl->arena, ctl->flags.backup.file) };
+    *output = (struct output){ .path = arena_cstr(ctl->arena, flags->file) };
     if (lstat(output->path, &st) == 0 && !S_ISREG(st.st_mode))
         return err_set(&ctl->err, ERR_INVALID,
                        "%s is not a regular file; use - to write to standard output", output->path);
@@ -215,6 +233,7 @@ static void output_close(const struct output *output)
 
 struct backup {
     struct ctl *ctl;
+    const struct backup_flags *flags;
     struct output output;
     struct backup_manifest manifest; /* The merged manifest. */
     struct backup_writer writer;
@@ -264,9 +283,8 @@ static bool merge_manifest(void *arg, const struct backup_manifest *manifest, st
         return manifest->total_bytes <= HELD_BYTES_MAX ||
                err_set(err, ERR_LIMIT, "the alerting data exceeds 1 GiB");
     if (backup->manifest.files_count == 0)
-        return err_set(
-            err, ERR_NOT_FOUND, "the server has no data to back up%s",
-            backup->ctl->flags.backup.tsdb ? "" : " other than its samples, which need --tsdb");
+        return err_set(err, ERR_NOT_FOUND, "the server has no data to back up%s",
+                       backup->flags->tsdb ? "" : " other than its samples, which need --tsdb");
 
     backup->progress = initial_progress("Backing up", backup->manifest.total_bytes);
     backup_writer_init(&backup->writer, &backup->manifest, &backup->unwritten);
@@ -324,7 +342,7 @@ static bool fetch_archives(struct backup *backup)
 
     if (!has_alerts && !has_metrics)
         return err_set(&ctl->err, ERR_INVALID, "the server has no component with data to back up");
-    if (ctl->flags.backup.tsdb && !has_metrics)
+    if (backup->flags->tsdb && !has_metrics)
         return err_set(&ctl->err, ERR_INVALID, "--tsdb: the server has no TSDB");
 
     backup->is_last_archive = !has_metrics;
@@ -332,20 +350,21 @@ static bool fetch_archives(struct backup *backup)
         return false;
 
     backup->is_last_archive = true;
-    if (!ctl->flags.backup.tsdb)
+    if (!backup->flags->tsdb)
         return !has_metrics ||
                fetch_archive(backup, STR("/api/v1/admin/backup"), /*first_byte_ms=*/0);
     ctl_progress(ctl, "Waiting for a snapshot of the TSDB", /*part=*/0);
     return fetch_archive(backup, STR("/api/v1/admin/backup?tsdb=true"), TSDB_SNAPSHOT_TIMEOUT_MS);
 }
 
-int ctl_backup(struct ctl *ctl)
+static int run_backup(struct ctl *ctl)
 {
-    struct backup backup = { .ctl = ctl };
+    const struct backup_flags *flags = ctl->command_flags;
+    struct backup backup = { .ctl = ctl, .flags = flags };
     if (!ctl_connect(ctl))
         return ctl_fail(ctl);
     catch_signals();
-    if (!output_open(ctl, &backup.output))
+    if (!output_open(ctl, flags, &backup.output))
         return ctl_fail(ctl);
 
     bool ok = fetch_archives(&backup) &&
@@ -367,10 +386,54 @@ int ctl_backup(struct ctl *ctl)
     return 0;
 }
 
+const struct command backup_command = {
+    .name = "backup",
+    .run = run_backup,
+    .is_extension = true,
+    .values_bytes = sizeof(struct backup_flags),
+    FLAGS(backup_flags),
+    ARGS(backup_args),
+    .help = "Save the data of a running server in an archive.\n\n"
+            "The archive is a tar file with the alerts, silences, acknowledgements, notification "
+            "log, history and ruler API groups. The command needs the admin role. It replaces the "
+            "file only when the new archive is complete. --timeout limits pauses in the transfer, "
+            "not its duration. With -o json it prints the manifest.",
+    .examples = "% backup tocsin.tar\n"
+                "% backup --tsdb tocsin.tar",
+};
+
 /* ---- restore ---- */
+
+struct restore_flags {
+    struct str_list skipped_parts;
+    struct str storage_path, tsdb_path, ruler_path, file;
+    bool verify_only;
+};
+
+static const struct flag restore_flags[] = {
+    CTL_FLAG(STR, struct restore_flags, storage_path, "storage.path", 0, NULL,
+             "Directory for silences, the notification log and the history. The default is "
+             "--storage.tsdb.path.",
+             .placeholder = "DIR"),
+    CTL_FLAG(STR, struct restore_flags, tsdb_path, "storage.tsdb.path", 0, NULL,
+             "Directory for the samples. The default is --storage.path.", .placeholder = "DIR"),
+    CTL_FLAG(STR, struct restore_flags, ruler_path, "ruler.path", 0, NULL,
+             "Directory for the rule groups of the ruler API.", .placeholder = "DIR"),
+    CTL_FLAG(STRS, struct restore_flags, skipped_parts, "skip", 0, NULL,
+             "Part of the backup to leave out: alerting, rules or tsdb. Repeatable.",
+             .placeholder = "PART"),
+    CTL_FLAG(BOOL, struct restore_flags, verify_only, "verify-only", 0, "false",
+             "Check the archive and write nothing."),
+    NO_PROGRESS,
+};
+static const struct command_arg restore_args[] = {
+    ARG(struct restore_flags, file, "file", /*repeated=*/false,
+        "Archive to read, or - for standard input.", .required = true),
+};
 
 struct restore {
     struct ctl *ctl;
+    const struct restore_flags *flags;
     struct str dirs[BACKUP_PARTS]; /* Empty for a part that is not written. */
     bool skips[BACKUP_PARTS];
     const struct backup_manifest *manifest;
@@ -383,25 +446,25 @@ struct restore {
 static bool choose_destinations(struct ctl *ctl, struct restore *restore)
 {
     restore->dirs[BACKUP_PART_ALERTING] =
-        ctl->flags.backup.storage_path.n ? ctl->flags.backup.storage_path : ctl->flags.tsdb.path;
-    restore->dirs[BACKUP_PART_RULES] = ctl->flags.backup.ruler_path;
+        restore->flags->storage_path.n ? restore->flags->storage_path : restore->flags->tsdb_path;
+    restore->dirs[BACKUP_PART_RULES] = restore->flags->ruler_path;
     restore->dirs[BACKUP_PART_TSDB] =
-        ctl->flags.tsdb.path.n ? ctl->flags.tsdb.path : ctl->flags.backup.storage_path;
+        restore->flags->tsdb_path.n ? restore->flags->tsdb_path : restore->flags->storage_path;
 
-    for (size_t i = 0; i < ctl->flags.backup.skipped_parts.n; i++) {
+    for (size_t i = 0; i < restore->flags->skipped_parts.n; i++) {
         enum backup_part part = 0;
         while (part < BACKUP_PARTS &&
-               !str_eq(backup_part_name(part), ctl->flags.backup.skipped_parts.v[i]))
+               !str_eq(backup_part_name(part), restore->flags->skipped_parts.v[i]))
             part++;
         if (part == BACKUP_PARTS)
             return err_set(&ctl->err, ERR_INVALID,
                            "--skip: expected alerting, rules or tsdb, got \"%.*s\"",
-                           STR_ARG(ctl->flags.backup.skipped_parts.v[i]));
+                           STR_ARG(restore->flags->skipped_parts.v[i]));
         restore->skips[part] = true;
     }
 
     for (size_t part = 0; part < BACKUP_PARTS; part++) {
-        restore->skips[part] |= ctl->flags.backup.verify_only;
+        restore->skips[part] |= restore->flags->verify_only;
         if (restore->skips[part])
             restore->dirs[part] = STR_EMPTY;
     }
@@ -431,9 +494,10 @@ static bool check_space(struct ctl *ctl, struct str dir, uint64_t needed_bytes, 
 /* Checks that each part has a destination with enough space, before anything is written. */
 static bool begin_restore(void *arg, const struct backup_manifest *manifest, struct err *err)
 {
-    static const char *const flags[BACKUP_PARTS] = { [BACKUP_PART_ALERTING] = "--storage.path",
-                                                     [BACKUP_PART_RULES] = "--ruler.path",
-                                                     [BACKUP_PART_TSDB] = "--storage.tsdb.path" };
+    static const char *const dir_flags[BACKUP_PARTS] = { [BACKUP_PART_ALERTING] = "--storage.path",
+                                                         [BACKUP_PART_RULES] = "--ruler.path",
+                                                         [BACKUP_PART_TSDB] =
+                                                             "--storage.tsdb.path" };
     struct restore *restore = arg;
     for (enum backup_part part = 0; part < BACKUP_PARTS; part++) {
         const struct str name = backup_part_name(part);
@@ -443,14 +507,14 @@ static bool begin_restore(void *arg, const struct backup_manifest *manifest, str
         if (restore->dirs[part].n == 0)
             return err_set(err, ERR_INVALID,
                            "the backup has the part \"%.*s\"; set %s, or use --skip=%.*s",
-                           STR_ARG(name), flags[part], STR_ARG(name));
+                           STR_ARG(name), dir_flags[part], STR_ARG(name));
         if (!check_space(restore->ctl, restore->dirs[part], bytes, err))
             return false;
     }
 
     restore->manifest = manifest;
-    restore->progress = initial_progress(
-        restore->ctl->flags.backup.verify_only ? "Verifying" : "Restoring", manifest->total_bytes);
+    restore->progress = initial_progress(restore->flags->verify_only ? "Verifying" : "Restoring",
+                                         manifest->total_bytes);
     return backup_unpacker_begin(restore->unpacker, manifest, err);
 }
 
@@ -489,20 +553,21 @@ static void write_restore_summary(struct ctl *ctl, const struct restore *restore
         notes[part] = restore->skips[part]
                           ? STR(", skipped")
                           : arena_printf(ctl->arena, ", in %.*s", STR_ARG(restore->dirs[part]));
-    if (ctl->flags.backup.verify_only)
+    if (restore->flags->verify_only)
         write_summary(ctl, restore->manifest, "Verified", /*notes=*/NULL, &ctl->out);
     else
         write_summary(ctl, restore->manifest, "Restored", notes, &ctl->out);
 }
 
-int ctl_restore(struct ctl *ctl)
+static int run_restore(struct ctl *ctl)
 {
-    struct restore restore = { .ctl = ctl };
+    const struct restore_flags *flags = ctl->command_flags;
+    struct restore restore = { .ctl = ctl, .flags = flags };
     if (!choose_destinations(ctl, &restore))
         return ctl_fail(ctl);
 
-    const bool is_stdin = is_standard_stream(ctl->flags.backup.file);
-    const char *path = is_stdin ? "standard input" : arena_cstr(ctl->arena, ctl->flags.backup.file);
+    const bool is_stdin = is_standard_stream(flags->file);
+    const char *path = is_stdin ? "standard input" : arena_cstr(ctl->arena, flags->file);
     const int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         err_errno(&ctl->err, errno, "open %s", path);
@@ -527,3 +592,19 @@ int ctl_restore(struct ctl *ctl)
         close(fd);
     return ok ? 0 : ctl_fail_in(ctl, path);
 }
+
+const struct command restore_command = {
+    .name = "restore",
+    .run = run_restore,
+    .is_extension = true,
+    .values_bytes = sizeof(struct restore_flags),
+    FLAGS(restore_flags),
+    ARGS(restore_args),
+    .help =
+        "Unpack a backup into empty data directories.\n\n"
+        "Run the command as the user of the server, and then start the server with the same "
+        "directories. If the archive is corrupt or a directory is not empty, the command fails and "
+        "changes nothing. It does not contact a server. With -o json it prints the manifest.",
+    .examples = "% restore tocsin.tar --storage.path=data --ruler.path=data/rules\n"
+                "% restore tocsin.tar --verify-only",
+};

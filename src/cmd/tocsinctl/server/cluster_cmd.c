@@ -1,6 +1,6 @@
 /* The subcommand `cluster show`, which prints the cluster status and members as one node reports
  * them. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 #include "base/mem.h"
 #include "base/num.h"
@@ -128,7 +128,7 @@ static void print_members(struct ctl *ctl, const json_t *peers, const json_t *re
     ctl_table_write(&table, &ctl->out);
 }
 
-int ctl_cluster_show(struct ctl *ctl)
+static int run_cluster_show(struct ctl *ctl)
 {
     struct str body;
     json_t *status = ctl_status(ctl, &body);
@@ -157,3 +157,20 @@ int ctl_cluster_show(struct ctl *ctl)
     json_decref(status);
     return 0;
 }
+
+static const struct command cluster_show_command = {
+    .name = "show",
+    .aliases = "status",
+    .run = run_cluster_show,
+    .is_default = true,
+    .help = "Print the state of the cluster.\n\n"
+            "With -o extended the output also lists the members.",
+    .examples = "% cluster show -o extended",
+};
+
+const struct command cluster_command = {
+    .name = "cluster",
+    COMMANDS(&cluster_show_command, &cluster_watch_command),
+    .help = "Inspect the cluster and its members.",
+    .examples = "% cluster -o extended",
+};

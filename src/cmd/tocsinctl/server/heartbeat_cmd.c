@@ -1,5 +1,5 @@
 /* The subcommand `heartbeat list`, which prints the configured heartbeats with their states. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 #include "model/duration.h"
 
@@ -44,7 +44,7 @@ static bool print_table(struct ctl *ctl, const json_t *heartbeats)
     return true;
 }
 
-int ctl_heartbeat_list(struct ctl *ctl)
+static int run_heartbeat_list(struct ctl *ctl)
 {
     struct str body;
     if (!ctl_api_ok(ctl, "GET", STR("/tocsin/heartbeats"), /*body=*/STR_EMPTY, "/tocsin/heartbeats",
@@ -61,3 +61,21 @@ int ctl_heartbeat_list(struct ctl *ctl)
     json_decref(heartbeats);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+static const struct command heartbeat_list_command = {
+    .name = "list",
+    .aliases = "ls",
+    .run = run_heartbeat_list,
+    .is_default = true,
+    .help = "List the heartbeats and their states.\n\n"
+            "A heartbeat is waiting until it is first received, and missed while it is overdue.",
+    .examples = "% heartbeat list",
+};
+
+const struct command heartbeat_command = {
+    .name = "heartbeat",
+    COMMANDS(&heartbeat_list_command),
+    .is_extension = true,
+    .help = "Inspect the heartbeats that the server expects.",
+    .examples = "% heartbeat list",
+};

@@ -19,6 +19,20 @@
 
 #define STOP_TIMEOUT_MS 1000
 
+struct listen_flags {
+    struct str address;
+    int64_t count;
+};
+
+static const struct flag listen_flags[] = {
+    CTL_FLAG(I64, struct listen_flags, count, "count", 0, "0",
+             "Exit after this many notifications. With 0, run until interrupted."),
+};
+static const struct command_arg listen_args[] = {
+    ARG(struct listen_flags, address, "address", /*repeated=*/false,
+        "Address to listen on. The default is 127.0.0.1:5001."),
+};
+
 struct listener {
     struct ctl *ctl;
     _Atomic int64_t left; /* Notifications left before exiting. 0 means no limit. */
@@ -123,12 +137,12 @@ static void handle_request(void *arg, struct http_exchange *exchange)
     http_exchange_finish(exchange);
 }
 
-int ctl_listen(struct ctl *ctl)
+static int run_listen(struct ctl *ctl)
 {
-    struct listener listener = { .ctl = ctl, .left = ctl->flags.listen.count };
-    struct http_listener address = { .address = ctl->flags.listen.address.n
-                                                    ? ctl->flags.listen.address
-                                                    : STR("127.0.0.1:5001"),
+    const struct listen_flags *flags = ctl->command_flags;
+    struct listener listener = { .ctl = ctl, .left = flags->count };
+    struct http_listener address = { .address =
+                                         flags->address.n ? flags->address : STR("127.0.0.1:5001"),
                                      .fd = -1 };
     struct http_server_config config = { .listeners = &address,
                                          .listeners_count = 1,
@@ -157,3 +171,16 @@ int ctl_listen(struct ctl *ctl)
     close(listener.ended[1]);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command listen_command = {
+    .name = "listen",
+    .run = run_listen,
+    .is_extension = true,
+    .values_bytes = sizeof(struct listen_flags),
+    FLAGS(listen_flags),
+    ARGS(listen_args),
+    .help = "Receive webhook notifications and print them.\n\n"
+            "Use the address as the url of a webhook_configs entry to try out routes and grouping. "
+            "With -o json each line is the body of one request.",
+    .examples = "% listen 127.0.0.1:5001",
+};

@@ -1,8 +1,8 @@
 /* The subcommand `reload`. Replicas do not share their configuration, so it reloads each server of
  * --url in turn. It stops at the first failure, because the others probably have the same files. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
-int ctl_reload(struct ctl *ctl)
+static int run_reload(struct ctl *ctl)
 {
     if (!ctl_connect(ctl))
         return ctl_fail(ctl);
@@ -25,3 +25,14 @@ int ctl_reload(struct ctl *ctl)
     }
     return 0;
 }
+
+const struct command reload_command = {
+    .name = "reload",
+    .run = run_reload,
+    .is_extension = true,
+    .help = "Make the server load its configuration again.\n\n"
+            "With several --url flags, the command reloads each server in turn and stops at the "
+            "first failure. It needs the admin role, and --web.enable-lifecycle if the Prometheus "
+            "component runs.",
+    .examples = "% reload --url=http://a:9093 --url=http://b:9093",
+};

@@ -1,11 +1,27 @@
 /* The subcommand `shadow report`, which prints the response of GET /api/v2/tocsin/shadow. Given
  * the URL of production, it also compares the two configurations. */
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
 
 #include "base/minmax.h"
 #include "io/os/clock_io.h"
 
 enum { EXIT_MATCH = 0, EXIT_DIFFERENT = 1, EXIT_UNKNOWN = 2 };
+
+struct report_flags {
+    struct str production_url;
+    int64_t since_ns, limit;
+};
+
+static const struct flag shadow_report_flags[] = {
+    CTL_FLAG(GO_DURATION, struct report_flags, since_ns, "since", 0, "30d",
+             "Report on this period, which ends now."),
+    CTL_FLAG(I64, struct report_flags, limit, "limit", 0, "5",
+             "List at most this many findings of each cause."),
+    CTL_FLAG(STR, struct report_flags, production_url, "production.url", 0, NULL,
+             "Also compare the configuration of the shadow with that of this production server.",
+             .placeholder = "URL"),
+};
 
 static void print_time(struct ctl *ctl, const char *prefix, const json_t *object, const char *key)
 {
@@ -52,13 +68,13 @@ static void print_incidents(struct ctl *ctl, const json_t *receivers)
 }
 
 /* Returns the index of the first of the latest --limit items. */
-static size_t first_shown(const struct ctl *ctl, const json_t *list)
+static size_t first_shown(const struct report_flags *flags, const json_t *list)
 {
     const size_t count = json_array_size(list);
-    return count - min_size(count, (size_t)max_i64(ctl->flags.limit, 0));
+    return count - min_size(count, (size_t)max_i64(flags->limit, 0));
 }
 
-static void print_cause(struct ctl *ctl, const json_t *cause)
+static void print_cause(struct ctl *ctl, const struct report_flags *flags, const json_t *cause)
 {
     const json_t *findings = js_at(cause, "findings");
     const char *side = "both sides";
@@ -70,7 +86,7 @@ static void print_cause(struct ctl *ctl, const json_t *cause)
     print_text(ctl, ": ", cause, "reason");
     buf_byte(&ctl->out, '\n');
 
-    for (size_t i = first_shown(ctl, findings); i < json_array_size(findings); i++) {
+    for (size_t i = first_shown(flags, findings); i < json_array_size(findings); i++) {
         const json_t *finding = json_array_get(findings, i);
         print_time(ctl, "    ", finding, "at");
         print_text(ctl, "  ", finding, "receiver");
@@ -80,7 +96,7 @@ static void print_cause(struct ctl *ctl, const json_t *cause)
     }
 }
 
-static void print_verdict(struct ctl *ctl, const json_t *verdict)
+static void print_verdict(struct ctl *ctl, const struct report_flags *flags, const json_t *verdict)
 {
     static const char *const harmless[] = { "matching", "explained", NULL };
     if (js_i64(verdict, "count") == 0 || (str_is_one_of(js_str(verdict, "name"), harmless) &&
@@ -91,14 +107,14 @@ static void print_verdict(struct ctl *ctl, const json_t *verdict)
     print_text(ctl, "\n", verdict, "title");
     buf_printf(&ctl->out, ": %lld\n", (long long)js_i64(verdict, "count"));
     for (size_t i = 0; i < json_array_size(causes); i++)
-        print_cause(ctl, json_array_get(causes, i));
+        print_cause(ctl, flags, json_array_get(causes, i));
 }
 
-static void print_gaps(struct ctl *ctl, const json_t *gaps)
+static void print_gaps(struct ctl *ctl, const struct report_flags *flags, const json_t *gaps)
 {
     if (json_array_size(gaps) > 0)
         buf_printf(&ctl->out, "\nPeriods that were not observed (%zu):\n", json_array_size(gaps));
-    for (size_t i = first_shown(ctl, gaps); i < json_array_size(gaps); i++) {
+    for (size_t i = first_shown(flags, gaps); i < json_array_size(gaps); i++) {
         const json_t *gap = json_array_get(gaps, i);
         print_time(ctl, "  ", gap, "from");
         print_time(ctl, " to ", gap, "to");
@@ -107,7 +123,8 @@ static void print_gaps(struct ctl *ctl, const json_t *gaps)
     }
 }
 
-static void print_report(struct ctl *ctl, const json_t *report, int config_code)
+static void print_report(struct ctl *ctl, const struct report_flags *flags, const json_t *report,
+                         int config_code)
 {
     print_text(ctl, "", report, "summary");
     print_text(ctl, "\n", report, "conclusion");
@@ -122,20 +139,20 @@ static void print_report(struct ctl *ctl, const json_t *report, int config_code)
         print_incidents(ctl, js_at(report, "receivers"));
     const json_t *verdicts = js_at(report, "verdicts");
     for (size_t i = 0; i < json_array_size(verdicts); i++)
-        print_verdict(ctl, json_array_get(verdicts, i));
-    print_gaps(ctl, js_at(report, "gaps"));
+        print_verdict(ctl, flags, json_array_get(verdicts, i));
+    print_gaps(ctl, flags, js_at(report, "gaps"));
 }
 
 /* Appends the comparison of the configurations, and returns its exit code. The client is connected
  * to production afterwards. */
-static int compare_configurations(struct ctl *ctl)
+static int compare_configurations(struct ctl *ctl, const struct report_flags *flags)
 {
     struct config *shadow = ctl_load_running_config(ctl);
     if (!shadow)
         return EXIT_UNKNOWN;
 
     ctl_client_free(ctl);
-    ctl->flags.urls = (struct str_list){ &ctl->flags.production_url, 1 };
+    ctl->flags.urls = (struct str_list){ &flags->production_url, 1 };
     const int code = ctl_config_diff_servers(ctl, shadow);
     if (code == EXIT_UNKNOWN)
         err_wrap(&ctl->err, "--production.url");
@@ -145,11 +162,11 @@ static int compare_configurations(struct ctl *ctl)
 
 /* Appends the report, with the comparison of the configurations if that was requested. Returns the
  * exit code. */
-static int complete_report(struct ctl *ctl, json_t *report)
+static int complete_report(struct ctl *ctl, const struct report_flags *flags, json_t *report)
 {
     int config_code = EXIT_MATCH;
-    if (ctl->flags.production_url.n)
-        config_code = compare_configurations(ctl);
+    if (flags->production_url.n)
+        config_code = compare_configurations(ctl, flags);
     if (config_code == EXIT_UNKNOWN)
         return EXIT_UNKNOWN;
     const struct str comparison = arena_str(ctl->arena, buf_view(&ctl->out));
@@ -170,16 +187,17 @@ static int complete_report(struct ctl *ctl, json_t *report)
     }
 
     ctl->wraps_output = true;
-    print_report(ctl, report, config_code);
+    print_report(ctl, flags, report, config_code);
     if (comparison.n)
         buf_printf(&ctl->out, "\nConfiguration, from production to the shadow:\n%.*s",
                    STR_ARG(comparison));
     return code;
 }
 
-int ctl_shadow_report(struct ctl *ctl)
+static int run_shadow_report(struct ctl *ctl)
 {
-    const wall_ms since = clock_wall_ms() - ctl->flags.within_ns / CTL_NS_PER_MS;
+    const struct report_flags *flags = ctl->command_flags;
+    const wall_ms since = clock_wall_ms() - flags->since_ns / CTL_NS_PER_MS;
     const struct str path =
         arena_printf(ctl->arena, "/tocsin/shadow?since=%lld", (long long)(since / 1000));
     struct str body;
@@ -189,7 +207,30 @@ int ctl_shadow_report(struct ctl *ctl)
     if (!report)
         return EXIT_UNKNOWN;
 
-    const int code = complete_report(ctl, report);
+    const int code = complete_report(ctl, flags, report);
     json_decref(report);
     return code;
 }
+
+const struct command shadow_report_command = {
+    .name = "report",
+    .run = run_shadow_report,
+    .is_default = true,
+    .values_bytes = sizeof(struct report_flags),
+    FLAGS(shadow_report_flags),
+    .help = "Compare the notifications of a shadow with those of production.\n\n"
+            "The output counts the incidents of which each side notified a receiver, and lists the "
+            "differences by cause. With -o extended it also lists the other findings. The exit "
+            "code is 0 if there is no difference, 1 if there is one, and 2 after an error or if "
+            "the result is unknown.",
+    .examples = "% shadow report --production.url=http://alertmanager:9093\n"
+                "% shadow report --since=2d -o extended",
+};
+
+const struct command shadow_command = {
+    .name = "shadow",
+    .is_extension = true,
+    COMMANDS(&shadow_report_command),
+    .help = "Inspect a server that runs with --shadow.peer.",
+    .examples = "% shadow report",
+};

@@ -1,6 +1,6 @@
 /* The subcommand `token create`, which generates a bearer token and the entry of the web
  * configuration that accepts it. It does not contact a server. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 #include "base/base64.h"
 #include "base/crypto/aead.h"
@@ -11,12 +11,27 @@
 #define TOKEN_PREFIX       "tocsin_"
 #define TOKEN_RANDOM_BYTES 32
 
+struct token_flags {
+    struct str_list roles;
+    struct str name;
+};
+
+static const struct flag token_create_flags[] = {
+    CTL_FLAG(STRS, struct token_flags, roles, "role", 0, NULL,
+             "Role of the token: read, send, silence or admin. Repeatable.", .required = true,
+             .placeholder = "ROLE"),
+};
+static const struct command_arg token_create_args[] = {
+    ARG(struct token_flags, name, "name", /*repeated=*/false,
+        "Name of the client in silences and audit records.", .required = true),
+};
+
 /* Collects the roles of all --role flags, each of which may be a list with commas. */
-static bool parse_roles(struct ctl *ctl, unsigned *roles)
+static bool parse_roles(struct ctl *ctl, const struct token_flags *flags, unsigned *roles)
 {
     *roles = 0;
-    for (size_t i = 0; i < ctl->flags.token.roles.n; i++) {
-        struct str rest = ctl->flags.token.roles.v[i], name;
+    for (size_t i = 0; i < flags->roles.n; i++) {
+        struct str rest = flags->roles.v[i], name;
         while (str_split(&rest, ',', &name)) {
             const unsigned role = access_role_parse(name);
             if (!role)
@@ -57,12 +72,13 @@ static void write_entry(struct json_writer *writer, struct str name, struct str 
     jw_array_end(writer);
 }
 
-int ctl_token_create(struct ctl *ctl)
+static int run_token_create(struct ctl *ctl)
 {
+    const struct token_flags *flags = ctl->command_flags;
     unsigned roles;
-    if (!parse_roles(ctl, &roles))
+    if (!parse_roles(ctl, flags, &roles))
         return ctl_fail(ctl);
-    if (ctl->flags.token.name.n == 0 || !utf8_valid(ctl->flags.token.name))
+    if (flags->name.n == 0 || !utf8_valid(flags->name))
         return ctl_failf(ctl, "the name must be a non-empty UTF-8 string");
 
     const struct str token = generate_token(ctl->arena);
@@ -80,10 +96,31 @@ int ctl_token_create(struct ctl *ctl)
     struct json_writer writer;
     json_writer_init(&writer, &ctl->out);
     jw_object(&writer);
-    write_entry(&writer, ctl->flags.token.name, token, roles);
+    write_entry(&writer, flags->name, token, roles);
     if (is_json)
         jw_kv(&writer, STR("token"), token);
     jw_object_end(&writer);
     buf_byte(&ctl->out, '\n');
     return 0;
 }
+
+static const struct command token_create_command = {
+    .name = "create",
+    .run = run_token_create,
+    .values_bytes = sizeof(struct token_flags),
+    FLAGS(token_create_flags),
+    ARGS(token_create_args),
+    .help = "Generate a bearer token and its hash.\n\n"
+            "The command prints a random token, and an entry for access_control.tokens in the "
+            "access file that contains only its hash. It does not contact a server. With -o json "
+            "it prints one object with the name, the hash, the roles and the token.",
+    .examples = "% token create grafana --role=read",
+};
+
+const struct command token_command = {
+    .name = "token",
+    COMMANDS(&token_create_command),
+    .is_extension = true,
+    .help = "Create credentials for the HTTP API.",
+    .examples = "% token create prometheus --role=send",
+};

@@ -17,6 +17,12 @@
 
 #define RECURRING_DURATION "30d"
 
+/* The two ways in which a command line selects alerts. */
+struct alert_selection {
+    struct str_list matchers;
+    struct str fingerprints; /* The value of --alert. */
+};
+
 /* Returns the name of the user's account, as amtool does. $USER is only the fallback, because it
  * can be wrong after su and unset under cron. */
 static struct str user_name(struct arena *arena)
@@ -88,20 +94,21 @@ static const struct shown_alert *find_one_alert(struct ctl *ctl, const struct sh
 }
 
 /* Fetches the alerts that --alert lists. */
-static bool find_listed_alerts(struct ctl *ctl, struct shown_alert **listed, size_t *count)
+static bool find_listed_alerts(struct ctl *ctl, const struct alert_selection *selection,
+                               struct shown_alert **listed, size_t *count)
 {
     struct shown_alert *alerts;
     struct str body;
     size_t n, capacity = 0;
     *listed = NULL;
     *count = 0;
-    if (ctl->flags.matchers.n)
+    if (selection->matchers.n)
         return err_set(&ctl->err, ERR_INVALID, "--alert cannot be combined with matchers");
     if (!get_matching_alerts(ctl, &(struct matchers){ .n = 0 }, &body) ||
         !alerts_read(ctl, body, &alerts, &n))
         return false;
 
-    for (struct str rest = ctl->flags.fingerprint, wanted; str_split(&rest, ',', &wanted);) {
+    for (struct str rest = selection->fingerprints, wanted; str_split(&rest, ',', &wanted);) {
         const struct shown_alert *alert = find_one_alert(ctl, alerts, n, wanted);
         if (!alert)
             return false;
@@ -113,10 +120,11 @@ static bool find_listed_alerts(struct ctl *ctl, struct shown_alert **listed, siz
 
 /* Asks the server for the matchers of each silence that --alert needs. They are not compiled.
  * Alertmanager cannot propose any, so there each alert gets a silence with its labels. */
-static bool propose_silences(struct ctl *ctl, struct matchers **sets, size_t *count)
+static bool propose_silences(struct ctl *ctl, const struct alert_selection *selection,
+                             struct matchers **sets, size_t *count)
 {
     struct shown_alert *alerts;
-    if (!find_listed_alerts(ctl, &alerts, count))
+    if (!find_listed_alerts(ctl, selection, &alerts, count))
         return false;
 
     struct buf path = { 0 };
@@ -152,9 +160,10 @@ static bool propose_silences(struct ctl *ctl, struct matchers **sets, size_t *co
                                  "--alert: the alerts have ended or are outside your scope");
 }
 
-static bool parse_matcher_arguments(struct ctl *ctl, struct matchers *out)
+static bool parse_matcher_arguments(struct ctl *ctl, struct str_list arguments,
+                                    struct matchers *out)
 {
-    return ctl_parse_matchers(ctl, ctl_matcher_texts(ctl), out) &&
+    return ctl_parse_matchers(ctl, ctl_matcher_texts(ctl, arguments), out) &&
            (out->n > 0 || err_set(&ctl->err, ERR_INVALID, "no matchers specified"));
 }
 
@@ -232,38 +241,84 @@ static bool create_silence(struct ctl *ctl, const struct new_silence *silence)
     return true;
 }
 
-int ctl_silence_add(struct ctl *ctl)
+struct silence_add_flags {
+    struct str_list annotations;
+    struct str comment, during, author;
+    struct silence_span_flags span;
+    struct alert_selection selection;
+    bool require_comment, preview;
+};
+
+#define AUTHOR(type_)                                                                              \
+    CTL_FLAG(STR, type_, author, "author", 'a', NULL,                                              \
+             "Name to record as the creator. The default is your login name.",                     \
+             .placeholder = "NAME")
+
+static const struct flag silence_add_flags[] = {
+    CTL_FLAG(STR, struct silence_add_flags, comment, "comment", 'c', NULL,
+             "Reason for the silence. It is required unless a defaults file sets require-comment "
+             "to false."),
+    CTL_FLAG(BOOL, struct silence_add_flags, require_comment, "require-comment", 0, "true",
+             "Reject a silence without a comment.", .hidden = true),
+    AUTHOR(struct silence_add_flags),
+    CTL_FLAG(STR, struct silence_add_flags, span.duration, "duration", 'd', "1h",
+             "How long the silence lasts from its start, such as 90m or 2d.",
+             .placeholder = "DURATION"),
+    CTL_FLAG(STR, struct silence_add_flags, span.start, "start", 0, NULL,
+             "When the silence begins. The default is now.", .placeholder = "TIME"),
+    SILENCE_END(struct silence_add_flags),
+    CTL_FLAG(STR, struct silence_add_flags, during, "during", 0, NULL,
+             "Mute only during this time interval of the server's configuration. The default of "
+             "--duration is then 30d.",
+             .placeholder = "INTERVAL"),
+    CTL_FLAG(STRS, struct silence_add_flags, annotations, "annotation", 0, NULL,
+             "Annotation of the silence. Repeatable.", .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STR, struct silence_add_flags, selection.fingerprints, "alert", 0, NULL,
+             "Mute only the alerts with these comma-separated fingerprints or unique prefixes. "
+             "This can take several silences.",
+             .placeholder = "FINGERPRINT"),
+    CTL_FLAG(BOOL, struct silence_add_flags, preview, "preview", 0, "false",
+             "List the alerts that the silence would mute, without creating it."),
+};
+static const struct command_arg silence_add_args[] = {
+    MATCHER_ARG(struct silence_add_flags, selection.matchers),
+};
+
+static int run_silence_add(struct ctl *ctl)
 {
-    struct new_silence silence = { .comment = ctl->flags.comment, .start = { .t = clock_wall() } };
+    struct silence_add_flags *flags = ctl->command_flags;
+    struct new_silence silence = { .comment = flags->comment, .start = { .t = clock_wall() } };
     silence.end = silence.start;
     /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
-    silence.author = ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena);
+    silence.author = flags->author.p ? flags->author : user_name(ctl->arena);
 
-    silence.during = ctl->flags.silence.during;
+    silence.during = flags->during;
     if (silence.during.n == 0 && command_line_given(ctl->line, STR("during")))
         return ctl_failf(ctl, "--during needs the name of a time interval");
     if (silence.during.n && !command_line_given(ctl->line, STR("duration")))
-        ctl->flags.silence.duration = STR(RECURRING_DURATION);
+        flags->span.duration = STR(RECURRING_DURATION);
 
     struct matchers arguments = { .n = 0 }, *sets = &arguments;
     size_t sets_count = 1;
-    bool ok = ctl->flags.fingerprint.n ? propose_silences(ctl, &sets, &sets_count)
-                                       : parse_matcher_arguments(ctl, &arguments);
-    ok = ok && ctl_silence_read_span(ctl, &silence.start, &silence.end, /*duration_given=*/true);
+    bool ok = flags->selection.fingerprints.n
+                  ? propose_silences(ctl, &flags->selection, &sets, &sets_count)
+                  : parse_matcher_arguments(ctl, flags->selection.matchers, &arguments);
+    ok = ok && ctl_silence_read_span(ctl, &flags->span, &silence.start, &silence.end,
+                                     /*duration_given=*/true);
     if (ok && wire_time_cmp(silence.start.t, silence.end.t) > 0)
         ok = err_set(&ctl->err, ERR_INVALID, "silence cannot start after it ends");
 
-    if (!ctl->flags.silence.preview) {
-        if (ok && ctl->flags.silence.require_comment && silence.comment.n == 0)
+    if (!flags->preview) {
+        if (ok && flags->require_comment && silence.comment.n == 0)
             ok = err_set(&ctl->err, ERR_INVALID, "comment required by config");
-        ok = ok && ctl_parse_pairs(ctl, ctl->flags.annotations,
+        ok = ok && ctl_parse_pairs(ctl, flags->annotations,
                                    "annotations must be specified as key=value pairs",
                                    &silence.annotations);
     }
     for (size_t i = 0; ok && i < sets_count; i++) {
         struct str body;
         silence.matchers = sets[i];
-        if (ctl->flags.silence.preview)
+        if (flags->preview)
             ok = get_matching_alerts(ctl, &silence.matchers, &body) && alerts_print(ctl, body);
         else
             ok = create_silence(ctl, &silence);
@@ -273,31 +328,66 @@ int ctl_silence_add(struct ctl *ctl)
     return ok ? 0 : ctl_fail(ctl);
 }
 
+const struct command silence_add_command = {
+    .name = "add",
+    .aliases = "create",
+    .run = run_silence_add,
+    .values_bytes = sizeof(struct silence_add_flags),
+    FLAGS(silence_add_flags),
+    ARGS(silence_add_args),
+    .help = "Create a silence and print its ID.\n\n" MATCHER_SYNTAX,
+    .examples = "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                "% silence add job=backup --during=nightly -d 90d -c 'Nightly backup'\n"
+                "% silence add --preview DiskFull 'instance=~db.*'",
+};
+
 /* Fetches the firing alerts that the arguments select. It is an error if there are none. */
-static bool select_alerts(struct ctl *ctl, struct shown_alert **alerts, size_t *count)
+static bool select_alerts(struct ctl *ctl, const struct alert_selection *selection,
+                          struct shown_alert **alerts, size_t *count)
 {
-    if (ctl->flags.fingerprint.n)
-        return find_listed_alerts(ctl, alerts, count);
+    if (selection->fingerprints.n)
+        return find_listed_alerts(ctl, selection, alerts, count);
 
     struct matchers matchers = { .n = 0 };
     struct str body;
-    bool ok = parse_matcher_arguments(ctl, &matchers) &&
+    bool ok = parse_matcher_arguments(ctl, selection->matchers, &matchers) &&
               get_matching_alerts(ctl, &matchers, &body) && alerts_read(ctl, body, alerts, count);
     matchers_deinit(&matchers);
     return ok && (*count > 0 || err_set(&ctl->err, ERR_NOT_FOUND, "no firing alert matches"));
 }
 
+struct ack_flags {
+    struct str comment, author;
+    struct alert_selection selection;
+};
+
+#define ALERT_IDS                                                                                  \
+    CTL_FLAG(STR, struct ack_flags, selection.fingerprints, "alert", 0, NULL,                      \
+             "Select alerts by comma-separated fingerprints or unique prefixes.",                  \
+             .placeholder = "FINGERPRINT")
+
+static const struct flag alert_ack_flags[] = {
+    ALERT_IDS,
+    AUTHOR(struct ack_flags),
+    CTL_FLAG(STR, struct ack_flags, comment, "comment", 'c', NULL,
+             "Note to store with the acknowledgement."),
+};
+static const struct command_arg alert_ack_args[] = {
+    MATCHER_ARG(struct ack_flags, selection.matchers),
+};
+static const struct flag alert_unack_flags[] = { ALERT_IDS };
+
 /* Creates one acknowledgement for up to ACK_ALERTS_MAX alerts and prints its ID. */
-static bool post_ack(struct ctl *ctl, const struct shown_alert *alerts, size_t count)
+static bool post_ack(struct ctl *ctl, const struct ack_flags *flags,
+                     const struct shown_alert *alerts, size_t count)
 {
     struct buf body = { 0 };
     struct json_writer writer;
     json_writer_init(&writer, &body);
     jw_object(&writer);
     /* author.p is NULL only if --author is not set, so an explicitly empty author is kept. */
-    jw_kv(&writer, STR("createdBy"),
-          ctl->flags.author.p ? ctl->flags.author : user_name(ctl->arena));
-    jw_kv(&writer, STR("comment"), ctl->flags.comment.n ? ctl->flags.comment : STR_EMPTY);
+    jw_kv(&writer, STR("createdBy"), flags->author.p ? flags->author : user_name(ctl->arena));
+    jw_kv(&writer, STR("comment"), flags->comment.n ? flags->comment : STR_EMPTY);
     jw_key_array(&writer, STR("fingerprints"));
     for (size_t i = 0; i < count; i++)
         jw_str(&writer, alerts[i].fingerprint);
@@ -326,15 +416,30 @@ static bool post_ack(struct ctl *ctl, const struct shown_alert *alerts, size_t c
     return true;
 }
 
-int ctl_alert_ack(struct ctl *ctl)
+static int run_alert_ack(struct ctl *ctl)
 {
+    const struct ack_flags *flags = ctl->command_flags;
     struct shown_alert *alerts = NULL;
     size_t count = 0;
-    bool ok = select_alerts(ctl, &alerts, &count);
+    bool ok = select_alerts(ctl, &flags->selection, &alerts, &count);
     for (size_t done = 0; ok && done < count; done += ACK_ALERTS_MAX)
-        ok = post_ack(ctl, alerts + done, min_size(count - done, ACK_ALERTS_MAX));
+        ok = post_ack(ctl, flags, alerts + done, min_size(count - done, ACK_ALERTS_MAX));
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command alert_ack_command = {
+    .name = "ack",
+    .run = run_alert_ack,
+    .is_extension = true,
+    .values_bytes = sizeof(struct ack_flags),
+    FLAGS(alert_ack_flags),
+    ARGS(alert_ack_args),
+    .help = "Acknowledge firing alerts to stop their repeated notifications.\n\n"
+            "The acknowledgement covers only the alerts that match now. It ends for each alert "
+            "when that alert resolves, or after the server's TOCSIN_ALERTS_ACK_MAX_AGE. The "
+            "command prints its ID.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
+};
 
 /* Returns how many of the alerts in the list of an acknowledgement are selected. Sets *total to the
  * length of the list. */
@@ -379,11 +484,12 @@ static bool remove_acks(struct ctl *ctl, const struct map *selected)
     return removed > 0 || err_set(&ctl->err, ERR_NOT_FOUND, "no selected alert is acknowledged");
 }
 
-int ctl_alert_unack(struct ctl *ctl)
+static int run_alert_unack(struct ctl *ctl)
 {
+    const struct ack_flags *flags = ctl->command_flags;
     struct shown_alert *alerts = NULL;
     size_t count = 0;
-    if (!select_alerts(ctl, &alerts, &count))
+    if (!select_alerts(ctl, &flags->selection, &alerts, &count))
         return ctl_fail(ctl);
 
     struct map selected = { 0 };
@@ -393,3 +499,16 @@ int ctl_alert_unack(struct ctl *ctl)
     map_deinit(&selected);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command alert_unack_command = {
+    .name = "unack",
+    .run = run_alert_unack,
+    .is_extension = true,
+    .values_bytes = sizeof(struct ack_flags),
+    FLAGS(alert_unack_flags),
+    ARGS(alert_ack_args),
+    .help = "Remove the acknowledgements of firing alerts.\n\n"
+            "Repeats and escalation resume. An acknowledgement is removed for all of its alerts at "
+            "once. The command prints the ID of each.\n\n" MATCHER_SYNTAX,
+    .examples = "% alert unack DiskFull instance=db1",
+};

@@ -12,6 +12,23 @@
 #define ANNOTATION_NAME  "sync_name"
 #define ANNOTATION_OWNER "sync_owner"
 
+struct sync_flags {
+    struct str owner, input_file;
+    bool dry_run;
+};
+
+static const struct flag silence_sync_flags[] = {
+    CTL_FLAG(STR, struct sync_flags, owner, "owner", 0, NULL,
+             "Name of the set of silences that the file replaces. Use one name for each file.",
+             .required = true, .placeholder = "NAME"),
+    CTL_FLAG(BOOL, struct sync_flags, dry_run, "dry-run", 0, "false",
+             "Check the file and print the changes without making them."),
+};
+static const struct command_arg silence_sync_args[] = {
+    ARG(struct sync_flags, input_file, "file", /*repeated=*/false,
+        "YAML file that declares the silences.", .required = true),
+};
+
 enum action { ACTION_CREATE, ACTION_UPDATE, ACTION_EXPIRE, ACTION_KEEP, ACTION_COUNT };
 static const char *const action_names[ACTION_COUNT] = { "create", "update", "expire", "keep" };
 
@@ -50,7 +67,8 @@ static bool is_up_to_date(const struct shown_silence *stored,
 }
 
 /* Returns the step for a declared silence. stored is NULL if the server does not have it. */
-static struct step plan_silence(struct ctl *ctl, const struct declared_silence *declared,
+static struct step plan_silence(struct ctl *ctl, const struct sync_flags *flags,
+                                const struct declared_silence *declared,
                                 const struct shown_silence *stored)
 {
     struct step step = { .action = ACTION_KEEP,
@@ -61,13 +79,13 @@ static struct step plan_silence(struct ctl *ctl, const struct declared_silence *
         return step;
 
     struct label annotations[] = { { STR(ANNOTATION_NAME), declared->name },
-                                   { STR(ANNOTATION_OWNER), ctl->flags.silence.owner } };
+                                   { STR(ANNOTATION_OWNER), flags->owner } };
     struct new_silence silence = {
         .id = step.id,
         .matchers = declared->matchers,
         .during = declared->during,
         .annotations = { annotations, ARRAY_LEN(annotations) },
-        .author = ctl->flags.silence.owner,
+        .author = flags->owner,
         .comment = declared->comment,
         .start = { .t = wire_time_from_ms(declared->starts_at) },
         .end = { .t = wire_time_from_ms(declared->ends_at) },
@@ -80,10 +98,9 @@ static struct step plan_silence(struct ctl *ctl, const struct declared_silence *
     return step;
 }
 
-static bool is_owned(const struct ctl *ctl, const struct shown_silence *silence)
+static bool is_owned(const struct sync_flags *flags, const struct shown_silence *silence)
 {
-    return str_eq(labels_get(silence->annotations, STR(ANNOTATION_OWNER)),
-                  ctl->flags.silence.owner) &&
+    return str_eq(labels_get(silence->annotations, STR(ANNOTATION_OWNER)), flags->owner) &&
            !str_eq(silence->state, STR("expired"));
 }
 
@@ -121,7 +138,8 @@ static bool may_change(const struct shown_silence *silence, const json_t *scopes
 
 /* Fetches the silences of the owner. Any team can put the annotations on a silence of its own, so
  * a silence outside the scope of this client does not count. */
-static bool get_owned_silences(struct ctl *ctl, struct shown_silence **owned, size_t *owned_count)
+static bool get_owned_silences(struct ctl *ctl, const struct sync_flags *flags,
+                               struct shown_silence **owned, size_t *owned_count)
 {
     struct shown_silence *silences;
     size_t count;
@@ -137,7 +155,7 @@ static bool get_owned_silences(struct ctl *ctl, struct shown_silence **owned, si
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         const struct shown_silence silence = silences[i];
-        if (!is_owned(ctl, &silence))
+        if (!is_owned(flags, &silence))
             continue;
         if (may_change(&silence, js_at(session, "scopes")))
             silences[kept++] = silence;
@@ -152,11 +170,12 @@ static bool get_owned_silences(struct ctl *ctl, struct shown_silence **owned, si
     return true;
 }
 
-static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct plan *plan)
+static bool make_plan(struct ctl *ctl, const struct sync_flags *flags,
+                      const struct silence_file *file, struct plan *plan)
 {
     struct shown_silence *stored;
     size_t stored_count;
-    if (!get_owned_silences(ctl, &stored, &stored_count))
+    if (!get_owned_silences(ctl, flags, &stored, &stored_count))
         return false;
 
     /* Concurrent runs can create a silence twice. Every run keeps the copy with the lowest ID. */
@@ -177,10 +196,10 @@ static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct p
         const struct declared_silence *declared = &file->silences[i];
         if (declared->ends_at > now)
             plan->steps[plan->count++] =
-                plan_silence(ctl, declared, map_get(&kept, declared->name));
+                plan_silence(ctl, flags, declared, map_get(&kept, declared->name));
         else
             ctl_warn(ctl, arena_printf(ctl->arena, "%.*s:%u: the silence %s has ended",
-                                       STR_ARG(ctl->flags.input_file), declared->line,
+                                       STR_ARG(flags->input_file), declared->line,
                                        bind_quote(declared->name).text));
     }
     for (size_t i = 0; i < stored_count; i++)
@@ -196,7 +215,7 @@ static bool make_plan(struct ctl *ctl, const struct silence_file *file, struct p
 /* ---- Checking and applying ---- */
 
 /* Only the server knows the time intervals, the silence policy and the scope of this client. */
-static bool check_plan(struct ctl *ctl, const struct plan *plan)
+static bool check_plan(struct ctl *ctl, const struct sync_flags *flags, const struct plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
         const struct step *step = &plan->steps[i];
@@ -204,7 +223,7 @@ static bool check_plan(struct ctl *ctl, const struct plan *plan)
         ctl_client_reset_deadline(ctl);
         if (step->body.n && !ctl_api_ok(ctl, "POST", STR("/tocsin/silences/check"), step->body,
                                         "/tocsin/silences/check", "checkSilence", &response))
-            return err_wrap(&ctl->err, "%.*s:%u: silence %s", STR_ARG(ctl->flags.input_file),
+            return err_wrap(&ctl->err, "%.*s:%u: silence %s", STR_ARG(flags->input_file),
                             step->line, bind_quote(step->name).text);
     }
     return true;
@@ -249,7 +268,7 @@ static void print_json(struct ctl *ctl, const struct plan *plan)
     buf_byte(&ctl->out, '\n');
 }
 
-static void print_text(struct ctl *ctl, const struct plan *plan)
+static void print_text(struct ctl *ctl, const struct sync_flags *flags, const struct plan *plan)
 {
     size_t counts[ACTION_COUNT] = { 0 };
     for (size_t i = 0; i < plan->count; i++) {
@@ -261,30 +280,45 @@ static void print_text(struct ctl *ctl, const struct plan *plan)
     }
     buf_printf(&ctl->out, "%zu created, %zu updated, %zu expired, %zu unchanged%s\n",
                counts[ACTION_CREATE], counts[ACTION_UPDATE], counts[ACTION_EXPIRE],
-               counts[ACTION_KEEP], ctl->flags.silence.dry_run ? " (dry run)" : "");
+               counts[ACTION_KEEP], flags->dry_run ? " (dry run)" : "");
 }
 
-int ctl_silence_sync(struct ctl *ctl)
+static int run_silence_sync(struct ctl *ctl)
 {
+    const struct sync_flags *flags = ctl->command_flags;
     struct str text;
-    if (ctl->flags.silence.owner.n == 0 || !utf8_valid(ctl->flags.silence.owner))
+    if (flags->owner.n == 0 || !utf8_valid(flags->owner))
         return ctl_failf(ctl, "--owner must be a non-empty UTF-8 string");
-    if (!ctl_read_file(ctl, ctl->flags.input_file, &text, &ctl->err))
+    if (!ctl_read_file(ctl, flags->input_file, &text, &ctl->err))
         return ctl_fail(ctl);
 
     struct silence_file file;
     struct plan plan = { 0 };
-    bool ok =
-        silence_file_parse(&file, ctl->flags.input_file, text, ctl->matcher_mode, &ctl->err) &&
-        make_plan(ctl, &file, &plan) && check_plan(ctl, &plan);
+    bool ok = silence_file_parse(&file, flags->input_file, text, ctl->matcher_mode, &ctl->err) &&
+              make_plan(ctl, flags, &file, &plan) && check_plan(ctl, flags, &plan);
     if (ok) {
-        ok = ctl->flags.silence.dry_run || apply_plan(ctl, &plan);
+        ok = flags->dry_run || apply_plan(ctl, &plan);
         if (str_eq(ctl->flags.output, STR("json")))
             print_json(ctl, &plan);
         else
-            print_text(ctl, &plan);
+            print_text(ctl, flags, &plan);
     }
 
     silence_file_deinit(&file);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command silence_sync_command = {
+    .name = "sync",
+    .run = run_silence_sync,
+    .is_extension = true,
+    .values_bytes = sizeof(struct sync_flags),
+    FLAGS(silence_sync_flags),
+    ARGS(silence_sync_args),
+    .help =
+        "Make the silences of an owner match a file.\n\n"
+        "The command creates, updates and expires the owner's silences, and leaves all others "
+        "alone. An invalid file changes nothing. The file has a list named silences. Each entry "
+        "has the keys name, matchers, comment and ends_at, and may have starts_at and during.",
+    .examples = "% silence sync --owner=db --dry-run silences.yml",
+};

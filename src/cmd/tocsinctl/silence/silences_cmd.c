@@ -188,14 +188,14 @@ static void print_table(struct ctl *ctl, const struct shown_silence *silences, s
         print_table(ctl, silences, n, WIDTH_TIGHT);
 }
 
-static void print_silences(struct ctl *ctl, struct shown_silence *silences, size_t n)
+static void print_silences(struct ctl *ctl, struct shown_silence *silences, size_t n, bool ids_only)
 {
     for (size_t i = 0; i < n; i++)
         if (silences[i].error.n)
             ctl_warn(ctl, arena_printf(ctl->arena, "%.*s: %.*s", STR_ARG(silences[i].id),
                                        STR_ARG(silences[i].error)));
 
-    if (ctl->flags.quiet) {
+    if (ids_only) {
         for (size_t i = 0; i < n; i++)
             buf_printf(&ctl->out, "%.*s\n", STR_ARG(silences[i].id));
         return;
@@ -226,35 +226,63 @@ static bool may_be_prefix(const struct ctl *ctl, struct str id)
            str_trim_set(id, STR("0123456789abcdef-")).n == 0;
 }
 
+struct silence_query_flags {
+    struct str_list matchers;
+    struct str created_by, id;
+    int64_t within_ns;
+    bool expired, ids_only;
+};
+
+#define IDS_ONLY(type_)                                                                            \
+    CTL_FLAG(BOOL, type_, ids_only, "quiet", 'q', "false",                                         \
+             "Print nothing but the ID of each silence.")
+
+static const struct flag silence_query_flags[] = {
+    CTL_FLAG(BOOL, struct silence_query_flags, expired, "expired", 0, "false",
+             "List only silences that have ended."),
+    CTL_FLAG(GO_DURATION, struct silence_query_flags, within_ns, "within", 0, NULL,
+             "List only silences that end within this time from now or, with --expired, ended at "
+             "most this long ago."),
+    CTL_FLAG(STR, struct silence_query_flags, created_by, "created-by", 0, NULL,
+             "List only silences with this author.", .placeholder = "NAME"),
+    CTL_FLAG(STR, struct silence_query_flags, id, "id", 0, NULL,
+             "List only the silence with this ID.", .placeholder = "ID"),
+    IDS_ONLY(struct silence_query_flags),
+};
+static const struct command_arg silence_query_args[] = {
+    ARG(struct silence_query_flags, matchers, "matcher", /*repeated=*/true,
+        "Label matcher that selects silences."),
+};
+
 /* Returns whether a silence passes the filter flags of `silence query`. */
-static bool passes_filters(const struct ctl *ctl, const struct shown_silence *silence,
-                           struct wire_time now)
+static bool passes_filters(const struct ctl *ctl, const struct silence_query_flags *flags,
+                           const struct shown_silence *silence, struct wire_time now)
 {
     bool expired = wire_time_cmp(silence->ends_at.t, now) < 0;
-    if (expired != ctl->flags.silence.expired)
+    if (expired != flags->expired)
         return false;
 
-    if (ctl->flags.within_ns > 0) {
-        if (!ctl->flags.silence.expired &&
-            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, ctl->flags.within_ns)) > 0)
+    if (flags->within_ns > 0) {
+        if (!flags->expired &&
+            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, flags->within_ns)) > 0)
             return false;
-        if (ctl->flags.silence.expired &&
-            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, -ctl->flags.within_ns)) < 0)
+        if (flags->expired &&
+            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, -flags->within_ns)) < 0)
             return false;
     }
 
-    if (ctl->flags.silence.created_by.n &&
-        !str_eq(silence->created_by, ctl->flags.silence.created_by))
+    if (flags->created_by.n && !str_eq(silence->created_by, flags->created_by))
         return false;
-    const struct str id = ctl->flags.silence.id;
+    const struct str id = flags->id;
     return id.n == 0 || str_eq(silence->id, id) ||
            (may_be_prefix(ctl, id) && str_starts(silence->id, id));
 }
 
-int ctl_silence_query(struct ctl *ctl)
+static int run_silence_query(struct ctl *ctl)
 {
+    const struct silence_query_flags *flags = ctl->command_flags;
     struct buf query = { 0 };
-    struct str_list texts = ctl_matcher_texts(ctl);
+    struct str_list texts = ctl_matcher_texts(ctl, flags->matchers);
     buf_c(&query, "/silences");
     for (size_t i = 0; i < texts.n; i++) {
         buf_c(&query, i ? "&filter=" : "?filter=");
@@ -270,26 +298,39 @@ int ctl_silence_query(struct ctl *ctl)
 
     struct wire_time now = clock_wall();
     for (size_t i = 0; i < n; i++)
-        if (passes_filters(ctl, &silences[i], now))
+        if (passes_filters(ctl, flags, &silences[i], now))
             silences[kept++] = silences[i];
-    print_silences(ctl, silences, kept);
+    print_silences(ctl, silences, kept, flags->ids_only);
     return 0;
 }
 
+static const struct command silence_query_command = {
+    .name = "query",
+    .aliases = "list,ls",
+    .run = run_silence_query,
+    .values_bytes = sizeof(struct silence_query_flags),
+    FLAGS(silence_query_flags),
+    ARGS(silence_query_args),
+    .is_default = true,
+    .help = "List active and pending silences.\n\n" MATCHER_SYNTAX,
+    .examples = "% silence query instance=db1\n"
+                "% silence query --created-by=ann --within=30m",
+};
+
 /* ---- Helpers shared with `silence add` ---- */
 
-bool ctl_silence_read_span(struct ctl *ctl, struct go_time *start, struct go_time *end,
-                           bool duration_given)
+bool ctl_silence_read_span(struct ctl *ctl, const struct silence_span_flags *span,
+                           struct go_time *start, struct go_time *end, bool duration_given)
 {
     int64_t ms;
-    if (ctl->flags.start.n && !ctl_parse_flag_time(ctl, ctl->flags.start, start))
+    if (span->start.n && !ctl_parse_flag_time(ctl, span->start, start))
         return false;
-    if (ctl->flags.end.n)
-        return ctl_parse_flag_time(ctl, ctl->flags.end, end);
+    if (span->end.n)
+        return ctl_parse_flag_time(ctl, span->end, end);
     if (!duration_given)
         return true;
 
-    if (!duration_parse(ctl->flags.silence.duration, &ms, &ctl->err))
+    if (!duration_parse(span->duration, &ms, &ctl->err))
         return false;
     if (ms == 0)
         return err_set(&ctl->err, ERR_INVALID, "silence duration must be greater than 0");
@@ -345,16 +386,16 @@ static bool complete_id(struct ctl *ctl, const struct shown_silence *silences, s
 }
 
 /* Completes all abbreviated IDs among the arguments, before any silence is changed. */
-static bool complete_ids(struct ctl *ctl)
+static bool complete_ids(struct ctl *ctl, struct str_list *arguments)
 {
-    if (ctl->flags.ids.n == 0)
+    if (arguments->n == 0)
         return err_set(&ctl->err, ERR_INVALID, "no silence IDs specified");
 
-    struct str *ids = arena_alloc_array(ctl->arena, ctl->flags.ids.n, sizeof *ids);
+    struct str *ids = arena_alloc_array(ctl->arena, arguments->n, sizeof *ids);
     struct shown_silence *silences = NULL;
     size_t count = 0;
-    for (size_t i = 0; i < ctl->flags.ids.n; i++) {
-        ids[i] = ctl->flags.ids.v[i];
+    for (size_t i = 0; i < arguments->n; i++) {
+        ids[i] = arguments->v[i];
         if (!may_be_prefix(ctl, ids[i]))
             continue;
         if (!silences && !ctl_silences_get(ctl, &silences, &count))
@@ -362,7 +403,7 @@ static bool complete_ids(struct ctl *ctl)
         if (!complete_id(ctl, silences, count, &ids[i]))
             return false;
     }
-    ctl->flags.ids.v = ids;
+    arguments->v = ids;
     return true;
 }
 
@@ -373,15 +414,36 @@ bool ctl_silence_delete(struct ctl *ctl, struct str id)
                       "/silence/{silenceID}", "deleteSilence", &response);
 }
 
-int ctl_silence_expire(struct ctl *ctl)
+struct silence_expire_flags {
+    struct str_list ids;
+};
+
+static const struct command_arg silence_expire_args[] = {
+    ARG(struct silence_expire_flags, ids, "id", /*repeated=*/true,
+        "ID of a silence to end, or a unique prefix of it."),
+};
+
+static int run_silence_expire(struct ctl *ctl)
 {
-    if (!complete_ids(ctl))
+    struct silence_expire_flags *flags = ctl->command_flags;
+    if (!complete_ids(ctl, &flags->ids))
         return ctl_fail(ctl);
-    for (size_t i = 0; i < ctl->flags.ids.n; i++)
-        if (!ctl_silence_delete(ctl, ctl->flags.ids.v[i]))
+    for (size_t i = 0; i < flags->ids.n; i++)
+        if (!ctl_silence_delete(ctl, flags->ids.v[i]))
             return ctl_fail(ctl);
     return 0;
 }
+
+static const struct command silence_expire_command = {
+    .name = "expire",
+    .aliases = "delete,rm",
+    .run = run_silence_expire,
+    .values_bytes = sizeof(struct silence_expire_flags),
+    ARGS(silence_expire_args),
+    .help = "End silences immediately.",
+    .examples = "% silence expire 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38\n"
+                "% silence query -q instance=db1 | xargs % silence expire",
+};
 
 enum silence_form { FORM_POSTED, FORM_SHOWN };
 
@@ -427,19 +489,41 @@ static bool get_silence(struct ctl *ctl, struct str id, struct shown_silence *si
            read_silence(ctl, str_trim(body), silence);
 }
 
+struct silence_update_flags {
+    struct str_list ids;
+    struct str comment;
+    struct silence_span_flags span;
+    bool ids_only;
+};
+
+static const struct flag silence_update_flags[] = {
+    CTL_FLAG(STR, struct silence_update_flags, comment, "comment", 'c', NULL, "New comment."),
+    CTL_FLAG(STR, struct silence_update_flags, span.duration, "duration", 'd', NULL,
+             "New length, measured from the start of the silence.", .placeholder = "DURATION"),
+    CTL_FLAG(STR, struct silence_update_flags, span.start, "start", 0, NULL, "New start time.",
+             .placeholder = "TIME"),
+    SILENCE_END(struct silence_update_flags),
+    IDS_ONLY(struct silence_update_flags),
+};
+static const struct command_arg silence_update_args[] = {
+    ARG(struct silence_update_flags, ids, "id", /*repeated=*/true,
+        "ID of a silence to change, or a unique prefix of it."),
+};
+
 /* Fetches a silence, applies the flags to it and posts it. On success, *silence is the updated
  * silence. */
-static bool update_one(struct ctl *ctl, struct str id, struct shown_silence *silence)
+static bool update_one(struct ctl *ctl, const struct silence_update_flags *flags, struct str id,
+                       struct shown_silence *silence)
 {
     if (!get_silence(ctl, id, silence) ||
-        !ctl_silence_read_span(ctl, &silence->starts_at, &silence->ends_at,
-                               ctl->flags.silence.duration.n > 0))
+        !ctl_silence_read_span(ctl, &flags->span, &silence->starts_at, &silence->ends_at,
+                               flags->span.duration.n > 0))
         return false;
 
     if (wire_time_cmp(silence->starts_at.t, silence->ends_at.t) > 0)
         return err_set(&ctl->err, ERR_INVALID, "silence cannot start after it ends");
-    if (ctl->flags.comment.n)
-        silence->comment = ctl->flags.comment;
+    if (flags->comment.n)
+        silence->comment = flags->comment;
 
     if (!ctl_silence_post(ctl, silence_json(ctl, silence, FORM_POSTED), &silence->id))
         return false;
@@ -458,20 +542,30 @@ static bool update_one(struct ctl *ctl, struct str id, struct shown_silence *sil
     return true;
 }
 
-int ctl_silence_update(struct ctl *ctl)
+static int run_silence_update(struct ctl *ctl)
 {
-    if (!complete_ids(ctl))
+    struct silence_update_flags *flags = ctl->command_flags;
+    if (!complete_ids(ctl, &flags->ids))
         return ctl_fail(ctl);
-    struct shown_silence *silences =
-        arena_alloc_array(ctl->arena, ctl->flags.ids.n, sizeof *silences);
-    for (size_t i = 0; i < ctl->flags.ids.n; i++) {
-        if (!update_one(ctl, ctl->flags.ids.v[i], &silences[i]))
+    struct shown_silence *silences = arena_alloc_array(ctl->arena, flags->ids.n, sizeof *silences);
+    for (size_t i = 0; i < flags->ids.n; i++) {
+        if (!update_one(ctl, flags, flags->ids.v[i], &silences[i]))
             return ctl_fail(ctl);
         silences[i].position = i;
     }
-    print_silences(ctl, silences, ctl->flags.ids.n);
+    print_silences(ctl, silences, flags->ids.n, flags->ids_only);
     return 0;
 }
+
+static const struct command silence_update_command = {
+    .name = "update",
+    .run = run_silence_update,
+    .values_bytes = sizeof(struct silence_update_flags),
+    FLAGS(silence_update_flags),
+    ARGS(silence_update_args),
+    .help = "Change the time span or comment of silences.",
+    .examples = "% silence update -d 6h 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38",
+};
 
 /* ---- import ---- */
 
@@ -506,8 +600,26 @@ struct import_worker {
     bool sent_without_id; /* The request was sent without the silence's ID. */
 };
 
+struct silence_import_flags {
+    struct str input_file;
+    int64_t workers;
+    bool force;
+};
+
+static const struct flag silence_import_flags[] = {
+    CTL_FLAG(BOOL, struct silence_import_flags, force, "force", 'f', "false",
+             "Ignore the IDs in the input and create every silence as a new one."),
+    CTL_FLAG(I64, struct silence_import_flags, workers, "worker", 'w', "8",
+             "Number of requests to keep in flight."),
+};
+static const struct command_arg silence_import_args[] = {
+    ARG(struct silence_import_flags, input_file, "file", /*repeated=*/false,
+        "JSON array of silences. The default is standard input."),
+};
+
 struct silence_import {
     struct ctl *ctl;
+    const struct silence_import_flags *flags;
     struct import_worker *workers;
     size_t workers_count, busy, total, failed;
 };
@@ -577,21 +689,21 @@ static void import_one(struct silence_import *import, struct str raw)
     worker->raw = raw;
     import->busy++;
     import->total++;
-    import_send(import, worker, !import->ctl->flags.silence.force);
+    import_send(import, worker, !import->flags->force);
 }
 
-int ctl_silence_import(struct ctl *ctl)
+static int run_silence_import(struct ctl *ctl)
 {
-    struct silence_import import = { .ctl = ctl };
+    const struct silence_import_flags *flags = ctl->command_flags;
+    struct silence_import import = { .ctl = ctl, .flags = flags };
     struct json_reader reader;
     struct err reason = { 0 };
     struct str text, raw;
-    import.workers_count =
-        (size_t)min_i64(max_i64(ctl->flags.silence.workers, 1), IMPORT_WORKERS_MAX);
+    import.workers_count = (size_t)min_i64(max_i64(flags->workers, 1), IMPORT_WORKERS_MAX);
     import.workers = arena_alloc_array(ctl->arena, import.workers_count, sizeof *import.workers);
 
-    if (!ctl_read_file(ctl, ctl->flags.input_file.n ? ctl->flags.input_file : STR("/dev/stdin"),
-                       &text, &ctl->err))
+    if (!ctl_read_file(ctl, flags->input_file.n ? flags->input_file : STR("/dev/stdin"), &text,
+                       &ctl->err))
         return ctl_fail(ctl);
 
     json_reader_init(&reader, text, ctl->arena);
@@ -617,3 +729,24 @@ int ctl_silence_import(struct ctl *ctl)
                                      import.total)
                          : 0;
 }
+
+static const struct command silence_import_command = {
+    .name = "import",
+    .run = run_silence_import,
+    .values_bytes = sizeof(struct silence_import_flags),
+    FLAGS(silence_import_flags),
+    ARGS(silence_import_args),
+    .help = "Create silences from a JSON export.\n\n"
+            "The input has the format that \"silence query -o json\" prints. A silence whose ID "
+            "the server already has is updated.",
+    .examples = "% silence query -o json > silences.json\n"
+                "% silence import silences.json --url=http://new:9093",
+};
+
+const struct command silence_command = {
+    .name = "silence",
+    COMMANDS(&silence_add_command, &silence_expire_command, &silence_import_command,
+             &silence_query_command, &silence_sync_command, &silence_update_command),
+    .help = "List, create, change and end silences.",
+    .examples = "% silence --within=1h",
+};

@@ -3,7 +3,7 @@
 #ifndef TOCSIN_CMD_TOCSINCTL_SILENCES_INT_H
 #define TOCSIN_CMD_TOCSINCTL_SILENCES_INT_H
 
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 
 /* A silence that the server has returned. Its patterns are not compiled. */
 struct shown_silence {
@@ -37,9 +37,21 @@ MUST_CHECK bool ctl_silences_get(struct ctl *ctl, struct shown_silence **silence
 /* Expires the silence that has this complete ID. */
 MUST_CHECK bool ctl_silence_delete(struct ctl *ctl, struct str id);
 
+/* The values of --start, --end and --duration. */
+struct silence_span_flags {
+    struct str start, end, duration;
+};
+
+/* The flag --end, for a struct that has these values in its field `span`. */
+#define SILENCE_END(type_)                                                                         \
+    CTL_FLAG(STR, type_, span.end, "end", 0, NULL,                                                 \
+             "When the silence ends, as " TIME_SYNTAX ". Takes precedence over --duration.",       \
+             .placeholder = "TIME")
+
 /* Applies --start, --end and --duration to *start and *end, which hold the defaults. --end takes
  * precedence over --duration, which is used only if duration_given is true. */
-MUST_CHECK bool ctl_silence_read_span(struct ctl *ctl, struct go_time *start, struct go_time *end,
+MUST_CHECK bool ctl_silence_read_span(struct ctl *ctl, const struct silence_span_flags *span,
+                                      struct go_time *start, struct go_time *end,
                                       bool duration_given);
 
 /* Posts a silence in the API's JSON format and sets *id to the ID that the server returns. */

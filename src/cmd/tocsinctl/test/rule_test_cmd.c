@@ -28,6 +28,28 @@
 #define GREEN        "\x1b[0;32m"
 #define NO_COLOR     "\x1b[0m"
 
+struct test_rules_flags {
+    struct str_list run, test_files;
+    bool diff, debug, coverage, ignore_unknown;
+};
+
+static const struct flag test_rules_flags[] = {
+    CTL_FLAG(STRS, struct test_rules_flags, run, "run", 0, NULL,
+             "Skip the tests whose name this regular expression does not match. Repeatable.",
+             .placeholder = "REGEX"),
+    CTL_FLAG(BOOL, struct test_rules_flags, diff, "diff", 0, "false",
+             "For a failed test, print only the missing and the unexpected alerts."),
+    CTL_FLAG(BOOL, struct test_rules_flags, debug, "debug", 0, "false",
+             "Print the input series and the series that the rules produced."),
+    CTL_FLAG(BOOL, struct test_rules_flags, coverage, "coverage", 0, "false",
+             "List the rules that did not fire or record a sample in any test."),
+    IGNORE_UNKNOWN(struct test_rules_flags, ignore_unknown),
+};
+static const struct command_arg test_rules_args[] = {
+    ARG(struct test_rules_flags, test_files, "test-rule-file", /*repeated=*/true,
+        "YAML file with input series and expected results.", .required = true, .existing = true),
+};
+
 struct failures {
     struct arena *arena;
     struct str *v;
@@ -69,12 +91,11 @@ static bool **no_results(struct arena *arena, const struct rule_file *file)
 
 /* Loads the rule files that match the patterns, relative to the directory `base`. Parse errors are
  * kept with each file; see report_rule_errors(). */
-static bool load_files(struct ctl *ctl, struct str base, struct str_list patterns,
-                       struct loaded_files *out, struct err *err)
+static bool load_files(struct ctl *ctl, const struct test_rules_flags *flags, struct str base,
+                       struct str_list patterns, struct loaded_files *out, struct err *err)
 {
     const struct rule_file_options options = { .features = ctl->promql_features,
-                                               .ignores_unknown =
-                                                   ctl->flags.promtool.ignore_unknown };
+                                               .ignores_unknown = flags->ignore_unknown };
     struct promtool_files files = { 0 };
 
     for (size_t i = 0; i < patterns.n; i++) {
@@ -113,6 +134,7 @@ struct tested_group {
 
 struct test {
     struct ctl *ctl;
+    const struct test_rules_flags *flags;
     const struct test_file *file;
     const struct test_group *spec; /* The test as the file describes it. */
     struct arena *arena;
@@ -484,8 +506,8 @@ static void check_alerts(struct test *test, const struct test_alerts *check)
         buf_printf(&text, "    name: %.*s,\n", STR_ARG(test->spec->name));
     buf_printf(&text, "    alertname: %.*s, time: ", STR_ARG(check->alertname));
     duration_write(&text, check->eval_ms);
-    buf_c(&text, test->ctl->flags.promtool.diff ? ", \n        diff: " : ", \n        exp:");
-    if (test->ctl->flags.promtool.diff) {
+    buf_c(&text, test->flags->diff ? ", \n        diff: " : ", \n        exp:");
+    if (test->flags->diff) {
         write_difference(&text, &want, &got);
     } else {
         write_alerts(&text, &want);
@@ -814,16 +836,16 @@ static void run_test(struct test *test, const struct loaded_files *files)
         return;
     for (size_t i = 0; i < test->spec->exprs_count; i++)
         check_expr(test, &test->spec->exprs[i]);
-    if (test->ctl->flags.promtool.coverage)
+    if (test->flags->coverage)
         mark_recorded_rules(test);
-    if (test->ctl->flags.promtool.debug)
+    if (test->flags->debug)
         dump_storage(test);
 }
 
 /* Sets up one test, runs it, and adds its result to the JUnit report. */
-static void test_one(struct ctl *ctl, const struct test_file *file, size_t number,
-                     const struct loaded_files *files, struct failures *failures,
-                     struct junit *junit)
+static void test_one(struct ctl *ctl, const struct test_rules_flags *flags,
+                     const struct test_file *file, size_t number, const struct loaded_files *files,
+                     struct failures *failures, struct junit *junit)
 {
     const struct test_group *spec = &file->tests[number];
     struct arena arena;
@@ -831,6 +853,7 @@ static void test_one(struct ctl *ctl, const struct test_file *file, size_t numbe
 
     struct str name = spec->name.n ? spec->name : arena_printf(ctl->arena, "unnamed#%zu", number);
     struct test test = { .ctl = ctl,
+                         .flags = flags,
                          .file = file,
                          .spec = spec,
                          .arena = &arena,
@@ -844,10 +867,10 @@ static void test_one(struct ctl *ctl, const struct test_file *file, size_t numbe
     };
 
     size_t before = failures->n;
-    if (ctl->flags.promtool.debug)
+    if (flags->debug)
         promtool_eprintf(ctl, "DEBUG: Starting test %.*s\n", STR_ARG(name));
     run_test(&test, files);
-    if (ctl->flags.promtool.debug)
+    if (flags->debug)
         promtool_eprintf(ctl, "DEBUG: Test %.*s finished\n", STR_ARG(name));
 
     junit_case(
@@ -862,20 +885,21 @@ static void test_one(struct ctl *ctl, const struct test_file *file, size_t numbe
 
 /* ---- Subcommand ---- */
 
-static bool read_test_file(struct ctl *ctl, struct str path, struct yaml_doc *doc,
-                           struct test_file *file, struct loaded_files *rules, struct err *err)
+static bool read_test_file(struct ctl *ctl, const struct test_rules_flags *flags, struct str path,
+                           struct yaml_doc *doc, struct test_file *file, struct loaded_files *rules,
+                           struct err *err)
 {
     struct str text;
     if (!ctl_read_file(ctl, path, &text, err))
         return false;
     if (!yaml_parse(doc, text, err) || !test_file_bind(ctl->arena, doc->root, file, err))
         return err_wrap(err, "%.*s", STR_ARG(path));
-    return load_files(ctl, fs_dir_of(path), file->rule_files, rules, err);
+    return load_files(ctl, flags, fs_dir_of(path), file->rule_files, rules, err);
 }
 
 /* Runs the selected tests of one file and prints the results. Returns whether all passed. */
-static bool test_file(struct ctl *ctl, struct str path, const struct regex *name_filter,
-                      struct junit *junit)
+static bool test_file(struct ctl *ctl, const struct test_rules_flags *flags, struct str path,
+                      const struct regex *name_filter, struct junit *junit)
 {
     struct yaml_doc doc = { 0 };
     struct test_file file;
@@ -885,13 +909,13 @@ static bool test_file(struct ctl *ctl, struct str path, const struct regex *name
     const struct wire_time started = clock_wall();
 
     buf_printf(&ctl->out, "Processing test file: %.*s\n", STR_ARG(path));
-    if (!read_test_file(ctl, path, &doc, &file, &rules, &err)) {
+    if (!read_test_file(ctl, flags, path, &doc, &file, &rules, &err)) {
         junit_abort(junit, err_text(&err));
         add_failure(&failures, "%s", err.text);
     } else {
         for (size_t i = 0; i < file.tests_count; i++)
             if (regex_match(name_filter, file.tests[i].name))
-                test_one(ctl, &file, i, &rules, &failures, junit);
+                test_one(ctl, flags, &file, i, &rules, &failures, junit);
 
         /* Each test reports invalid rules, but there may have been no test to run. */
         if (failures.n == 0 && !report_rule_errors(&failures, &rules))
@@ -903,7 +927,7 @@ static bool test_file(struct ctl *ctl, struct str path, const struct regex *name
         buf_c(&ctl->out, "  SUCCESS\n");
     else
         promtool_eprintf(ctl, "  FAILED:\n");
-    if (ctl->flags.promtool.coverage)
+    if (flags->coverage)
         write_coverage(ctl, &rules);
 
     for (size_t i = 0; i < rules.n; i++)
@@ -931,13 +955,14 @@ static struct config_finding failure_finding(struct str path, uint32_t line, str
 void rule_tests_check(struct ctl *ctl, struct str path, struct str text, config_finding_fn *report,
                       void *arg)
 {
+    const struct test_rules_flags *flags = &(struct test_rules_flags){ 0 }; /* The defaults. */
     struct yaml_doc doc = { 0 };
     struct test_file file = { 0 };
     struct loaded_files rules = { 0 };
     struct junit unused = { 0 };
     struct err err = { 0 };
     bool ok = yaml_parse(&doc, text, &err) && test_file_bind(ctl->arena, doc.root, &file, &err) &&
-              load_files(ctl, fs_dir_of(path), file.rule_files, &rules, &err);
+              load_files(ctl, flags, fs_dir_of(path), file.rule_files, &rules, &err);
     if (!ok)
         config_report_errors(path, err_text(&err), report, arg);
 
@@ -951,7 +976,7 @@ void rule_tests_check(struct ctl *ctl, struct str path, struct str text, config_
 
     for (size_t i = 0; ok && i < file.tests_count; i++) {
         struct failures failures = { .arena = ctl->arena };
-        test_one(ctl, &file, i, &rules, &failures, &unused);
+        test_one(ctl, flags, &file, i, &rules, &failures, &unused);
         for (size_t k = 0; k < failures.n; k++) {
             const struct config_finding finding =
                 failure_finding(path, file.tests[i].line, failures.v[k]);
@@ -968,30 +993,59 @@ void rule_tests_check(struct ctl *ctl, struct str path, struct str text, config_
 
 /* Compiles the --run expressions into one unanchored alternation. Without --run, it matches every
  * name. */
-static struct regex *compile_name_filter(struct ctl *ctl)
+static struct regex *compile_name_filter(struct ctl *ctl, const struct test_rules_flags *flags)
 {
     struct buf text = { 0 };
-    buf_join(&text, ctl->flags.promtool.run, "|");
+    buf_join(&text, flags->run, "|");
     struct regex *any = regex_compile(buf_view(&text), /*flags=*/0, &ctl->err);
     buf_deinit(&text);
     return any;
 }
 
-int promtool_test_rules(struct ctl *ctl)
+struct test_group_flags {
+    struct str junit;
+};
+
+static const struct flag test_group_flags[] = {
+    CTL_FLAG(STR, struct test_group_flags, junit, "junit", 0, NULL,
+             "Also write the results to this file as a JUnit report.", .placeholder = "FILE"),
+};
+
+static int run_test_rules(struct ctl *ctl)
 {
+    const struct test_rules_flags *flags = ctl->command_flags;
+    const struct test_group_flags *group = ctl->group_flags;
     struct junit junit = { 0 };
-    struct regex *name_filter = compile_name_filter(ctl);
+    struct regex *name_filter = compile_name_filter(ctl, flags);
     bool ok = true;
     if (!name_filter)
         return ctl_fail(ctl);
 
-    for (size_t i = 0; i < ctl->flags.test_files.n; i++)
-        ok &= test_file(ctl, ctl->flags.test_files.v[i], name_filter, &junit);
+    for (size_t i = 0; i < flags->test_files.n; i++)
+        ok &= test_file(ctl, flags, flags->test_files.v[i], name_filter, &junit);
     regex_release(name_filter);
 
     struct str xml = junit_finish(&junit, ctl->arena);
-    if (ctl->flags.promtool.junit.n &&
-        !fs_replace_file(fs_posix(), ctl->flags.promtool.junit, xml, &ctl->err))
+    if (group->junit.n && !fs_replace_file(fs_posix(), group->junit, xml, &ctl->err))
         return ctl_fail_in(ctl, "failed to write JUnit XML");
     return ok ? 0 : 1;
 }
+
+static const struct command test_rules_command = {
+    .name = "rules",
+    .run = run_test_rules,
+    .values_bytes = sizeof(struct test_rules_flags),
+    FLAGS(test_rules_flags),
+    ARGS(test_rules_args),
+    .help = "Evaluate rules on test data and check the results.",
+    .examples = "% test rules --coverage rules-test.yml",
+};
+
+const struct command test_command = {
+    .name = "test",
+    .values_bytes = sizeof(struct test_group_flags),
+    FLAGS(test_group_flags),
+    COMMANDS(&test_rules_command, &test_promql_command),
+    .help = "Run tests of rules and PromQL expressions.",
+    .examples = "% test --junit=report.xml rules rules-test.yml",
+};

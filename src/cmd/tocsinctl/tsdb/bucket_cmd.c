@@ -1,6 +1,6 @@
 /* The subcommands `bucket ls` and `bucket mark`, which list the blocks in object storage and add or
  * remove their marks. */
-#include "cmd/tocsinctl/ctl.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
 #include "io/os/fs_posix.h"
@@ -9,16 +9,42 @@
 
 #define CONFIG_BYTES_MAX ((size_t)1 << 20)
 
+struct bucket_flags {
+    struct str_list blocks;
+    struct str config_file, config, marker, details;
+    bool unmark;
+};
+
+#define BUCKET_FLAGS                                                                               \
+    CTL_FLAG(                                                                                      \
+        EXISTING_FILE, struct bucket_flags, config_file, "objstore.config-file", 0, NULL,          \
+        "YAML file, in the format of Thanos, that describes the bucket and its credentials."),     \
+        CTL_FLAG(STR, struct bucket_flags, config, "objstore.config", 0, NULL,                     \
+                 "Inline form of --objstore.config-file.", .placeholder = "YAML")
+
+static const struct flag bucket_ls_flags[] = { BUCKET_FLAGS };
+static const struct flag bucket_mark_flags[] = {
+    BUCKET_FLAGS,
+    CTL_FLAG(ENUM, struct bucket_flags, marker, "marker", 0, "no-compact", "Kind of mark.",
+             .choices = "deletion,no-compact,no-downsample"),
+    CTL_FLAG(STR, struct bucket_flags, details, "details", 0, NULL, "Reason to store in the mark."),
+    CTL_FLAG(BOOL, struct bucket_flags, unmark, "remove", 0, "false",
+             "Remove the mark instead of adding it."),
+};
+static const struct command_arg bucket_mark_args[] = {
+    ARG(struct bucket_flags, blocks, "blocks", /*repeated=*/true, "ULIDs of the blocks.",
+        .required = true),
+};
+
 /* Opens the bucket that the --objstore flags describe. Returns NULL and sets ctl->err on
  * failure. */
-static struct objstore *open_bucket(struct ctl *ctl)
+static struct objstore *open_bucket(struct ctl *ctl, const struct bucket_flags *flags)
 {
     struct buf text = { 0 };
     struct objstore *store = NULL;
-    buf_str(&text, ctl->flags.bucket.config);
-    bool ok =
-        ctl->flags.bucket.config_file.n == 0 ||
-        fs_read_file(fs_posix(), ctl->flags.bucket.config_file, CONFIG_BYTES_MAX, &text, &ctl->err);
+    buf_str(&text, flags->config);
+    bool ok = flags->config_file.n == 0 ||
+              fs_read_file(fs_posix(), flags->config_file, CONFIG_BYTES_MAX, &text, &ctl->err);
     if (ok && text.n == 0)
         ok = err_set(&ctl->err, ERR_INVALID,
                      "either --objstore.config or --objstore.config-file is required");
@@ -142,10 +168,11 @@ static void print_json(struct ctl *ctl, const struct bucket_blocks *blocks)
     buf_byte(&ctl->out, '\n');
 }
 
-int ctl_bucket_ls(struct ctl *ctl)
+static int run_bucket_ls(struct ctl *ctl)
 {
+    const struct bucket_flags *flags = ctl->command_flags;
     struct bucket_blocks blocks = { 0 };
-    struct objstore *store = open_bucket(ctl);
+    struct objstore *store = open_bucket(ctl, flags);
     if (!store)
         return ctl_fail(ctl);
 
@@ -161,10 +188,22 @@ int ctl_bucket_ls(struct ctl *ctl)
     return ok ? 0 : ctl_fail(ctl);
 }
 
+static const struct command bucket_ls_command = {
+    .name = "ls",
+    .aliases = "list",
+    .run = run_bucket_ls,
+    .values_bytes = sizeof(struct bucket_flags),
+    FLAGS(bucket_ls_flags),
+    .is_default = true,
+    .help = "List the blocks in a bucket.",
+    .examples = "% bucket ls --objstore.config-file=bucket.yml",
+};
+
 /* ---- mark ---- */
 
 /* Adds or removes the mark of one block and prints the result. */
-static bool mark_one(struct ctl *ctl, struct bucket *bucket, struct str name, enum block_mark mark)
+static bool mark_one(struct ctl *ctl, const struct bucket_flags *flags, struct bucket *bucket,
+                     struct str name, enum block_mark mark)
 {
     struct ulid ulid;
     bool added, exists;
@@ -172,7 +211,7 @@ static bool mark_one(struct ctl *ctl, struct bucket *bucket, struct str name, en
         return err_set(&ctl->err, ERR_INVALID, "\"%.*s\" is not a valid block ULID", STR_ARG(name));
 
     struct str meta = arena_printf(ctl->arena, "%s/meta.json", ulid.text);
-    if (ctl->flags.bucket.unmark) {
+    if (flags->unmark) {
         if (!bucket_block_unmark(bucket, &ulid, mark, &ctl->err))
             return false;
         buf_printf(&ctl->out, "%s: mark removed\n", ulid.text);
@@ -184,26 +223,50 @@ static bool mark_one(struct ctl *ctl, struct bucket *bucket, struct str name, en
     if (!exists)
         return err_set(&ctl->err, ERR_NOT_FOUND, "block %s not found", ulid.text);
 
-    if (!bucket_block_mark(bucket, &ulid, mark, STR("manual"), ctl->flags.bucket.details,
-                           clock_wall_ms(), &added, &ctl->err))
+    if (!bucket_block_mark(bucket, &ulid, mark, STR("manual"), flags->details, clock_wall_ms(),
+                           &added, &ctl->err))
         return false;
     buf_printf(&ctl->out, "%s: %s\n", ulid.text, added ? "marked" : "already marked");
     return true;
 }
 
-int ctl_bucket_mark(struct ctl *ctl)
+static int run_bucket_mark(struct ctl *ctl)
 {
+    const struct bucket_flags *flags = ctl->command_flags;
     int mark = 0;
-    struct objstore *store = open_bucket(ctl);
+    struct objstore *store = open_bucket(ctl, flags);
     if (!store)
         return ctl_fail(ctl);
 
-    while (mark + 1 < BLOCK_MARKS && !str_eq(ctl->flags.bucket.marker, str_c(mark_names[mark])))
+    while (mark + 1 < BLOCK_MARKS && !str_eq(flags->marker, str_c(mark_names[mark])))
         mark++;
 
     bool ok = true;
-    for (size_t i = 0; ok && i < ctl->flags.ids.n; i++)
-        ok = mark_one(ctl, objstore_bucket(store), ctl->flags.ids.v[i], (enum block_mark)mark);
+    for (size_t i = 0; ok && i < flags->blocks.n; i++)
+        ok =
+            mark_one(ctl, flags, objstore_bucket(store), flags->blocks.v[i], (enum block_mark)mark);
     objstore_free(store);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+static const struct command bucket_mark_command = {
+    .name = "mark",
+    .run = run_bucket_mark,
+    .values_bytes = sizeof(struct bucket_flags),
+    FLAGS(bucket_mark_flags),
+    ARGS(bucket_mark_args),
+    .help =
+        "Mark blocks for the compactor to delete or skip.\n\n"
+        "The compactor removes a block with a deletion mark after its --delete-delay. It leaves a "
+        "block with a no-compact mark unchanged and compacts the rest of that block's group.",
+    .examples = "% bucket mark --objstore.config-file=bucket.yml --marker=deletion "
+                "01JB8Z6Q4M7T2W9XK3C5RNVHDE",
+};
+
+const struct command bucket_command = {
+    .name = "bucket",
+    COMMANDS(&bucket_ls_command, &bucket_mark_command),
+    .is_extension = true,
+    .help = "List and mark blocks in object storage.",
+    .examples = "% bucket --objstore.config-file=bucket.yml",
+};

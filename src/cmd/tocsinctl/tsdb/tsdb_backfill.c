@@ -18,8 +18,35 @@
 /* By default, the range ends this long ago, because newer samples may still be in the head. */
 #define END_DEFAULT_AGE_MS (3 * 3600 * INT64_C(1000))
 
+struct backfill_flags {
+    struct str_list files;
+    struct str start, end, output_dir;
+    int64_t eval_interval_ns;
+};
+
+static const struct flag backfill_rules_flags[] = {
+    CTL_FLAG(STR, struct backfill_flags, start, "start", 0, NULL,
+             "Beginning of the period to fill, " QUERY_TIME_SYNTAX ".", .required = true,
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, struct backfill_flags, end, "end", 0, NULL,
+             "End of the period to fill. The default is three hours ago.", .placeholder = "TIME"),
+    CTL_FLAG(GO_DURATION, struct backfill_flags, eval_interval_ns, "eval-interval", 0, "60s",
+             "Time between samples for groups that have no interval field."),
+    CTL_FLAG(STR, struct backfill_flags, output_dir, "output-dir", 0, "data/",
+             "Where to write the blocks.", .placeholder = "DIR"),
+    HTTP_CONFIG,
+};
+static const struct command_arg backfill_rules_args[] = {
+    ARG(struct backfill_flags, files, "rule-files", /*repeated=*/true,
+        "Files of rule groups. Alerting rules in them are skipped.", .required = true,
+        .existing = true),
+};
+
 struct backfill {
     struct ctl *ctl;
+    const struct backfill_flags *flags;
+    const struct create_blocks_flags *blocks;
+    struct str server;
     wall_ms start, end;
     struct rule_file *files;
     size_t files_count;
@@ -98,7 +125,8 @@ static bool write_block(struct backfill *backfill)
         return true;
     buf_c(&backfill->text, "# EOF\n");
     bool ok =
-        tsdb_cmd_import(ctl, buf_view(&backfill->text), ctl->flags.tsdb.output_dir, IMPORT_SILENT);
+        tsdb_cmd_import(ctl, backfill->blocks, /*labels=*/(struct str_list){ 0 },
+                        buf_view(&backfill->text), backfill->flags->output_dir, IMPORT_SILENT);
     buf_reset(&backfill->text);
     return ok;
 }
@@ -110,7 +138,7 @@ static bool evaluate_group(struct backfill *backfill, const struct rule_group_sp
 {
     wall_ms tick =
         (rule_tick_before(group, from * RULE_NS_PER_MS) + RULE_NS_PER_MS / 2) / RULE_NS_PER_MS;
-    const struct promtool_query query = { .server = backfill->ctl->flags.promtool.server,
+    const struct promtool_query query = { .server = backfill->server,
                                           .start = tick < from ? tick + group->interval_ms : tick,
                                           .end = to,
                                           .step_ms = group->interval_ms };
@@ -143,8 +171,8 @@ static bool backfill_block(struct backfill *backfill, wall_ms from, wall_ms to)
     for (size_t i = 0; ok && i < backfill->files_count; i++)
         for (size_t k = 0; ok && k < backfill->files[i].groups_count; k++) {
             struct rule_group_spec group =
-                rule_file_spec(&backfill->files[i], k, ctl->flags.files.v[i],
-                               ctl->flags.promtool.eval_interval_ns / CTL_NS_PER_MS, ctl->arena);
+                rule_file_spec(&backfill->files[i], k, backfill->flags->files.v[i],
+                               backfill->flags->eval_interval_ns / CTL_NS_PER_MS, ctl->arena);
             ok = group.interval_ms > 0
                      ? evaluate_group(backfill, &group, from, to)
                      : err_set(&ctl->err, ERR_INVALID, "--eval-interval must be at least 1ms");
@@ -160,7 +188,7 @@ static bool backfill_block(struct backfill *backfill, wall_ms from, wall_ms to)
 static bool backfill_range(struct backfill *backfill)
 {
     bool ok = true;
-    int64_t length = tsdb_cmd_block_length(backfill->ctl);
+    int64_t length = tsdb_cmd_block_length(backfill->blocks);
     for (wall_ms block = backfill->start / length * length; ok && block <= backfill->end;
          block += length) {
         wall_ms last = block + length - 1;
@@ -180,13 +208,15 @@ static bool load_rules(struct backfill *backfill)
     struct ctl *ctl = backfill->ctl;
     const struct rule_file_options options = { .features = ctl->promql_features };
     bool ok = true;
-    backfill->files = arena_alloc_array(ctl->arena, ctl->flags.files.n, sizeof *backfill->files);
-    for (size_t i = 0; ok && i < ctl->flags.files.n; i++) {
+    backfill->files =
+        arena_alloc_array(ctl->arena, backfill->flags->files.n, sizeof *backfill->files);
+    for (size_t i = 0; ok && i < backfill->flags->files.n; i++) {
         struct str text;
-        ok = ctl_read_file(ctl, ctl->flags.files.v[i], &text, &ctl->err);
+        ok = ctl_read_file(ctl, backfill->flags->files.v[i], &text, &ctl->err);
         if (ok && !rule_file_parse(&backfill->files[backfill->files_count++], text, &options))
             ok = err_set(&ctl->err, ERR_INVALID, "rule importer parse error: %.*s: %.*s",
-                         STR_ARG(ctl->flags.files.v[i]), STR_ARG(backfill->files[i].errors[0]));
+                         STR_ARG(backfill->flags->files.v[i]),
+                         STR_ARG(backfill->files[i].errors[0]));
     }
     return ok;
 }
@@ -196,9 +226,9 @@ static bool read_span(struct backfill *backfill)
 {
     struct ctl *ctl = backfill->ctl;
     backfill->end = clock_wall_ms() - END_DEFAULT_AGE_MS;
-    if (!promtool_flag_time(ctl, ctl->flags.query.end, "end", &backfill->end))
+    if (!promtool_flag_time(ctl, backfill->flags->end, "end", &backfill->end))
         return false;
-    if (!promtool_parse_time(ctl->flags.query.start, &backfill->start, &ctl->err))
+    if (!promtool_parse_time(backfill->flags->start, &backfill->start, &ctl->err))
         return err_wrap(&ctl->err, "error parsing start time");
 
     if (backfill->start < 0 || backfill->end > DURATION_MS_MAX)
@@ -209,13 +239,25 @@ static bool read_span(struct backfill *backfill)
            err_set(&ctl->err, ERR_INVALID, "start time is not before end time");
 }
 
-int promtool_create_rule_blocks(struct ctl *ctl)
+static int run_backfill_rules(struct ctl *ctl)
 {
-    struct backfill backfill = { .ctl = ctl };
-    bool ok = ctl_default_server(ctl, &ctl->flags.promtool.server, PROMTOOL_DEFAULT_URL,
+    const struct backfill_flags *flags = ctl->command_flags;
+    struct backfill backfill = { .ctl = ctl, .flags = flags, .blocks = ctl->group_flags };
+    bool ok = ctl_default_server(ctl, &backfill.server, PROMTOOL_DEFAULT_URL,
                                  /*missing=*/NULL) &&
               read_span(&backfill) && load_rules(&backfill) && backfill_range(&backfill);
     for (size_t i = 0; i < backfill.files_count; i++)
         rule_file_deinit(&backfill.files[i]);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+const struct command backfill_rules_command = {
+    .name = "rules",
+    .run = run_backfill_rules,
+    .values_bytes = sizeof(struct backfill_flags),
+    FLAGS(backfill_rules_flags),
+    ARGS(backfill_rules_args),
+    .help = "Compute past results of recording rules.\n\nA server evaluates the "
+            "expressions. " LOCAL_SERVER,
+    .examples = "% tsdb create-blocks-from rules --start=2025-06-01T00:00:00Z rules.yml",
+};

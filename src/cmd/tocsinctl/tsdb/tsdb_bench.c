@@ -4,6 +4,7 @@
 
 #include "base/json/reader.h"
 #include "base/stopwatch.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/tsdb/tsdb_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
@@ -14,6 +15,25 @@
 #define SCRAPE_MS     15000
 #define BATCH_SAMPLES 1000
 #define VALUE_STEP    1000
+
+struct bench_flags {
+    struct str_list args;
+    struct str out_path;
+    int64_t metrics_count, scrapes_count;
+};
+
+static const struct flag tsdb_bench_write_flags[] = {
+    CTL_FLAG(STR, struct bench_flags, out_path, "out", 0, "benchout",
+             "Directory in which to create the benchmark's TSDB.", .placeholder = "DIR"),
+    CTL_FLAG(I64, struct bench_flags, metrics_count, "metrics", 0, "10000",
+             "How many series to take from the file."),
+    CTL_FLAG(I64, struct bench_flags, scrapes_count, "scrapes", 0, "3000",
+             "How many samples to append to each series."),
+};
+static const struct command_arg tsdb_bench_write_args[] = {
+    ARG(struct bench_flags, args, "file", /*repeated=*/true,
+        "Label sets of the series, as one JSON object per line."),
+};
 
 struct bench {
     struct arena *arena;
@@ -87,21 +107,21 @@ static void print_stage(struct buf *out, const char *name, double seconds)
     buf_byte(out, '\n');
 }
 
-int ctl_tsdb_bench_write(struct ctl *ctl)
+static int run_tsdb_bench_write(struct ctl *ctl)
 {
-    const struct tsdb_options options = { .fs = fs_posix(),
-                                          .dir = ctl->flags.tsdb.out_path,
-                                          .retention_ms = INT64_C(15) * 86400000,
-                                          .seed = 1 };
+    const struct bench_flags *flags = ctl->command_flags;
+    const struct tsdb_options options = {
+        .fs = fs_posix(), .dir = flags->out_path, .retention_ms = INT64_C(15) * 86400000, .seed = 1
+    };
     const wall_ms now = clock_wall_ms();
     struct bench bench = { .arena = ctl->arena };
     struct tsdb *db;
     struct str text;
 
-    if (ctl->flags.tsdb.args.n == 0)
+    if (flags->args.n == 0)
         return ctl_failf(ctl, "required argument 'file' not provided");
-    if (!ctl_read_file(ctl, ctl->flags.tsdb.args.v[0], &text, &ctl->err) ||
-        !read_metrics(&bench, text, (size_t)ctl->flags.tsdb.metrics_count, &ctl->err) ||
+    if (!ctl_read_file(ctl, flags->args.v[0], &text, &ctl->err) ||
+        !read_metrics(&bench, text, (size_t)flags->metrics_count, &ctl->err) ||
         (fs_exists(options.fs, options.dir) &&
          !fs_remove_tree(options.fs, options.dir, &ctl->err)) ||
         !tsdb_open(&options, now, &db, &ctl->err))
@@ -109,7 +129,7 @@ int ctl_tsdb_bench_write(struct ctl *ctl)
 
     buf_c(&ctl->out, ">> start stage=ingestScrapes\n");
     struct stopwatch watch = stopwatch_start();
-    for (size_t i = 0; i < (size_t)ctl->flags.tsdb.scrapes_count; i++) {
+    for (size_t i = 0; i < (size_t)flags->scrapes_count; i++) {
         if (!scrape(&bench, tsdb_storage(db), (int64_t)(i + 1) * SCRAPE_MS,
                     (double)(i * VALUE_STEP), &ctl->err)) {
             tsdb_close(db);
@@ -131,3 +151,20 @@ int ctl_tsdb_bench_write(struct ctl *ctl)
     print_stage(&ctl->out, "stopStorage", stopwatch_seconds(watch));
     return tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
+
+static const struct command tsdb_bench_write_command = {
+    .name = "write",
+    .run = run_tsdb_bench_write,
+    .values_bytes = sizeof(struct bench_flags),
+    FLAGS(tsdb_bench_write_flags),
+    ARGS(tsdb_bench_write_args),
+    .help = "Measure how fast samples can be appended.",
+    .examples = "% tsdb bench write --metrics=1000 series.json",
+};
+
+const struct command tsdb_bench_command = {
+    .name = "bench",
+    COMMANDS(&tsdb_bench_write_command),
+    .help = "Measure the speed of the TSDB on this machine.",
+    .examples = "% tsdb bench write series.json",
+};

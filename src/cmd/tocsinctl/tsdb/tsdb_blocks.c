@@ -5,6 +5,7 @@
 #include "base/crypto/aead.h"
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/tsdb/tsdb_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
@@ -62,7 +63,7 @@ static void add_row(struct ctl_table *table, const struct tsdb_block_info *block
 }
 
 static void write_blocks(struct ctl *ctl, const struct tsdb_block_info *blocks, size_t n,
-                         bool header)
+                         bool header, bool human)
 {
     static const char *const names[COLUMNS] = { "BLOCK ULID", "MIN TIME",    "MAX TIME",
                                                 "DURATION",   "NUM SAMPLES", "NUM CHUNKS",
@@ -73,22 +74,49 @@ static void write_blocks(struct ctl *ctl, const struct tsdb_block_info *blocks, 
     for (size_t k = 0; header && k < COLUMNS; k++)
         ctl_table_cell(&table, str_c(names[k]));
     for (size_t i = 0; i < n; i++)
-        add_row(&table, &blocks[i], ctl->flags.tsdb.human);
+        add_row(&table, &blocks[i], human);
     if (header && ctl->persona == CTL_TOCSINCTL && ctl_terminal_columns(ctl))
         ctl_table_print(ctl, &table);
     else
         ctl_table_write_plain(&table, COLUMN_GAP, COLUMN_MIN, COLUMNS - 1, &ctl->out);
 }
 
-int ctl_tsdb_list(struct ctl *ctl)
+struct tsdb_list_flags {
+    struct str_list args;
+    bool human;
+};
+
+#define HUMAN_READABLE(type_)                                                                      \
+    CTL_FLAG(BOOL, type_, human, "human-readable", 'r', "false",                                   \
+             "Show dates and sizes with units instead of raw numbers.")
+
+static const struct flag tsdb_list_flags[] = { HUMAN_READABLE(struct tsdb_list_flags) };
+static const struct command_arg tsdb_list_args[] = {
+    ARG(struct tsdb_list_flags, args, "db path",
+        /*repeated=*/true, DB_PATH_HELP),
+};
+
+static int run_tsdb_list(struct ctl *ctl)
 {
+    const struct tsdb_list_flags *flags = ctl->command_flags;
     struct tsdb_block_info *blocks;
     size_t n;
-    if (!tsdb_list_blocks(fs_posix(), tsdb_cmd_dir(ctl, 0), ctl->arena, &blocks, &n, &ctl->err))
+    if (!tsdb_list_blocks(fs_posix(), tsdb_cmd_dir(flags->args, 0), ctl->arena, &blocks, &n,
+                          &ctl->err))
         return ctl_fail(ctl);
-    write_blocks(ctl, blocks, n, /*header=*/true);
+    write_blocks(ctl, blocks, n, /*header=*/true, flags->human);
     return tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
+
+static const struct command tsdb_list_command = {
+    .name = "list",
+    .run = run_tsdb_list,
+    .values_bytes = sizeof(struct tsdb_list_flags),
+    FLAGS(tsdb_list_flags),
+    ARGS(tsdb_list_args),
+    .help = "Print the time range and size of each block.",
+    .examples = "% tsdb list -r data",
+};
 
 /* ---- analyze ---- */
 
@@ -155,16 +183,35 @@ static void write_compaction(struct buf *out, struct tsdb_analysis *analysis)
     buf_deinit(&title);
 }
 
-static void write_analysis(struct buf *out, const struct ctl_flags *flags,
+struct tsdb_analyze_flags {
+    struct str_list args;
+    struct str match;
+    int64_t limit;
+    bool extended;
+};
+
+static const struct flag tsdb_analyze_flags[] = {
+    CTL_FLAG(I64, struct tsdb_analyze_flags, limit, "limit", 0, "20", "Length of each ranking."),
+    CTL_FLAG(BOOL, struct tsdb_analyze_flags, extended, "extended", 0, "false",
+             "Also read the chunks and report how full they are."),
+    CTL_FLAG(STR, struct tsdb_analyze_flags, match, "match", 0, NULL,
+             "Count only the series that this selector matches.", .placeholder = "SELECTOR"),
+};
+static const struct command_arg tsdb_analyze_args[] = {
+    ARG(struct tsdb_analyze_flags, args, "db path, block id", /*repeated=*/true,
+        DB_PATH_HELP " A block's ULID may follow; the default is the newest block."),
+};
+
+static void write_analysis(struct buf *out, const struct tsdb_analyze_flags *flags,
                            struct tsdb_analysis *analysis)
 {
     buf_printf(out, "Block ID: %.*s\nDuration: ", STR_ARG(analysis->block.ulid));
     go_duration_write(out, (analysis->block.maxt - analysis->block.mint) * CTL_NS_PER_MS);
     buf_printf(out, "\nTotal Series: %llu\n", (unsigned long long)analysis->block.series);
-    if (flags->tsdb.match.n)
-        buf_printf(out, "Matcher: %.*s\n", STR_ARG(flags->tsdb.match));
+    if (flags->match.n)
+        buf_printf(out, "Matcher: %.*s\n", STR_ARG(flags->match));
     buf_printf(out, "Label names: %zu\n", analysis->names);
-    if (flags->tsdb.match.n)
+    if (flags->match.n)
         buf_printf(out, "Matched series: %zu\n", analysis->matched);
 
     buf_printf(out,
@@ -187,19 +234,19 @@ static void write_analysis(struct buf *out, const struct ctl_flags *flags,
         write_compaction(out, analysis);
 }
 
-int ctl_tsdb_analyze(struct ctl *ctl)
+static int run_tsdb_analyze(struct ctl *ctl)
 {
-    const struct ctl_flags *flags = &ctl->flags;
+    const struct tsdb_analyze_flags *flags = ctl->command_flags;
 
     /* Without a block argument, the last block is analyzed. */
-    const struct str block = flags->tsdb.args.n > 1 ? flags->tsdb.args.v[1] : STR_EMPTY;
+    const struct str block = flags->args.n > 1 ? flags->args.v[1] : STR_EMPTY;
     struct matchers matchers = { 0 };
     struct tsdb_analysis analysis = { 0 };
 
-    bool ok = (flags->tsdb.match.n == 0 ||
-               promql_parse_selector(ctl->arena, flags->tsdb.match, &matchers, &ctl->err)) &&
-              tsdb_analyze_block(fs_posix(), tsdb_cmd_dir(ctl, 0), block,
-                                 flags->tsdb.match.n ? &matchers : NULL,
+    bool ok = (flags->match.n == 0 ||
+               promql_parse_selector(ctl->arena, flags->match, &matchers, &ctl->err)) &&
+              tsdb_analyze_block(fs_posix(), tsdb_cmd_dir(flags->args, 0), block,
+                                 flags->match.n ? &matchers : NULL,
                                  flags->limit > 0 ? (size_t)flags->limit : 0, flags->extended,
                                  ctl->arena, &analysis, &ctl->err);
     if (ok)
@@ -209,6 +256,18 @@ int ctl_tsdb_analyze(struct ctl *ctl)
     matchers_deinit(&matchers);
     return ok && tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
+
+static const struct command tsdb_analyze_command = {
+    .name = "analyze",
+    .run = run_tsdb_analyze,
+    .values_bytes = sizeof(struct tsdb_analyze_flags),
+    FLAGS(tsdb_analyze_flags),
+    ARGS(tsdb_analyze_args),
+    .help =
+        "Find the labels that create the most series.\n\n"
+        "The command reads one block and ranks its metrics and labels by cardinality and by churn.",
+    .examples = "% tsdb analyze --limit=10 data",
+};
 
 /* ---- create-blocks-from openmetrics ---- */
 
@@ -223,8 +282,26 @@ struct section {
     enum expfmt_type type;
 };
 
+struct create_blocks_flags {
+    int64_t max_block_duration_ms;
+    bool exact_block_duration, human;
+};
+
+static const struct flag create_blocks_flags[] = {
+    HUMAN_READABLE(struct create_blocks_flags),
+    SHARED_FLAG(BOOL, quiet, "quiet", 'q', "false",
+                "Omit the list of new blocks and the progress display."),
+    CTL_FLAG(PROM_DURATION, struct create_blocks_flags, max_block_duration_ms, "max-block-duration",
+             0, "2h", "Longest time range of a new block. Values below 2h count as 2h.",
+             .hidden = true),
+    CTL_FLAG(BOOL, struct create_blocks_flags, exact_block_duration,
+             "allow-incompatible-block-duration", 0, "false",
+             "Permit block lengths other than 2h, 6h, 18h and so on.", .hidden = true),
+};
+
 struct import {
     struct ctl *ctl;
+    const struct create_blocks_flags *flags;
     struct str text, dir;
     bool verbose, header_printed; /* header_printed refers to the table of blocks. */
     struct expfmt_parser parser;
@@ -260,10 +337,10 @@ static bool next_entry(struct import *import, enum expfmt_entry *e, struct err *
     return expfmt_next(&import->parser, e, err);
 }
 
-int64_t tsdb_cmd_block_length(const struct ctl *ctl)
+int64_t tsdb_cmd_block_length(const struct create_blocks_flags *flags)
 {
-    const int64_t max_ms = ctl->flags.tsdb.max_block_duration_ms;
-    if (ctl->flags.tsdb.exact_block_duration && max_ms > 0)
+    const int64_t max_ms = flags->max_block_duration_ms;
+    if (flags->exact_block_duration && max_ms > 0)
         return max_ms;
 
     int64_t length = BLOCK_MS;
@@ -427,19 +504,18 @@ static bool import_section(struct import *import, const struct section *section,
     if (!tsdb_builder_finish(builder, import->ctl->arena, &info, err))
         return false;
     if (import->verbose && !import->ctl->flags.quiet && info.ulid.n > 0) {
-        write_blocks(import->ctl, &info, 1, !import->header_printed);
+        write_blocks(import->ctl, &info, 1, !import->header_printed, import->flags->human);
         import->header_printed = true;
     }
     return true;
 }
 
 /* Parses the --label flags. */
-static bool custom_labels(struct import *import, struct err *err)
+static bool custom_labels(struct import *import, struct str_list labels, struct err *err)
 {
-    import->custom =
-        arena_alloc_array(import->ctl->arena, import->ctl->flags.labels.n, sizeof *import->custom);
-    for (size_t i = 0; i < import->ctl->flags.labels.n; i++) {
-        struct str text = import->ctl->flags.labels.v[i];
+    import->custom = arena_alloc_array(import->ctl->arena, labels.n, sizeof *import->custom);
+    for (size_t i = 0; i < labels.n; i++) {
+        struct str text = labels.v[i];
         size_t equal = str_find_byte(text, '=');
         if (equal == STR_NPOS)
             return err_set(err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
@@ -449,15 +525,17 @@ static bool custom_labels(struct import *import, struct err *err)
     return true;
 }
 
-bool tsdb_cmd_import(struct ctl *ctl, struct str text, struct str dir,
+bool tsdb_cmd_import(struct ctl *ctl, const struct create_blocks_flags *flags,
+                     struct str_list labels, struct str text, struct str dir,
                      enum import_verbosity verbosity)
 {
     struct import import = {
         .ctl = ctl,
+        .flags = flags,
         .text = text,
         .dir = dir,
         .verbose = verbosity == IMPORT_VERBOSE,
-        .block_ms = tsdb_cmd_block_length(ctl),
+        .block_ms = tsdb_cmd_block_length(flags),
         .now = clock_wall_ms(),
     };
     uint64_t seed;
@@ -467,7 +545,7 @@ bool tsdb_cmd_import(struct ctl *ctl, struct str text, struct str dir,
     arena_init(&import.arena, ARENA_NO_LIMIT);
     expfmt_parser_init(&import.parser, EXPFMT_SYNTAX_OPENMETRICS, text);
 
-    bool ok = custom_labels(&import, &ctl->err) &&
+    bool ok = custom_labels(&import, labels, &ctl->err) &&
               (index_sections(&import, &ctl->err) || fail_at_line(&import, &ctl->err)) &&
               fs_mkdir_all(fs_posix(), dir, &ctl->err);
     for (size_t i = 0; ok && i < import.sections_count; i++) {
@@ -481,21 +559,69 @@ bool tsdb_cmd_import(struct ctl *ctl, struct str text, struct str dir,
     return ok;
 }
 
-int ctl_tsdb_create_blocks(struct ctl *ctl)
+struct openmetrics_flags {
+    struct str_list labels, args;
+};
+
+static const struct flag backfill_openmetrics_flags[] = {
+    CTL_FLAG(STRS, struct openmetrics_flags, labels, "label", 0, NULL,
+             "Add this label to every series. Repeatable.", .placeholder = "NAME=VALUE"),
+};
+static const struct command_arg backfill_openmetrics_args[] = {
+    ARG(struct openmetrics_flags, args, "input file, output directory", /*repeated=*/true,
+        "OpenMetrics file in which every sample has a timestamp, then the directory for the "
+        "blocks, by default data/."),
+};
+
+static int run_backfill_openmetrics(struct ctl *ctl)
 {
+    const struct openmetrics_flags *flags = ctl->command_flags;
     struct file_map file = { 0 };
     struct err ignored;
-    if (ctl->flags.tsdb.args.n == 0)
+    if (flags->args.n == 0)
         return ctl_failf(ctl, "required argument 'input file' not provided");
 
     /* The input can be gigabytes long, so map it if possible. Input that must be read, such as a
      * pipe, has a size limit. */
-    bool mapped =
-        file_map_open(&file, fs_posix(), ctl->flags.tsdb.args.v[0], &ignored) && file.map.n > 0;
+    bool mapped = file_map_open(&file, fs_posix(), flags->args.v[0], &ignored) && file.map.n > 0;
     struct str text = str_of((const char *)file.map.p, file.map.n);
-    bool ok = (mapped || ctl_read_file(ctl, ctl->flags.tsdb.args.v[0], &text, &ctl->err)) &&
-              tsdb_cmd_import(ctl, text, tsdb_cmd_dir(ctl, 1), IMPORT_VERBOSE) &&
+    bool ok = (mapped || ctl_read_file(ctl, flags->args.v[0], &text, &ctl->err)) &&
+              tsdb_cmd_import(ctl, ctl->group_flags, flags->labels, text,
+                              tsdb_cmd_dir(flags->args, 1), IMPORT_VERBOSE) &&
               tsdb_cmd_flush(ctl, /*all=*/true);
     file_map_close(&file);
     return ok ? 0 : ctl_fail(ctl);
 }
+
+static const struct command backfill_openmetrics_command = {
+    .name = "openmetrics",
+    .run = run_backfill_openmetrics,
+    .values_bytes = sizeof(struct openmetrics_flags),
+    FLAGS(backfill_openmetrics_flags),
+    ARGS(backfill_openmetrics_args),
+    .help = "Convert an OpenMetrics file to blocks.",
+    .examples = "% tsdb create-blocks-from openmetrics samples.om new-blocks",
+};
+
+static const struct command create_blocks_from_command = {
+    .name = "create-blocks-from",
+    .values_bytes = sizeof(struct create_blocks_flags),
+    FLAGS(create_blocks_flags),
+    COMMANDS(&backfill_rules_command, &backfill_openmetrics_command),
+    .help =
+        "Write blocks of historical data.\n\n"
+        "Move the new blocks into a server's TSDB directory to make them available to queries.\n\n"
+        "Warning: backfill only times before the start of the server's head, which holds about the "
+        "last three hours (see prometheus_tsdb_head_min_time_seconds). If a new block overlaps the "
+        "head, the next restart drops the head's samples up to the end of that block, for all "
+        "series. Prometheus does the same.",
+    .examples = "% tsdb create-blocks-from -r openmetrics samples.om new-blocks",
+};
+
+const struct command tsdb_command = {
+    .name = "tsdb",
+    COMMANDS(&tsdb_bench_command, &tsdb_analyze_command, &tsdb_list_command, &tsdb_dump_command,
+             &tsdb_dump_openmetrics_command, &create_blocks_from_command),
+    .help = "Inspect, export and backfill TSDB directories.",
+    .examples = "% tsdb list data",
+};

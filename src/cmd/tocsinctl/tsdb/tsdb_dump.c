@@ -3,6 +3,7 @@
 
 #include "base/json/writer.h"
 #include "base/num.h"
+#include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/tsdb/tsdb_int.h"
 #include "io/os/fs_posix.h"
 #include "model/labels.h"
@@ -14,9 +15,36 @@
 
 enum dump_format { DUMP_PROM, DUMP_JSON, DUMP_OPENMETRICS };
 
-struct str tsdb_cmd_dir(const struct ctl *ctl, size_t i)
+struct dump_flags {
+    struct str_list selectors, args;
+    struct str format, sandbox;
+    int64_t min_time, max_time;
+};
+
+#define DUMP_FLAGS                                                                                 \
+    MATCH_FLAG(struct dump_flags, .required = false),                                              \
+        CTL_FLAG(I64, struct dump_flags, min_time, "min-time", 0, "-9223372036854775808",          \
+                 "Skip samples before this Unix time in milliseconds."),                           \
+        CTL_FLAG(I64, struct dump_flags, max_time, "max-time", 0, "9223372036854775807",           \
+                 "Skip samples after this Unix time in milliseconds."),                            \
+        CTL_FLAG(STR, struct dump_flags, sandbox, "sandbox-dir-root", 0, NULL,                     \
+                 "A dump needs no temporary files.", .inactive = true)
+
+static const struct flag tsdb_dump_flags[] = {
+    DUMP_FLAGS,
+    CTL_FLAG(ENUM, struct dump_flags, format, "format", 0, "prom",
+             "Print one line per sample, or the labels of each series as JSON.",
+             .choices = "prom,seriesjson"),
+};
+static const struct command_arg tsdb_dump_args[] = {
+    ARG(struct dump_flags, args, "db path",
+        /*repeated=*/true, DB_PATH_HELP),
+};
+static const struct flag tsdb_dump_openmetrics_flags[] = { DUMP_FLAGS };
+
+struct str tsdb_cmd_dir(struct str_list args, size_t i)
 {
-    return i < ctl->flags.tsdb.args.n ? ctl->flags.tsdb.args.v[i] : STR("data/");
+    return i < args.n ? args.v[i] : STR("data/");
 }
 
 bool tsdb_cmd_flush(struct ctl *ctl, bool all)
@@ -130,7 +158,8 @@ void tsdb_cmd_quote(struct buf *out, struct str text)
     buf_byte(out, '"');
 }
 
-static bool write_set(struct ctl *ctl, enum dump_format format, struct series_set *set)
+static bool write_set(struct ctl *ctl, const struct dump_flags *flags, enum dump_format format,
+                      struct series_set *set)
 {
     struct columns samples = { 0 };
     struct series *series = NULL;
@@ -142,8 +171,7 @@ static bool write_set(struct ctl *ctl, enum dump_format format, struct series_se
             break;
 
         columns_reset(&samples);
-        ok = series_read(series, ctl->flags.tsdb.min_time, ctl->flags.tsdb.max_time, &samples,
-                         &ctl->err);
+        ok = series_read(series, flags->min_time, flags->max_time, &samples, &ctl->err);
         if (ok && format == DUMP_PROM)
             ok = write_prom(ctl, series->labels, &samples);
         else if (ok && format == DUMP_OPENMETRICS)
@@ -158,9 +186,10 @@ static bool write_set(struct ctl *ctl, enum dump_format format, struct series_se
 
 /* Prints each series that matches any selector once, or all series if there is no selector. Closes
  * the querier. */
-static bool write_selected(struct ctl *ctl, enum dump_format format, struct querier *querier)
+static bool write_selected(struct ctl *ctl, const struct dump_flags *flags, enum dump_format format,
+                           struct querier *querier)
 {
-    const struct str_list selectors = ctl->flags.matchers;
+    const struct str_list selectors = flags->selectors;
     const size_t n = selectors.n ? selectors.n : 1;
     struct matchers *matchers = arena_alloc_array(ctl->arena, n, sizeof *matchers);
     struct series_set **sets = arena_alloc_array(ctl->arena, n, sizeof(struct series_set *));
@@ -170,7 +199,7 @@ static bool write_selected(struct ctl *ctl, enum dump_format format, struct quer
         ok = (selectors.n == 0 ||
               promql_parse_selector(ctl->arena, selectors.v[i], &matchers[i], &ctl->err)) &&
              querier_select(querier, &matchers[i], /*hints=*/NULL, &sets[i], &ctl->err);
-    ok = ok && write_set(ctl, format, merge_series_sets(ctl->arena, sets, n));
+    ok = ok && write_set(ctl, flags, format, merge_series_sets(ctl->arena, sets, n));
 
     querier_close(querier);
     for (size_t i = 0; i < n; i++)
@@ -178,11 +207,13 @@ static bool write_selected(struct ctl *ctl, enum dump_format format, struct quer
     return ok;
 }
 
-static int dump(struct ctl *ctl, enum dump_format format)
+static int dump(struct ctl *ctl, const struct dump_flags *flags, enum dump_format format)
 {
-    const struct tsdb_options options = {
-        .fs = fs_posix(), .dir = tsdb_cmd_dir(ctl, 0), .read_only = true, .no_lock = true, .seed = 1
-    };
+    const struct tsdb_options options = { .fs = fs_posix(),
+                                          .dir = tsdb_cmd_dir(flags->args, 0),
+                                          .read_only = true,
+                                          .no_lock = true,
+                                          .seed = 1 };
     struct tsdb *db;
     struct querier *querier;
 
@@ -192,21 +223,43 @@ static int dump(struct ctl *ctl, enum dump_format format)
     if (!tsdb_open(&options, /*now=*/0, &db, &ctl->err))
         return ctl_fail(ctl);
 
-    bool ok = storage_querier(tsdb_storage(db), ctl->arena, ctl->flags.tsdb.min_time,
-                              ctl->flags.tsdb.max_time, &querier, &ctl->err) &&
-              write_selected(ctl, format, querier);
+    bool ok = storage_querier(tsdb_storage(db), ctl->arena, flags->min_time, flags->max_time,
+                              &querier, &ctl->err) &&
+              write_selected(ctl, flags, format, querier);
     if (ok && format == DUMP_OPENMETRICS)
         buf_c(&ctl->out, "# EOF\n");
     tsdb_close(db);
     return ok && tsdb_cmd_flush(ctl, /*all=*/true) ? 0 : ctl_fail(ctl);
 }
 
-int ctl_tsdb_dump(struct ctl *ctl)
+static int run_tsdb_dump(struct ctl *ctl)
 {
-    return dump(ctl, str_eq(ctl->flags.format, STR("seriesjson")) ? DUMP_JSON : DUMP_PROM);
+    const struct dump_flags *flags = ctl->command_flags;
+    return dump(ctl, flags, str_eq(flags->format, STR("seriesjson")) ? DUMP_JSON : DUMP_PROM);
 }
 
-int ctl_tsdb_dump_openmetrics(struct ctl *ctl)
+const struct command tsdb_dump_command = {
+    .name = "dump",
+    .run = run_tsdb_dump,
+    .values_bytes = sizeof(struct dump_flags),
+    FLAGS(tsdb_dump_flags),
+    ARGS(tsdb_dump_args),
+    .help = "Print the stored samples.",
+    .examples = "% tsdb dump --match='up{job=\"db\"}' data",
+};
+
+static int run_tsdb_dump_openmetrics(struct ctl *ctl)
 {
-    return dump(ctl, DUMP_OPENMETRICS);
+    return dump(ctl, ctl->command_flags, DUMP_OPENMETRICS);
 }
+
+const struct command tsdb_dump_openmetrics_command = {
+    .name = "dump-openmetrics",
+    .run = run_tsdb_dump_openmetrics,
+    .values_bytes = sizeof(struct dump_flags),
+    FLAGS(tsdb_dump_openmetrics_flags),
+    ARGS(tsdb_dump_args),
+    .help = "Export the stored samples as OpenMetrics.\n\n"
+            "The create-blocks-from command can import the output.",
+    .examples = "% tsdb dump-openmetrics --match=up data > samples.om",
+};

@@ -51,17 +51,17 @@ static const struct command_arg words[] = {
 static const struct flag query_flags[] = {
     { .name = "quiet", .letter = 'q', .kind = FLAG_BOOL, .offset = offsetof(struct values, quiet) },
 };
-static const struct command leaves[] = {
-    { .name = "query",
-      .is_default = true,
-      .flags = query_flags,
-      .flags_count = 1,
-      .args = words,
-      .args_count = 1 },
-    { .name = "add", .args = words, .args_count = 1 },
+static const struct command *const leaves[] = {
+    &(const struct command){ .name = "query",
+                             .is_default = true,
+                             .flags = query_flags,
+                             .flags_count = 1,
+                             .args = words,
+                             .args_count = 1 },
+    &(const struct command){ .name = "add", .args = words, .args_count = 1 },
 };
-static const struct command groups[] = {
-    { .name = "alert", .commands = leaves, .commands_count = 2 }
+static const struct command *const groups[] = {
+    &(const struct command){ .name = "alert", .commands = leaves, .commands_count = 2 },
 };
 static const struct command flat = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
 static const struct command tree = {
@@ -193,10 +193,60 @@ static void boolean_flag_takes_no_value(void **state)
     assert_int_equal(values.words.n, 1);
 }
 
+/* The program, the group and its default command each store a value at offset 0. */
+static void command_with_own_struct_keeps_its_values_apart(void **state)
+{
+    (void)state;
+    struct own_values {
+        struct str text, argument;
+    };
+    const struct flag leaf_flags[] = {
+        { .name = "leaf-text", .kind = FLAG_STR, .fallback = "default" },
+        { .name = "quiet",
+          .kind = FLAG_BOOL,
+          .offset = offsetof(struct values, quiet),
+          .is_shared = true },
+    };
+    const struct command_arg argument = { .name = "argument",
+                                          .offset = offsetof(struct own_values, argument) };
+    const struct command *leaf = &(struct command){
+        .name = "leaf",
+        .is_default = true,
+        .flags = leaf_flags,
+        .flags_count = ARRAY_LEN(leaf_flags),
+        .args = &argument,
+        .args_count = 1,
+        .values_bytes = sizeof(struct own_values),
+    };
+    const struct command *group = &(struct command){
+        .name = "group",
+        .flags = &(struct flag){ .name = "group-text", .kind = FLAG_STR },
+        .flags_count = 1,
+        .values_bytes = sizeof(struct own_values),
+        .commands = &leaf,
+        .commands_count = 1,
+    };
+    const struct command program = {
+        .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = &group, .commands_count = 1
+    };
+
+    assert_true(parse(&program, "group", "--quiet", "word", "--group-text=given",
+                      "--config.file=a.yml", NULL));
+
+    const struct own_values *of_group = line.path_values[1], *of_leaf = line.path_values[2];
+    assert_true(str_eq(values.file, STR("a.yml")));
+    assert_true(values.quiet);
+    assert_true(str_eq(of_group->text, STR("given")));
+    assert_int_equal(of_group->argument.n, 0);
+    assert_true(str_eq(of_leaf->text, STR("default")));
+    assert_true(str_eq(of_leaf->argument, STR("word")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(flag_value_follows_equals_sign_or_is_next_word),
+        cmocka_unit_test(command_with_own_struct_keeps_its_values_apart),
         cmocka_unit_test(unset_flags_get_defaults),
         cmocka_unit_test(numeric_limit_flag_accepts_go_number_syntax),
         cmocka_unit_test(flag_usage_errors_match_kingpin),

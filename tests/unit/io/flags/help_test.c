@@ -59,25 +59,28 @@ static const struct command_arg words[] = {
 static const struct command_arg file_arg[] = {
     { .name = "file", .required = true, AT(file), .help = "Which file" }
 };
-static const struct command thing_commands[] = {
-    { .name = "show",
-      .is_default = true,
-      .flags = show_flags,
-      .flags_count = 1,
-      .args = words,
-      .args_count = 1,
-      .help = "Show things.\n\nA long sentence that has to be broken somewhere, because no "
-              "terminal is as wide as it is long. End.\n\n"
-              "    thing show --quiet\n      indented more\n\n.dots and \\backslashes" },
-    { .name = "load",
-      .args = file_arg,
-      .args_count = 1,
-      .help = "Load one.",
-      .examples = "% thing load a\nls | xargs % thing load" },
+static const struct command *const thing_commands[] = {
+    &(const struct command){
+        .name = "show",
+        .is_default = true,
+        .flags = show_flags,
+        .flags_count = 1,
+        .args = words,
+        .args_count = 1,
+        .help = "Show things.\n\nA long sentence that has to be broken somewhere, because no "
+                "terminal is as wide as it is long. End.\n\n"
+                "    thing show --quiet\n      indented more\n\n.dots and \\backslashes" },
+    &(const struct command){ .name = "load",
+                             .args = file_arg,
+                             .args_count = 1,
+                             .help = "Load one.",
+                             .examples = "% thing load a\nls | xargs % thing load" },
 };
-static const struct command commands[] = {
-    { .name = "thing", .help = "Things.", .commands = thing_commands, .commands_count = 2 },
-    { .name = "render", .help = "Render.", .flags = render_flags, .flags_count = 2 },
+static const struct command *const commands[] = {
+    &(const struct command){
+        .name = "thing", .help = "Things.", .commands = thing_commands, .commands_count = 2 },
+    &(const struct command){
+        .name = "render", .help = "Render.", .flags = render_flags, .flags_count = 2 },
 };
 static const struct command program = { .flags = flags,
                                         .flags_count = ARRAY_LEN(flags),
@@ -106,11 +109,11 @@ static int teardown(void **state)
 }
 
 /* Groups without a default. */
-static const struct command strict_commands[] = {
-    { .name = "load", .args = file_arg, .args_count = 1 }
+static const struct command *const strict_commands[] = {
+    &(const struct command){ .name = "load", .args = file_arg, .args_count = 1 },
 };
-static const struct command strict_groups[] = {
-    { .name = "thing", .commands = strict_commands, .commands_count = 1 }
+static const struct command *const strict_groups[] = {
+    &(const struct command){ .name = "thing", .commands = strict_commands, .commands_count = 1 },
 };
 static const struct command strict = { .commands = strict_groups, .commands_count = 1 };
 

@@ -27,20 +27,23 @@ static const struct flag query_flags[] = { FLAG(BOOL, quiet, "quiet") };
 static const struct command_arg words[] = {
     { .name = "words", .repeated = true, .offset = offsetof(struct values, words) },
 };
-static const struct command alert_commands[] = {
-    { .name = "query",
-      .aliases = "list,ls",
-      .is_default = true,
-      .flags = query_flags,
-      .flags_count = 1,
-      .args = words,
-      .args_count = 1 },
-    { .name = "history" },
+static const struct command *const alert_commands[] = {
+    &(const struct command){ .name = "query",
+                             .aliases = "list,ls",
+                             .is_default = true,
+                             .flags = query_flags,
+                             .flags_count = 1,
+                             .args = words,
+                             .args_count = 1 },
+    &(const struct command){ .name = "history" },
 };
-static const struct command check_commands[] = { { .name = "rules" }, { .name = "config" } };
-static const struct command groups[] = {
-    { .name = "alert", .commands = alert_commands, .commands_count = 2 },
-    { .name = "check", .commands = check_commands, .commands_count = 2 },
+static const struct command *const check_commands[] = {
+    &(const struct command){ .name = "rules" },
+    &(const struct command){ .name = "config" },
+};
+static const struct command *const groups[] = {
+    &(const struct command){ .name = "alert", .commands = alert_commands, .commands_count = 2 },
+    &(const struct command){ .name = "check", .commands = check_commands, .commands_count = 2 },
 };
 static const struct command program = {
     .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = groups, .commands_count = 2
