@@ -200,7 +200,8 @@ static void end_record(struct dispatch *dispatcher, struct incident_record *reco
     review_after(dispatcher, ending, mono_add(dispatcher->now, REVIEW_INTERVAL_MS / 2));
 }
 
-/* Settles the record, unless a delivery may be in progress. A likely miss is shown meanwhile. */
+/* Settles the record, unless a delivery may be in progress. If nobody was notified, the record is
+ * written meanwhile, so that reports show it and a crash does not lose it. */
 static void review(struct dispatch *dispatcher, struct ending *ending)
 {
     count_failures(dispatcher, ending);
@@ -214,7 +215,7 @@ static void review(struct dispatch *dispatcher, struct ending *ending)
 
     pending.gap = GAP_IN_PROGRESS;
     const struct incident_delivery *deciding = incident_deciding(&pending, /*receiver=*/STR_EMPTY);
-    if (!ending->was_reviewed && deciding && incident_outcome(&pending, deciding) >= OUTCOME_MISSED)
+    if (!ending->was_reviewed && deciding && !deciding->notified_at)
         write_record(dispatcher, &pending);
     ending->was_reviewed = true;
     review_after(dispatcher, ending, mono_max(dispatcher->now, ending->peers_done_at));
@@ -487,16 +488,37 @@ void dispatch_outcomes_read_log(struct dispatch *dispatcher, const struct group 
     }
 }
 
-/* Returns what has kept an alert out of a flush, or REASON_NOT_DUE if nothing mutes it. */
-static enum outcome_reason muting_of(struct dispatch *dispatcher, struct alert_slot *slot,
+/* Returns true if the alert has an active silence that began before a time. */
+static bool has_silence_from_before(const struct dispatch *dispatcher, struct alert_slot *slot,
+                                    wall_ms at)
+{
+    struct str ids[8];
+    const size_t count =
+        silencer_query_cached(dispatcher->silencer, dispatcher->wall, slot, ids, ARRAY_LEN(ids));
+    for (size_t i = 0; i < min_size(count, ARRAY_LEN(ids)); i++) {
+        const struct silence *silence = silencer_get(dispatcher->silencer, ids[i]);
+        if (silence && wire_time_to_ms(silence->starts_at) < at)
+            return true;
+    }
+    return false;
+}
+
+/* Returns what has kept an alert out of a flush, or REASON_NOT_DUE if nothing did. A silence or an
+ * inhibition that began after the alert had ended did not prevent its notification. */
+static enum outcome_reason muting_of(struct dispatch *dispatcher, const struct notify_alert *alert,
                                      bool is_in_interval)
 {
-    fingerprint source;
-    if (silencer_query_cached(dispatcher->silencer, dispatcher->wall, slot, /*ids=*/NULL,
-                              /*ids_max=*/0) > 0)
+    const wall_ms ended_at =
+        alert->state == ALERT_RESOLVED ? wire_time_to_ms(alert->end.at) : INT64_MAX;
+    if (has_silence_from_before(dispatcher, alert->slot, ended_at))
         return REASON_SILENCED;
-    if (inhibitor_query(dispatcher->inhibitor, dispatcher->wall, slot, &source))
-        return REASON_INHIBITED;
+
+    fingerprint by;
+    if (inhibitor_query(dispatcher->inhibitor, dispatcher->wall, alert->slot, &by)) {
+        const struct alert_slot *source = alert_store_get(dispatcher->alerts, by);
+        if (!source || source->reports->incident.period.began_at < ended_at)
+            return REASON_INHIBITED;
+    }
     return is_in_interval ? REASON_TIME_INTERVAL : REASON_NOT_DUE;
 }
 
@@ -516,7 +538,7 @@ static void apply_finding(struct dispatch *dispatcher, struct group *group,
         enum outcome_reason reason = before;
         struct str error = STR_EMPTY;
         if (alert->muted || is_in_interval) {
-            reason = muting_of(dispatcher, alert->slot, is_in_interval);
+            reason = muting_of(dispatcher, alert, is_in_interval);
         } else if (before == REASON_NO_FLUSH && alert->state == ALERT_FIRING) {
             reason = REASON_WAITING;
         } else if (before == REASON_NO_FLUSH && last->failed_at > record->began_at &&

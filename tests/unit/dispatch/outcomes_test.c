@@ -801,6 +801,41 @@ static void silenced_incident_from_before_the_records_is_unknown(void **state)
     EXPECT_OUTCOMES(.unknown = 1);
 }
 
+/* Both brief alerts fire and end between the flushes at 30s and 5m30s. */
+static void muting_that_begins_after_the_end_does_not_hide_a_miss(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m",
+              .inhibit_rules = CRITICAL_INHIBITS_WARNING);
+    FIRE("alertname=A");
+    run_until("1m");
+    FIRE("alertname=A,name=brief", .ends_at = "2m");
+    FIRE("alertname=A,severity=warning", .ends_at = "2m");
+    run_until("3m");
+
+    silence_for("name=brief", "1h");
+    FIRE("alertname=A,severity=critical");
+    run_until("7m");
+
+    EXPECT_OUTCOMES(.notified = 2, .missed = 2);
+}
+
+/* A crash during that wait must not lose the incident. */
+static void muted_incident_is_recorded_before_the_wait_for_peers(void **state)
+{
+    (void)state;
+    enable_history();
+    CONFIGURE(.group_by = "[alertname]", .group_wait = "30s", .group_interval = "5m");
+    SET_CLUSTER(.peers = 1, .settled = true);
+    silence_for("alertname=A", "2h");
+
+    FIRE("alertname=A", .ends_at = "5m");
+    run_until("6m");
+
+    EXPECT_OUTCOMES(.muted = 1);
+}
+
 static void no_miss_is_claimed_during_a_partition(void **state)
 {
     (void)state;
@@ -938,6 +973,8 @@ int main(void)
         TEST(route_that_is_removed_before_its_flush_has_no_outcome),
         TEST(page_is_on_record_after_the_history_has_dropped_it),
         TEST(silenced_incident_from_before_the_records_is_unknown),
+        TEST(muting_that_begins_after_the_end_does_not_hide_a_miss),
+        TEST(muted_incident_is_recorded_before_the_wait_for_peers),
         TEST(no_miss_is_claimed_during_a_partition),
         TEST(empty_receiver_is_a_miss_unless_a_child_route_names_it),
         TEST(group_knows_its_latest_retry),
