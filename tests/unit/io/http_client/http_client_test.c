@@ -1,1205 +1,976 @@
 /* Tests the HTTP client against local servers: errors, redirects, credentials, proxies, TLS and
- * slots. */
+ * connection limits. Error texts and redirect rules are those of Go's net/http. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "base/mem.h"
-#include "io/http_client/http_client.h"
-#include "io/http_server/http_server.h"
-#include "io/net/tls.h"
 #include "io/os/fs_posix.h"
-#include "io/os/thread.h"
+#include "unit/io/http_client/http_client_fixture.h"
 #include "unit/io/net/cert_fixture.h"
-#include "unit/io/net/net_fixture.h"
 
-#include <pthread.h>
 #include <stdlib.h>
 
-/* A test server that selects its behaviour by path and records the last request for each. */
-struct seen {
-    char method[16], path[128], headers[4096], body[4096];
-};
-struct peer {
-    struct http_server *server;
-    pthread_mutex_t m;
-    struct seen last;
-    unsigned count;
-    struct http_exchange *kept[64];
-    size_t kept_count;
-    char location[256];
-    int status;
-    struct tls_server *tls;
-    unsigned tokens;
-    bool only_params; /* The token endpoint requires the credentials in the form. */
-};
+/* ---- Requests and responses ---- */
 
-static void remember(struct peer *p, const struct http_request *req)
-{
-    struct buf b = { 0 };
-    for (size_t i = 0; i < req->headers_count; i++)
-        buf_printf(&b, "%.*s: %.*s\n", STR_ARG(req->headers[i].name),
-                   STR_ARG(req->headers[i].value));
-    snprintf(p->last.method, sizeof p->last.method, "%.*s", STR_ARG(req->method));
-    snprintf(p->last.path, sizeof p->last.path, "%.*s", STR_ARG(req->target));
-    snprintf(p->last.headers, sizeof p->last.headers, "%.*s", STR_ARG(buf_view(&b)));
-    snprintf(p->last.body, sizeof p->last.body, "%.*s", STR_ARG(req->body));
-    p->count++;
-    buf_deinit(&b);
-}
-
-static void give_token(struct peer *p, struct http_exchange *x)
-{
-    bool basic = http_request_has_header(&x->request, STR("Authorization"));
-    if (p->only_params == basic) {
-        http_response_text(&x->response, 401, STR("application/json"),
-                           STR("{\"error\":\"invalid_client\"}"));
-        return;
-    }
-    char text[128];
-    snprintf(text, sizeof text,
-             "{\"access_token\":\"tok%u\",\"token_type\":\"bearer\",\"expires_in\":3600}",
-             ++p->tokens);
-    http_response_text(&x->response, 200, STR("application/json"), str_c(text));
-}
-
-static void play(void *arg, struct http_exchange *x)
-{
-    struct peer *p = arg;
-    struct str path = x->request.path;
-    pthread_mutex_lock(&p->m);
-    remember(p, &x->request);
-    bool keep = str_eq(path, STR("/keep"));
-    if (keep)
-        p->kept[p->kept_count++] = x;
-    else if (str_eq(path, STR("/token")))
-        give_token(p, x);
-    else if (str_starts(path, STR("/move"))) {
-        x->response.status = p->status;
-        http_response_header(&x->response, STR("Location"),
-                             arena_str(x->request.arena, str_c(p->location)));
-    } else if (str_eq(path, STR("/big"))) {
-        http_response_text(&x->response, 200, STR("text/plain"), STR(""));
-        buf_fill(&x->response.body, 'x', 200000);
-    } else {
-        http_response_text(&x->response, 200, STR("text/plain"), STR("hello"));
-        http_response_header(&x->response, STR("X-Answer"), STR("42"));
-    }
-    pthread_mutex_unlock(&p->m);
-    if (!keep)
-        http_exchange_finish(x);
-}
-
-static struct tls_server *peer_tls(void *arg)
-{
-    struct peer *p = arg;
-    return tls_server_retain(p->tls);
-}
-
-static void peer_listen(struct peer *p, struct str address, struct tls_server *tls)
-{
-    struct http_listener listener = { .address = address, .fd = -1 };
-    struct http_server_config c = { .listeners = &listener,
-                                    .listeners_count = 1,
-                                    .handle = play,
-                                    .arg = p,
-                                    .limits.connections_max = 200 };
-    struct err err;
-    memset(p, 0, sizeof *p);
-    pthread_mutex_init(&p->m, NULL);
-    if (tls)
-        c.hooks = (struct http_auth_hooks){ .arg = p, .tls = peer_tls };
-    p->tls = tls;
-    p->server = http_server_new(&c, &err);
-    if (!p->server || !http_server_start(p->server, &err))
-        fail_msg("%s", err.text);
-}
-
-static void peer_start(struct peer *p, struct tls_server *tls)
-{
-    peer_listen(p, STR("127.0.0.1:0"), tls);
-}
-
-static void peer_stop(struct peer *p)
-{
-    http_server_stop(p->server, 0); /* no handler runs after this */
-    for (size_t i = 0; i < p->kept_count; i++) {
-        http_response_text(&p->kept[i]->response, 200, STR("text/plain"), STR("late"));
-        http_exchange_finish(p->kept[i]);
-    }
-    http_server_free(p->server);
-    tls_server_release(p->tls);
-    pthread_mutex_destroy(&p->m);
-}
-
-static size_t kept(struct peer *p)
-{
-    pthread_mutex_lock(&p->m);
-    size_t n = p->kept_count;
-    pthread_mutex_unlock(&p->m);
-    return n;
-}
-
-/* One client on one loop, and a call with its result. */
-struct fixture {
-    struct loop *loop;
-    struct http_client *client;
-    struct peer peer;
-};
-struct requested {
-    struct http_call call;
-    bool done, arrived, body_cut, timed_out;
-    int status;
-    char body[4096], url[256], reply[64];
-    struct err err;
-};
-
-static void on_done(void *arg, const struct http_result *r)
-{
-    struct requested *a = arg;
-    assert_false(a->done);
-    a->done = true;
-    a->arrived = r->arrived;
-    a->body_cut = r->body_truncated;
-    a->timed_out = r->timed_out;
-    a->status = r->status;
-    a->err = r->err;
-    snprintf(a->body, sizeof a->body, "%.*s", STR_ARG(r->body));
-    snprintf(a->url, sizeof a->url, "%.*s", STR_ARG(r->url));
-    for (size_t i = 0; i < r->headers_count; i++)
-        if (str_eq_nocase(r->headers[i].name, STR("x-answer")))
-            snprintf(a->reply, sizeof a->reply, "%.*s", STR_ARG(r->headers[i].value));
-}
-
-static void client_start(struct fixture *f, unsigned connections_max)
-{
-    const struct http_client_options o = { .connections_max = connections_max,
-                                           .user_agent = STR("Test/1") };
-    memset(f, 0, sizeof *f);
-    f->loop = loop_new("client");
-    f->client = http_client_new(f->loop, &o);
-}
-
-static void start(struct fixture *f)
-{
-    client_start(f, 0);
-    peer_start(&f->peer, NULL);
-}
-
-static void client_stop(struct fixture *f)
-{
-    http_client_free(f->client);
-    loop_free(f->loop);
-}
-
-static void stop(struct fixture *f)
-{
-    client_stop(f);
-    peer_stop(&f->peer);
-}
-
-static struct str url_of(struct fixture *f, const char *path)
-{
-    static char text[8][256];
-    static unsigned at;
-    char *out = text[at++ % 8];
-    snprintf(out, sizeof text[0], "http%s://127.0.0.1:%u%s", f->peer.tls ? "s" : "",
-             (unsigned)http_server_port(f->peer.server, 0), path);
-    return str_c(out);
-}
-
-static void send_call(struct fixture *f, struct requested *a)
-{
-    a->call.done = on_done;
-    a->call.arg = a;
-    http_client_send(f->client, &a->call);
-    assert_false(a->done);
-}
-
-static void wait_done(struct fixture *f, struct requested *a)
-{
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (!a->done) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(f->loop, 100);
-    }
-}
-
-static void send_and_wait(struct fixture *f, struct requested *a)
-{
-    send_call(f, a);
-    wait_done(f, a);
-}
-
-static void assert_has(const char *text, const char *needle)
-{
-    if (!strstr(text, needle))
-        fail_msg("no \"%s\" in \"%s\"", needle, text);
-}
-
-static void assert_has_not(const char *text, const char *needle)
-{
-    if (strstr(text, needle))
-        fail_msg("\"%s\" in \"%s\"", needle, text);
-}
-
-static struct http_client_config defaults(void)
-{
-    return (struct http_client_config){ .follow_redirects = true, .enable_http2 = true };
-}
-
-/* ---- The plain cases ---- */
-
-static void http_get_returns_status_headers_and_body(void **state)
+static void get_returns_status_headers_and_body(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct requested a = { .call = { .method = STR("GET"),
-                                     .url = url_of(&f, "/a%2Fb/../c?x=1#frag") } };
-    send_and_wait(&f, &a);
-    assert_string_equal(a.err.text, "");
-    assert_true(a.arrived);
-    assert_int_equal(a.status, 200);
-    assert_string_equal(a.body, "hello");
-    assert_string_equal(a.reply, "42");
-    assert_string_equal(f.peer.last.path, "/a%2Fb/../c?x=1");
-    assert_has(f.peer.last.headers, "User-Agent: Test/1\n");
-    assert_has_not(f.peer.last.headers, "Accept");
-    assert_has_not(f.peer.last.headers, "Authorization");
-    stop(&f);
+    const struct call *call = GET(server_url("/"));
+
+    assert_200_ok(call);
+    assert_str(call->body, "hello");
+    assert_str(call->x_answer_header, "42");
 }
 
-static void http_post_sends_body_without_implicit_headers(void **state)
+static void path_and_query_are_sent_unchanged_without_the_fragment(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    const struct http_header h[] = { { STR("Content-Type"), STR("application/json") },
-                                     { STR("X-Empty"), STR("") } };
-    struct requested a = { .call = { .method = STR("POST"),
-                                     .url = url_of(&f, "/"),
-                                     .body = STR("{\"a\":1}"),
-                                     .headers = h,
-                                     .headers_count = 2 } };
-    send_and_wait(&f, &a);
-    assert_int_equal(a.status, 200);
-    assert_string_equal(f.peer.last.method, "POST");
-    assert_string_equal(f.peer.last.body, "{\"a\":1}");
-    assert_has(f.peer.last.headers, "Content-Type: application/json\n");
-    assert_has(f.peer.last.headers, "Content-Length: 7\n");
-    assert_has(f.peer.last.headers, "X-Empty: \n");
-    assert_has_not(f.peer.last.headers, "Expect");
-    struct requested b = { .call = {
-                               .method = STR("PUT"), .url = url_of(&f, "/"), .body = STR("x") } };
-    send_and_wait(&f, &b);
-    assert_string_equal(f.peer.last.method, "PUT");
-    assert_string_equal(f.peer.last.body, "x");
-    assert_has_not(f.peer.last.headers, "Content-Type");
-    struct requested c = { .call = { .method = STR("DELETE"), .url = url_of(&f, "/") } };
-    send_and_wait(&f, &c);
-    assert_string_equal(f.peer.last.method, "DELETE");
-    struct requested d = { .call = { .method = STR("HEAD"), .url = url_of(&f, "/") } };
-    send_and_wait(&f, &d);
-    assert_string_equal(f.peer.last.method, "HEAD");
-    assert_string_equal(d.body, "");
-    stop(&f);
+    assert_200_ok(GET(server_url("/a%2Fb/../c?x=1#fragment")));
+
+    assert_str(last_request().target, "/a%2Fb/../c?x=1");
 }
 
-static void http_client_error_texts_match_go(void **state)
+static void get_sends_user_agent_but_no_accept_or_authorization(void **state)
 {
     (void)state;
-    struct fixture f;
-    client_start(&f, 0);
-    uint16_t port;
-    close(listen_any(&port));
-    char url[64], want[256];
-    snprintf(url, sizeof url, "http://127.0.0.1:%u/x", (unsigned)port);
-    snprintf(want, sizeof want, "Post \"%s\": dial tcp 127.0.0.1:%u: connect: connection refused",
-             url, (unsigned)port);
-    struct requested a = { .call = { .method = STR("POST"), .url = str_c(url) } };
-    send_and_wait(&f, &a);
-    assert_false(a.arrived);
-    assert_string_equal(a.err.text, want);
-    struct requested secret = {
-        .call = { .method = STR("POST"), .url = str_c(url), .secret_url = true }
+    GET(server_url("/"));
+
+    assert_contains(last_request().headers, "User-Agent: Test/1\n");
+    assert_lacks(last_request().headers, "Accept");
+    assert_lacks(last_request().headers, "Authorization");
+}
+
+static void empty_method_means_get(void **state)
+{
+    (void)state;
+    assert_200_ok(REQUEST("", server_url("/")));
+
+    assert_str(last_request().method, "GET");
+}
+
+static void post_sends_its_body_and_headers(void **state)
+{
+    (void)state;
+    const struct http_header headers[] = {
+        { .name = STR("Content-Type"), .value = STR("application/json") },
+        { .name = STR("X-Empty"), .value = STR("") },
     };
-    send_and_wait(&f, &secret);
-    assert_memory_equal(secret.err.text, "Post \"<redacted>\": dial tcp", 26);
+
+    assert_200_ok(
+        POST(server_url("/"), .body = STR("{\"a\":1}"), .headers = headers, .headers_count = 2));
+
+    assert_str(last_request().method, "POST");
+    assert_str(last_request().body, "{\"a\":1}");
+    assert_contains(last_request().headers, "Content-Type: application/json\n");
+    assert_contains(last_request().headers, "Content-Length: 7\n");
+    assert_contains(last_request().headers, "X-Empty: \n");
+    assert_lacks(last_request().headers, "Expect");
+}
+
+static void request_inherits_no_method_or_header_from_the_previous_one(void **state)
+{
+    (void)state;
+    const struct http_header json = { .name = STR("Content-Type"),
+                                      .value = STR("application/json") };
+    POST(server_url("/"), .body = STR("{}"), .headers = &json, .headers_count = 1);
+
+    REQUEST("PUT", server_url("/"), .body = STR("x"));
+    assert_str(last_request().method, "PUT");
+    assert_str(last_request().body, "x");
+    assert_lacks(last_request().headers, "Content-Type");
+
+    REQUEST("DELETE", server_url("/"));
+    assert_str(last_request().method, "DELETE");
+
+    const struct call *head = REQUEST("HEAD", server_url("/"));
+    assert_str(last_request().method, "HEAD");
+    assert_str(head->body, "");
+}
+
+/* ---- Errors ---- */
+
+static void refused_connection_is_reported_with_url_and_address(void **state)
+{
+    (void)state;
+    const unsigned port = closed_port();
+
+    const struct call *call = POST(FORMAT("http://127.0.0.1:%u/x", port));
+
+    const struct str expected =
+        FORMAT("Post \"http://127.0.0.1:%u/x\": dial tcp 127.0.0.1:%u: connect: connection refused",
+               port, port);
+    assert_false(call->has_response);
+    assert_str(call->error, expected.p);
+}
+
+static void secret_url_is_redacted_in_errors(void **state)
+{
+    (void)state;
+    const struct call *call =
+        POST(FORMAT("http://127.0.0.1:%u/x", closed_port()), .secret_url = true);
+
+    assert_starts(call->error, "Post \"<redacted>\": dial tcp");
+}
+
+static void password_in_url_is_masked_in_errors(void **state)
+{
+    (void)state;
+    assert_str(
+        GET(STR("http://u:pw@127.0.0.1:1/"))->error,
+        "Get \"http://u:***@127.0.0.1:1/\": dial tcp 127.0.0.1:1: connect: connection refused");
+}
+
+static void invalid_url_is_rejected(void **state)
+{
+    (void)state;
+    assert_str(GET(STR("ftp://h/x"))->error,
+               "Get \"ftp://h/x\": unsupported protocol scheme \"ftp\"");
+    assert_str(GET(STR("http:///x"))->error, "Get \"http:///x\": http: no Host in request URL");
+    assert_str(GET(STR("::"))->error, "parse \"::\": missing protocol scheme");
+}
+
+static void unknown_host_is_reported_as_failed_lookup(void **state)
+{
+    (void)state;
+    assert_str(GET(STR("http://nope.invalid/"))->error,
+               "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid: no such host");
+}
+
+static void header_value_with_line_break_is_rejected(void **state)
+{
+    (void)state;
+    const struct http_header header = { .name = STR("X"), .value = STR("a\r\nB: c") };
+
+    const struct call *call = GET(STR("http://h/"), .headers = &header, .headers_count = 1);
+
+    assert_str(call->error, "Get \"http://h/\": net/http: invalid header field value for \"X\"");
+}
+
+static void malformed_or_incomplete_response_is_an_error(void **state)
+{
+    (void)state;
     static const struct {
-        struct str url;
-        const char *want;
+        const char *server_sends, *error;
+        bool has_response;
     } cases[] = {
-        { STR_INIT("ftp://h/x"), "Get \"ftp://h/x\": unsupported protocol scheme \"ftp\"" },
-        { STR_INIT("http:///x"), "Get \"http:///x\": http: no Host in request URL" },
-        { STR_INIT("::"), "parse \"::\": missing protocol scheme" },
-        { STR_INIT("http://nope.invalid/"),
-          "Get \"http://nope.invalid/\": dial tcp: lookup nope.invalid: no such host" },
-        { STR_INIT("http://u:pw@127.0.0.1:1/"),
-          "Get \"http://u:***@127.0.0.1:1/\": dial tcp 127.0.0.1:1: connect: connection refused" },
+        { .server_sends = "", .error = ": EOF" },
+        { .server_sends = "nonsense\r\n\r\n", .error = "malformed HTTP response" },
+        { .server_sends = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc",
+          .error = ": unexpected EOF",
+          .has_response = true },
     };
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct requested c = { .call = { .method = STR("GET"), .url = cases[i].url } };
-        send_and_wait(&f, &c);
-        assert_string_equal(c.err.text, cases[i].want);
+        struct call *call = START_GET(url);
+        raw_server_respond_and_close(cases[i].server_sends);
+        await_call(call);
+
+        assert_contains(call->error, cases[i].error);
+        assert_int_equal(call->has_response, cases[i].has_response);
     }
-    struct requested bad = { .call = { .method = STR("GET"),
-                                       .url = STR("http://h/"),
-                                       .headers =
-                                           &(struct http_header){ STR("X"), STR("a\r\nB: c") },
-                                       .headers_count = 1 } };
-    send_and_wait(&f, &bad);
-    assert_string_equal(bad.err.text,
-                        "Get \"http://h/\": net/http: invalid header field value for \"X\"");
-    client_stop(&f);
 }
 
-static void http_client_call_fails_at_its_timeout(void **state)
+/* ---- Timeouts and cancellation ---- */
+
+static void call_without_response_fails_at_its_timeout(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct requested a = {
-        .call = { .method = STR("GET"), .url = url_of(&f, "/keep"), .timeout_ms = 50 }
-    };
-    send_and_wait(&f, &a);
-    assert_false(a.arrived);
-    assert_true(a.timed_out);
-    assert_int_equal(a.err.code, ERR_TIMEOUT);
-    assert_has(a.err.text, ": context deadline exceeded");
-    stop(&f);
+    const struct call *call = GET(server_url("/hang"), .timeout_ms = 50);
+
+    assert_false(call->has_response);
+    assert_true(call->timed_out);
+    assert_int_equal(call->error_code, ERR_TIMEOUT);
+    assert_contains(call->error, ": context deadline exceeded");
 }
 
-static void cancelled_http_call_gets_no_callback(void **state)
+static void cancelled_call_gets_no_callback(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
-    send_call(&f, &a);
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (kept(&f.peer) == 0) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(f.loop, 10);
-    }
-    http_client_cancel(f.client, &a.call);
-    http_client_cancel(f.client, &a.call);
-    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    send_and_wait(&f, &b);
-    assert_false(a.done);
-    stop(&f);
+    struct call *call = START_GET(server_url("/hang"));
+    RUN_LOOP_UNTIL(loop, requests_received() == 1);
+
+    http_client_cancel(client, &call->request);
+    http_client_cancel(client, &call->request); /* Cancelling again has no effect. */
+
+    GET(server_url("/")); /* A pending callback would run during this call. */
+    assert_false(call->is_done);
 }
 
-static void freeing_http_client_cancels_open_calls(void **state)
+static void freeing_the_client_cancels_open_calls(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/keep") } };
-    send_call(&f, &a);
-    loop_run_once(f.loop, 10);
-    stop(&f);
-    assert_true(a.done);
-    assert_int_equal(a.err.code, ERR_CANCELLED);
+    const struct call *call = START_GET(server_url("/hang"));
+    loop_run_once(loop, 10);
+
+    http_client_free(client);
+    client = NULL;
+
+    assert_true(call->is_done);
+    assert_int_equal(call->error_code, ERR_CANCELLED);
 }
 
-static void long_http_response_is_truncated_or_rejected(void **state)
+/* ---- Large bodies ---- */
+
+static void body_over_the_limit_is_truncated(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct requested a = {
-        .call = { .method = STR("GET"), .url = url_of(&f, "/big"), .response_bytes_max = 10 }
-    };
-    send_and_wait(&f, &a);
-    assert_true(a.arrived);
-    assert_true(a.body_cut);
-    assert_string_equal(a.body, "xxxxxxxxxx");
-    assert_int_equal(a.err.code, ERR_NONE);
-    struct requested b = { .call = { .method = STR("GET"),
-                                     .url = url_of(&f, "/big"),
-                                     .response_bytes_max = 10,
-                                     .fail_if_truncated = true } };
-    send_and_wait(&f, &b);
-    assert_int_equal(b.err.code, ERR_LIMIT);
-    struct buf into = { 0 };
-    struct requested c = { .call = { .method = STR("GET"),
-                                     .url = url_of(&f, "/big"),
-                                     .response_bytes_max = 1000000,
-                                     .body_into = &into } };
-    send_and_wait(&f, &c);
-    assert_int_equal(into.n, 200000);
-    buf_deinit(&into);
-    stop(&f);
+    const struct call *call = GET(server_url("/large"), .response_bytes_max = 10);
+
+    assert_true(call->has_response);
+    assert_true(call->body_truncated);
+    assert_str(call->body, "xxxxxxxxxx");
+    assert_int_equal(call->error_code, ERR_NONE);
 }
 
-struct streamed {
-    struct requested requested;
-    size_t bytes, stop_at;
-    struct fixture *f;
-    bool cancel;
-};
-
-static bool on_piece(void *arg, struct str bytes)
-{
-    struct requested *a = arg;
-    struct streamed *s = container_of(a, struct streamed, requested);
-    s->bytes += bytes.n;
-    if (s->cancel && s->bytes >= s->stop_at)
-        http_client_cancel(s->f->client, &a->call);
-    return s->stop_at == 0 || s->bytes < s->stop_at;
-}
-
-static void http_response_body_can_be_streamed_and_stopped(void **state)
+static void body_over_the_limit_is_an_error_with_fail_if_truncated(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct streamed all = { .requested.call = { .method = STR("GET"),
-                                                .url = url_of(&f, "/big"),
-                                                .on_body_chunk = on_piece } };
-    send_and_wait(&f, &all.requested);
-    assert_int_equal(all.bytes, 200000);
-    assert_true(all.requested.arrived);
-    struct streamed some = { .requested.call = { .method = STR("GET"),
-                                                 .url = url_of(&f, "/big"),
-                                                 .on_body_chunk = on_piece },
-                             .stop_at = 100 };
-    send_and_wait(&f, &some.requested);
-    assert_int_equal(some.requested.err.code, ERR_CANCELLED);
-    assert_true(some.bytes < 200000);
-    struct streamed gone = { .requested.call = { .method = STR("GET"),
-                                                 .url = url_of(&f, "/big"),
-                                                 .on_body_chunk = on_piece },
-                             .stop_at = 100,
-                             .cancel = true,
-                             .f = &f };
-    send_call(&f, &gone.requested);
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (gone.bytes == 0) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(f.loop, 10);
-    }
-    struct requested after = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    send_and_wait(&f, &after);
-    assert_false(gone.requested.done);
-    stop(&f);
+    const struct call *call =
+        GET(server_url("/large"), .response_bytes_max = 10, .fail_if_truncated = true);
+
+    assert_int_equal(call->error_code, ERR_LIMIT);
+}
+
+static void body_can_be_received_into_the_callers_buffer(void **state)
+{
+    (void)state;
+    struct buf body = { 0 };
+
+    GET(server_url("/large"), .response_bytes_max = 1000000, .body_into = &body);
+
+    assert_int_equal(body.n, LARGE_BODY_BYTES);
+    buf_deinit(&body);
+}
+
+static bool count_streamed_bytes(void *arg, struct str chunk)
+{
+    struct call *call = arg;
+    call->bytes_streamed += chunk.n;
+    return true;
+}
+
+static void chunk_callback_receives_the_whole_body(void **state)
+{
+    (void)state;
+    const struct call *call = GET(server_url("/large"), .on_body_chunk = count_streamed_bytes);
+
+    assert_true(call->has_response);
+    assert_int_equal(call->bytes_streamed, LARGE_BODY_BYTES);
+}
+
+static bool stop_after_100_bytes(void *arg, struct str chunk)
+{
+    struct call *call = arg;
+    call->bytes_streamed += chunk.n;
+    return call->bytes_streamed < 100;
+}
+
+static void chunk_callback_that_returns_false_ends_the_call(void **state)
+{
+    (void)state;
+    const struct call *call = GET(server_url("/large"), .on_body_chunk = stop_after_100_bytes);
+
+    assert_int_equal(call->error_code, ERR_CANCELLED);
+    assert_true(call->bytes_streamed < LARGE_BODY_BYTES);
+}
+
+static bool cancel_after_100_bytes(void *arg, struct str chunk)
+{
+    struct call *call = arg;
+    const bool wants_more = stop_after_100_bytes(call, chunk);
+    if (!wants_more)
+        http_client_cancel(client, &call->request);
+    return wants_more;
+}
+
+static void call_cancelled_in_its_chunk_callback_gets_no_result(void **state)
+{
+    (void)state;
+    const struct call *call =
+        START_GET(server_url("/large"), .on_body_chunk = cancel_after_100_bytes);
+
+    RUN_LOOP_UNTIL(loop, call->bytes_streamed >= 100);
+
+    GET(server_url("/")); /* A pending callback would run during this call. */
+    assert_false(call->is_done);
 }
 
 /* ---- Redirects ---- */
 
-static void http_redirects_turn_into_get_or_repeat_as_go_does(void **state)
+static void redirect_302_turns_post_into_get(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    snprintf(f.peer.location, sizeof f.peer.location, "/to?a=b");
-    f.peer.status = 302;
-    struct requested a = {
-        .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
-    };
-    send_and_wait(&f, &a);
-    assert_int_equal(a.status, 200);
-    assert_string_equal(f.peer.last.method, "GET");
-    assert_string_equal(f.peer.last.path, "/to?a=b");
-    assert_string_equal(f.peer.last.body, "");
-    assert_has(f.peer.last.headers, "Referer: http://127.0.0.1:");
-    assert_has(a.url, "/to?a=b");
-    f.peer.status = 307;
-    struct requested b = {
-        .call = { .method = STR("POST"), .url = url_of(&f, "/move"), .body = STR("data") }
-    };
-    send_and_wait(&f, &b);
-    assert_string_equal(f.peer.last.method, "POST");
-    assert_string_equal(f.peer.last.body, "data");
-    struct http_client_config stay = defaults();
-    stay.follow_redirects = false;
-    struct requested c = {
-        .call = { .method = STR("GET"), .url = url_of(&f, "/move"), .config = &stay }
-    };
-    send_and_wait(&f, &c);
-    assert_int_equal(c.status, 307);
-    snprintf(f.peer.location, sizeof f.peer.location, "/move");
-    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/move") } };
-    send_and_wait(&f, &d);
-    assert_has(d.err.text, ": stopped after 10 redirects");
-    stop(&f);
+    set_redirect(302, STR("/to?a=b"));
+
+    const struct call *call = POST(server_url("/redirect"), .body = STR("data"));
+
+    assert_200_ok(call);
+    assert_contains(call->final_url, "/to?a=b");
+    assert_str(last_request().method, "GET");
+    assert_str(last_request().target, "/to?a=b");
+    assert_str(last_request().body, "");
+    assert_contains(last_request().headers, "Referer: http://127.0.0.1:");
 }
 
+static void redirect_307_repeats_method_and_body(void **state)
+{
+    (void)state;
+    set_redirect(307, STR("/to?a=b"));
+
+    POST(server_url("/redirect"), .body = STR("data"));
+
+    assert_str(last_request().method, "POST");
+    assert_str(last_request().target, "/to?a=b");
+    assert_str(last_request().body, "data");
+}
+
+static void redirect_is_returned_if_follow_redirects_is_off(void **state)
+{
+    (void)state;
+    set_redirect(307, STR("/to?a=b"));
+    config.follow_redirects = false;
+
+    assert_int_equal(GET(server_url("/redirect"), .config = &config)->status, 307);
+}
+
+static void redirect_loop_stops_after_10_redirects(void **state)
+{
+    (void)state;
+    set_redirect(307, STR("/redirect"));
+
+    assert_contains(GET(server_url("/redirect"))->error, ": stopped after 10 redirects");
+}
+
+static void configure_basic_auth_and_secret_headers(void)
+{
+    static struct http_basic_auth basic_auth = { .username = STR_INIT("u"),
+                                                 .password = STR_INIT("p") };
+    static struct str value = STR_INIT("public");
+    static struct str secret = STR_INIT("secret");
+    static struct str cookie = STR_INIT("session=secret");
+    static struct http_header_config headers[] = {
+        { .name = STR_INIT("x-key"), .values = { &value, 1 }, .secrets = { &secret, 1 } },
+        { .name = STR_INIT("Cookie"), .values = { &cookie, 1 } },
+    };
+    config.basic_auth = &basic_auth;
+    config.http_headers = headers;
+    config.http_headers_count = ARRAY_LEN(headers);
+}
+
+static void same_host_redirect_keeps_credentials(void **state)
+{
+    (void)state;
+    configure_basic_auth_and_secret_headers();
+    set_redirect(302, STR("/here"));
+
+    GET(server_url("/redirect"), .config = &config);
+
+    assert_str(last_request().target, "/here");
+    assert_contains(last_request().headers, "Authorization: Basic dTpw\n"); /* u:p */
+    assert_contains(last_request().headers, "X-Key: secret\n");
+}
+
+/* For the client, localhost and 127.0.0.1 are different hosts. */
 static void cross_host_redirect_drops_credentials(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct http_client_config c = defaults();
-    c.basic_auth = &(struct http_basic_auth){ .username = STR("u"), .password = STR("p") };
-    struct http_header_config extra[] = {
-        { .name = STR("x-key"),
-          .values = { &(struct str){ "open", 4 }, 1 },
-          .secrets = { &(struct str){ "hidden", 6 }, 1 } },
-        { .name = STR("Cookie"), .values = { &(struct str){ "a=hidden", 8 }, 1 } },
-    };
-    c.http_headers = extra;
-    c.http_headers_count = ARRAY_LEN(extra);
-    f.peer.status = 302;
-    snprintf(f.peer.location, sizeof f.peer.location, "/here");
-    struct requested a = { .call = {
-                               .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
-    send_and_wait(&f, &a);
-    assert_string_equal(f.peer.last.path, "/here");
-    assert_has(f.peer.last.headers, "Authorization: Basic dTpw\n");
-    assert_has(f.peer.last.headers, "X-Key: hidden\n");
-    snprintf(f.peer.location, sizeof f.peer.location, "http://localhost:%u/there",
-             (unsigned)http_server_port(f.peer.server, 0));
-    struct requested b = { .call = {
-                               .method = STR("GET"), .url = url_of(&f, "/move"), .config = &c } };
-    send_and_wait(&f, &b);
-    assert_int_equal(b.status, 200);
-    assert_string_equal(f.peer.last.path, "/there");
-    assert_has_not(f.peer.last.headers, "Authorization");
-    assert_has_not(f.peer.last.headers, "hidden");
-    assert_has(f.peer.last.headers, "X-Key: open\n");
-    stop(&f);
+    configure_basic_auth_and_secret_headers();
+    set_redirect(302, FORMAT("http://localhost:%u/there", port_of(server)));
+
+    assert_200_ok(GET(server_url("/redirect"), .config = &config));
+
+    assert_str(last_request().target, "/there");
+    assert_lacks(last_request().headers, "Authorization");
+    assert_lacks(last_request().headers, "secret");
+    assert_contains(last_request().headers, "X-Key: public\n");
 }
 
 /* ---- Credentials ---- */
 
-static void write_file(const char *path, const char *text)
+static void write_file(struct str path, struct str content)
 {
-    FILE *file = fopen(path, "w");
+    FILE *file = fopen(path.p, "w");
     assert_non_null(file);
-    fputs(text, file);
+    assert_int_equal(fwrite(content.p, 1, content.n, file), content.n);
     fclose(file);
 }
 
-static void http_client_credentials_are_inline_or_reread_from_files(void **state)
+/* Returns the path of a new file, which the caller removes. */
+static struct str temporary_file(struct str content)
 {
-    (void)state;
-    struct fixture f;
-    start(&f);
     char path[] = "/tmp/http_client_test.XXXXXX";
     close(mkstemp(path));
-    struct http_client_config c = defaults();
-    struct http_authorization auth = { .type = STR("Token"), .credentials_file = str_c(path) };
-    c.authorization = &auth;
-    write_file(path, "one\n");
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &a);
-    assert_has(f.peer.last.headers, "Authorization: Token one\n");
-    write_file(path, "two\n");
-    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &b);
-    assert_has(f.peer.last.headers, "Authorization: Token two\n");
-    const struct http_header own = { STR("Authorization"), STR("Mine") };
-    struct requested own_header = { .call = { .method = STR("GET"),
-                                              .url = url_of(&f, "/"),
-                                              .config = &c,
-                                              .headers = &own,
-                                              .headers_count = 1 } };
-    send_and_wait(&f, &own_header);
-    assert_has(f.peer.last.headers, "Authorization: Mine\n");
-    assert_has_not(f.peer.last.headers, "Token");
-    unlink(path);
-    struct requested d = { .call = {
-                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    send_and_wait(&f, &d);
-    char want[256];
-    snprintf(want, sizeof want,
-             "Get \"http://h/\": unable to read authorization credentials: unable to read file %s: "
-             "open %s: no such file "
-             "or directory",
-             path, path);
-    assert_string_equal(d.err.text, want);
-    char url[128];
-    snprintf(url, sizeof url, "http://us%%40er:pw@127.0.0.1:%u/",
-             (unsigned)http_server_port(f.peer.server, 0));
-    struct requested e = { .call = { .method = STR("GET"), .url = str_c(url) } };
-    send_and_wait(&f, &e);
-    assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
-    auth = (struct http_authorization){ .credentials = STR("of another") };
-    struct requested both = { .call = { .method = STR("GET"), .url = str_c(url), .config = &c } };
-    send_and_wait(&f, &both);
-    assert_has(f.peer.last.headers, "Authorization: Basic dXNAZXI6cHc=\n");
-    stop(&f);
+    write_file(str_c(path), content);
+    return FORMAT("%s", path);
 }
 
-static void an_oauth_token_is_fetched_once_and_shared(void **state)
+static void credentials_file_is_read_for_each_call(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct http_client_config c = defaults();
-    struct http_oauth2_config o = { .client_id = STR("id"),
-                                    .client_secret = STR("s&cret"),
-                                    .token_url = url_of(&f, "/token"),
-                                    .scopes = { (struct str[]){ STR_INIT("a"), STR_INIT("b") },
-                                                2 } };
-    c.oauth2 = &o;
-    struct requested a[3];
-    memset(a, 0, sizeof a);
-    for (size_t i = 0; i < 3; i++) {
-        a[i].call =
-            (struct http_call){ .method = STR("GET"), .url = url_of(&f, "/"), .config = &c };
-        send_call(&f, &a[i]);
-    }
-    for (size_t i = 0; i < 3; i++) {
-        wait_done(&f, &a[i]);
-        assert_int_equal(a[i].status, 200);
-    }
-    assert_int_equal(f.peer.tokens, 1);
-    assert_has(f.peer.last.headers, "Authorization: Bearer tok1\n");
-    struct requested b = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &b);
-    assert_int_equal(f.peer.tokens, 1);
-    o.client_secret = STR("other"); /* A different secret needs a new token. */
-    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &d);
-    assert_int_equal(f.peer.tokens, 2);
-    assert_has(f.peer.last.headers, "Authorization: Bearer tok2\n");
-    stop(&f);
+    const struct str path = temporary_file(STR("one\n"));
+    config.authorization =
+        &(struct http_authorization){ .type = STR("Token"), .credentials_file = path };
+
+    GET(server_url("/"), .config = &config);
+    assert_contains(last_request().headers, "Authorization: Token one\n");
+
+    write_file(path, STR("two\n"));
+    GET(server_url("/"), .config = &config);
+    assert_contains(last_request().headers, "Authorization: Token two\n");
+    unlink(path.p);
 }
 
-static void oauth_token_fetch_retries_with_form_and_reports_errors(void **state)
+static void call_fails_after_its_credentials_file_is_removed(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    struct http_client_config c = defaults();
-    struct http_oauth2_config o = { .client_id = STR("id"),
-                                    .client_secret = STR("s&cret"),
-                                    .token_url = url_of(&f, "/token") };
-    c.oauth2 = &o;
-    f.peer.only_params = true;
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &a);
-    assert_int_equal(a.status, 200);
-    assert_int_equal(f.peer.tokens, 1);
-    o.token_url = url_of(&f, "/move"); /* This endpoint fails with both authentication styles. */
-    f.peer.status = 403;
-    struct requested b = { .call = {
-                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    send_and_wait(&f, &b);
-    assert_string_equal(b.err.text,
-                        "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
-    assert_string_equal(f.peer.last.body,
-                        "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
-    o.client_secret = STR_EMPTY;
-    struct requested d = { .call = {
-                               .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
-    send_and_wait(&f, &d);
-    assert_string_equal(f.peer.last.body, "client_id=id&grant_type=client_credentials");
-    stop(&f);
+    const struct str path = temporary_file(STR("one\n"));
+    config.authorization =
+        &(struct http_authorization){ .type = STR("Token"), .credentials_file = path };
+    assert_200_ok(GET(server_url("/"), .config = &config));
+
+    unlink(path.p);
+    const struct call *call = GET(STR("http://h/"), .config = &config);
+
+    const struct str expected =
+        FORMAT("Get \"http://h/\": unable to read authorization credentials: "
+               "unable to read file %s: open %s: no such file or directory",
+               path.p, path.p);
+    assert_str(call->error, expected.p);
+}
+
+static void authorization_header_of_a_call_overrides_the_configuration(void **state)
+{
+    (void)state;
+    const struct str path = temporary_file(STR("one\n"));
+    config.authorization =
+        &(struct http_authorization){ .type = STR("Token"), .credentials_file = path };
+    const struct http_header header = { .name = STR("Authorization"), .value = STR("Mine") };
+
+    GET(server_url("/"), .config = &config, .headers = &header, .headers_count = 1);
+
+    assert_contains(last_request().headers, "Authorization: Mine\n");
+    assert_lacks(last_request().headers, "Token");
+    unlink(path.p);
+}
+
+static void credentials_in_url_are_decoded_and_sent_as_basic_auth(void **state)
+{
+    (void)state;
+    GET(FORMAT("http://%s@127.0.0.1:%u/", "us%40er:pw", port_of(server)));
+
+    assert_contains(last_request().headers, "Authorization: Basic dXNAZXI6cHc=\n"); /* us@er:pw */
+}
+
+static void credentials_in_url_override_the_configuration(void **state)
+{
+    (void)state;
+    config.authorization = &(struct http_authorization){ .credentials = STR("configured") };
+
+    GET(FORMAT("http://%s@127.0.0.1:%u/", "us%40er:pw", port_of(server)), .config = &config);
+
+    assert_contains(last_request().headers, "Authorization: Basic dXNAZXI6cHc=\n"); /* us@er:pw */
+}
+
+/* ---- OAuth 2.0 ---- */
+
+static struct http_oauth2_config oauth2;
+
+static void configure_oauth2(struct str token_url)
+{
+    oauth2 = (struct http_oauth2_config){ .client_id = STR("id"),
+                                          .client_secret = STR("s&cret"),
+                                          .token_url = token_url };
+    config.oauth2 = &oauth2;
+}
+
+static void oauth_token_is_shared_by_concurrent_and_later_calls(void **state)
+{
+    (void)state;
+    struct str scopes[] = { STR("a"), STR("b") };
+    configure_oauth2(server_url("/token/basic-auth-only"));
+    oauth2.scopes = (struct str_list){ scopes, ARRAY_LEN(scopes) };
+
+    struct call *concurrent[3];
+    for (size_t i = 0; i < ARRAY_LEN(concurrent); i++)
+        concurrent[i] = START_GET(server_url("/"), .config = &config);
+    for (size_t i = 0; i < ARRAY_LEN(concurrent); i++)
+        assert_200_ok(await_call(concurrent[i]));
+    assert_int_equal(tokens_issued(), 1);
+    assert_contains(last_request().headers, "Authorization: Bearer token1\n");
+
+    GET(server_url("/"), .config = &config);
+    assert_int_equal(tokens_issued(), 1);
+}
+
+static void changed_oauth_secret_fetches_a_new_token(void **state)
+{
+    (void)state;
+    configure_oauth2(server_url("/token/basic-auth-only"));
+    GET(server_url("/"), .config = &config);
+
+    oauth2.client_secret = STR("other");
+    GET(server_url("/"), .config = &config);
+
+    assert_int_equal(tokens_issued(), 2);
+    assert_contains(last_request().headers, "Authorization: Bearer token2\n");
+}
+
+static void oauth_falls_back_from_basic_auth_to_form_credentials(void **state)
+{
+    (void)state;
+    configure_oauth2(server_url("/token/form-only"));
+
+    assert_200_ok(GET(server_url("/"), .config = &config));
+
+    assert_int_equal(tokens_issued(), 1);
+}
+
+static void call_fails_if_a_new_token_url_rejects_the_credentials(void **state)
+{
+    (void)state;
+    configure_oauth2(server_url("/token/form-only"));
+    assert_200_ok(GET(server_url("/"), .config = &config));
+
+    oauth2.token_url = server_url("/forbidden");
+    const struct call *call = GET(STR("http://h/"), .config = &config);
+
+    assert_str(call->error,
+               "Get \"http://h/\": oauth2: cannot fetch token: 403 Forbidden\nResponse: ");
+    assert_str(last_request().body,
+               "client_id=id&client_secret=s%26cret&grant_type=client_credentials");
+}
+
+static void empty_oauth_secret_is_omitted_from_the_form(void **state)
+{
+    (void)state;
+    configure_oauth2(server_url("/forbidden")); /* The token request is then the last request. */
+    oauth2.client_secret = STR_EMPTY;
+
+    GET(STR("http://h/"), .config = &config);
+
+    assert_str(last_request().body, "client_id=id&grant_type=client_credentials");
 }
 
 /* ---- Proxies ---- */
 
-struct raw_peer { /* A server that sends a fixed response on one connection. */
-    int listener;
-    uint16_t port;
-    const char *reply;
-    struct buf got;
-    struct thread thread;
-};
-
-static void serve_once(void *arg)
+static void configure_proxy_with_connect_header(struct str proxy_url)
 {
-    struct raw_peer *p = arg;
-    int fd = accept(p->listener, NULL, NULL);
-    if (fd < 0)
-        return;
-    char chunk[4096];
-    while (!p->got.p || !strstr(p->got.p, "\r\n\r\n")) {
-        ssize_t n = recv(fd, chunk, sizeof chunk, 0);
-        if (n <= 0)
-            break;
-        buf_append(&p->got, chunk, (size_t)n);
-    }
-    (void)!send(fd, p->reply, strlen(p->reply), MSG_NOSIGNAL);
-    close(fd);
+    static struct str value = STR_INIT("for the proxy");
+    static struct str_lists_entry header = { STR_INIT("X-Connect-Header"), { &value, 1 } };
+    config.proxy.proxy_url = proxy_url;
+    config.proxy.proxy_connect_header = (struct str_lists){ &header, 1 };
 }
 
-static void raw_start(struct raw_peer *p, const char *reply)
-{
-    struct err err;
-    memset(p, 0, sizeof *p);
-    p->listener = listen_any(&p->port);
-    p->reply = reply;
-    assert_true(thread_start(&p->thread, "raw", serve_once, p, &err));
-}
-
-static void raw_stop(struct raw_peer *p)
-{
-    shutdown(p->listener, SHUT_RDWR);
-    thread_join(&p->thread);
-    close(p->listener);
-    buf_deinit(&p->got);
-}
-
-static void http_proxy_gets_absolute_url_or_connect_with_headers(void **state)
+static void proxy_receives_http_request_with_absolute_url(void **state)
 {
     (void)state;
-    struct fixture f;
-    struct raw_peer p;
-    client_start(&f, 0);
-    raw_start(&p, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi");
-    char proxy[64];
-    struct http_client_config c = defaults();
-    struct str value = STR("for the proxy");
-    struct str_lists_entry entry = { STR("X-Proxy"), { &value, 1 } };
-    c.proxy.proxy_connect_header = (struct str_lists){ &entry, 1 };
-    snprintf(proxy, sizeof proxy, "http://u:p@127.0.0.1:%u", (unsigned)p.port);
-    c.proxy.proxy_url = str_c(proxy);
-    struct requested a = {
-        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/path"), .config = &c }
-    };
-    send_and_wait(&f, &a);
-    assert_string_equal(a.err.text, "");
-    assert_string_equal(a.body, "hi");
-    assert_has(p.got.p, "GET http://nope.invalid/path HTTP/1.1\r\n");
-    assert_has(p.got.p, "Proxy-Authorization: Basic dTpw\r\n");
-    assert_has_not(p.got.p, "X-Proxy");
-    raw_stop(&p);
+    configure_proxy_with_connect_header(FORMAT("http://u:p@127.0.0.1:%u", raw_server_listen()));
 
-    raw_start(&p, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
-    snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)p.port);
-    c.proxy.proxy_url = str_c(proxy);
-    struct requested b = {
-        .call = { .method = STR("GET"), .url = STR("https://nope.invalid/"), .config = &c }
-    };
-    send_and_wait(&f, &b);
-    assert_string_equal(b.err.text, "Get \"https://nope.invalid/\": Forbidden");
-    assert_has(p.got.p, "CONNECT nope.invalid:443 HTTP/1.1\r\n");
-    assert_has(p.got.p, "X-Proxy: for the proxy\r\n");
-    assert_has_not(p.got.p, "Test/1");
-    raw_stop(&p);
+    struct call *call = START_GET(STR("http://nope.invalid/path"), .config = &config);
+    const struct str request = raw_server_respond_and_close(
+        "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi");
 
-    uint16_t port;
-    close(listen_any(&port));
-    snprintf(proxy, sizeof proxy, "http://127.0.0.1:%u", (unsigned)port);
-    struct requested d = {
-        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
-    };
-    send_and_wait(&f, &d);
-    char want[256];
-    snprintf(want, sizeof want,
-             "Get \"http://nope.invalid/\": proxyconnect tcp: dial tcp 127.0.0.1:%u: connect: "
-             "connection refused",
-             (unsigned)port);
-    assert_string_equal(d.err.text, want);
-    client_stop(&f);
+    assert_contains(request, "GET http://nope.invalid/path HTTP/1.1\r\n");
+    assert_contains(request, "Proxy-Authorization: Basic dTpw\r\n"); /* u:p */
+    assert_lacks(request, "X-Connect-Header");
+    assert_200_ok(await_call(call));
+    assert_str(call->body, "hi");
 }
 
-static void http_client_proxy_environment_is_used_only_when_enabled(void **state)
+static void proxy_receives_connect_for_https_and_can_reject_it(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
+    configure_proxy_with_connect_header(FORMAT("http://127.0.0.1:%u", raw_server_listen()));
+
+    struct call *call = START_GET(STR("https://nope.invalid/"), .config = &config);
+    const struct str request =
+        raw_server_respond_and_close("HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
+
+    assert_contains(request, "CONNECT nope.invalid:443 HTTP/1.1\r\n");
+    assert_contains(request, "X-Connect-Header: for the proxy\r\n");
+    assert_lacks(request, "Test/1"); /* The client's User-Agent. */
+    assert_str(await_call(call)->error, "Get \"https://nope.invalid/\": Forbidden");
+}
+
+static void unreachable_proxy_is_named_in_the_error(void **state)
+{
+    (void)state;
+    const unsigned port = closed_port();
+    configure_proxy_with_connect_header(FORMAT("http://127.0.0.1:%u", port));
+
+    const struct call *call = GET(STR("http://nope.invalid/"), .config = &config);
+
+    const struct str expected = FORMAT("Get \"http://nope.invalid/\": proxyconnect tcp: "
+                                       "dial tcp 127.0.0.1:%u: connect: connection refused",
+                                       port);
+    assert_str(call->error, expected.p);
+}
+
+/* libcurl uses these variables unless the client prevents it. Nothing listens on port 1. */
+static void set_libcurl_proxy_variables(void)
+{
     setenv("http_proxy", "http://127.0.0.1:1", 1);
     setenv("all_proxy", "http://127.0.0.1:1", 1);
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/") } };
-    send_and_wait(&f, &a);
-    assert_int_equal(a.status, 200);
-    http_client_free(f.client);
-    static const char *const env[] = { "HTTP_PROXY=http://127.0.0.1:1", "NO_PROXY=.skip.invalid",
-                                       NULL };
-    f.client = http_client_new(f.loop, &(struct http_client_options){ .environ = env });
-    struct http_client_config c = defaults();
-    c.proxy.proxy_from_environment = true;
-    struct requested b = {
-        .call = { .method = STR("GET"), .url = STR("http://nope.invalid/"), .config = &c }
-    };
-    send_and_wait(&f, &b);
-    assert_has(b.err.text, "proxyconnect tcp: dial tcp 127.0.0.1:1");
-    struct requested d = {
-        .call = { .method = STR("GET"), .url = STR("http://a.skip.invalid/"), .config = &c }
-    };
-    send_and_wait(&f, &d);
-    assert_has(d.err.text, "lookup a.skip.invalid: no such host");
-    unsetenv("http_proxy");
-    unsetenv("all_proxy");
-    stop(&f);
 }
 
-static void malformed_http_responses_are_errors(void **state)
+static void unset_libcurl_proxy_variables(void)
+{
+    unsetenv("http_proxy");
+    unsetenv("all_proxy");
+}
+
+static void proxy_variables_are_ignored_by_default(void **state)
 {
     (void)state;
-    static const struct {
-        const char *reply, *want;
-        bool arrived;
-    } cases[] = {
-        { "", ": EOF", false },
-        { "nonsense\r\n\r\n", "malformed HTTP response", false },
-        { "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc", ": unexpected EOF", true },
-    };
-    struct fixture f;
-    client_start(&f, 0);
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct raw_peer p;
-        char url[64];
-        raw_start(&p, cases[i].reply);
-        snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)p.port);
-        struct requested a = { .call = { .method = STR("GET"), .url = str_c(url) } };
-        send_and_wait(&f, &a);
-        assert_has(a.err.text, cases[i].want);
-        assert_int_equal(a.arrived, cases[i].arrived);
-        raw_stop(&p);
-    }
-    client_stop(&f);
+    set_libcurl_proxy_variables();
+
+    assert_200_ok(GET(server_url("/")));
+
+    unset_libcurl_proxy_variables();
+}
+
+static void proxy_from_environment_applies_http_proxy_and_no_proxy(void **state)
+{
+    (void)state;
+    static const char *const environment[] = { "HTTP_PROXY=http://127.0.0.1:1",
+                                               "NO_PROXY=.skip.invalid", NULL };
+    set_libcurl_proxy_variables();
+    RESTART_CLIENT(.environ = environment);
+    config.proxy.proxy_from_environment = true;
+
+    const struct call *proxied = GET(STR("http://nope.invalid/"), .config = &config);
+    const struct call *direct = GET(STR("http://a.skip.invalid/"), .config = &config);
+
+    assert_contains(proxied->error, "proxyconnect tcp: dial tcp 127.0.0.1:1");
+    assert_contains(direct->error, "lookup a.skip.invalid: no such host");
+    unset_libcurl_proxy_variables();
 }
 
 /* ---- TLS ---- */
 
-struct certs {
-    struct cert ca, other_ca, server, client;
-};
+static struct cert trusted_ca, other_ca, server_cert, client_cert, untrusted_client_cert;
 
-static void certs_make(struct certs *c)
+static int make_certificates(void **state)
 {
-    cert_make(&c->ca, "ca", NULL, NULL, NULL, 10);
-    cert_make(&c->other_ca, "other", NULL, NULL, NULL, 10);
-    cert_make(&c->server, "server", &c->ca, "srv.test", LOOPBACK_IP, 10);
-    cert_make(&c->client, "client", &c->ca, "client.test", NULL, 10);
+    (void)state;
+    enum { VALID_DAYS = 10 };
+    cert_make(&trusted_ca, "ca", /*signer=*/NULL, /*dns=*/NULL, /*ip=*/NULL, VALID_DAYS);
+    cert_make(&other_ca, "other", /*signer=*/NULL, /*dns=*/NULL, /*ip=*/NULL, VALID_DAYS);
+    cert_make(&server_cert, "server", &trusted_ca, "srv.test", LOOPBACK_IP, VALID_DAYS);
+    cert_make(&client_cert, "client", &trusted_ca, "client.test", /*ip=*/NULL, VALID_DAYS);
+    cert_make(&untrusted_client_cert, "untrusted", &other_ca, /*dns=*/NULL, /*ip=*/NULL,
+              VALID_DAYS);
+    return 0;
 }
 
-static void certs_free(struct certs *c)
+static int free_certificates(void **state)
 {
-    cert_free(&c->ca);
-    cert_free(&c->other_ca);
-    cert_free(&c->server);
-    cert_free(&c->client);
+    (void)state;
+    cert_free(&trusted_ca);
+    cert_free(&other_ca);
+    cert_free(&server_cert);
+    cert_free(&client_cert);
+    cert_free(&untrusted_client_cert);
+    return 0;
 }
 
-static void tls_start(struct fixture *f, const struct certs *c, enum tls_client_auth auth)
+/* Restarts the server with TLS, and makes the client's configuration trust its CA. */
+static void use_trusted_https_server(enum tls_client_auth client_auth)
 {
-    const struct tls_server_spec spec = { .cert = cert_pem(&c->server),
-                                          .key = key_pem(&c->server),
-                                          .client_ca = auth ? cert_pem(&c->ca) : STR_EMPTY,
-                                          .client_auth = auth };
+    struct tls_server_spec spec = { .cert = cert_pem(&server_cert),
+                                    .key = key_pem(&server_cert),
+                                    .client_auth = client_auth };
+    if (client_auth != TLS_CLIENT_AUTH_NONE)
+        spec.client_ca = cert_pem(&trusted_ca);
     struct err err;
-    client_start(f, 0);
     struct tls_server *tls = tls_server_load(&spec, fs_posix(), &err);
     if (!tls)
         fail_msg("%s", err.text);
-    peer_start(&f->peer, tls);
+
+    stop_server(server);
+    server = start_server("127.0.0.1:0", tls);
+    config.tls_config.ca = cert_pem(&trusted_ca);
 }
 
-static void https_server_is_verified_by_ca_and_name(void **state)
+static void server_certificate_must_be_signed_by_the_configured_ca(void **state)
 {
     (void)state;
-    struct certs certs;
-    struct fixture f;
-    certs_make(&certs);
-    tls_start(&f, &certs, TLS_CLIENT_AUTH_NONE);
-    struct http_client_config c = defaults();
-    c.tls_config.ca = cert_pem(&certs.ca);
-    struct requested a = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &a);
-    assert_string_equal(a.err.text, "");
-    assert_int_equal(a.status, 200);
-    c.tls_config.ca = cert_pem(&certs.other_ca);
+    use_trusted_https_server(TLS_CLIENT_AUTH_NONE);
+    assert_200_ok(GET(server_url("/"), .config = &config));
 
-    /* The call must reuse neither the verified connection above nor a failed one. */
-    for (int i = 0; i < 2; i++) {
-        struct requested b = { .call = {
-                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-        send_and_wait(&f, &b);
-        assert_has(
-            b.err.text,
+    config.tls_config.ca = cert_pem(&other_ca);
+
+    /* The client must reuse neither the verified connection above nor a failed one. */
+    for (int attempt = 0; attempt < 2; attempt++)
+        assert_contains(
+            GET(server_url("/"), .config = &config)->error,
             ": tls: failed to verify certificate: x509: certificate signed by unknown authority");
-    }
-    unsigned seen = f.peer.count;
-    c.tls_config.insecure_skip_verify = true;
-    struct requested d = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &d);
-    assert_int_equal(d.status, 200);
-    assert_int_equal(f.peer.count, seen + 1);
-    c.tls_config.insecure_skip_verify = false;
-    struct requested again = { .call = {
-                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &again); /* It must not reuse an unverified connection either. */
-    assert_false(again.arrived);
-    c.tls_config.ca = cert_pem(&certs.ca);
-    c.tls_config.server_name = STR("srv.test");
-    struct requested e = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &e);
-    assert_string_equal(e.err.text, "");
-    assert_has(f.peer.last.headers, "Host: 127.0.0.1:");
-    c.tls_config.server_name = STR("else.test");
-    struct requested g = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &g);
-    assert_has(g.err.text, "tls: failed to verify certificate: x509: certificate is valid for "
-                           "srv.test, not else.test");
-    c.tls_config.server_name = STR_EMPTY;
-    c.tls_config.max_version = HTTP_TLS_11;
-    struct requested h = { .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &h);
-    assert_false(h.arrived);
-    stop(&f);
-    certs_free(&certs);
 }
 
-static void tls_client_certificate_is_sent_and_reloaded_on_change(void **state)
+static void insecure_skip_verify_applies_only_to_calls_that_set_it(void **state)
 {
     (void)state;
-    struct certs certs;
-    struct fixture f;
-    certs_make(&certs);
-    tls_start(&f, &certs, TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY);
-    char cert_path[] = "/tmp/http_client_test.XXXXXX", key_path[] = "/tmp/http_client_test.XXXXXX";
-    close(mkstemp(cert_path));
-    close(mkstemp(key_path));
-    struct http_client_config c = defaults();
-    c.tls_config.ca = cert_pem(&certs.ca);
-    struct requested none = { .call = {
-                                  .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &none);
-    assert_false(none.arrived);
-    c.tls_config.cert = cert_pem(&certs.client);
-    c.tls_config.key = key_pem(&certs.client);
-    struct requested inline_pair = {
-        .call = { .method = STR("GET"), .url = url_of(&f, "/"), .config = &c }
-    };
-    send_and_wait(&f, &inline_pair);
-    assert_string_equal(inline_pair.err.text, "");
-    assert_int_equal(inline_pair.status, 200);
-    c.tls_config.cert = c.tls_config.key = STR_EMPTY;
-    c.tls_config.cert_file = str_c(cert_path);
-    c.tls_config.key_file = str_c(key_path);
-    struct cert untrusted;
-    cert_make(&untrusted, "untrusted", &certs.other_ca, NULL, NULL, 10);
-    write_file(cert_path, (const char *)untrusted.crt_pem.data);
-    write_file(key_path, (const char *)untrusted.key_pem.data);
-    struct requested wrong = { .call = {
-                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &wrong);
-    assert_false(wrong.arrived);
-    write_file(cert_path, (const char *)certs.client.crt_pem.data);
-    write_file(key_path, (const char *)certs.client.key_pem.data);
-    struct requested right = { .call = {
-                                   .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &right);
-    assert_string_equal(right.err.text, "");
-    assert_int_equal(right.status, 200);
-    unlink(cert_path);
-    struct requested lost = { .call = {
-                                  .method = STR("GET"), .url = url_of(&f, "/"), .config = &c } };
-    send_and_wait(&f, &lost);
-    assert_has(lost.err.text, "unable to read specified client cert (");
-    unlink(key_path);
-    cert_free(&untrusted);
-    stop(&f);
-    certs_free(&certs);
+    use_trusted_https_server(TLS_CLIENT_AUTH_NONE);
+    config.tls_config.ca = cert_pem(&other_ca);
+    assert_false(GET(server_url("/"), .config = &config)->has_response);
+
+    config.tls_config.insecure_skip_verify = true;
+    assert_200_ok(GET(server_url("/"), .config = &config));
+    assert_int_equal(requests_received(), 1);
+
+    /* The client must not reuse the unverified connection. */
+    config.tls_config.insecure_skip_verify = false;
+    assert_false(GET(server_url("/"), .config = &config)->has_response);
 }
 
-/* ---- Slots ---- */
-
-static void unresponsive_http_host_leaves_connections_for_others(void **state)
+static void server_name_is_verified_but_does_not_change_the_host_header(void **state)
 {
     (void)state;
-    enum { DEAD = 20, LIVE = 20 };
-    struct fixture f;
-    struct peer live;
-    client_start(&f, 4);
-    peer_start(&f.peer, NULL);
-    peer_start(&live, NULL);
-    static struct requested dead[DEAD], fine[LIVE];
-    memset(dead, 0, sizeof dead);
-    memset(fine, 0, sizeof fine);
-    char url[64];
-    snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)http_server_port(live.server, 0));
-    for (size_t i = 0; i < DEAD; i++) {
-        dead[i].call = (struct http_call){ .method = STR("GET"),
-                                           .url = url_of(&f, "/keep"),
-                                           .timeout_ms = 300 };
-        send_call(&f, &dead[i]);
-    }
-    for (size_t i = 0; i < LIVE; i++) {
-        fine[i].call = (struct http_call){ .method = STR("GET"), .url = str_c(url) };
-        send_call(&f, &fine[i]);
-    }
-    assert_true(gauge_get(&http_client_stats(f.client)->waiting) > 0);
-    for (size_t i = 0; i < LIVE; i++) {
-        wait_done(&f, &fine[i]);
-        assert_int_equal(fine[i].status, 200);
-    }
-    assert_false(dead[0].done);
-    assert_true(gauge_get(&http_client_stats(f.client)->connections) <= 4);
-    for (size_t i = 0; i < DEAD; i++) {
-        wait_done(&f, &dead[i]);
-        assert_true(dead[i].timed_out);
-    }
-    assert_true(gauge_get(&http_client_stats(f.client)->waiting) == 0);
-    assert_true(gauge_get(&http_client_stats(f.client)->connections) == 0);
-    stop(&f);
-    peer_stop(&live);
+    use_trusted_https_server(TLS_CLIENT_AUTH_NONE);
+    assert_200_ok(GET(server_url("/"), .config = &config));
+
+    config.tls_config.server_name = STR("srv.test");
+    assert_200_ok(GET(server_url("/"), .config = &config));
+    assert_contains(last_request().headers, "Host: 127.0.0.1:");
+
+    config.tls_config.server_name = STR("else.test");
+    assert_contains(GET(server_url("/"), .config = &config)->error,
+                    "tls: failed to verify certificate: x509: certificate is valid for srv.test, "
+                    "not else.test");
 }
 
-static void hanging_http_callers_leave_a_connection_to_the_same_host(void **state)
+static void call_fails_if_max_version_is_below_tls_1_2(void **state)
 {
     (void)state;
-    enum { SLOTS = 32, OWNERS = 6, HANGING = OWNERS * SLOTS };
-    static struct requested hanging[HANGING], fine;
-    struct fixture f;
-    client_start(&f, SLOTS);
-    peer_start(&f.peer, NULL);
+    use_trusted_https_server(TLS_CLIENT_AUTH_NONE);
+    assert_200_ok(GET(server_url("/"), .config = &config));
 
-    /* These owners have just had a response, so they count as healthy. */
-    for (uint64_t owner = 1; owner <= OWNERS; owner++) {
-        fine = (struct requested){ .call = { .url = url_of(&f, "/"), .owner = owner } };
-        send_call(&f, &fine);
-        wait_done(&f, &fine);
-    }
-    for (size_t i = 0; i < HANGING; i++) {
-        hanging[i].call = (struct http_call){ .url = url_of(&f, "/keep"), .owner = 1 + i / SLOTS };
-        send_call(&f, &hanging[i]);
-        loop_run_once(f.loop, 0);
-    }
+    config.tls_config.max_version = HTTP_TLS_11;
 
-    fine = (struct requested){ .call = { .url = url_of(&f, "/"), .owner = OWNERS + 1 } };
-    send_call(&f, &fine);
-    wait_done(&f, &fine);
-    assert_int_equal(fine.status, 200);
-    stop(&f);
+    assert_false(GET(server_url("/"), .config = &config)->has_response);
 }
 
-/* 127.0.0.2, 127.0.0.3 and so on count as separate hosts. The unresponsive server listens on all of
- * them. */
-static void many_dead_http_hosts_do_not_starve_healthy_host(void **state)
+static void inline_client_certificate_is_sent(void **state)
 {
     (void)state;
-    enum { SLOTS = 8, DEAD = 30 };
-    struct fixture f;
-    client_start(&f, SLOTS);
-    peer_listen(&f.peer, STR("0.0.0.0:0"), NULL);
-    static struct requested dead[DEAD], known, again;
-    static char urls[DEAD + 1][64];
-    memset(dead, 0, sizeof dead);
-    const unsigned port = http_server_port(f.peer.server, 0);
-    snprintf(urls[DEAD], sizeof urls[0], "http://127.0.0.1:%u/", port);
-    known = (struct requested){ .call = { .method = STR("GET"), .url = str_c(urls[DEAD]) } };
-    again = known;
-    send_call(&f, &known);
-    wait_done(&f, &known);
-    for (size_t i = 0; i < DEAD; i++) {
-        snprintf(urls[i], sizeof urls[i], "http://127.0.0.%zu:%u/keep", i + 2, port);
-        dead[i].call =
-            (struct http_call){ .method = STR("GET"), .url = str_c(urls[i]), .timeout_ms = 1000 };
-        send_call(&f, &dead[i]);
-    }
-    send_call(&f, &again);
-    wait_done(&f, &again);
-    assert_int_equal(again.status, 200);
-    assert_false(dead[0].done);
-    for (size_t i = 0; i < DEAD; i++)
-        wait_done(&f, &dead[i]);
-    stop(&f);
+    use_trusted_https_server(TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY);
+    assert_false(GET(server_url("/"), .config = &config)->has_response);
+
+    config.tls_config.cert = cert_pem(&client_cert);
+    config.tls_config.key = key_pem(&client_cert);
+
+    assert_200_ok(GET(server_url("/"), .config = &config));
 }
 
-/* Runs the event loop until fd is readable. */
-static void run_until_readable(struct fixture *f, int fd)
-{
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (!readable_in(fd, 0)) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(f->loop, 1);
-    }
-}
-
-static void respond_on(struct fixture *f, int connection, struct requested *a)
-{
-    struct buf b = { 0 };
-    run_until_readable(f, connection);
-    assert_true(read_until(connection, &b, "\r\n\r\n"));
-    buf_deinit(&b);
-    send_text(connection, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-    wait_done(f, a);
-    assert_int_equal(a->status, 200);
-}
-
-static void http_client_connection_is_reused_until_server_closes_it(void **state)
+static void client_certificate_files_are_read_for_each_call(void **state)
 {
     (void)state;
-    struct fixture f;
-    client_start(&f, 0);
-    uint16_t port;
-    int listener = listen_any(&port);
-    char url[64];
-    snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)port);
-    for (unsigned round = 0; round < 3; round++) {
-        struct requested first = { .call = { .method = STR("GET"), .url = str_c(url) } },
-                         second = first, third = first;
-        send_call(&f, &first);
-        run_until_readable(&f, listener);
-        int connection = accept(listener, NULL, NULL);
-        assert_true(connection >= 0);
-        respond_on(&f, connection, &first);
-        send_call(&f, &second);
-        respond_on(&f, connection, &second);
-        loop_run_once(f.loop, 1);
-        send_call(&f, &third);
-        respond_on(&f, connection, &third);
-        assert_false(readable_in(listener, 0));
+    use_trusted_https_server(TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY);
+
+    /* This leaves an authenticated connection, which the next call must not reuse. */
+    struct http_client_config other_config = config;
+    other_config.tls_config.cert = cert_pem(&client_cert);
+    other_config.tls_config.key = key_pem(&client_cert);
+    assert_200_ok(GET(server_url("/"), .config = &other_config));
+
+    config.tls_config.cert_file = temporary_file(cert_pem(&untrusted_client_cert));
+    config.tls_config.key_file = temporary_file(key_pem(&untrusted_client_cert));
+    assert_false(GET(server_url("/"), .config = &config)->has_response);
+
+    write_file(config.tls_config.cert_file, cert_pem(&client_cert));
+    write_file(config.tls_config.key_file, key_pem(&client_cert));
+    assert_200_ok(GET(server_url("/"), .config = &config));
+
+    unlink(config.tls_config.cert_file.p);
+    assert_contains(GET(server_url("/"), .config = &config)->error,
+                    "unable to read specified client cert (");
+    unlink(config.tls_config.key_file.p);
+}
+
+/* ---- The connection limit ---- */
+
+static void hanging_host_leaves_connections_for_a_healthy_host(void **state)
+{
+    (void)state;
+    enum { CONNECTIONS_MAX = 4, CALLS = 20 };
+    RESTART_CLIENT(.connections_max = CONNECTIONS_MAX);
+    struct http_client_stats *stats = http_client_stats(client);
+    struct test_server *healthy_server = start_server("127.0.0.1:0", /*tls=*/NULL);
+
+    struct call *hanging[CALLS], *healthy[CALLS];
+    for (size_t i = 0; i < CALLS; i++)
+        hanging[i] = START_GET(server_url("/hang"), .timeout_ms = 3000);
+    for (size_t i = 0; i < CALLS; i++)
+        healthy[i] = START_GET(FORMAT("http://127.0.0.1:%u/", port_of(healthy_server)));
+    assert_true(gauge_get(&stats->waiting) > 0);
+
+    /* All calls to the healthy host finish before the first timeout frees a connection. */
+    for (size_t i = 0; i < CALLS; i++)
+        assert_200_ok(await_call(healthy[i]));
+    assert_false(hanging[0]->is_done);
+    assert_true(gauge_get(&stats->connections) <= CONNECTIONS_MAX);
+
+    for (size_t i = 0; i < CALLS; i++)
+        assert_true(await_call(hanging[i])->timed_out);
+    assert_true(gauge_get(&stats->waiting) == 0);
+    assert_true(gauge_get(&stats->connections) == 0);
+    stop_server(healthy_server);
+}
+
+/* An owner is a sender, such as one integration of a receiver. All of these use the same host. */
+static void hanging_owners_leave_a_connection_for_another_owner(void **state)
+{
+    (void)state;
+    enum { CONNECTIONS_MAX = 32, HANGING_OWNERS = 6 };
+    RESTART_CLIENT(.connections_max = CONNECTIONS_MAX);
+
+    /* Each owner first gets a response, so that it counts as healthy. */
+    for (uint64_t owner = 1; owner <= HANGING_OWNERS; owner++)
+        GET(server_url("/"), .owner = owner);
+
+    for (uint64_t owner = 1; owner <= HANGING_OWNERS; owner++) {
+        for (size_t i = 0; i < CONNECTIONS_MAX; i++) {
+            START_GET(server_url("/hang"), .owner = owner);
+            loop_run_once(loop, 0);
+        }
+    }
+
+    assert_200_ok(GET(server_url("/"), .owner = HANGING_OWNERS + 1));
+}
+
+/* 127.0.0.2, 127.0.0.3 and so on count as separate hosts. One server listens on all of them. */
+static void many_hanging_hosts_do_not_starve_a_healthy_host(void **state)
+{
+    (void)state;
+    enum { HANGING_HOSTS = 30 };
+    RESTART_CLIENT(.connections_max = 8);
+    stop_server(server);
+    server = start_server("0.0.0.0:0", /*tls=*/NULL);
+    GET(server_url("/")); /* 127.0.0.1 now counts as healthy. */
+
+    struct call *hanging[HANGING_HOSTS];
+    for (size_t i = 0; i < HANGING_HOSTS; i++) {
+        const struct str url = FORMAT("http://127.0.0.%zu:%u/hang", i + 2, port_of(server));
+        hanging[i] = START_GET(url, .timeout_ms = 1000);
+    }
+
+    assert_200_ok(GET(server_url("/")));
+    assert_false(hanging[0]->is_done);
+
+    for (size_t i = 0; i < HANGING_HOSTS; i++)
+        await_call(hanging[i]);
+}
+
+/* ---- Connection reuse ---- */
+
+/* Checks that the call's request arrives on this connection, and completes it with status 200. */
+static void expect_served_on(int connection, struct call *call)
+{
+    raw_server_respond(connection, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    assert_200_ok(await_call(call));
+}
+
+static void connection_is_reused_until_the_server_closes_it(void **state)
+{
+    (void)state;
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+
+    for (unsigned idle_iterations = 0; idle_iterations < 3; idle_iterations++) {
+        struct call *first = START_GET(url);
+        const int connection = raw_server_accept();
+        expect_served_on(connection, first);
+
+        expect_served_on(connection, START_GET(url));
+        loop_run_once(loop, 1);
+        expect_served_on(connection, START_GET(url));
+        assert_false(readable_in(raw_listener, 0)); /* The client has not connected again. */
+
+        /* Either the idle loop or the next call notices the close. */
         close(connection);
-
-        /* Either the loop or the next call notices the close. */
-        for (unsigned i = 0; i < round; i++)
-            loop_run_once(f.loop, 10);
+        for (unsigned i = 0; i < idle_iterations; i++)
+            loop_run_once(loop, 10);
     }
-    close(listener);
-    client_stop(&f);
 }
 
-static void http_408_on_idle_connection_is_not_used_as_response(void **state)
+static void status_408_on_an_idle_connection_is_not_used_as_a_response(void **state)
 {
-    static const char farewell[] = "HTTP/1.1 408 Request Time-out\r\nContent-Length: 4\r\n\r\nidle";
-    struct fixture f;
-    uint16_t port;
-    char url[64];
     (void)state;
-    client_start(&f, 0);
-    int listener = listen_any(&port);
-    snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)port);
-    for (int round = 0; round < 2; round++) {
-        struct requested a = { .call = { .method = STR("POST"), .url = str_c(url) } };
-        send_call(&f, &a);
-        run_until_readable(&f, listener);
-        int connection = accept(listener, NULL, NULL);
-        respond_on(&f, connection, &a);
-        assert_int_equal(send(connection, farewell, sizeof farewell - 1, 0), sizeof farewell - 1);
-        close(connection);
-    }
-    close(listener);
-    client_stop(&f);
+    const struct str url = FORMAT("http://127.0.0.1:%u/", raw_server_listen());
+    struct call *first = START_REQUEST("POST", url);
+    const int idle_connection = raw_server_accept();
+    expect_served_on(idle_connection, first);
+
+    send_text(idle_connection, "HTTP/1.1 408 Request Time-out\r\nContent-Length: 4\r\n\r\nidle");
+    close(idle_connection);
+
+    struct call *second = START_REQUEST("POST", url);
+    const int new_connection = raw_server_accept();
+    expect_served_on(new_connection, second);
+    close(new_connection);
 }
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(http_get_returns_status_headers_and_body),
-        cmocka_unit_test(http_post_sends_body_without_implicit_headers),
-        cmocka_unit_test(http_408_on_idle_connection_is_not_used_as_response),
-        cmocka_unit_test(http_client_error_texts_match_go),
-        cmocka_unit_test(http_client_call_fails_at_its_timeout),
-        cmocka_unit_test(cancelled_http_call_gets_no_callback),
-        cmocka_unit_test(freeing_http_client_cancels_open_calls),
-        cmocka_unit_test(long_http_response_is_truncated_or_rejected),
-        cmocka_unit_test(http_response_body_can_be_streamed_and_stopped),
-        cmocka_unit_test(http_redirects_turn_into_get_or_repeat_as_go_does),
-        cmocka_unit_test(cross_host_redirect_drops_credentials),
-        cmocka_unit_test(http_client_credentials_are_inline_or_reread_from_files),
-        cmocka_unit_test(an_oauth_token_is_fetched_once_and_shared),
-        cmocka_unit_test(oauth_token_fetch_retries_with_form_and_reports_errors),
-        cmocka_unit_test(http_proxy_gets_absolute_url_or_connect_with_headers),
-        cmocka_unit_test(http_client_proxy_environment_is_used_only_when_enabled),
-        cmocka_unit_test(malformed_http_responses_are_errors),
-        cmocka_unit_test(https_server_is_verified_by_ca_and_name),
-        cmocka_unit_test(tls_client_certificate_is_sent_and_reloaded_on_change),
-        cmocka_unit_test(unresponsive_http_host_leaves_connections_for_others),
-        cmocka_unit_test(http_client_connection_is_reused_until_server_closes_it),
-        cmocka_unit_test(hanging_http_callers_leave_a_connection_to_the_same_host),
-        cmocka_unit_test(many_dead_http_hosts_do_not_starve_healthy_host),
+        TEST(get_returns_status_headers_and_body),
+        TEST(path_and_query_are_sent_unchanged_without_the_fragment),
+        TEST(get_sends_user_agent_but_no_accept_or_authorization),
+        TEST(empty_method_means_get),
+        TEST(post_sends_its_body_and_headers),
+        TEST(request_inherits_no_method_or_header_from_the_previous_one),
+        TEST(refused_connection_is_reported_with_url_and_address),
+        TEST(secret_url_is_redacted_in_errors),
+        TEST(password_in_url_is_masked_in_errors),
+        TEST(invalid_url_is_rejected),
+        TEST(unknown_host_is_reported_as_failed_lookup),
+        TEST(header_value_with_line_break_is_rejected),
+        TEST(malformed_or_incomplete_response_is_an_error),
+        TEST(call_without_response_fails_at_its_timeout),
+        TEST(cancelled_call_gets_no_callback),
+        TEST(freeing_the_client_cancels_open_calls),
+        TEST(body_over_the_limit_is_truncated),
+        TEST(body_over_the_limit_is_an_error_with_fail_if_truncated),
+        TEST(body_can_be_received_into_the_callers_buffer),
+        TEST(chunk_callback_receives_the_whole_body),
+        TEST(chunk_callback_that_returns_false_ends_the_call),
+        TEST(call_cancelled_in_its_chunk_callback_gets_no_result),
+        TEST(redirect_302_turns_post_into_get),
+        TEST(redirect_307_repeats_method_and_body),
+        TEST(redirect_is_returned_if_follow_redirects_is_off),
+        TEST(redirect_loop_stops_after_10_redirects),
+        TEST(same_host_redirect_keeps_credentials),
+        TEST(cross_host_redirect_drops_credentials),
+        TEST(credentials_file_is_read_for_each_call),
+        TEST(call_fails_after_its_credentials_file_is_removed),
+        TEST(authorization_header_of_a_call_overrides_the_configuration),
+        TEST(credentials_in_url_are_decoded_and_sent_as_basic_auth),
+        TEST(credentials_in_url_override_the_configuration),
+        TEST(oauth_token_is_shared_by_concurrent_and_later_calls),
+        TEST(changed_oauth_secret_fetches_a_new_token),
+        TEST(oauth_falls_back_from_basic_auth_to_form_credentials),
+        TEST(call_fails_if_a_new_token_url_rejects_the_credentials),
+        TEST(empty_oauth_secret_is_omitted_from_the_form),
+        TEST(proxy_receives_http_request_with_absolute_url),
+        TEST(proxy_receives_connect_for_https_and_can_reject_it),
+        TEST(unreachable_proxy_is_named_in_the_error),
+        TEST(proxy_variables_are_ignored_by_default),
+        TEST(proxy_from_environment_applies_http_proxy_and_no_proxy),
+        TEST(server_certificate_must_be_signed_by_the_configured_ca),
+        TEST(insecure_skip_verify_applies_only_to_calls_that_set_it),
+        TEST(server_name_is_verified_but_does_not_change_the_host_header),
+        TEST(call_fails_if_max_version_is_below_tls_1_2),
+        TEST(inline_client_certificate_is_sent),
+        TEST(client_certificate_files_are_read_for_each_call),
+        TEST(hanging_host_leaves_connections_for_a_healthy_host),
+        TEST(hanging_owners_leave_a_connection_for_another_owner),
+        TEST(many_hanging_hosts_do_not_starve_a_healthy_host),
+        TEST(connection_is_reused_until_the_server_closes_it),
+        TEST(status_408_on_an_idle_connection_is_not_used_as_a_response),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, make_certificates, free_certificates);
 }

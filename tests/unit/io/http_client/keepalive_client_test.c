@@ -8,175 +8,190 @@
 #include "io/http_client/keepalive_client.h"
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
+#include "lib/assert_values.h"
 #include "unit/io/net/net_fixture.h"
 
-/* A server that sends a fixed response to each request and optionally closes the connection, and a
- * client that records its callbacks. */
-struct fixture {
-    struct loop *loop;
-    struct tcp_listener *listener;
-    struct tcp *served;
-    const char *response;
-    bool ends, unwanted;
-    unsigned accepted, done;
-    struct keepalive_client *line;
-    struct buf body;
-    enum keepalive_result end;
-    int status;
-    struct err why;
+#define HELLO_RESPONSE "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello"
+
+/* How the server and the client behave during one request. */
+struct exchange {
+    const char *server_sends;
+    bool server_closes, client_rejects_body;
+    int64_t timeout_ms; /* 0 means FIXTURE_DEADLINE_MS. */
 };
 
-static void on_request(void *arg, struct str bytes)
+static struct loop *loop;
+static struct keepalive_client *client;
+static struct exchange exchange;
+
+static struct {
+    struct tcp_listener *listener;
+    struct tcp *connection;
+    unsigned connections_accepted;
+} server;
+
+/* The values that the client's callbacks received for the last request. */
+static struct {
+    bool is_done;
+    enum keepalive_result result;
+    int status;
+    struct buf body;
+    struct err err;
+} outcome;
+
+static void server_on_request(void *arg, struct str request)
 {
-    struct fixture *f = arg;
-    assert_true(str_starts(bytes, STR("GET /")));
-    assert_true(tcp_write(f->served, str_c(f->response)));
-    if (f->ends)
-        tcp_end(f->served);
+    (void)arg;
+    assert_starts(request, "GET /");
+    assert_true(tcp_write(server.connection, str_c(exchange.server_sends)));
+    if (exchange.server_closes)
+        tcp_end(server.connection);
 }
 
-static void on_gone(void *arg, const struct err *why)
+static void server_on_closed(void *arg, const struct err *err)
 {
-    (void)why;
-    struct fixture *f = arg;
-    tcp_free(f->served);
-    f->served = NULL;
+    (void)arg;
+    (void)err;
+    tcp_free(server.connection);
+    server.connection = NULL;
 }
 
-static void on_accepted(void *arg, struct tcp *c)
+static void server_on_accepted(void *arg, struct tcp *connection)
 {
-    static const struct tcp_events events = { .data = on_request, .closed = on_gone };
-    struct fixture *f = arg;
-    tcp_free(f->served);
-    f->served = c;
-    f->accepted++;
-    tcp_set_events(c, &events, f);
+    static const struct tcp_events events = { .data = server_on_request,
+                                              .closed = server_on_closed };
+    tcp_free(server.connection);
+    server.connection = connection;
+    server.connections_accepted++;
+    tcp_set_events(connection, &events, arg);
 }
 
-static bool on_piece(void *arg, struct str bytes)
+static bool client_on_body_chunk(void *arg, struct str chunk)
 {
-    struct fixture *f = arg;
-    buf_str(&f->body, bytes);
-    return !f->unwanted;
+    (void)arg;
+    buf_str(&outcome.body, chunk);
+    return !exchange.client_rejects_body;
 }
 
-static void on_done(void *arg, enum keepalive_result end, const struct http_response_parser *a,
-                    const struct err *why)
+static void client_on_done(void *arg, enum keepalive_result result,
+                           const struct http_response_parser *response, const struct err *err)
 {
-    struct fixture *f = arg;
-    f->done++;
-    f->end = end;
-    f->status = a->status;
-    f->why = *why;
+    (void)arg;
+    assert_false(outcome.is_done);
+    outcome.is_done = true;
+    outcome.result = result;
+    outcome.status = response->status;
+    outcome.err = *err;
 }
 
-static void start(struct fixture *f)
+static int set_up(void **state)
 {
+    (void)state;
     static const struct addr loopback = { .ip = { { 127, 0, 0, 1 }, 4 } };
-    static const struct keepalive_client_events events = { on_piece, on_done };
-    memset(f, 0, sizeof *f);
-    f->loop = loop_new("line");
-    f->listener =
-        tcp_listen(f->loop, &loopback,
-                   &(struct tcp_listener_options){ .accepted = on_accepted, .arg = f }, &f->why);
-    assert_non_null(f->listener);
-    f->line = keepalive_client_new(f->loop, tcp_listener_address(f->listener), &events, f);
+    static const struct tcp_listener_options options = { .accepted = server_on_accepted };
+    static const struct keepalive_client_events events = { client_on_body_chunk, client_on_done };
+    struct err err;
+    memset(&server, 0, sizeof server);
+    memset(&outcome, 0, sizeof outcome);
+
+    loop = loop_new("test");
+    server.listener = tcp_listen(loop, &loopback, &options, &err);
+    assert_non_null(server.listener);
+    client = keepalive_client_new(loop, tcp_listener_address(server.listener), &events, NULL);
+    return 0;
 }
 
-static void stop(struct fixture *f)
-{
-    keepalive_client_free(f->line);
-    tcp_free(f->served);
-    tcp_listener_free(f->listener);
-    buf_deinit(&f->body);
-    loop_free(f->loop);
-}
-
-static void turn_until(struct fixture *f, const unsigned *seen, unsigned wanted)
-{
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (*seen != wanted) {
-        if (test_now_ms() > end)
-            fail_msg("timed out");
-        loop_run_once(f->loop, 100);
-    }
-}
-
-static void send_and_wait(struct fixture *f, const char *response, int64_t timeout_ms)
-{
-    f->response = response;
-    f->body.n = 0;
-    keepalive_client_send(f->line, STR("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), timeout_ms);
-    turn_until(f, &f->done, f->done + 1);
-}
-
-static const char hello[] = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
-
-static void one_keepalive_connection_serves_many_requests(void **state)
+static int tear_down(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
+    keepalive_client_free(client);
+    tcp_free(server.connection);
+    tcp_listener_free(server.listener);
+    buf_deinit(&outcome.body);
+    loop_free(loop);
+    return 0;
+}
+
+/* Sends a request and waits for its outcome. */
+static void send_request(struct exchange behaviour)
+{
+    exchange = behaviour;
+    outcome.is_done = false;
+    buf_reset(&outcome.body);
+
+    const int64_t timeout_ms = exchange.timeout_ms ? exchange.timeout_ms : FIXTURE_DEADLINE_MS;
+    keepalive_client_send(client, STR("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), timeout_ms);
+    RUN_LOOP_UNTIL(loop, outcome.is_done);
+}
+#define SEND_REQUEST(...) send_request((struct exchange){ __VA_ARGS__ })
+
+static void one_connection_serves_many_requests(void **state)
+{
+    (void)state;
     for (int i = 0; i < 3; i++) {
-        send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
-        assert_int_equal(f.end, KEEPALIVE_OK);
-        assert_int_equal(f.status, 200);
-        assert_true(str_eq(buf_view(&f.body), STR("hello")));
+        SEND_REQUEST(.server_sends = HELLO_RESPONSE);
+
+        assert_int_equal(outcome.result, KEEPALIVE_OK);
+        assert_int_equal(outcome.status, 200);
+        assert_str(buf_view(&outcome.body), "hello");
     }
-    assert_int_equal(f.accepted, 1);
-    send_and_wait(&f, "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
-                  FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.status, 404);
-    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.accepted, 2);
-    stop(&f);
+    assert_int_equal(server.connections_accepted, 1);
 }
 
-static void closed_idle_keepalive_connection_is_reported_as_stale(void **state)
+static void connection_close_header_prevents_reuse(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
-    f.ends = true;
+    SEND_REQUEST(.server_sends = HELLO_RESPONSE);
+    SEND_REQUEST(.server_sends =
+                     "HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    assert_int_equal(outcome.status, 404);
 
-    /* The server reads the request and sends no response. */
-    send_and_wait(&f, "", FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, KEEPALIVE_STALE);
+    SEND_REQUEST(.server_sends = HELLO_RESPONSE);
 
-    /* On a new connection the same behaviour is a failure. */
-    send_and_wait(&f, "", FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, KEEPALIVE_FAILED);
-    assert_string_equal(f.why.text, "EOF");
-    stop(&f);
+    assert_int_equal(server.connections_accepted, 2);
 }
 
-static void failed_keepalive_http_request_reports_its_reason(void **state)
+static void close_without_response_is_stale_only_on_a_reused_connection(void **state)
 {
     (void)state;
-    struct fixture f;
-    start(&f);
-    send_and_wait(&f, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 50);
-    assert_int_equal(f.end, KEEPALIVE_FAILED);
-    assert_string_equal(f.why.text, "context deadline exceeded");
-    f.unwanted = true;
-    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, KEEPALIVE_FAILED);
-    assert_int_equal(f.why.code, ERR_CANCELLED);
-    f.unwanted = false;
-    tcp_listener_free(f.listener);
-    f.listener = NULL;
-    send_and_wait(&f, hello, FIXTURE_DEADLINE_MS);
-    assert_int_equal(f.end, KEEPALIVE_UNREACHABLE);
-    stop(&f);
+    SEND_REQUEST(.server_sends = HELLO_RESPONSE);
+
+    SEND_REQUEST(.server_sends = "", .server_closes = true);
+    assert_int_equal(outcome.result, KEEPALIVE_STALE);
+
+    /* This request opens a new connection. */
+    SEND_REQUEST(.server_sends = "", .server_closes = true);
+    assert_int_equal(outcome.result, KEEPALIVE_FAILED);
+    assert_string_equal(outcome.err.text, "EOF");
 }
+
+static void each_of_several_failures_reports_its_own_reason(void **state)
+{
+    (void)state;
+    const char *incomplete_response = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello";
+    SEND_REQUEST(.server_sends = incomplete_response, .timeout_ms = 50);
+    assert_int_equal(outcome.result, KEEPALIVE_FAILED);
+    assert_string_equal(outcome.err.text, "context deadline exceeded");
+
+    SEND_REQUEST(.server_sends = HELLO_RESPONSE, .client_rejects_body = true);
+    assert_int_equal(outcome.result, KEEPALIVE_FAILED);
+    assert_int_equal(outcome.err.code, ERR_CANCELLED);
+
+    tcp_listener_free(server.listener);
+    server.listener = NULL;
+    SEND_REQUEST(.server_sends = HELLO_RESPONSE);
+    assert_int_equal(outcome.result, KEEPALIVE_UNREACHABLE);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_keepalive_connection_serves_many_requests),
-        cmocka_unit_test(closed_idle_keepalive_connection_is_reported_as_stale),
-        cmocka_unit_test(failed_keepalive_http_request_reports_its_reason),
+        TEST(one_connection_serves_many_requests),
+        TEST(connection_close_header_prevents_reuse),
+        TEST(close_without_response_is_stale_only_on_a_reused_connection),
+        TEST(each_of_several_failures_reports_its_own_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

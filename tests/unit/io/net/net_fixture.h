@@ -68,6 +68,17 @@ static inline int64_t test_now_ms(void)
     return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
+/* Runs an event loop until the condition holds. The test fails at the deadline. */
+#define RUN_LOOP_UNTIL(loop, condition)                                                            \
+    do {                                                                                           \
+        const int64_t deadline_ = test_now_ms() + FIXTURE_DEADLINE_MS;                             \
+        while (!(condition)) {                                                                     \
+            if (test_now_ms() > deadline_)                                                         \
+                fail_msg("timed out waiting for %s", #condition);                                  \
+            loop_run_once(loop, 1);                                                                \
+        }                                                                                          \
+    } while (0)
+
 /* A listening socket on a free loopback port. */
 static inline int listen_any(uint16_t *port)
 {
