@@ -2,10 +2,12 @@
  * responses.
  *
  *   env NAME VALUE, file PATH TEXT, wait SPAN   Set up the system. A file with "!" is unreadable.
- *   aws YAML                                    Start the chain with this `sigv4` section.
- *   respond STATUS BODY, broken                 Respond to the pending request, or fail it.
- *   azure WAY --client= ..., google --file= ... Print the token request.
- *   grant YAML, token STATUS TYPE BODY          Build an `oauth2` grant, or parse a response.
+ *   start-aws-chain YAML                        Start the chain with this `sigv4` section.
+ *   respond STATUS BODY, fail-request           Complete the pending request.
+ *   azure-token-request METHOD --client= ...    Print the request.
+ *   google-token-request --file= ...            Print the request.
+ *   oauth-grant YAML                            Print the form for this `oauth2` section.
+ *   parse-token-response STATUS TYPE BODY       Print the token and its lifetime.
  *
  * <KEY> is replaced by a private key. An assertion is verified and then printed as its header and
  * claims. */
@@ -27,28 +29,28 @@ static struct buf key_pem;
 static struct {
     struct str_pair pairs[PAIRS_MAX]; /* variables, files, and what is remembered */
     size_t n;
-    struct auth_env fixture;
+    struct auth_env env;
     struct sigv4_config config;
     struct http_client_config http;
     struct aws_credentials credentials;
     struct google_exchange google;
-} w;
+} fixture;
 
 /* ---- Environment callbacks ---- */
 
 static void remember(void *arg, struct str key, struct str value)
 {
     (void)arg;
-    assert_true(w.n < PAIRS_MAX);
-    w.pairs[w.n++] = (struct str_pair){ key, value };
+    assert_true(fixture.n < PAIRS_MAX);
+    fixture.pairs[fixture.n++] = (struct str_pair){ key, value };
 }
 
 static struct str recall(void *arg, struct str key)
 {
     (void)arg;
-    for (size_t i = w.n; i-- > 0;)
-        if (str_eq(w.pairs[i].key, key))
-            return w.pairs[i].value;
+    for (size_t i = fixture.n; i-- > 0;)
+        if (str_eq(fixture.pairs[i].key, key))
+            return fixture.pairs[i].value;
     return STR_EMPTY;
 }
 
@@ -73,54 +75,61 @@ static void put(void)
 
 static void let_time_pass(void)
 {
-    w.fixture.now = wire_time_add_ms(w.fixture.now, scenario_ms(scenario_word(1)));
+    fixture.env.now = wire_time_add_ms(fixture.env.now, scenario_ms(scenario_word(1)));
 }
 
 /* ---- AWS ---- */
 
-static void print_step(enum auth_step step, const struct auth_request *q, const struct err *err)
+static void print_step(enum auth_step step, const struct auth_request *request,
+                       const struct err *err)
 {
-    const struct sigv4_credentials *v = &w.credentials.value;
+    const struct sigv4_credentials *credentials = &fixture.credentials.value;
     if (step == AUTH_DONE)
-        scenario_print("has [%s] [%s] [%s]", shown(v->access_key), shown(v->secret_key),
-                       shown(v->session_token));
+        scenario_print("access_key=[%s] secret_key=[%s] session_token=[%s]",
+                       shown(credentials->access_key), shown(credentials->secret_key),
+                       shown(credentials->session_token));
     else if (step != AUTH_SEND_REQUEST)
         scenario_print("%s: %s", step == AUTH_FAILED ? "failed" : "refused", err->text);
     if (step != AUTH_SEND_REQUEST)
         return;
-    scenario_print("%s %s within %lld%s", shown(q->method), shown(q->url), (long long)q->timeout_ms,
-                   q->http == &w.http ? ", as configured" : "");
-    for (size_t i = 0; !scenario_has("brief") && i < q->headers_count; i++)
-        scenario_print("%s: %s", shown(q->headers[i].name), shown(q->headers[i].value));
-    if (!scenario_has("brief") && q->body.n)
-        scenario_print("%s", shown(q->body));
+
+    scenario_print("%s %s within %lld ms%s", shown(request->method), shown(request->url),
+                   (long long)request->timeout_ms,
+                   request->http == &fixture.http ? ", with http_config" : "");
+    for (size_t i = 0; !scenario_has("brief") && i < request->headers_count; i++)
+        scenario_print("%s: %s", shown(request->headers[i].name), shown(request->headers[i].value));
+    if (!scenario_has("brief") && request->body.n)
+        scenario_print("%s", shown(request->body));
 }
 
 static void aws(void)
 {
-    struct auth_request q = { 0 };
+    struct auth_request request = { 0 };
     struct err err = { 0 };
-    w.config = (struct sigv4_config){ 0 };
-    if (!words_bind(&sigv4_config_bind, scenario_word(1), &w.config, &err)) {
+    fixture.config = (struct sigv4_config){ 0 };
+    if (!words_bind(&sigv4_config_bind, scenario_word(1), &fixture.config, &err)) {
         print_failure(&err);
         return;
     }
-    w.credentials.config = &w.config;
-    w.credentials.http = &w.http;
-    aws_credentials_init(&w.credentials, &w.fixture);
-    print_step(aws_credentials_start(&w.credentials, &w.fixture, &q, &err), &q, &err);
+    fixture.credentials.config = &fixture.config;
+    fixture.credentials.http = &fixture.http;
+    aws_credentials_init(&fixture.credentials, &fixture.env);
+    print_step(aws_credentials_start(&fixture.credentials, &fixture.env, &request, &err), &request,
+               &err);
 }
 
 static void respond(void)
 {
-    struct auth_response a = { .arrived = scenario_word(1).n > 0, .body = word(2) };
-    struct auth_request q = { 0 };
+    struct auth_response response = { .arrived = scenario_word(1).n > 0, .body = word(2) };
+    struct auth_request request = { 0 };
     struct err err = { 0 };
-    if (a.arrived)
-        a.status = (int)scenario_f64(scenario_word(1));
+    if (response.arrived)
+        response.status = (int)scenario_f64(scenario_word(1));
     else
-        err_set(&a.err, ERR_IO, "no route");
-    print_step(aws_credentials_resume(&w.credentials, &w.fixture, &a, &q, &err), &q, &err);
+        err_set(&response.err, ERR_IO, "no route");
+    print_step(
+        aws_credentials_resume(&fixture.credentials, &fixture.env, &response, &request, &err),
+        &request, &err);
 }
 
 /* ---- tokens ---- */
@@ -137,7 +146,8 @@ static void print_assertion(struct str jwt)
     struct str signature = jwt, head, claims;
     struct buf wanted = { 0 };
     struct err err = { 0 };
-    assert_true(str_split(&signature, '.', &head) && str_split(&signature, '.', &claims));
+    assert_true(str_split(&signature, '.', &head));
+    assert_true(str_split(&signature, '.', &claims));
     enum rsa_hash hash = str_contains(decoded(head), STR("RS512")) ? RSA_SHA512 : RSA_SHA256;
     assert_true(
         rsa_sign(buf_view(&key_pem), hash, str_sub(jwt, 0, head.n + 1 + claims.n), &wanted, &err));
@@ -148,92 +158,104 @@ static void print_assertion(struct str jwt)
 
 static void print_form(struct str form)
 {
-    struct http_params ps;
+    struct http_params params;
     struct buf line = { 0 };
-    http_params_parse(scenario_arena(), form, &ps);
-    for (size_t i = 0; i < ps.n; i++) {
-        bool is_jwt = str_starts(ps.v[i].value, STR("eyJ"));
-        buf_printf(&line, "%s%s=%s", i ? ", " : "", shown(ps.v[i].name),
-                   is_jwt ? "that" : shown(ps.v[i].value));
+    http_params_parse(scenario_arena(), form, &params);
+    for (size_t i = 0; i < params.n; i++) {
+        bool is_jwt = str_starts(params.v[i].value, STR("eyJ"));
+        buf_printf(&line, "%s%s=%s", i ? ", " : "", shown(params.v[i].name),
+                   is_jwt ? "<the JWT above>" : shown(params.v[i].value));
         if (is_jwt)
-            print_assertion(ps.v[i].value);
+            print_assertion(params.v[i].value);
     }
-    if (ps.n)
+    if (params.n)
         scenario_print("%s", shown_buf(&line));
 }
 
 /* Stale content that the function under test must overwrite. */
-static const struct auth_request used = { .url = STR_INIT("old"),
-                                          .body = STR_INIT("old"),
-                                          .headers = { { STR_INIT("Old") } },
-                                          .headers_count = 1 };
+static const struct auth_request stale_request = { .url = STR_INIT("old"),
+                                                   .body = STR_INIT("old"),
+                                                   .headers = { { STR_INIT("Old") } },
+                                                   .headers_count = 1 };
 
-static void print_request(bool ok, const struct auth_request *q, const struct err *err)
+static void print_request(bool ok, const struct auth_request *request, const struct err *err)
 {
     if (!ok) {
         print_failure(err);
         return;
     }
-    scenario_print("%s%s", q->http ? "" : "the machine, ", shown(q->url));
-    for (size_t i = q->body.n ? 1 : 0; i < q->headers_count; i++) /* A body has a Content-Type. */
-        scenario_print("%s: %s", shown(q->headers[i].name), shown(q->headers[i].value));
-    print_form(q->body);
+    scenario_print("%s%s", request->http ? "" : "without a proxy,  ", shown(request->url));
+
+    /* The first header of a request with a body is its Content-Type, which is not printed. */
+    for (size_t i = request->body.n ? 1 : 0; i < request->headers_count; i++)
+        scenario_print("%s: %s", shown(request->headers[i].name), shown(request->headers[i].value));
+    print_form(request->body);
 }
 
 static void azure(void)
 {
-    struct azuread_identity i = { option("client"), option("tenant"),     option("secret"),
-                                  option("file"),   option("file"),       option("key"),
-                                  STR_EMPTY,        scenario_has("chain") };
-    struct azuread_config c = { .cloud = option("cloud"), .scope = option("scope") };
+    struct azuread_identity identity = { .client_id = option("client"),
+                                         .tenant_id = option("tenant"),
+                                         .client_secret = option("secret"),
+                                         .token_file_path = option("file"),
+                                         .certificate_path = option("file"),
+                                         .certificate_key_path = option("key"),
+                                         .certificate_password = STR_EMPTY,
+                                         .send_certificate_chain = scenario_has("chain") };
+    struct azuread_config config = { .cloud = option("cloud"), .scope = option("scope") };
     static const struct str names[] = { STR_INIT("managed"), STR_INIT("workload"),
                                         STR_INIT("oauth"), STR_INIT("sdk") };
-    struct azuread_identity **ways[] = { &c.managed_identity, &c.workload_identity, &c.oauth,
-                                         &c.sdk, &c.certificate };
-    struct auth_request q = used;
+    struct azuread_identity **methods[] = { &config.managed_identity, &config.workload_identity,
+                                            &config.oauth, &config.sdk, &config.certificate };
+    struct auth_request request = stale_request;
     struct err err = { 0 };
-    *ways[str_index(names, ARRAY_LEN(names), scenario_word(1))] = &i;
-    print_request(azure_token_request(&w.fixture, &c, &w.http, &q, &err), &q, &err);
+
+    *methods[str_index(names, ARRAY_LEN(names), scenario_word(1))] = &identity;
+    print_request(azure_token_request(&fixture.env, &config, &fixture.http, &request, &err),
+                  &request, &err);
 }
 
 static void google(void)
 {
-    const struct google_identity c = { STR("a b"), scenario_word(1), option("file") };
-    struct auth_request q = used;
+    const struct google_identity identity = { STR("a b"), scenario_word(1), option("file") };
+    struct auth_request request = stale_request;
     struct err err = { 0 };
-    print_request(google_token_start(&w.google, &w.fixture, &c, &w.http, &q, &err) ==
-                      AUTH_SEND_REQUEST,
-                  &q, &err);
+    print_request(google_token_start(&fixture.google, &fixture.env, &identity, &fixture.http,
+                                     &request, &err) == AUTH_SEND_REQUEST,
+                  &request, &err);
 }
 
 static void grant(void)
 {
-    struct http_client_config c = { 0 };
+    struct http_client_config config = { 0 };
     struct err err = { 0 };
     struct str form, yaml = scenario_word(1).n ? scenario_word(1) : scenario_more();
     assert_true(words_bind(&http_client_config_bind,
-                           arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &c, &err));
+                           arena_printf(scenario_arena(), "oauth2: %s", yaml.p), &config, &err));
+
     if (scenario_has("key")) { /* Print whether this cache key has occurred before. */
-        struct str key = oauth_cache_key(scenario_arena(), c.oauth2, c.oauth2->client_secret);
+        struct str key =
+            oauth_cache_key(scenario_arena(), config.oauth2, config.oauth2->client_secret);
         scenario_print("%s", recall(NULL, key).n ? "seen" : "new");
         remember(NULL, key, key);
-    } else if (!oauth_is_jwt(c.oauth2)) {
-        print_form(oauth_client_form(scenario_arena(), c.oauth2, c.oauth2->client_secret, true));
+    } else if (!oauth_is_jwt(config.oauth2)) {
+        print_form(
+            oauth_client_form(scenario_arena(), config.oauth2, config.oauth2->client_secret, true));
     } else {
-        assert_true(oauth_jwt_form(scenario_arena(), c.oauth2, buf_view(&key_pem), w.fixture.now,
-                                   STR("id"), &form, &err));
+        assert_true(oauth_jwt_form(scenario_arena(), config.oauth2, buf_view(&key_pem),
+                                   fixture.env.now, STR("id"), &form, &err));
         print_form(form);
     }
 }
 
 static void token(void)
 {
-    struct oauth_token t = { 0 };
+    struct oauth_token parsed = { 0 };
     struct err err = { 0 };
-    if (oauth_parse(scenario_arena(), (int)scenario_f64(scenario_word(1)), word(2), word(3), &t,
-                    &err))
-        scenario_print("%s for %lld", shown(t.authorization),
-                       t.lifetime_ms == INT64_MAX ? -1 : (long long)t.lifetime_ms);
+    if (oauth_parse(scenario_arena(), (int)scenario_f64(scenario_word(1)), word(2), word(3),
+                    &parsed, &err))
+        scenario_print("%s lifetime_ms=%lld", shown(parsed.authorization),
+                       parsed.lifetime_ms == INT64_MAX ? -1 : (long long)parsed.lifetime_ms);
     else
         print_failure(&err);
 }
@@ -241,10 +263,14 @@ static void token(void)
 static void begin(void)
 {
     struct str quoted = go_quote_in(scenario_arena(), buf_view(&key_pem));
-    memset(&w, 0, sizeof w);
-    w.fixture =
-        (struct auth_env){ scenario_arena(), { 1700000000, 5 }, NULL,     environment, read_file,
-                           recall,           remember,          STR("id") };
+    memset(&fixture, 0, sizeof fixture);
+    fixture.env = (struct auth_env){ .arena = scenario_arena(),
+                                     .now = { 1700000000, 5 },
+                                     .environment = environment,
+                                     .read_file = read_file,
+                                     .recall = recall,
+                                     .remember = remember,
+                                     .id = STR("id") };
     scenario_alias(STR("<KEY>"), str_sub(quoted, 1, quoted.n - 2));
 }
 
@@ -267,13 +293,13 @@ int main(void)
         { "env", put },
         { "file", put },
         { "wait", let_time_pass },
-        { "aws", aws },
+        { "start-aws-chain", aws },
         { "respond", respond },
-        { "broken", respond },
-        { "azure", azure },
-        { "google", google },
-        { "grant", grant },
-        { "token", token },
+        { "fail-request", respond },
+        { "azure-token-request", azure },
+        { "google-token-request", google },
+        { "oauth-grant", grant },
+        { "parse-token-response", token },
         { 0 },
     };
     static const char *const paths[] = { "tests/unit/io/auth/credentials.scn", NULL };

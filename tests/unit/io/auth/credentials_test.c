@@ -47,9 +47,11 @@ static enum auth_step start(struct fixture *f, const struct credential_source *s
 /* Status 0 means that no response arrived. */
 static enum auth_step respond(struct fixture *f, int status, const char *body)
 {
-    struct auth_response r = { .arrived = status != 0, .status = status, .body = str_c(body) };
-    err_set(&r.err, ERR_IO, "no route");
-    return credential_provider_resume(f->provider, &f->system, &r, &f->request, &f->err);
+    struct auth_response response = { .arrived = status != 0,
+                                      .status = status,
+                                      .body = str_c(body) };
+    err_set(&response.err, ERR_IO, "no route");
+    return credential_provider_resume(f->provider, &f->system, &response, &f->request, &f->err);
 }
 
 static enum credential_state state_after(struct fixture *f, int64_t seconds)

@@ -17,7 +17,8 @@ static void route_without_a_role_is_closed_to_everyone(void **state)
     const struct access user = { &policy, access_identify_user(&policy, STR("ann")) };
     const struct access unidentified = { .policy = &policy };
 
-    assert_true(access_permits(&open, ACCESS_ADMIN) && access_permits(&user, ACCESS_ADMIN));
+    assert_true(access_permits(&open, ACCESS_ADMIN));
+    assert_true(access_permits(&user, ACCESS_ADMIN));
     assert_false(access_permits(&open, 0) || access_permits(&user, 0));
     assert_false(access_permits(&unidentified, ACCESS_ALL_ROLES | ACCESS_PROBE));
 }
@@ -51,19 +52,25 @@ static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
         const char *site, *origin, *allowed;
         bool is_cross_site;
     } cases[] = {
-        { "", "", "", false },
-        { "none", "", "", false },
-        { "same-origin", "http://proxy", "", false },
-        { "same-site", "http://sibling", "", true },
-        { "cross-site", "", "", true },
-        { "cross-site", "http://here:1", "", true },
-        { "", "http://HERE:1", "", false },
-        { "", "http://here:2", "", true },
-        { "", "null", "", true },
-        { "", "https://external", "", false },
-        { "cross-site", "https://karma", "https://karma", false },
-        { "cross-site", "https://karma:444", "https://karma", true },
-        { "cross-site", "https://any", "*", false },
+        { .site = "", .origin = "", .allowed = "", .is_cross_site = false },
+        { .site = "none", .origin = "", .allowed = "", .is_cross_site = false },
+        { .site = "same-origin", .origin = "http://proxy", .allowed = "", .is_cross_site = false },
+        { .site = "same-site", .origin = "http://sibling", .allowed = "", .is_cross_site = true },
+        { .site = "cross-site", .origin = "", .allowed = "", .is_cross_site = true },
+        { .site = "cross-site", .origin = "http://here:1", .allowed = "", .is_cross_site = true },
+        { .site = "", .origin = "http://HERE:1", .allowed = "", .is_cross_site = false },
+        { .site = "", .origin = "http://here:2", .allowed = "", .is_cross_site = true },
+        { .site = "", .origin = "null", .allowed = "", .is_cross_site = true },
+        { .site = "", .origin = "https://external", .allowed = "", .is_cross_site = false },
+        { .site = "cross-site",
+          .origin = "https://karma",
+          .allowed = "https://karma",
+          .is_cross_site = false },
+        { .site = "cross-site",
+          .origin = "https://karma:444",
+          .allowed = "https://karma",
+          .is_cross_site = true },
+        { .site = "cross-site", .origin = "https://any", .allowed = "*", .is_cross_site = false },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -86,14 +93,35 @@ static void origin_is_compared_with_the_host_before_a_proxy(void **state)
         const char *origin, *name, *value;
         bool is_cross_site;
     } cases[] = {
-        { "http://front", "X-Forwarded-Host", "front, middle", false },
-        { "http://middle", "X-Forwarded-Host", "front, middle", true },
-        { "http://front:81", "X-Forwarded-Host", "front", true },
-        { "http://here:81", "X-Forwarded-Port", "81", false },
-        { "http://other:81", "X-Forwarded-Port", "81", true },
-        { "http://front:81", "Forwarded", "for=a;Host=\"front:81\";proto=http, host=b", false },
-        { "http://other", "Forwarded", "for=other;host=front", true },
-        { "http://", "Forwarded", "host", true },
+        { .origin = "http://front",
+          .name = "X-Forwarded-Host",
+          .value = "front, middle",
+          .is_cross_site = false },
+        { .origin = "http://middle",
+          .name = "X-Forwarded-Host",
+          .value = "front, middle",
+          .is_cross_site = true },
+        { .origin = "http://front:81",
+          .name = "X-Forwarded-Host",
+          .value = "front",
+          .is_cross_site = true },
+        { .origin = "http://here:81",
+          .name = "X-Forwarded-Port",
+          .value = "81",
+          .is_cross_site = false },
+        { .origin = "http://other:81",
+          .name = "X-Forwarded-Port",
+          .value = "81",
+          .is_cross_site = true },
+        { .origin = "http://front:81",
+          .name = "Forwarded",
+          .value = "for=a;Host=\"front:81\";proto=http, host=b",
+          .is_cross_site = false },
+        { .origin = "http://other",
+          .name = "Forwarded",
+          .value = "for=other;host=front",
+          .is_cross_site = true },
+        { .origin = "http://", .name = "Forwarded", .value = "host", .is_cross_site = true },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

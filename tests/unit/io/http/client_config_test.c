@@ -7,6 +7,7 @@
 
 #include "base/yaml/doc.h"
 #include "io/http/client_config.h"
+#include "lib/assert_values.h"
 
 struct fixture {
     struct arena arena;
@@ -19,9 +20,9 @@ static bool bind(struct fixture *f, const char *text)
 {
     *f = (struct fixture){ 0 };
     arena_init(&f->arena, 1 << 20);
-    struct binding b = { .arena = &f->arena };
+    struct binding binding = { .arena = &f->arena };
     return yaml_parse(&f->doc, str_c(text), &f->err) &&
-           bind_document(&b, &http_client_config_bind, f->doc.root, &f->c, &f->err);
+           bind_document(&binding, &http_client_config_bind, f->doc.root, &f->c, &f->err);
 }
 
 static void done(struct fixture *f)
@@ -124,15 +125,18 @@ static void http_config_is_checked_again_when_client_is_built(void **state)
     assert_string_equal(err.text, "tls_config.max_version must be greater than or equal to "
                                   "tls_config.min_version if both are "
                                   "specified");
+
     done(&f);
     assert_true(bind(&f, "{authorization: {credentials_ref: a}}"));
     assert_false(http_client_config_check_build(&f.c, &err));
     assert_string_equal(err.text,
                         "unable to use credentials: cannot use secret ref without manager");
+
     done(&f);
     assert_true(bind(&f, "{}"));
     assert_true(http_client_config_check_build(&f.c, &err));
-    assert_true(f.c.follow_redirects && f.c.enable_http2);
+    assert_true(f.c.follow_redirects);
+    assert_true(f.c.enable_http2);
     done(&f);
 }
 
@@ -142,14 +146,15 @@ static void bearer_token_setting_becomes_authorization_setting(void **state)
     struct fixture f;
     assert_true(
         bind(&f, "{bearer_token: t, http_headers: {b: {files: [x, /y]}, a: {values: [1]}}}"));
-    assert_true(str_eq(f.c.authorization->type, STR("Bearer")) &&
-                str_eq(f.c.authorization->credentials, STR("t")));
+    assert_str(f.c.authorization->type, "Bearer");
+    assert_str(f.c.authorization->credentials, "t");
     assert_true(f.c.bearer_token.n == 0);
-    assert_true(str_eq(f.c.http_headers[0].name, STR("a")));
+    assert_str(f.c.http_headers[0].name, "a");
+
     http_client_config_resolve(&f.c, STR("/etc"), &f.arena);
-    assert_true(str_eq(f.c.http_headers[1].files.v[0], STR("/etc/x")) &&
-                str_eq(f.c.http_headers[1].files.v[1], STR("/y")));
-    assert_true(str_eq(http_join_dir(&f.arena, STR("."), STR("a/../b")), STR("b")));
+    assert_str(f.c.http_headers[1].files.v[0], "/etc/x");
+    assert_str(f.c.http_headers[1].files.v[1], "/y");
+    assert_str(http_join_dir(&f.arena, STR("."), STR("a/../b")), "b");
     assert_true(http_join_dir(&f.arena, STR("/x"), STR_EMPTY).n == 0);
     done(&f);
 }

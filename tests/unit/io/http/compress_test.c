@@ -34,16 +34,17 @@ static struct str coding_of(const struct http_response *res)
 
 static void check(const char *accepted, const char *coding, bool pulled)
 {
-    struct arena a;
+    struct arena arena;
     struct buf packed = { 0 }, got = { 0 }, want = { 0 };
     struct err err = { 0 };
     int at = 0, other = 0;
     bool done = false;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     while (!done)
         pull(&other, &want, &done);
     const struct http_header h[] = { { STR("Accept-Encoding"), str_c(accepted) } };
-    const struct http_request req = { .headers = h, .headers_count = 1, .arena = &a };
+    const struct http_request req = { .headers = h, .headers_count = 1, .arena = &arena };
     struct http_response res = { .status = 200 };
     if (pulled) {
         res.pull = pull;
@@ -53,6 +54,7 @@ static void check(const char *accepted, const char *coding, bool pulled)
     }
     http_response_compress(&req, &res);
     assert_true(str_eq(coding_of(&res), str_c(coding)));
+
     buf_str(&packed, buf_view(&res.body));
     for (done = !res.pull; !done;)
         assert_true(res.pull(res.pull_arg, &packed, &done));
@@ -67,13 +69,14 @@ static void check(const char *accepted, const char *coding, bool pulled)
                   : (buf_str(&got, buf_view(&packed)), true);
     assert_true(ok);
     assert_true(str_eq(buf_view(&got), buf_view(&want)));
+
     if (coding[0])
         assert_true(packed.n < want.n / 5);
     buf_deinit(&packed);
     buf_deinit(&got);
     buf_deinit(&want);
     buf_deinit(&res.body);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void first_supported_http_content_coding_is_chosen(void **state)
@@ -98,6 +101,7 @@ static void encoded_http_bodies_and_event_streams_are_not_compressed(void **stat
     http_response_text(&res, 200, STR("text/event-stream"), STR("data: x"));
     http_response_compress(&req, &res);
     assert_true(coding_of(&res).n == 0);
+
     http_response_text(&res, 200, STR("text/plain"), STR("packed"));
     http_response_header(&res, STR("Content-Encoding"), STR("br"));
     http_response_compress(&req, &res);
@@ -122,15 +126,15 @@ static void http_compression_does_bounded_work_per_chunk(void **state)
 {
     (void)state;
     for (size_t i = 0; i < 3; i++) {
-        struct arena a;
+        struct arena arena;
         struct buf packed = { 0 };
         size_t bytes = 0, before = 0;
         bool done = false;
-        arena_init(&a, ARENA_NO_LIMIT);
+        arena_init(&arena, ARENA_NO_LIMIT);
         const struct http_header h[] = {
             { STR("Accept-Encoding"), str_c((const char *const[]){ "gzip", "deflate", "zstd" }[i]) }
         };
-        const struct http_request req = { .headers = h, .headers_count = 1, .arena = &a };
+        const struct http_request req = { .headers = h, .headers_count = 1, .arena = &arena };
         struct http_response res = { .status = 200, .pull = pull_blanks, .pull_arg = &bytes };
         http_response_compress(&req, &res);
         while (!done) {
@@ -142,7 +146,7 @@ static void http_compression_does_bounded_work_per_chunk(void **state)
         }
         res.pull_end(res.pull_arg);
         buf_deinit(&packed);
-        arena_deinit(&a);
+        arena_deinit(&arena);
     }
 }
 
@@ -153,10 +157,10 @@ struct source {
 /* Produces 16 KiB per call and fails on the sixth call. */
 static bool pull_until_cut(void *arg, struct buf *out, bool *done)
 {
-    struct source *s = arg;
+    struct source *source = arg;
     (void)done;
     buf_fill(out, ' ', 16 * 1024);
-    return ++s->pulls < 6;
+    return ++source->pulls < 6;
 }
 
 static void end_source(void *arg)
@@ -167,22 +171,26 @@ static void end_source(void *arg)
 static void compressed_http_stream_uses_64_kib_slices_and_keeps_errors(void **state)
 {
     (void)state;
-    struct arena a;
-    struct source s = { 0 };
+    struct arena arena;
+    struct source source = { 0 };
     struct buf packed = { 0 };
     bool done = false;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip;q=0.001") } };
-    struct http_response res = { .pull = pull_until_cut, .pull_arg = &s, .pull_end = end_source };
-    http_response_compress(&(struct http_request){ .headers = h, .headers_count = 1, .arena = &a },
-                           &res);
+    struct http_response res = { .pull = pull_until_cut,
+                                 .pull_arg = &source,
+                                 .pull_end = end_source };
+
+    http_response_compress(
+        &(struct http_request){ .headers = h, .headers_count = 1, .arena = &arena }, &res);
     assert_true(res.pull(res.pull_arg, &packed, &done));
-    assert_int_equal(s.pulls, 4);
+    assert_int_equal(source.pulls, 4);
     assert_false(res.pull(res.pull_arg, &packed, &done));
+
     res.pull_end(res.pull_arg);
-    assert_int_equal(s.ends, 1);
+    assert_int_equal(source.ends, 1);
     buf_deinit(&packed);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void vary_accept_encoding_comes_first_even_for_empty_body(void **state)
@@ -196,6 +204,7 @@ static void vary_accept_encoding_comes_first_even_for_empty_body(void **state)
                                               { STR("X"), STR("text/event-stream") },
                                               { STR("Vary"), STR("Cookie") } },
                                  .headers_count = 3 };
+
     http_response_compress(&req, &res);
     assert_int_equal(res.headers_count, ARRAY_LEN(want));
     for (size_t i = 0; i < ARRAY_LEN(want); i++)

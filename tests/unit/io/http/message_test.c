@@ -34,10 +34,12 @@ static void setting_http_header_replaces_all_of_that_name(void **state)
     http_response_header(&res, STR("X"), STR("x"));
     http_response_header(&res, STR("vary"), STR("b"));
     assert_int_equal(res.headers_count, 3);
+
     http_response_set_header(&res, STR("VARY"), STR("c"));
     assert_int_equal(res.headers_count, 2);
     assert_str(res.headers[0].name, "X");
     assert_str(res.headers[1].value, "c");
+
     http_response_text(&res, 404, STR("text/plain"), STR("no"));
     http_response_text(&res, 405, STR("text/html"), STR("never"));
     assert_int_equal(res.status, 405);
@@ -54,22 +56,23 @@ static void url_query_parsing_matches_go(void **state)
         const char *pairs[8];
         bool bad;
     } cases[] = {
-        { "", { NULL }, false },
-        { "a=1&b=2&a=3", { "a", "1", "b", "2", "a", "3" }, false },
-        { "a", { "a", "" }, false },
-        { "=x", { "", "x" }, false },
-        { "&&a=1&", { "a", "1" }, false },
-        { "a+b=c+d%20e", { "a b", "c d e" }, false },
-        { "a%2Bb=%26&x==y", { "a+b", "&", "x", "=y" }, false },
-        { "a=%zz&b=2", { "b", "2" }, true },
-        { "%4=1&b=%", { NULL }, true },
-        { "a=1;b=2&c=3", { "c", "3" }, true },
+        { .query = "", .pairs = { NULL }, .bad = false },
+        { .query = "a=1&b=2&a=3", .pairs = { "a", "1", "b", "2", "a", "3" }, .bad = false },
+        { .query = "a", .pairs = { "a", "" }, .bad = false },
+        { .query = "=x", .pairs = { "", "x" }, .bad = false },
+        { .query = "&&a=1&", .pairs = { "a", "1" }, .bad = false },
+        { .query = "a+b=c+d%20e", .pairs = { "a b", "c d e" }, .bad = false },
+        { .query = "a%2Bb=%26&x==y", .pairs = { "a+b", "&", "x", "=y" }, .bad = false },
+        { .query = "a=%zz&b=2", .pairs = { "b", "2" }, .bad = true },
+        { .query = "%4=1&b=%", .pairs = { NULL }, .bad = true },
+        { .query = "a=1;b=2&c=3", .pairs = { "c", "3" }, .bad = true },
     };
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct http_params ps;
-        http_params_parse(&a, str_c(cases[i].query), &ps);
+        http_params_parse(&arena, str_c(cases[i].query), &ps);
         size_t n = 0;
         while (n < 4 && cases[i].pairs[2 * n])
             n++;
@@ -80,29 +83,30 @@ static void url_query_parsing_matches_go(void **state)
         }
         assert_int_equal(ps.error.n != 0, cases[i].bad);
     }
+
     struct http_params ps;
-    http_params_parse(&a, STR("a=1&b=&a=3"), &ps);
+    http_params_parse(&arena, STR("a=1&b=&a=3"), &ps);
     assert_str(http_param_get(&ps, STR("a")), "1");
     assert_str(http_param_last(&ps, STR("a")), "3");
     assert_str(http_param_get(&ps, STR("z")), "");
     assert_true(http_param_has(&ps, STR("b")));
     assert_false(http_param_has(&ps, STR("z")));
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void url_query_with_too_many_pairs_is_rejected(void **state)
 {
     (void)state;
-    struct arena a;
+    struct arena arena;
     struct buf b = { 0 };
     struct http_params ps;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     buf_fill(&b, '&', 10000);
-    http_params_parse(&a, buf_view(&b), &ps);
+    http_params_parse(&arena, buf_view(&b), &ps);
     assert_true(ps.error.n);
     assert_int_equal(ps.n, 0);
     buf_deinit(&b);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void http_status_texts_match_go(void **state)

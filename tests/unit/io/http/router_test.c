@@ -41,19 +41,20 @@ static void http_router_prefers_literal_pattern_and_returns_params(void **state)
         const char *method, *path;
         int id;
     } cases[] = {
-        { "GET", "/", 1 },
-        { "GET", "/alerts", 2 },
-        { "POST", "/alerts", 2 },
-        { "GET", "/silence/x", 4 },
-        { "DELETE", "/silence/new", 5 },
-        { "GET", "/silence/new", 6 },
-        { "GET", "/assets/a/b.css", 7 },
-        { "GET", "/assets/", 7 },
-        { "GET", "/debug/", 8 },
-        { "GET", "/a/1/c/2", 9 },
-        { "OPTIONS", "/api/x/y", 10 },
-        { "GET", "/a//c/2", 9 },
+        { .method = "GET", .path = "/", .id = 1 },
+        { .method = "GET", .path = "/alerts", .id = 2 },
+        { .method = "POST", .path = "/alerts", .id = 2 },
+        { .method = "GET", .path = "/silence/x", .id = 4 },
+        { .method = "DELETE", .path = "/silence/new", .id = 5 },
+        { .method = "GET", .path = "/silence/new", .id = 6 },
+        { .method = "GET", .path = "/assets/a/b.css", .id = 7 },
+        { .method = "GET", .path = "/assets/", .id = 7 },
+        { .method = "GET", .path = "/debug/", .id = 8 },
+        { .method = "GET", .path = "/a/1/c/2", .id = 9 },
+        { .method = "OPTIONS", .path = "/api/x/y", .id = 10 },
+        { .method = "GET", .path = "/a//c/2", .id = 9 },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         enum http_route_result r =
             http_route(HTTP_ROUTES(routes), str_c(cases[i].method), str_c(cases[i].path), &a, &m);
@@ -109,20 +110,24 @@ static void http_error_and_redirect_responses_match_go(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     struct http_request req = { .method = STR("GET"), .query = STR("x=1&y"), .arena = &a };
     struct http_response res = { 0 };
+
     http_respond_unrouted(&res, &req, ROUTE("GET", "/nope"), &m, STR_EMPTY);
     assert_int_equal(res.status, 404);
     assert_string_equal(res.body.p, "404 page not found\n");
     assert_str(res.headers[1].value, "nosniff");
+
     res.headers_count = 0;
     http_respond_unrouted(&res, &req, ROUTE("PUT", "/alerts"), &m, STR_EMPTY);
     assert_int_equal(res.status, 405);
     assert_string_equal(res.body.p, "Method Not Allowed\n");
     assert_str(res.headers[0].name, "Allow");
+
     res.headers_count = 0;
     http_respond_unrouted(&res, &req, ROUTE("GET", "/alerts/"), &m, STR_EMPTY);
     assert_int_equal(res.status, 301);
     assert_str(res.headers[0].value, "/alerts?x=1&y");
     assert_string_equal(res.body.p, "<a href=\"/alerts?x=1&amp;y\">Moved Permanently</a>.\n\n");
+
     res.headers_count = 0;
     req.method = STR("POST");
     http_respond_unrouted(&res, &req, ROUTE("POST", "/alerts/"), &m, STR_EMPTY);
@@ -143,6 +148,7 @@ static void http_router_redirect_never_leads_to_another_host(void **state)
     struct http_response res = { 0 };
     enum http_route_result r =
         http_route(HTTP_ROUTES(open), STR("GET"), STR("//evil.example"), &a, &m);
+
     assert_int_equal(r, HTTP_ROUTE_SLASH);
     http_respond_unrouted(&res, &req, r, &m, STR_EMPTY);
     assert_str(res.headers[0].value, "/evil.example/");

@@ -11,56 +11,60 @@
 
 static void rejects(const char *text, const char *want)
 {
-    struct arena a;
-    struct web_config c;
+    struct arena arena;
+    struct web_config config;
     struct err err = { 0 };
-    arena_init(&a, 1 << 20);
-    if (web_config_parse(&a, str_c(text), STR("/etc"), NULL, &c, &err))
+    arena_init(&arena, 1 << 20);
+    if (web_config_parse(&arena, str_c(text), STR("/etc"), NULL, &config, &err))
         fail_msg("`%s` was taken", text);
     assert_string_equal(err.text, want);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void complete_web_config_is_parsed(void **state)
 {
     (void)state;
-    struct arena a;
+    struct arena arena;
     struct notices notices;
-    struct web_config c;
+    struct web_config config;
     struct err err = { 0 };
-    arena_init(&a, 1 << 20);
+    arena_init(&arena, 1 << 20);
+
     notices_init(&notices);
     assert_true(web_config_parse(
-        &a,
+        &arena,
         STR("tls_server_config: {cert_file: c.pem, key: KEY, client_auth_type: "
             "RequireAndVerifyClientCert,\n"
             "  client_ca_file: /ca, cipher_suites: [TLS_AES_128_GCM_SHA256], min_version: TLS13}\n"
             "http_server_config: {http2: false, headers: {X-Frame-Options: deny}}\n"
             "basic_auth_users: {a: '" HASH "'}\nrate_limit: {interval: 100ms, burst: 5}\n"),
-        STR("/etc"), &notices, &c, &err));
-    assert_true(c.tls_enabled && str_eq(c.tls.cert_file, STR("/etc/c.pem")) &&
-                str_eq(c.tls.client_ca_file, STR("/ca")));
-    assert_int_equal(c.tls.client_auth, WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY);
-    assert_int_equal(c.tls.min_version, HTTP_TLS_13);
-    assert_int_equal(c.tls.max_version, HTTP_TLS_13);
-    assert_true(c.tls.prefer_server_cipher_suites);
-    assert_int_equal(c.rate_limit.interval_ns, 100000000);
-    assert_true(str_eq(str_map_get(&c.users, STR("a")), STR(HASH)));
+        STR("/etc"), &notices, &config, &err));
+    assert_true(config.tls_enabled);
+    assert_true(str_eq(config.tls.cert_file, STR("/etc/c.pem")));
+    assert_true(str_eq(config.tls.client_ca_file, STR("/ca")));
+    assert_int_equal(config.tls.client_auth, WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY);
+    assert_int_equal(config.tls.min_version, HTTP_TLS_13);
+    assert_int_equal(config.tls.max_version, HTTP_TLS_13);
+    assert_true(config.tls.prefer_server_cipher_suites);
+    assert_int_equal(config.rate_limit.interval_ns, 100000000);
+    assert_true(str_eq(str_map_get(&config.users, STR("a")), STR(HASH)));
     assert_int_equal(notices.n, 1);
     notices_deinit(&notices);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void empty_web_config_disables_all_features(void **state)
 {
     (void)state;
-    struct arena a;
-    struct web_config c;
+    struct arena arena;
+    struct web_config config;
     struct err err = { 0 };
-    arena_init(&a, 1 << 20);
-    assert_true(web_config_parse(&a, STR("# nothing\n"), STR("/etc"), NULL, &c, &err));
-    assert_true(!c.tls_enabled && c.users.n == 0 && c.http.http2);
-    arena_deinit(&a);
+    arena_init(&arena, 1 << 20);
+    assert_true(web_config_parse(&arena, STR("# nothing\n"), STR("/etc"), NULL, &config, &err));
+    assert_false(config.tls_enabled);
+    assert_true(config.users.n == 0);
+    assert_true(config.http.http2);
+    arena_deinit(&arena);
 }
 
 static void web_config_errors_match_exporter_toolkit(void **state)
@@ -99,36 +103,39 @@ static void web_config_errors_match_exporter_toolkit(void **state)
 static void cluster_tls_requires_server_and_client_sections(void **state)
 {
     (void)state;
-    struct arena a;
-    struct cluster_tls_config c;
+    struct arena arena;
+    struct cluster_tls_config config;
     struct err err = { 0 };
-    arena_init(&a, 1 << 20);
-    assert_true(cluster_tls_config_parse(
-        &a, STR("tls_server_config: {cert_file: c, key_file: k}\n"), STR("/m"), NULL, &c, &err));
-    assert_true(str_eq(c.server.cert_file, STR("/m/c")) && c.client.ca_file.n == 0);
-    assert_false(
-        cluster_tls_config_parse(&a, STR("tls_client_config: {}\n"), STR("/m"), NULL, &c, &err));
+    arena_init(&arena, 1 << 20);
+
+    assert_true(cluster_tls_config_parse(&arena,
+                                         STR("tls_server_config: {cert_file: c, key_file: k}\n"),
+                                         STR("/m"), NULL, &config, &err));
+    assert_true(str_eq(config.server.cert_file, STR("/m/c")));
+    assert_true(config.client.ca_file.n == 0);
+    assert_false(cluster_tls_config_parse(&arena, STR("tls_client_config: {}\n"), STR("/m"), NULL,
+                                          &config, &err));
     assert_string_equal(err.text, "missing 'tls_server_config' entry in the TLS configuration");
     assert_false(cluster_tls_config_parse(
-        &a, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"), STR("/m"), NULL, &c,
-        &err));
+        &arena, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"), STR("/m"), NULL,
+        &config, &err));
     assert_string_equal(err.text, "missing 'tls_client_config' entry in the TLS configuration");
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void web_client_ca_is_valid_with_any_certificate_policy(void **state)
 {
     (void)state;
-    struct arena a;
-    struct web_config c;
+    struct arena arena;
+    struct web_config config;
     struct err err = { 0 };
-    arena_init(&a, 1 << 20);
-    assert_true(web_config_parse(&a,
+    arena_init(&arena, 1 << 20);
+    assert_true(web_config_parse(&arena,
                                  STR("tls_server_config: {cert: a, key: b, client_ca: c, "
                                      "client_auth_type: RequestClientCert}"),
-                                 STR("/etc"), NULL, &c, &err));
-    assert_int_equal(c.tls.client_auth, WEB_CLIENT_AUTH_REQUEST);
-    arena_deinit(&a);
+                                 STR("/etc"), NULL, &config, &err));
+    assert_int_equal(config.tls.client_auth, WEB_CLIENT_AUTH_REQUEST);
+    arena_deinit(&arena);
 }
 
 int main(void)

@@ -25,29 +25,30 @@ struct reading {
 
 static void on_done(void *arg)
 {
-    struct reading *r = arg;
-    assert_false(r->done);
-    r->done = true;
+    struct reading *reading = arg;
+    assert_false(reading->done);
+    reading->done = true;
 }
 
-static void start_reading(struct reading *r, const char *path)
+static void start_reading(struct reading *reading, const char *path)
 {
     const struct file_source sources[] = { { .path = STR_EMPTY }, { .path = str_c(path) } };
-    *r = (struct reading){ .path = str_c(path) };
-    r->set = file_set_read(loop, sources, ARRAY_LEN(sources), on_done, r);
-    assert_false(r->done);
+    *reading = (struct reading){ .path = str_c(path) };
+    reading->set = file_set_read(loop, sources, ARRAY_LEN(sources), on_done, reading);
+    assert_false(reading->done);
 }
 
 /* Waits for the set, and returns the content of its file or the text of the error. */
-static const char *result_of(struct reading *r)
+static const char *result_of(struct reading *reading)
 {
     mono_ms deadline = mono_add(clock_mono(), 60000);
-    while (!r->done) {
+    while (!reading->done) {
         assert_true(mono_before(clock_mono(), deadline));
         loop_run_once(loop, 100);
     }
     struct str text;
-    return file_set_get(r->set, r->path, &text, &r->err) ? text.p : r->err.text;
+    return file_set_get(reading->set, reading->path, &text, &reading->err) ? text.p
+                                                                           : reading->err.text;
 }
 
 static void replace(const char *path, const char *text)
@@ -84,11 +85,12 @@ static void async_file_read_reports_unreadable_files(void **state)
         { ".", "read .: is a directory" },
         { "/dev/zero", "/dev/zero: size exceeds the limit of 1048576 bytes" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct reading r;
-        start_reading(&r, cases[i][0]);
-        assert_string_equal(result_of(&r), cases[i][1]);
-        file_set_free(r.set);
+        struct reading reading;
+        start_reading(&reading, cases[i][0]);
+        assert_string_equal(result_of(&reading), cases[i][1]);
+        file_set_free(reading.set);
     }
 }
 
@@ -109,15 +111,15 @@ static void hanging_file_read_delays_only_its_users_until_replaced(void **state)
 {
     (void)state;
     static struct reading hanging[2 * FILE_SET_WORKERS_MAX];
-    struct reading r;
+    struct reading reading;
     replace("secret", "one");
     assert_int_equal(mkfifo("fifo", 0600), 0);
     for (size_t i = 0; i < ARRAY_LEN(hanging); i++)
         start_reading(&hanging[i], "fifo");
 
-    start_reading(&r, "secret");
-    assert_string_equal(result_of(&r), "one");
-    file_set_free(r.set);
+    start_reading(&reading, "secret");
+    assert_string_equal(result_of(&reading), "one");
+    file_set_free(reading.set);
     for (size_t i = 0; i < ARRAY_LEN(hanging); i++) {
         assert_string_equal(result_of(&hanging[i]), "read fifo: i/o timeout");
         assert_int_equal(hanging[i].err.code, ERR_TIMEOUT);
@@ -129,9 +131,9 @@ static void hanging_file_read_delays_only_its_users_until_replaced(void **state)
     bool rotated = false;
     for (int tries = 0; !rotated; tries++) {
         assert_true(tries < 3);
-        start_reading(&r, "fifo");
-        rotated = strcmp(result_of(&r), "rotated") == 0;
-        file_set_free(r.set);
+        start_reading(&reading, "fifo");
+        rotated = strcmp(result_of(&reading), "rotated") == 0;
+        file_set_free(reading.set);
     }
 }
 

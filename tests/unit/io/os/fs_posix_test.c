@@ -41,11 +41,11 @@ static char *path(const char *name)
 static struct fs_file *open_file(const char *name, unsigned flags)
 {
     struct fs *fs = fs_posix();
-    struct fs_file *f = NULL;
+    struct fs_file *file = NULL;
     struct err err;
-    if (!fs->open(fs, str_c(path(name)), flags, &f, &err))
+    if (!fs->open(fs, str_c(path(name)), flags, &file, &err))
         fail_msg("%s", err.text);
-    return f;
+    return file;
 }
 
 static void written_file_data_is_read_back_at_its_offset(void **state)
@@ -53,24 +53,26 @@ static void written_file_data_is_read_back_at_its_offset(void **state)
     (void)state;
     struct fs *fs = fs_posix();
     struct err err;
-    struct fs_file *f = open_file("a", FS_READ | FS_WRITE | FS_CREATE);
+    struct fs_file *file = open_file("a", FS_READ | FS_WRITE | FS_CREATE);
     char got[16];
     size_t n;
     uint64_t size;
-    assert_true(fs->write(fs, f, 3, "xyz", 3, &err));
-    assert_true(fs->sync(fs, f, &err));
-    assert_true(fs->read(fs, f, 0, got, sizeof got, &n, &err));
+
+    assert_true(fs->write(fs, file, 3, "xyz", 3, &err));
+    assert_true(fs->sync(fs, file, &err));
+    assert_true(fs->read(fs, file, 0, got, sizeof got, &n, &err));
     assert_int_equal(n, 6);
     assert_memory_equal(got, "\0\0\0xyz", 6);
-    assert_true(fs->truncate(fs, f, 4, &err));
-    assert_true(fs->size(fs, f, &size, &err));
+    assert_true(fs->truncate(fs, file, 4, &err));
+    assert_true(fs->size(fs, file, &size, &err));
     assert_int_equal(size, 4);
-    struct fs_map m;
-    assert_true(fs->map(fs, f, &m, &err));
-    assert_int_equal(m.n, 4);
-    assert_int_equal(m.p[3], 'x');
-    fs->unmap(fs, &m);
-    fs->close(fs, f);
+
+    struct fs_map mapping;
+    assert_true(fs->map(fs, file, &mapping, &err));
+    assert_int_equal(mapping.n, 4);
+    assert_int_equal(mapping.p[3], 'x');
+    fs->unmap(fs, &mapping);
+    fs->close(fs, file);
 }
 
 static void released_mapped_pages_keep_their_content(void **state)
@@ -78,25 +80,29 @@ static void released_mapped_pages_keep_their_content(void **state)
     (void)state;
     struct fs *fs = fs_posix();
     struct err err;
-    struct fs_file *f = open_file("mapped", FS_READ | FS_WRITE | FS_CREATE);
-    struct buf b = { 0 };
-    size_t page = (size_t)sysconf(_SC_PAGESIZE), sum = 0, again = 0;
-    for (size_t i = 0; i < 64 * page; i++)
-        buf_byte(&b, (char)(i / page + 1));
-    assert_true(fs->write(fs, f, 0, b.p, b.n, &err));
-    struct fs_map m;
-    assert_true(fs->map(fs, f, &m, &err));
-    for (size_t i = 0; i < m.n; i += page)
-        sum += m.p[i];
-    fs->forget(fs, &m, 1, 50 * page);
-    fs->forget(fs, &m, 0, 1); /* less than a page: nothing */
-    for (size_t i = 0; i < m.n; i += page)
-        again += m.p[i];
-    assert_int_equal(sum, 64 * 65 / 2);
-    assert_int_equal(again, sum);
-    fs->unmap(fs, &m);
-    fs->close(fs, f);
-    buf_deinit(&b);
+    struct fs_file *file = open_file("mapped", FS_READ | FS_WRITE | FS_CREATE);
+    struct buf content = { 0 };
+    size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE), sum_before = 0, sum_after = 0;
+
+    /* The 64 pages are filled with their numbers, from 1 to 64. */
+    for (size_t i = 0; i < 64 * page_bytes; i++)
+        buf_byte(&content, (char)(i / page_bytes + 1));
+    assert_true(fs->write(fs, file, 0, content.p, content.n, &err));
+
+    struct fs_map mapping;
+    assert_true(fs->map(fs, file, &mapping, &err));
+    for (size_t i = 0; i < mapping.n; i += page_bytes)
+        sum_before += mapping.p[i];
+    fs->forget(fs, &mapping, 1, 50 * page_bytes);
+    fs->forget(fs, &mapping, 0, 1); /* Less than a page has no effect. */
+    for (size_t i = 0; i < mapping.n; i += page_bytes)
+        sum_after += mapping.p[i];
+    assert_int_equal(sum_before, 64 * 65 / 2);
+    assert_int_equal(sum_after, sum_before);
+
+    fs->unmap(fs, &mapping);
+    fs->close(fs, file);
+    buf_deinit(&content);
 }
 
 static void file_append_ignores_offset(void **state)
@@ -105,10 +111,10 @@ static void file_append_ignores_offset(void **state)
     struct fs *fs = fs_posix();
     struct err err;
     struct buf b = { 0 };
-    struct fs_file *f = open_file("log", FS_WRITE | FS_CREATE | FS_APPEND);
-    assert_true(fs->write(fs, f, 0, "one", 3, &err));
-    assert_true(fs->write(fs, f, 0, "two", 3, &err));
-    fs->close(fs, f);
+    struct fs_file *file = open_file("log", FS_WRITE | FS_CREATE | FS_APPEND);
+    assert_true(fs->write(fs, file, 0, "one", 3, &err));
+    assert_true(fs->write(fs, file, 0, "two", 3, &err));
+    fs->close(fs, file);
     assert_true(fs_read_file(fs, str_c(path("log")), 100, &b, &err));
     assert_string_equal(b.p, "onetwo");
     buf_deinit(&b);
@@ -118,21 +124,24 @@ static void file_system_error_texts_match_go(void **state)
 {
     (void)state;
     struct fs *fs = fs_posix();
-    struct fs_file *f;
+    struct fs_file *file;
     struct fs_stat st;
     struct err err;
     char want[256];
-    assert_false(fs->open(fs, str_c(path("nope")), FS_READ, &f, &err));
+
+    assert_false(fs->open(fs, str_c(path("nope")), FS_READ, &file, &err));
     snprintf(want, sizeof want, "open %s: no such file or directory", path("nope"));
     assert_string_equal(err.text, want);
     assert_int_equal(err.code, ERR_NOT_FOUND);
     assert_false(fs->stat(fs, str_c(path("nope")), &st, &err));
+
     snprintf(want, sizeof want, "stat %s: no such file or directory", path("nope"));
     assert_string_equal(err.text, want);
-    assert_false(fs->open(fs, str_of("a\0b", 3), FS_READ, &f, &err));
-    f = open_file("x", FS_WRITE | FS_CREATE | FS_EXCLUSIVE);
-    fs->close(fs, f);
-    assert_false(fs->open(fs, str_c(path("x")), FS_WRITE | FS_CREATE | FS_EXCLUSIVE, &f, &err));
+    assert_false(fs->open(fs, str_of("a\0b", 3), FS_READ, &file, &err));
+
+    file = open_file("x", FS_WRITE | FS_CREATE | FS_EXCLUSIVE);
+    fs->close(fs, file);
+    assert_false(fs->open(fs, str_c(path("x")), FS_WRITE | FS_CREATE | FS_EXCLUSIVE, &file, &err));
     assert_int_equal(err.code, ERR_CONFLICT);
 }
 
@@ -144,6 +153,7 @@ static void directories_are_made_listed_in_order_and_removed(void **state)
     struct buf b = { 0 };
     assert_true(fs->mkdir(fs, str_c(path("d")), &err));
     assert_true(fs->mkdir(fs, str_c(path("d")), &err));
+
     fs->close(fs, open_file("d/b", FS_WRITE | FS_CREATE));
     fs->close(fs, open_file("d/a", FS_WRITE | FS_CREATE));
     assert_true(fs->link(fs, str_c(path("d/a")), str_c(path("d/c")), &err));
@@ -153,6 +163,7 @@ static void directories_are_made_listed_in_order_and_removed(void **state)
     assert_int_equal(b.n, 6);
     assert_memory_equal(b.p, "a\0b\0e\0", 6);
     buf_deinit(&b);
+
     assert_false(fs->remove(fs, str_c(path("d")), &err));
     assert_non_null(strstr(err.text, "directory not empty"));
     assert_true(fs_remove_tree(fs, str_c(path("d")), &err));
@@ -172,6 +183,7 @@ static void file_lock_that_another_process_holds_is_a_conflict(void **state)
     struct err err;
     struct fs_file *f = open_file("lock", FS_READ | FS_WRITE | FS_CREATE);
     assert_true(fs->lock(fs, f, &err));
+
     pid_t child = fork();
     if (child == 0) {
         struct fs_file *g;

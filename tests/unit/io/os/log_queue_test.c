@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/log_output.h"
 #include "io/os/log_queue.h"
+#include "lib/assert_values.h"
 #include "lib/metrics_seen.h"
 
 #include <signal.h>
@@ -42,20 +43,20 @@ static struct child start_child(void (*run)(void))
     return (struct child){ .pid = pid, .output = ends[0] };
 }
 
-static int wait_for_child(const struct child *c)
+static int wait_for_child(const struct child *child)
 {
     int status;
-    assert_int_equal(waitpid(c->pid, &status, WUNTRACED), c->pid);
+    assert_int_equal(waitpid(child->pid, &status, WUNTRACED), child->pid);
     return status;
 }
 
-static struct str read_output(struct child *c)
+static struct str read_output(struct child *child)
 {
     char chunk[4096];
-    for (ssize_t n; (n = read(c->output, chunk, sizeof chunk)) > 0;)
-        buf_append(&c->text, chunk, (size_t)n);
-    close(c->output);
-    return buf_view(&c->text);
+    for (ssize_t n; (n = read(child->output, chunk, sizeof chunk)) > 0;)
+        buf_append(&child->text, chunk, (size_t)n);
+    close(child->output);
+    return buf_view(&child->text);
 }
 
 /* Logs more than the pipe and both buffers can hold. */
@@ -72,9 +73,9 @@ static void overflow(void)
 static void blocked_log_output_stops_neither_logging_nor_exit(void **state)
 {
     (void)state;
-    struct child c = start_child(overflow);
-    assert_int_equal(wait_for_child(&c), 0);
-    close(c.output);
+    struct child child = start_child(overflow);
+    assert_int_equal(wait_for_child(&child), 0);
+    close(child.output);
 }
 
 static void overflow_and_pause(void)
@@ -86,12 +87,12 @@ static void overflow_and_pause(void)
 static void dropped_log_lines_are_reported_after_recovery(void **state)
 {
     (void)state;
-    struct child c = start_child(overflow_and_pause);
-    assert_true(WIFSTOPPED(wait_for_child(&c)));
-    kill(c.pid, SIGCONT);
-    assert_true(str_contains(read_output(&c), STR("Dropped log lines")));
-    assert_int_equal(wait_for_child(&c), 0);
-    buf_deinit(&c.text);
+    struct child child = start_child(overflow_and_pause);
+    assert_true(WIFSTOPPED(wait_for_child(&child)));
+    kill(child.pid, SIGCONT);
+    assert_contains(read_output(&child), "Dropped log lines");
+    assert_int_equal(wait_for_child(&child), 0);
+    buf_deinit(&child.text);
 }
 
 static void log_and_abort(void)
@@ -104,10 +105,10 @@ static void log_and_abort(void)
 static void fatal_message_follows_queued_log_lines(void **state)
 {
     (void)state;
-    struct child c = start_child(log_and_abort);
-    assert_true(str_ends(read_output(&c), STR("msg=last\nfatal: 7\n")));
-    assert_int_equal(WTERMSIG(wait_for_child(&c)), SIGABRT);
-    buf_deinit(&c.text);
+    struct child child = start_child(log_and_abort);
+    assert_true(str_ends(read_output(&child), STR("msg=last\nfatal: 7\n")));
+    assert_int_equal(WTERMSIG(wait_for_child(&child)), SIGABRT);
+    buf_deinit(&child.text);
 }
 
 static void log_around_fork(void)
@@ -126,14 +127,14 @@ static void log_around_fork(void)
 static void forked_process_logs_only_its_own_lines(void **state)
 {
     (void)state;
-    struct child c = start_child(log_around_fork);
-    struct str text = read_output(&c), before = STR("msg=before\n");
+    struct child child = start_child(log_around_fork);
+    struct str text = read_output(&child), before = STR("msg=before\n");
     assert_true(str_contains(text, before));
     assert_false(str_contains(str_from(text, str_find(text, before) + 1), before));
-    assert_true(str_contains(text, STR("msg=forked\n")));
+    assert_contains(text, "msg=forked\n");
     assert_true(str_ends(text, STR("msg=after\n")));
-    assert_int_equal(wait_for_child(&c), 0);
-    buf_deinit(&c.text);
+    assert_int_equal(wait_for_child(&child), 0);
+    buf_deinit(&child.text);
 }
 
 int main(void)

@@ -19,24 +19,25 @@ struct message {
     struct mailbox_message envelope;
     unsigned sender, number;
 };
+
 struct reader {
     struct loop *loop;
-    struct mailbox *mb;
+    struct mailbox *mailbox;
     unsigned next[SENDERS];
-    size_t got, stop_at;
+    size_t delivered, stop_at;
     bool in_order;
 };
 
-static void deliver(void *arg, struct mailbox_message *m)
+static void deliver(void *arg, struct mailbox_message *posted)
 {
-    struct reader *r = arg;
-    struct message *l = container_of(m, struct message, envelope);
-    if (l->number != r->next[l->sender])
-        r->in_order = false;
-    r->next[l->sender] = l->number + 1;
-    mem_free(l);
-    if (++r->got == r->stop_at)
-        loop_stop(r->loop);
+    struct reader *reader = arg;
+    struct message *message = container_of(posted, struct message, envelope);
+    if (message->number != reader->next[message->sender])
+        reader->in_order = false;
+    reader->next[message->sender] = message->number + 1;
+    mem_free(message);
+    if (++reader->delivered == reader->stop_at)
+        loop_stop(reader->loop);
 }
 
 struct sender {
@@ -48,154 +49,160 @@ struct sender {
 
 static void send_all(void *arg)
 {
-    struct sender *s = arg;
+    struct sender *sender = arg;
     for (unsigned i = 0; i < PER_SENDER; i++) {
-        struct message *l = MEM_NEW(struct message);
-        l->sender = s->id;
-        l->number = i;
-        while (!mailbox_post(s->reader->mb, &l->envelope))
-            s->rejected++;
+        struct message *message = MEM_NEW(struct message);
+        message->sender = sender->id;
+        message->number = i;
+        while (!mailbox_post(sender->reader->mailbox, &message->envelope))
+            sender->rejected++;
     }
 }
 
-static void init(struct reader *r, size_t capacity)
+static void init(struct reader *reader, size_t capacity)
 {
-    *r = (struct reader){ .loop = loop_new("reader"), .in_order = true };
-    r->mb = mailbox_new(r->loop, "test", capacity, deliver, r);
+    *reader = (struct reader){ .loop = loop_new("reader"), .in_order = true };
+    reader->mailbox = mailbox_new(reader->loop, "test", capacity, deliver, reader);
 }
 
-static void deinit(struct reader *r)
+static void deinit(struct reader *reader)
 {
-    mailbox_free(r->mb);
-    loop_free(r->loop);
+    mailbox_free(reader->mailbox);
+    loop_free(reader->loop);
 }
 
 static void thread_queue_loses_nothing_and_keeps_each_senders_order(void **state)
 {
     (void)state;
-    struct reader r;
-    init(&r, 64);
-    r.stop_at = SENDERS * PER_SENDER;
-    struct sender s[SENDERS];
-    memset(s, 0, sizeof s);
+    struct reader reader;
+    init(&reader, /*capacity=*/64);
+    reader.stop_at = SENDERS * PER_SENDER;
+    struct sender senders[SENDERS];
+    memset(senders, 0, sizeof senders);
     struct err err;
     for (unsigned i = 0; i < SENDERS; i++) {
-        s[i].reader = &r;
-        s[i].id = i;
-        assert_true(thread_start(&s[i].thread, "sender", send_all, &s[i], &err));
+        senders[i].reader = &reader;
+        senders[i].id = i;
+        assert_true(thread_start(&senders[i].thread, "sender", send_all, &senders[i], &err));
     }
-    loop_run(r.loop);
+
+    loop_run(reader.loop);
     for (unsigned i = 0; i < SENDERS; i++)
-        thread_join(&s[i].thread);
-    assert_int_equal(r.got, SENDERS * PER_SENDER);
-    assert_true(r.in_order);
-    assert_int_equal(mailbox_count(r.mb), 0);
-    deinit(&r);
+        thread_join(&senders[i].thread);
+    assert_int_equal(reader.delivered, SENDERS * PER_SENDER);
+    assert_true(reader.in_order);
+    assert_int_equal(mailbox_count(reader.mailbox), 0);
+    deinit(&reader);
 }
 
-static struct message *message(unsigned number)
+static struct message *new_message(unsigned number)
 {
-    struct message *l = MEM_NEW(struct message);
-    l->number = number;
-    return l;
+    struct message *message = MEM_NEW(struct message);
+    message->number = number;
+    return message;
 }
 
 static void full_thread_queue_rejects_requests_but_accepts_responses(void **state)
 {
     (void)state;
-    struct reader r = { .loop = loop_new("reader"), .in_order = true };
-    r.mb = mailbox_new(r.loop, "box", 2, deliver, &r);
-    struct message *l[4] = { message(0), message(1), message(9), message(2) };
-    assert_true(mailbox_post(r.mb, &l[0]->envelope));
-    assert_true(mailbox_post(r.mb, &l[1]->envelope));
-    assert_false(mailbox_post(r.mb, &l[2]->envelope));
-    assert_true(mailbox_post_response(r.mb, &l[3]->envelope));
-    mem_free(l[2]); /* still ours */
+    struct reader reader = { .loop = loop_new("reader"), .in_order = true };
+    reader.mailbox = mailbox_new(reader.loop, "box", /*capacity=*/2, deliver, &reader);
+    struct message *messages[4] = { new_message(0), new_message(1), new_message(9),
+                                    new_message(2) };
+    assert_true(mailbox_post(reader.mailbox, &messages[0]->envelope));
+    assert_true(mailbox_post(reader.mailbox, &messages[1]->envelope));
+    assert_false(mailbox_post(reader.mailbox, &messages[2]->envelope));
+    assert_true(mailbox_post_response(reader.mailbox, &messages[3]->envelope));
+    mem_free(messages[2]); /* The sender still owns a rejected message. */
+
     assert_int_equal((int)metric_seen("tocsin_mailbox_rejected_total", "box"), 1);
-    loop_run_once(r.loop, 1000);
-    assert_int_equal(r.got, 3);
-    assert_true(r.in_order);
+    loop_run_once(reader.loop, 1000);
+    assert_int_equal(reader.delivered, 3);
+    assert_true(reader.in_order);
     assert_int_equal((int)metric_seen("tocsin_mailbox_messages_total", "box"), 3);
-    deinit(&r);
+    deinit(&reader);
 }
 
 static void closed_thread_queue_drains_and_rejects_new_messages(void **state)
 {
     (void)state;
-    struct reader r;
-    init(&r, 8);
-    struct message *a = message(0), *b = message(1);
-    assert_true(mailbox_post(r.mb, &a->envelope));
-    mailbox_close(r.mb);
-    assert_int_equal(r.got, 1);
-    assert_false(mailbox_post(r.mb, &b->envelope));
-    assert_false(mailbox_post_response(r.mb, &b->envelope));
-    mem_free(b);
-    deinit(&r);
+    struct reader reader;
+    init(&reader, /*capacity=*/8);
+    struct message *early = new_message(0), *late = new_message(1);
+    assert_true(mailbox_post(reader.mailbox, &early->envelope));
+    mailbox_close(reader.mailbox);
+    assert_int_equal(reader.delivered, 1);
+    assert_false(mailbox_post(reader.mailbox, &late->envelope));
+    assert_false(mailbox_post_response(reader.mailbox, &late->envelope));
+    mem_free(late);
+    deinit(&reader);
 }
 
 static void thread_queue_delivers_batch_in_order_and_empties_it(void **state)
 {
     (void)state;
-    struct reader r;
-    init(&r, 1);
-    struct mailbox_batch b = { 0 };
+    struct reader reader;
+    init(&reader, /*capacity=*/1);
+    struct mailbox_batch batch = { 0 };
     for (unsigned i = 0; i < 3; i++)
-        mailbox_batch_add(&b, &message(i)->envelope);
-    assert_true(mailbox_post_batch(r.mb, &b)); /* Responses are not limited by the capacity. */
-    assert_int_equal(b.n, 0);
-    assert_int_equal(mailbox_count(r.mb), 3);
-    assert_true(mailbox_post_batch(r.mb, &b)); /* Posting an empty batch succeeds. */
-    assert_true(mailbox_post_response(r.mb, &message(3)->envelope));
-    loop_run_once(r.loop, 1000);
-    assert_int_equal(r.got, 4);
-    assert_true(r.in_order);
-    mailbox_close(r.mb);
-    struct message *late = message(4);
-    mailbox_batch_add(&b, &late->envelope);
-    assert_false(mailbox_post_batch(r.mb, &b));
-    assert_int_equal(b.n, 1);
+        mailbox_batch_add(&batch, &new_message(i)->envelope);
+    assert_true(mailbox_post_batch(reader.mailbox,
+                                   &batch)); /* Responses are not limited by the capacity. */
+    assert_int_equal(batch.n, 0);
+    assert_int_equal(mailbox_count(reader.mailbox), 3);
+    assert_true(mailbox_post_batch(reader.mailbox, &batch)); /* Posting an empty batch succeeds. */
+    assert_true(mailbox_post_response(reader.mailbox, &new_message(3)->envelope));
+
+    loop_run_once(reader.loop, 1000);
+    assert_int_equal(reader.delivered, 4);
+    assert_true(reader.in_order);
+    mailbox_close(reader.mailbox);
+
+    struct message *late = new_message(4);
+    mailbox_batch_add(&batch, &late->envelope);
+    assert_false(mailbox_post_batch(reader.mailbox, &batch));
+    assert_int_equal(batch.n, 1);
     mem_free(late);
-    deinit(&r);
+    deinit(&reader);
 }
 
 struct slow {
     struct loop *loop;
     struct loop_timer timer;
-    size_t got, got_at_timer;
+    size_t delivered, delivered_at_timer;
 };
 
-static void deliver_slowly(void *arg, struct mailbox_message *m)
+static void deliver_slowly(void *arg, struct mailbox_message *posted)
 {
-    struct slow *s = arg;
-    mem_free(container_of(m, struct message, envelope));
-    s->got++;
+    struct slow *slow = arg;
+    mem_free(container_of(posted, struct message, envelope));
+    slow->delivered++;
     for (volatile unsigned i = 0; i < 20000; i++) {
     }
 }
 
-static void between(void *arg)
+static void record_progress(void *arg)
 {
-    struct slow *s = arg;
-    s->got_at_timer = s->got;
+    struct slow *slow = arg;
+    slow->delivered_at_timer = slow->delivered;
 }
 
 static void timers_fire_while_a_long_thread_queue_is_drained(void **state)
 {
     (void)state;
     enum { MESSAGES = 4000 };
-    struct slow s = { .loop = loop_new("slow") };
-    struct mailbox *mb = mailbox_new(s.loop, "slow", MESSAGES, deliver_slowly, &s);
+    struct slow slow = { .loop = loop_new("slow") };
+    struct mailbox *mailbox = mailbox_new(slow.loop, "slow", MESSAGES, deliver_slowly, &slow);
     for (unsigned i = 0; i < MESSAGES; i++)
-        assert_true(mailbox_post(mb, &message(i)->envelope));
-    s.timer = (struct loop_timer){ .fire = between, .arg = &s };
-    loop_timer_in(s.loop, &s.timer, 1);
-    while (s.got < MESSAGES)
-        loop_run_once(s.loop, 1000);
-    assert_true(s.got_at_timer > 0);
-    assert_true(s.got_at_timer < MESSAGES);
-    mailbox_free(mb);
-    loop_free(s.loop);
+        assert_true(mailbox_post(mailbox, &new_message(i)->envelope));
+    slow.timer = (struct loop_timer){ .fire = record_progress, .arg = &slow };
+    loop_timer_in(slow.loop, &slow.timer, 1);
+    while (slow.delivered < MESSAGES)
+        loop_run_once(slow.loop, 1000);
+    assert_true(slow.delivered_at_timer > 0);
+    assert_true(slow.delivered_at_timer < MESSAGES);
+    mailbox_free(mailbox);
+    loop_free(slow.loop);
 }
 
 int main(void)

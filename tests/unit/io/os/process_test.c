@@ -25,23 +25,24 @@
 static void process_metrics_report_current_values(void **state)
 {
     (void)state;
-    struct metric_registry *r = metric_registry_new();
-    process_metrics_register(r);
+    struct metric_registry *registry = metric_registry_new();
+    process_metrics_register(registry);
     double now = (double)clock_wall().s;
-    assert_true(metric_seen_in(r, "process_resident_memory_bytes", NULL) > 100000);
-    assert_true(metric_seen_in(r, "process_virtual_memory_bytes", NULL) >=
-                metric_seen_in(r, "process_resident_memory_bytes", NULL));
-    assert_true(metric_seen_in(r, "process_virtual_memory_max_bytes", NULL) > 0);
-    assert_true(metric_seen_in(r, "process_max_fds", NULL) >= 3);
-    assert_true(metric_seen_in(r, "process_start_time_seconds", NULL) <= now + 2 &&
-                metric_seen_in(r, "process_start_time_seconds", NULL) > now - 3600);
-    double before = metric_seen_in(r, "process_open_fds", NULL),
-           cpu = metric_seen_in(r, "process_cpu_seconds_total", NULL);
+    assert_true(metric_seen_in(registry, "process_resident_memory_bytes", NULL) > 100000);
+    assert_true(metric_seen_in(registry, "process_virtual_memory_bytes", NULL) >=
+                metric_seen_in(registry, "process_resident_memory_bytes", NULL));
+    assert_true(metric_seen_in(registry, "process_virtual_memory_max_bytes", NULL) > 0);
+    assert_true(metric_seen_in(registry, "process_max_fds", NULL) >= 3);
+    assert_true(metric_seen_in(registry, "process_start_time_seconds", NULL) <= now + 2);
+    assert_true(metric_seen_in(registry, "process_start_time_seconds", NULL) > now - 3600);
+
+    double before = metric_seen_in(registry, "process_open_fds", NULL),
+           cpu = metric_seen_in(registry, "process_cpu_seconds_total", NULL);
     int fd = open("/dev/null", O_RDONLY);
-    assert_true(metric_seen_in(r, "process_open_fds", NULL) == before + 1);
-    assert_true(metric_seen_in(r, "process_cpu_seconds_total", NULL) >= cpu);
+    assert_true(metric_seen_in(registry, "process_open_fds", NULL) == before + 1);
+    assert_true(metric_seen_in(registry, "process_cpu_seconds_total", NULL) >= cpu);
     close(fd);
-    metric_registry_free(r);
+    metric_registry_free(registry);
 }
 
 struct caught {
@@ -52,35 +53,31 @@ struct caught {
 
 static void on_signal(void *arg, int signo)
 {
-    struct caught *c = arg;
-    c->signo[c->n++] = signo;
+    struct caught *caught = arg;
+    caught->signo[caught->n++] = signo;
 }
 
 static void signals_are_delivered_on_the_event_loop(void **state)
 {
     (void)state;
-    struct caught c = { .loop = loop_new("main") };
+    struct caught caught = { .loop = loop_new("main") };
     struct err err;
     systemd_process_init();
     signals_block();
-    struct signals *s = signals_new(c.loop, on_signal, &c, &err);
-    assert_non_null(s);
+    struct signals *signals = signals_new(caught.loop, on_signal, &caught, &err);
+    assert_non_null(signals);
+
     raise(SIGHUP);
     raise(SIGPIPE); /* ignored */
-    int64_t end = test_now_ms() + FIXTURE_DEADLINE_MS;
-    while (c.n < 1) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(c.loop, 100);
-    }
+
+    RUN_LOOP_UNTIL(caught.loop, caught.n >= 1);
+
     raise(SIGTERM);
-    while (c.n < 2) {
-        assert_true(test_now_ms() < end);
-        loop_run_once(c.loop, 100);
-    }
-    assert_int_equal(c.signo[0], SIGHUP);
-    assert_int_equal(c.signo[1], SIGTERM);
-    signals_free(s);
-    loop_free(c.loop);
+    RUN_LOOP_UNTIL(caught.loop, caught.n >= 2);
+    assert_int_equal(caught.signo[0], SIGHUP);
+    assert_int_equal(caught.signo[1], SIGTERM);
+    signals_free(signals);
+    loop_free(caught.loop);
 }
 
 static void systemd_notify_reaches_socket(void **state)
@@ -88,16 +85,19 @@ static void systemd_notify_reaches_socket(void **state)
     (void)state;
     char dir[] = "/tmp/process_test.XXXXXX", got[64] = "";
     assert_non_null(mkdtemp(dir));
+
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
     snprintf(sa.sun_path, sizeof sa.sun_path, "%s/notify", dir);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     assert_int_equal(bind(fd, (struct sockaddr *)&sa, sizeof sa), 0);
+
     unsetenv("NOTIFY_SOCKET");
     assert_false(systemd_notify(STR("READY=1")));
     setenv("NOTIFY_SOCKET", sa.sun_path, 1);
     assert_true(systemd_notify(STR("READY=1")));
     assert_int_equal(recv(fd, got, sizeof got - 1, MSG_DONTWAIT), 7);
     assert_string_equal(got, "READY=1");
+
     unsetenv("NOTIFY_SOCKET");
     close(fd);
     unlink(sa.sun_path);
@@ -113,9 +113,11 @@ static void socket_activation_requires_matching_pid(void **state)
     setenv("LISTEN_PID", "1", 1);
     setenv("LISTEN_FDS", "2", 1);
     assert_int_equal(systemd_listen_fds(&fd), 0);
+
     setenv("LISTEN_PID", pid, 1);
     assert_int_equal(systemd_listen_fds(&fd), 2);
     assert_int_equal(fd, 3);
+
     setenv("LISTEN_FDS", "x", 1);
     assert_int_equal(systemd_listen_fds(&fd), 0);
     unsetenv("LISTEN_PID");
@@ -147,22 +149,23 @@ static void socket_addresses_are_parsed_and_formatted(void **state)
     static const char *const bad[] = { "",          "1.2.3.4",       "h:80",   "1.2.3.4:",
                                        "1.2.3.4:x", "1.2.3.4:65536", "::1:80", "1.2.3.4:+1" };
     for (size_t i = 0; i < ARRAY_LEN(good); i++) {
-        struct addr a, back;
+        struct addr address, back;
         struct sockaddr_storage sa;
-        struct buf b = { 0 };
-        assert_true(addr_parse(&a, str_c(good[i])));
-        addr_write(&b, &a);
-        assert_string_equal(b.p, good[i]);
-        addr_to_sockaddr(&a, &sa);
+        struct buf text = { 0 };
+        assert_true(addr_parse(&address, str_c(good[i])));
+        addr_write(&text, &address);
+        assert_string_equal(text.p, good[i]);
+        addr_to_sockaddr(&address, &sa);
         assert_true(addr_from_sockaddr(&back, (struct sockaddr *)&sa));
-        assert_true(addr_eq(&a, &back));
-        buf_deinit(&b);
+        assert_true(addr_eq(&address, &back));
+        buf_deinit(&text);
     }
-    struct addr a;
+
+    struct addr address;
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-        assert_false(addr_parse(&a, str_c(bad[i])));
-    assert_true(addr_parse(&a, STR("[::ffff:1.2.3.4]:5")));
-    assert_int_equal(a.ip.n, 4);
+        assert_false(addr_parse(&address, str_c(bad[i])));
+    assert_true(addr_parse(&address, STR("[::ffff:1.2.3.4]:5")));
+    assert_int_equal(address.ip.n, 4);
 }
 
 static void system_clocks_advance(void **state)

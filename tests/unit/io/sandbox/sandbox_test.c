@@ -38,6 +38,7 @@ static void in_a_child(void (*attempts)(struct err *err))
     struct err err = { 0 };
     int status;
     assert_non_null(mkdtemp(directory));
+
     pid_t pid = fork();
     if (pid == 0) {
         HOLDS(chdir(directory) == 0);
@@ -47,6 +48,7 @@ static void in_a_child(void (*attempts)(struct err *err))
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(fs_remove_tree(fs_posix(), str_c(directory), &err));
     assert_true(WIFEXITED(status));
+
     if (WEXITSTATUS(status) == NOT_OFFERED)
         SKIP_BECAUSE("the kernel has no Landlock or no seccomp");
     assert_int_equal(WEXITSTATUS(status), 0);
@@ -98,11 +100,11 @@ static void try_on_a_thread(void *arg)
 
 static void try_calls(struct err *err)
 {
-    struct thread t = { 0 };
+    struct thread thread = { 0 };
     if (!sandbox_calls(err))
         _exit(NOT_OFFERED);
-    HOLDS(thread_start(&t, "intruder", try_on_a_thread, NULL, err));
-    thread_join(&t);
+    HOLDS(thread_start(&thread, "intruder", try_on_a_thread, NULL, err));
+    thread_join(&thread);
     FAILS(fork(), EPERM);
     FAILS(ptrace(PTRACE_TRACEME, 0, NULL, NULL), EPERM);
     FAILS(unshare(0), EPERM);

@@ -18,11 +18,11 @@ static const struct smtp_job base_job = { .host = STR_INIT("localhost"),
                                           .message = STR_INIT(".hi") };
 
 /* Passes a reply one byte at a time, and checks what the client sends. */
-static void exchange(struct smtp_session *s, const char *reply, const char *command)
+static void exchange(struct smtp_session *session, const char *reply, const char *command)
 {
     struct buf out = { 0 };
     for (const char *c = reply; *c; c++)
-        smtp_session_receive(s, str_of(c, 1), &out);
+        smtp_session_receive(session, str_of(c, 1), &out);
     assert_string_equal(buf_view(&out).p, command);
     buf_deinit(&out);
 }
@@ -44,42 +44,45 @@ static void extensions_determine_the_command_after_ehlo(void **state)
         { "pardon?\r\n", "f@x", "HELO me\r\n" },
         { "500 no\r\n", "f@x", "HELO me\r\n" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct smtp_job job = base_job;
-        struct smtp_session s = { .job = &job };
+        struct smtp_session session = { .job = &job };
         job.from = str_c(rows[i].from);
-        exchange(&s, "220-a\r\n220 b\r\n", "EHLO me\r\n");
-        exchange(&s, rows[i].reply, rows[i].command);
-        smtp_session_deinit(&s);
+        exchange(&session, "220-a\r\n220 b\r\n", "EHLO me\r\n");
+        exchange(&session, rows[i].reply, rows[i].command);
+        smtp_session_deinit(&session);
     }
 }
 
 static void accepted_message_stays_delivered_after_a_disconnect(void **state)
 {
     (void)state;
-    struct smtp_session s = { .job = &base_job };
-    exchange(&s, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
-    exchange(&s, "334 who?\r\n", "dQ==\r\n");
-    exchange(&s, "334 \r\n", "cA==\r\n");
-    exchange(&s, "235 ok\r\n250 ok\r\n", "MAIL FROM:<f@x>\r\nRCPT TO:<t@x>\r\n");
-    exchange(&s, "251 forwarded\r\n354 go\r\n", "DATA\r\n..hi\r\n.\r\n");
-    assert_false(s.result.delivered);
-    exchange(&s, "250 ok\r\n", "QUIT\r\n");
-    smtp_session_abort(&s, STR("EOF"));
-    assert_true(s.result.delivered && !s.result.retry);
-    smtp_session_deinit(&s);
+    struct smtp_session session = { .job = &base_job };
+    exchange(&session, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
+    exchange(&session, "334 who?\r\n", "dQ==\r\n");
+    exchange(&session, "334 \r\n", "cA==\r\n");
+    exchange(&session, "235 ok\r\n250 ok\r\n", "MAIL FROM:<f@x>\r\nRCPT TO:<t@x>\r\n");
+    exchange(&session, "251 forwarded\r\n354 go\r\n", "DATA\r\n..hi\r\n.\r\n");
+    assert_false(session.result.delivered);
+
+    exchange(&session, "250 ok\r\n", "QUIT\r\n");
+    smtp_session_abort(&session, STR("EOF"));
+    assert_true(session.result.delivered);
+    assert_false(session.result.retry);
+    smtp_session_deinit(&session);
 }
 
 /* Alertmanager sends one message to the servers of this test and the next. */
 static void repeated_login_prompts_are_answered(void **state)
 {
     (void)state;
-    struct smtp_session s = { .job = &base_job };
-    exchange(&s, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
+    struct smtp_session session = { .job = &base_job };
+    exchange(&session, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
     for (int i = 0; i < 20; i++)
-        exchange(&s, "334 VXNlcm5hbWU6\r\n", "dQ==\r\n");
-    exchange(&s, "235 ok\r\n", "MAIL FROM:<f@x>\r\n");
-    smtp_session_deinit(&s);
+        exchange(&session, "334 VXNlcm5hbWU6\r\n", "dQ==\r\n");
+    exchange(&session, "235 ok\r\n", "MAIL FROM:<f@x>\r\n");
+    smtp_session_deinit(&session);
 }
 
 static void confirmation_without_a_line_ending_counts(void **state)
@@ -91,15 +94,17 @@ static void confirmation_without_a_line_ending_counts(void **state)
     } rows[] = {
         { "250 ok", true }, { "250-ok", false }, { "451 no", false }, { "25", false }, { "", false }
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct smtp_session s = { .job = &base_job };
-        exchange(&s, "220 m\r\n250 m\r\n", "EHLO me\r\nMAIL FROM:<f@x>\r\n");
-        exchange(&s, "250 ok\r\n250 ok\r\n354 go\r\n", "RCPT TO:<t@x>\r\nDATA\r\n..hi\r\n.\r\n");
-        exchange(&s, rows[i].reply, "");
-        smtp_session_closed(&s, STR("EOF"));
-        assert_int_equal(s.result.delivered, rows[i].delivered);
-        assert_int_equal(s.result.retry, !rows[i].delivered);
-        smtp_session_deinit(&s);
+        struct smtp_session session = { .job = &base_job };
+        exchange(&session, "220 m\r\n250 m\r\n", "EHLO me\r\nMAIL FROM:<f@x>\r\n");
+        exchange(&session, "250 ok\r\n250 ok\r\n354 go\r\n",
+                 "RCPT TO:<t@x>\r\nDATA\r\n..hi\r\n.\r\n");
+        exchange(&session, rows[i].reply, "");
+        smtp_session_closed(&session, STR("EOF"));
+        assert_int_equal(session.result.delivered, rows[i].delivered);
+        assert_int_equal(session.result.retry, !rows[i].delivered);
+        smtp_session_deinit(&session);
     }
 }
 
@@ -107,38 +112,42 @@ static void replies_before_the_handshake_are_forgotten(void **state)
 {
     (void)state;
     struct smtp_job job = base_job;
-    struct smtp_session s = { .job = &job };
+    struct smtp_session session = { .job = &job };
     struct buf out = { 0 };
     job.require_tls = true;
-    exchange(&s, "220 m\r\n", "EHLO me\r\n");
-    exchange(&s, "250-m\r\n250-AUTH PLAIN\r\n250-8BITMIME\r\n250 STARTTLS\r\n", "STARTTLS\r\n");
-    exchange(&s, "220 go\r\n250-m\r\n250-AUTH LOGIN\r\n", "");
-    smtp_session_secured(&s, &out);
+    exchange(&session, "220 m\r\n", "EHLO me\r\n");
+    exchange(&session, "250-m\r\n250-AUTH PLAIN\r\n250-8BITMIME\r\n250 STARTTLS\r\n",
+             "STARTTLS\r\n");
+    exchange(&session, "220 go\r\n250-m\r\n250-AUTH LOGIN\r\n", "");
+    smtp_session_secured(&session, &out);
     assert_string_equal(out.p, "EHLO me\r\n");
-    exchange(&s, "250 m\r\n", "MAIL FROM:<f@x>\r\n");
+
+    exchange(&session, "250 m\r\n", "MAIL FROM:<f@x>\r\n");
     buf_deinit(&out);
-    smtp_session_deinit(&s);
+    smtp_session_deinit(&session);
 }
 
 static void endless_reply_fails_at_the_limit(void **state)
 {
     (void)state;
-    struct smtp_session s = { .job = &base_job };
+    struct smtp_session session = { .job = &base_job };
     for (size_t i = 0; i <= SMTP_RECEIVED_BYTES_MAX / 8; i++)
-        exchange(&s, "220-hi\r\n", "");
-    assert_int_equal(s.state, SMTP_DONE);
-    assert_true(s.result.retry && str_contains(err_text(&s.result.err), STR("1 MiB")));
-    smtp_session_deinit(&s);
+        exchange(&session, "220-hi\r\n", "");
+    assert_int_equal(session.state, SMTP_DONE);
+    assert_true(session.result.retry);
+    assert_true(str_contains(err_text(&session.result.err), STR("1 MiB")));
+    smtp_session_deinit(&session);
 }
 
 static void quoted_credentials_are_masked(void **state)
 {
     (void)state;
-    struct smtp_session s = { .job = &base_job };
-    exchange(&s, "220 m\r\n250-m\r\n250 AUTH PLAIN\r\n", "EHLO me\r\nAUTH PLAIN AHUAcA==\r\n");
-    exchange(&s, "535 'AHUAcA==' has the password p\r\n", "QUIT\r\n");
-    assert_string_equal(s.result.err.text, "PLAIN auth: 535 'xxxxxx==' has the password x");
-    smtp_session_deinit(&s);
+    struct smtp_session session = { .job = &base_job };
+    exchange(&session, "220 m\r\n250-m\r\n250 AUTH PLAIN\r\n",
+             "EHLO me\r\nAUTH PLAIN AHUAcA==\r\n");
+    exchange(&session, "535 'AHUAcA==' has the password p\r\n", "QUIT\r\n");
+    assert_string_equal(session.result.err.text, "PLAIN auth: 535 'xxxxxx==' has the password x");
+    smtp_session_deinit(&session);
 }
 
 int main(void)

@@ -16,15 +16,39 @@ static void first_mechanism_with_credentials_is_chosen(void **state)
         enum smtp_auth want;
         const char *error;
     } rows[] = {
-        { "PLAIN LOGIN CRAM-MD5", "p", "s", SMTP_AUTH_PLAIN, "" },
-        { "X LOGIN PLAIN", "p", "s", SMTP_AUTH_LOGIN, "" },
-        { "CRAM-MD5 PLAIN", "p", "s", SMTP_AUTH_CRAM_MD5, "" },
-        { "CRAM-MD5 LOGIN", "p", "", SMTP_AUTH_LOGIN, "" },
-        { "PLAIN CRAM-MD5", "", "s", SMTP_AUTH_CRAM_MD5, "" },
-        { "CRAM-MD5 LOGIN plain", "", "", SMTP_AUTH_NONE,
-          "find auth mechanism: missing secret for CRAM-MD5 auth mechanism\n"
-          "missing password for LOGIN auth mechanism\nunknown auth mechanism: plain" },
+        { .offered = "PLAIN LOGIN CRAM-MD5",
+          .password = "p",
+          .secret = "s",
+          .want = SMTP_AUTH_PLAIN,
+          .error = "" },
+        { .offered = "X LOGIN PLAIN",
+          .password = "p",
+          .secret = "s",
+          .want = SMTP_AUTH_LOGIN,
+          .error = "" },
+        { .offered = "CRAM-MD5 PLAIN",
+          .password = "p",
+          .secret = "s",
+          .want = SMTP_AUTH_CRAM_MD5,
+          .error = "" },
+        { .offered = "CRAM-MD5 LOGIN",
+          .password = "p",
+          .secret = "",
+          .want = SMTP_AUTH_LOGIN,
+          .error = "" },
+        { .offered = "PLAIN CRAM-MD5",
+          .password = "",
+          .secret = "s",
+          .want = SMTP_AUTH_CRAM_MD5,
+          .error = "" },
+        { .offered = "CRAM-MD5 LOGIN plain",
+          .password = "",
+          .secret = "",
+          .want = SMTP_AUTH_NONE,
+          .error = "find auth mechanism: missing secret for CRAM-MD5 auth mechanism\n"
+                   "missing password for LOGIN auth mechanism\nunknown auth mechanism: plain" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct smtp_job job = { .require_tls = true,
                                       .auth_password = str_c(rows[i].password),
