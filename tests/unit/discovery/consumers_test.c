@@ -19,7 +19,7 @@ static struct {
     size_t providers_count;
     const struct target_set *sets[LIST_MAX]; /* All sets that consumers received. */
     size_t sets_count;
-} w;
+} fixture;
 
 static void retain(void *owner)
 {
@@ -31,75 +31,83 @@ static void release(void *owner)
     assert_true(--*(int *)owner >= 0);
 }
 
-static bool was_reported(const struct target_group *g)
+static bool was_reported(const struct target_group *group)
 {
-    for (size_t i = 0; i < w.sets_count; i++)
-        for (size_t k = 0; k < w.sets[i]->groups_count; k++)
-            if (w.sets[i]->groups[k] == g)
+    for (size_t i = 0; i < fixture.sets_count; i++)
+        for (size_t k = 0; k < fixture.sets[i]->groups_count; k++)
+            if (fixture.sets[i]->groups[k] == group)
                 return true;
     return false;
 }
 
-static void updated(void *arg, struct str consumer, const struct target_set *s)
+static void updated(void *arg, struct str consumer, const struct target_set *set)
 {
     struct buf b = { 0 };
-    assert_ptr_equal(arg, &w);
-    for (size_t i = 0; i < s->groups_count; i++) {
-        const struct target_group *g = s->groups[i];
-        buf_printf(&b, "; %s %.*s%s", was_reported(g) ? "same" : "new", STR_ARG(g->source),
-                   scenario_show(g->labels));
-        for (size_t k = 0; k < g->targets_count; k++)
-            buf_printf(&b, " %.*s", STR_ARG(labels_get(g->targets[k], STR("__address__"))));
+    assert_ptr_equal(arg, &fixture);
+    for (size_t i = 0; i < set->groups_count; i++) {
+        const struct target_group *group = set->groups[i];
+        buf_printf(&b, "; %s %.*s%s", was_reported(group) ? "same" : "new", STR_ARG(group->source),
+                   scenario_show(group->labels));
+        for (size_t k = 0; k < group->targets_count; k++)
+            buf_printf(&b, " %.*s", STR_ARG(labels_get(group->targets[k], STR("__address__"))));
     }
     scenario_print("updates %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
-    w.sets[w.sets_count++] = s;
+    fixture.sets[fixture.sets_count++] = set;
 }
 
 static void report(void)
 {
-    manager_send_updates(&w.m, w.now, (double)w.now.ms / 1000, updated, &w);
-    if (manager_deadline(&w.m).ms != MONO_NEVER.ms)
-        scenario_print("more in %lld ms", (long long)(manager_deadline(&w.m).ms - w.now.ms));
+    manager_send_updates(&fixture.m, fixture.now, (double)fixture.now.ms / 1000, updated, &fixture);
+    if (manager_deadline(&fixture.m).ms != MONO_NEVER.ms)
+        scenario_print("more in %lld ms",
+                       (long long)(manager_deadline(&fixture.m).ms - fixture.now.ms));
 }
 
 static void follow_providers(void)
 {
-    for (size_t i = 0; i < w.providers_count; i++)
-        if (w.providers[i] && !w.providers[i]->wanted) {
+    for (size_t i = 0; i < fixture.providers_count; i++)
+        if (fixture.providers[i] && !fixture.providers[i]->wanted) {
             scenario_print("%zu ends", i);
-            manager_free_provider(&w.m, w.providers[i]);
-            w.providers[i] = NULL;
+            manager_free_provider(&fixture.m, fixture.providers[i]);
+            fixture.providers[i] = NULL;
         }
-    size_t before = w.providers_count;
-    for (struct provider *p = w.m.providers; p && !p->started; p = p->next)
-        w.providers_count++;
-    size_t at = w.providers_count;
-    for (struct provider *p = w.m.providers; at > before; p = p->next)
-        (w.providers[--at] = p)->started = true;
-    for (; at < w.providers_count; at++)
-        scenario_print("%zu begins: %s for %.*s", at, w.providers[at]->mechanism->kind->name,
-                       STR_ARG(w.providers[at]->mechanism->consumer));
+
+    size_t before = fixture.providers_count;
+    for (struct provider *provider = fixture.m.providers; provider && !provider->started;
+         provider = provider->next)
+        fixture.providers_count++;
+    size_t at = fixture.providers_count;
+    for (struct provider *provider = fixture.m.providers; at > before; provider = provider->next)
+        (fixture.providers[--at] = provider)->started = true;
+    for (; at < fixture.providers_count; at++)
+        scenario_print("%zu begins: %s for %.*s", at, fixture.providers[at]->mechanism->kind->name,
+                       STR_ARG(fixture.providers[at]->mechanism->consumer));
 }
 
 /* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--directory=] */
 static void apply(void)
 {
-    struct arena *a = scenario_arena();
+    struct arena *arena = scenario_arena();
     struct discovery_consumer consumers[LIST_MAX];
     struct err err = { 0 };
-    int *owner = &w.references[w.docs_count];
-    struct yaml_doc *doc = &w.docs[w.docs_count++];
+    int *owner = &fixture.references[fixture.docs_count];
+    struct yaml_doc *doc = &fixture.docs[fixture.docs_count++];
+
     assert_true(yaml_parse(doc, scenario_word(1).n ? scenario_word(1) : scenario_more(), &err));
     for (size_t i = 0; i < doc->root->n; i++) {
-        struct discovery_configs *c = ARENA_NEW(a, struct discovery_configs);
-        if (!bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind,
-                           doc->root->pairs[i].value, c, &err))
+        struct discovery_configs *configs = ARENA_NEW(arena, struct discovery_configs);
+        if (!bind_document(&(struct binding){ .arena = arena }, &discovery_configs_bind,
+                           doc->root->pairs[i].value, configs, &err))
             fail_msg("%s", err.text);
-        discovery_configs_resolve(c, scenario_option("directory"), a);
-        consumers[i] =
-            (struct discovery_consumer){ doc->root->pairs[i].key->text, c, retain, release, owner };
+        discovery_configs_resolve(configs, scenario_option("directory"), arena);
+        consumers[i] = (struct discovery_consumer){ .name = doc->root->pairs[i].key->text,
+                                                    .configs = configs,
+                                                    .retain = retain,
+                                                    .release = release,
+                                                    .owner = owner };
     }
-    manager_apply(&w.m, w.now, consumers, doc->root->n);
+
+    manager_apply(&fixture.m, fixture.now, consumers, doc->root->n);
     follow_providers();
     report();
 }
@@ -108,60 +116,62 @@ static void apply(void)
  * --no-response, the groups change without a response. */
 static void receive(void)
 {
-    struct provider *p = w.providers[scenario_word(1).p[0] - '0'];
-    struct group_builder g;
-    group_builder_init(&g, scenario_arena(),
+    struct provider *provider = fixture.providers[scenario_word(1).p[0] - '0'];
+    struct group_builder builder;
+    group_builder_init(&builder, scenario_arena(),
                        arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
     if (scenario_word(2).n)
-        sd_label_put(group_builder_add_target(&g), "__address__", scenario_word(2));
-    mechanism_put_group(p->mechanism, group_builder_finish(&g, &(struct err){ 0 }));
-    p->mechanism->received = !scenario_has("no-response");
-    p->mechanism->partial = scenario_has("partial");
-    manager_provider_updated(&w.m, p, w.now);
-    assert_false(p->mechanism->changed || p->mechanism->received);
+        sd_label_put(group_builder_add_target(&builder), "__address__", scenario_word(2));
+    mechanism_put_group(provider->mechanism, group_builder_finish(&builder, &(struct err){ 0 }));
+    provider->mechanism->received = !scenario_has("no-response");
+    provider->mechanism->partial = scenario_has("partial");
+    manager_provider_updated(&fixture.m, provider, fixture.now);
+    assert_false(provider->mechanism->changed || provider->mechanism->received);
     report();
 }
 
 static void pass(void)
 {
-    w.now = mono_add(w.now, scenario_ms(scenario_word(1)));
+    fixture.now = mono_add(fixture.now, scenario_ms(scenario_word(1)));
     report();
 }
 
 static void references(void)
 {
-    for (size_t i = 0; i < w.docs_count; i++)
-        scenario_print("%d to configuration %zu", w.references[i], i);
+    for (size_t i = 0; i < fixture.docs_count; i++)
+        scenario_print("%d to configuration %zu", fixture.references[i], i);
 }
 
 static void metrics(void)
 {
-    scenario_print_metrics(w.metrics, scenario_word(1));
+    scenario_print_metrics(fixture.metrics, scenario_word(1));
 }
 
 static void begin(void)
 {
-    memset(&w, 0, sizeof w);
-    w.now.ms = 1000;
-    w.metrics = metric_registry_new();
-    manager_init(&w.m, &(struct mechanism_env){ .stats = discovery_stats_new(w.metrics) },
+    memset(&fixture, 0, sizeof fixture);
+    fixture.now.ms = 1000;
+    fixture.metrics = metric_registry_new();
+    manager_init(&fixture.m,
+                 &(struct mechanism_env){ .stats = discovery_stats_new(fixture.metrics) },
                  STR("scrape"), 300);
 }
 
 static void end(void)
 {
-    while (w.m.providers)
-        manager_free_provider(&w.m, w.m.providers);
-    manager_deinit(&w.m);
-    for (size_t i = 0; i < w.sets_count; i++)
-        target_set_release(w.sets[i]);
-    for (size_t i = 0; i < w.docs_count; i++) {
-        assert_int_equal(w.references[i], 0);
-        yaml_doc_deinit(&w.docs[i]);
+    while (fixture.m.providers)
+        manager_free_provider(&fixture.m, fixture.m.providers);
+    manager_deinit(&fixture.m);
+    for (size_t i = 0; i < fixture.sets_count; i++)
+        target_set_release(fixture.sets[i]);
+    for (size_t i = 0; i < fixture.docs_count; i++) {
+        assert_int_equal(fixture.references[i], 0);
+        yaml_doc_deinit(&fixture.docs[i]);
     }
-    metric_registry_free(w.metrics);
-    discovery_stats_free(w.m.env.stats);
-    memset(&w, 0, sizeof w);
+
+    metric_registry_free(fixture.metrics);
+    discovery_stats_free(fixture.m.env.stats);
+    memset(&fixture, 0, sizeof fixture);
 }
 
 int main(void)

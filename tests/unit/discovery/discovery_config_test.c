@@ -23,9 +23,9 @@ static bool bind(struct fixture *f, const char *text)
     *f = (struct fixture){ 0 };
     arena_init(&f->arena, 1 << 20);
     notices_init(&f->notices);
-    struct binding b = { .arena = &f->arena, .notices = &f->notices };
+    struct binding binding = { .arena = &f->arena, .notices = &f->notices };
     bool ok = yaml_parse(&f->doc, str_c(text), &f->err) &&
-              bind_document(&b, &discovery_configs_bind, f->doc.root, &f->c, &f->err) &&
+              bind_document(&binding, &discovery_configs_bind, f->doc.root, &f->c, &f->err) &&
               discovery_configs_check(&f->c, &f->err);
     if (ok)
         discovery_configs_resolve(&f->c, STR("/etc/x"), &f->arena);
@@ -56,10 +56,10 @@ static void prints(const char *text, const char *want)
     struct buf out = { 0 };
     if (!bind(&f, text))
         fail_msg("`%s`: %s", text, f.err.text);
-    struct yaml_emitter *e = yaml_emitter_new(&out);
-    bind_emit(e, &discovery_configs_bind, &f.c);
-    yaml_emit_finish(e);
-    yaml_emitter_free(e);
+    struct yaml_emitter *emitter = yaml_emitter_new(&out);
+    bind_emit(emitter, &discovery_configs_bind, &f.c);
+    yaml_emit_finish(emitter);
+    yaml_emitter_free(emitter);
     assert_string_equal(out.p, want);
     buf_deinit(&out);
     done(&f);
@@ -137,12 +137,14 @@ static void sd_provider_table_entries_do_not_overlap(void **state)
     assert_true(bind(
         &f, "vultr_sd_configs: [{}, {}]\nlinode_sd_configs: [{}]\nconsul_sd_configs: [{}, {}, {}]\n"
             "static_configs: [{targets: [a:1, b:2], labels: {x: y}}]\n"));
+
     size_t places = 0;
     for (size_t i = 0; i < DISCOVERY_KINDS_MAX; i++)
         places += f.c.kinds[i].n > 0;
     assert_int_equal(places, 3);
     assert_int_equal(f.c.statics_count, 1);
     assert_int_equal(f.c.statics[0].targets.n, 2);
+
     done(&f);
     bool taken[DISCOVERY_KINDS_MAX] = { 0 };
     for (size_t i = 0; i < discovery_configs_bind.fields_count; i++) {
@@ -151,7 +153,8 @@ static void sd_provider_table_entries_do_not_overlap(void **state)
             continue;
         size_t place = (row->offset - offsetof(struct discovery_configs, kinds)) /
                        sizeof(struct discovery_list);
-        assert_true(place < DISCOVERY_KINDS_MAX && !taken[place]);
+        assert_true(place < DISCOVERY_KINDS_MAX);
+        assert_false(taken[place]);
         taken[place] = true;
     }
 }
@@ -199,7 +202,8 @@ static void null_sd_config_section_error_has_line_number(void **state)
     struct fixture f;
     (void)state;
     assert_false(bind(&f, "vultr_sd_configs:\n- {}\n- ~\n"));
-    assert_true(f.err.line == 3 && f.err.column == 0);
+    assert_true(f.err.line == 3);
+    assert_true(f.err.column == 0);
     done(&f);
 }
 

@@ -51,10 +51,10 @@ static void begin(struct fixture *f)
 {
     *f = (struct fixture){ .loop = loop_new("test"), .files = memfs_new() };
     arena_init(&f->arena, ARENA_NO_LIMIT);
-    struct discovery_options o = {
+    struct discovery_options options = {
         .loop = f->loop, .fs = memfs_fs(f->files), .purpose = "scrape", .updated = updated, .arg = f
     };
-    f->d = discovery_new(&o);
+    f->d = discovery_new(&options);
 }
 
 static void apply(struct fixture *f, const char *a, const char *b)
@@ -63,15 +63,18 @@ static void apply(struct fixture *f, const char *a, const char *b)
     struct discovery_consumer consumers[CONSUMERS];
     size_t n = 0;
     for (size_t i = 0; i < CONSUMERS && texts[i]; i++) {
-        struct discovery_configs *c = ARENA_NEW(&f->arena, struct discovery_configs);
+        struct discovery_configs *configs = ARENA_NEW(&f->arena, struct discovery_configs);
         struct binding binding = { .arena = &f->arena };
         struct err err = { 0 };
         struct yaml_doc *doc = &f->docs[f->docs_count++];
         if (!yaml_parse(doc, str_c(texts[i]), &err) ||
-            !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
+            !bind_document(&binding, &discovery_configs_bind, doc->root, configs, &err))
             fail_msg("%s", err.text);
-        consumers[n++] = (struct discovery_consumer){ i ? STR("b") : STR("a"), c, count_up,
-                                                      count_down, &f->retained };
+        consumers[n++] = (struct discovery_consumer){ .name = i ? STR("b") : STR("a"),
+                                                      .configs = configs,
+                                                      .retain = count_up,
+                                                      .release = count_down,
+                                                      .owner = &f->retained };
     }
     discovery_apply(f->d, consumers, n);
 }
@@ -112,10 +115,12 @@ static void equal_sd_configs_share_a_provider_and_survive_a_reload(void **state)
     assert_int_equal(target_set_targets(f.sets[1]), 1);
     assert_ptr_equal(f.sets[0]->groups[0], f.sets[1]->groups[0]); /* "/t/a.json:0" */
     assert_int_equal(f.retained, 3); /* Two consumers and one provider. */
+
     const struct target_set *before = target_set_retain(f.sets[0]);
     apply(&f, file, NULL);
     wait_for(&f, 0, 2);
     assert_int_equal(f.sets[0]->groups_count, 2);
+
     for (size_t i = 0; i < 2; i++)
         assert_ptr_equal(f.sets[0]->groups[i], before->groups[i]);
     target_set_release(before);
@@ -132,6 +137,7 @@ static void discovery_sends_empty_set_to_job_without_targets(void **state)
     wait_for(&f, 1, 1);
     assert_int_equal(target_set_targets(f.sets[0]), 2);
     assert_int_equal(f.sets[1]->groups_count, 0);
+
     apply(&f, "{}", "{}");
     wait_for(&f, 0, 2);
     assert_int_equal(f.sets[0]->groups_count, 0);

@@ -35,13 +35,13 @@ static void begin(struct fixture *f)
     manager_init(&f->m, &fx, STR("scrape"), SETTLE_MS);
 }
 
-static void updated(void *arg, struct str consumer, const struct target_set *s)
+static void updated(void *arg, struct str consumer, const struct target_set *set)
 {
     struct fixture *f = arg;
     (void)consumer;
-    f->targets = (int64_t)target_set_targets(s);
+    f->targets = (int64_t)target_set_targets(set);
     f->reported++;
-    target_set_release(s);
+    target_set_release(set);
 }
 
 static void pass(struct fixture *f, int64_t ms)
@@ -52,25 +52,25 @@ static void pass(struct fixture *f, int64_t ms)
 
 static void drop_unwanted(struct fixture *f)
 {
-    for (struct provider *p = f->m.providers, *next; p; p = next) {
-        next = p->next;
-        if (p->wanted)
+    for (struct provider *provider = f->m.providers, *next; provider; provider = next) {
+        next = provider->next;
+        if (provider->wanted)
             continue;
-        mechanism_stop(p->mechanism);
-        manager_free_provider(&f->m, p);
+        mechanism_stop(provider->mechanism);
+        manager_free_provider(&f->m, provider);
     }
 }
 
 static void apply(struct fixture *f, const char *config)
 {
-    struct discovery_configs *c = ARENA_NEW(&f->arena, struct discovery_configs);
+    struct discovery_configs *configs = ARENA_NEW(&f->arena, struct discovery_configs);
     struct binding binding = { .arena = &f->arena };
     struct err err = { 0 };
     struct yaml_doc *doc = &f->docs[f->docs_count++];
     if (!yaml_parse(doc, str_c(config), &err) ||
-        !bind_document(&binding, &discovery_configs_bind, doc->root, c, &err))
+        !bind_document(&binding, &discovery_configs_bind, doc->root, configs, &err))
         fail_msg("%s", err.text);
-    const struct discovery_consumer job = { .name = STR("job"), .configs = c };
+    const struct discovery_consumer job = { .name = STR("job"), .configs = configs };
     manager_apply(&f->m, f->now, &job, 1);
     drop_unwanted(f);
 }
@@ -78,25 +78,26 @@ static void apply(struct fixture *f, const char *config)
 /* Makes the first provider report n targets. */
 static void report_targets(struct fixture *f, size_t n, bool partial)
 {
-    struct provider *p = f->m.providers;
-    struct group_builder g;
-    struct arena a;
+    struct provider *provider = f->m.providers;
+    struct group_builder builder;
+    struct arena arena;
     struct err err;
-    arena_init(&a, ARENA_NO_LIMIT);
-    group_builder_init(&g, &a, STR("source"));
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    group_builder_init(&builder, &arena, STR("source"));
     for (size_t i = 0; i < n; i++)
-        sd_label_put_i64(group_builder_add_target(&g), "x", (int64_t)i);
-    mechanism_put_group(p->mechanism, group_builder_finish(&g, &err));
-    arena_deinit(&a);
-    p->mechanism->received = true;
-    p->mechanism->partial = partial;
-    manager_provider_updated(&f->m, p, f->now);
+        sd_label_put_i64(group_builder_add_target(&builder), "x", (int64_t)i);
+    mechanism_put_group(provider->mechanism, group_builder_finish(&builder, &err));
+    arena_deinit(&arena);
+    provider->mechanism->received = true;
+    provider->mechanism->partial = partial;
+    manager_provider_updated(&f->m, provider, f->now);
 }
 
 static void end(struct fixture *f)
 {
-    for (struct provider *p = f->m.providers; p; p = p->next)
-        p->wanted = false;
+    for (struct provider *provider = f->m.providers; provider; provider = provider->next)
+        provider->wanted = false;
     drop_unwanted(f);
     manager_deinit(&f->m);
     discovery_stats_free(f->m.env.stats);
@@ -162,6 +163,7 @@ static void frequent_target_changes_increase_discovery_update_delay(void **state
         pass(&f, 100);
     }
     assert_in_range(f.reported, 12, 30);
+
     pass(&f, SETTLE_MS);
     pass(&f, SETTLE_MS);
     report_targets(&f, 9, false); /* After a quiet period, the update is immediate. */

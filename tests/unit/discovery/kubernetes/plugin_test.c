@@ -8,11 +8,11 @@
     "{\"apiVersion\":\"" VERSION "\",\"kind\":\"ExecCredential\",\"status\":{" status "}}"
 
 /* Starts a provider with two watches. */
-static void begin(struct sd_fixture *h)
+static void begin(struct sd_fixture *fixture)
 {
-    sd_fixture_begin(h, &kubernetes_kind,
+    sd_fixture_begin(fixture, &kubernetes_kind,
                      "{role: pod, kubeconfig_file: /kube/config, namespaces: {names: [a, b]}}");
-    memfs_put(h->files, STR("/kube/config"),
+    memfs_put(fixture->files, STR("/kube/config"),
               STR("current-context: x\n"
                   "contexts: [{name: x, context: {cluster: c, user: u}}]\n"
                   "clusters: [{name: c, cluster: {server: 'https://k', certificate-authority-data:"
@@ -20,17 +20,17 @@ static void begin(struct sd_fixture *h)
                   " {n: [1]}}]}}]\n"
                   "users: [{name: u, user: {exec: {apiVersion: " VERSION ", command: bin/login,"
                   " args: [get, 1], env: [{name: A, value: b}], provideClusterInfo: true}}}]\n"));
-    sd_fixture_start(h);
+    sd_fixture_start(fixture);
 }
 
 static void plugin_runs_once_for_all_watches(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h);
+    begin(&fixture);
 
-    struct sd_request *run = sd_fixture_pop_request(&h, "/kube/bin/login");
-    assert_null(h.m->requests);
+    struct sd_request *run = sd_fixture_pop_request(&fixture, "/kube/bin/login");
+    assert_null(fixture.mechanism->requests);
     assert_int_equal(run->command.arguments.n, 3);
     assert_string_equal(run->command.arguments.v[2].p, "1");
     assert_string_equal(run->command.environment.v[0].p, "A=b");
@@ -40,48 +40,50 @@ static void plugin_runs_once_for_all_watches(void **state)
                         "\"cluster\":{\"server\":\"https://k\",\"certificate-authority-data\":"
                         "\"Y2E=\",\"config\":{\"n\":[1]}}}}");
 
-    sd_fixture_respond(&h, run, 200, NULL, NULL,
+    sd_fixture_respond(&fixture, run, 200, NULL, NULL,
                        STR(OUTPUT("\"clientCertificateData\":\"c\",\"clientKeyData\":\"k\"")));
-    sd_fixture_pop_request(&h, "/namespaces/a/");
-    const struct http_client_config *http = sd_fixture_pop_request(&h, "/namespaces/b/")->http;
+    sd_fixture_pop_request(&fixture, "/namespaces/a/");
+    const struct http_client_config *http =
+        sd_fixture_pop_request(&fixture, "/namespaces/b/")->http;
     assert_null(http->authorization);
     assert_string_equal(http->tls_config.key.p, "k");
     assert_string_equal(http->tls_config.ca.p, "ca");
-    sd_fixture_end(&h);
+    sd_fixture_end(&fixture);
 }
 
 /* Ends the list request of a namespace with a status, and advances to the retry. */
-static void fail_list(struct sd_fixture *h, const char *part, int status)
+static void fail_list(struct sd_fixture *fixture, const char *part, int status)
 {
-    sd_fixture_respond(h, sd_fixture_pop_request(h, part), status, NULL, NULL, STR_EMPTY);
-    sd_fixture_wake(h);
+    sd_fixture_respond(fixture, sd_fixture_pop_request(fixture, part), status, NULL, NULL,
+                       STR_EMPTY);
+    sd_fixture_wake(fixture);
 }
 
 static void plugin_runs_again_after_expiry_or_401(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h);
-    sd_fixture_reply(&h, "login",
+    begin(&fixture);
+    sd_fixture_reply(&fixture, "login",
                      OUTPUT("\"token\":\"1\",\"expirationTimestamp\":\"2023-11-14T22:14:21Z\""));
-    struct sd_request *old = sd_fixture_pop_request(&h, "/namespaces/b/");
+    struct sd_request *old = sd_fixture_pop_request(&fixture, "/namespaces/b/");
 
-    fail_list(&h, "/namespaces/a/", 500);
-    assert_string_equal(h.m->requests->http->authorization->credentials.p, "1");
+    fail_list(&fixture, "/namespaces/a/", 500);
+    assert_string_equal(fixture.mechanism->requests->http->authorization->credentials.p, "1");
 
-    h.now.ms += 60000;
-    fail_list(&h, "/namespaces/a/", 500);
-    sd_fixture_reply(&h, "login", OUTPUT("\"token\":\"2\""));
-    assert_string_equal(h.m->requests->http->authorization->credentials.p, "2");
+    fixture.now.ms += 60000;
+    fail_list(&fixture, "/namespaces/a/", 500);
+    sd_fixture_reply(&fixture, "login", OUTPUT("\"token\":\"2\""));
+    assert_string_equal(fixture.mechanism->requests->http->authorization->credentials.p, "2");
 
     /* The rejection of the earlier token does not affect the current one. */
     assert_string_equal(old->http->authorization->credentials.p, "1");
-    sd_fixture_respond(&h, old, 401, NULL, NULL, STR_EMPTY);
-    sd_fixture_wake(&h);
+    sd_fixture_respond(&fixture, old, 401, NULL, NULL, STR_EMPTY);
+    sd_fixture_wake(&fixture);
 
-    fail_list(&h, "/namespaces/b/", 401);
-    sd_fixture_pop_request(&h, "login");
-    sd_fixture_end(&h);
+    fail_list(&fixture, "/namespaces/b/", 401);
+    sd_fixture_pop_request(&fixture, "login");
+    sd_fixture_end(&fixture);
 }
 
 static void invalid_plugin_output_is_retried_with_backoff(void **state)
@@ -94,17 +96,17 @@ static void invalid_plugin_output_is_retried_with_backoff(void **state)
         OUTPUT("\"token\":\"a\\nb\""),
         OUTPUT("\"token\":\"t\",\"expirationTimestamp\":\"soon\""),
     };
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h);
+    begin(&fixture);
 
     for (size_t i = 0; i < ARRAY_LEN(outputs); i++) {
-        sd_fixture_reply(&h, "login", outputs[i]);
-        assert_null(h.m->requests);
-        assert_true(mono_before(h.now, h.m->wake));
-        sd_fixture_wake(&h);
+        sd_fixture_reply(&fixture, "login", outputs[i]);
+        assert_null(fixture.mechanism->requests);
+        assert_true(mono_before(fixture.now, fixture.mechanism->wake));
+        sd_fixture_wake(&fixture);
     }
-    sd_fixture_end(&h);
+    sd_fixture_end(&fixture);
 }
 
 int main(void)

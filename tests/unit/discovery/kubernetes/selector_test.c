@@ -34,6 +34,7 @@ static void valid_kubernetes_selectors_are_accepted(void **state)
                                           "a=", "a=b\\,c\\=d", ",a=b," };
     struct err err = { 0 };
     (void)state;
+
     for (size_t i = 0; i < ARRAY_LEN(labels); i++)
         if (!k8s_label_selector_check(str_c(labels[i]), &err))
             fail_msg("%s: %s", labels[i], err.text);
@@ -50,6 +51,7 @@ static void invalid_kubernetes_selectors_are_rejected(void **state)
     static const char *const fields[] = { "a", "a=b,c", "a=b=c", "a=b\\x", "a=b\\" };
     struct err err = { 0 };
     (void)state;
+
     for (size_t i = 0; i < ARRAY_LEN(labels); i++)
         if (k8s_label_selector_check(str_c(labels[i]), &err))
             fail_msg("`%s` was taken", labels[i]);
@@ -108,6 +110,7 @@ static void kubernetes_selector_error_names_the_unexpected_token(void **state)
         { "a=\\\\,b=\\=", "" },
     };
     (void)state;
+
     for (size_t i = 0; i < ARRAY_LEN(labels); i++)
         assert_check_result(k8s_label_selector_check, str_c(labels[i][0]), labels[i][1]);
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
@@ -119,10 +122,11 @@ static void kubernetes_selector_limits_name_to_63_and_prefix_to_253(void **state
     static const struct {
         const char *before, *after, *error;
         size_t most;
-    } cases[] = { { "", "", "no label key", 63 },
-                  { "a=", "", "no label value", 63 },
-                  { "a.", "/b", "no label key", 251 } };
+    } cases[] = { { .before = "", .after = "", .error = "no label key", .most = 63 },
+                  { .before = "a=", .after = "", .error = "no label value", .most = 63 },
+                  { .before = "a.", .after = "/b", .error = "no label key", .most = 251 } };
     (void)state;
+
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
         struct buf text = { 0 };
         buf_c(&text, cases[i / 2].before);

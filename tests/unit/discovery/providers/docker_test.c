@@ -3,8 +3,6 @@
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
-#define JSON(...) #__VA_ARGS__
-
 static const char containers[] = JSON([
     {
         "Id" : "a",
@@ -92,121 +90,145 @@ static const char tasks[] = JSON([ {
     "NetworksAttachments" : [ { "Network" : { "ID" : "n" }, "Addresses" : ["10.0.0.7/24"] } ]
 } ]);
 
-static void begin(struct sd_fixture *h, const struct discovery_kind *kind, const char *config)
+static void begin(struct sd_fixture *fixture, const struct discovery_kind *kind, const char *config)
 {
-    sd_fixture_begin(h, kind, config);
-    sd_fixture_start(h);
-    sd_fixture_respond(h, sd_fixture_pop_request(h, "http://d:2375/_ping"), 200, "Api-Version",
-                       "1.45", STR("OK"));
+    sd_fixture_begin(fixture, kind, config);
+    sd_fixture_start(fixture);
+    sd_fixture_respond(fixture, sd_fixture_pop_request(fixture, "http://d:2375/_ping"), 200,
+                       "Api-Version", "1.45", STR("OK"));
 }
 
 static void docker_containers_are_targets_in_their_first_network(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h, &docker_kind, "{host: 'tcp://d:2375'}");
-    sd_fixture_reply(&h, "/v1.45/containers/json", containers);
-    sd_fixture_reply(&h, "/v1.45/networks", networks);
-    assert_string_equal(
-        sd_fixture_targets(&h),
-        "{__address__=\"10.0.0.2:80\", __meta_docker_container_id=\"b\", "
-        "__meta_docker_container_name=\"/beside\", "
-        "__meta_docker_container_network_mode=\"container:a\", __meta_docker_network_id=\"n\", "
-        "__meta_docker_network_ingress=\"false\", __meta_docker_network_internal=\"true\", "
-        "__meta_docker_network_ip=\"10.0.0.2\","
-        " __meta_docker_network_label_k=\"v\", __meta_docker_network_name=\"first\", "
-        "__meta_docker_network_scope=\"local\"}\n"
-        "{__address__=\"10.0.0.2:8080\", __meta_docker_container_id=\"a\", "
-        "__meta_docker_container_image=\"i\", "
-        "__meta_docker_container_image_id=\"sha\", __meta_docker_container_label_x_y=\"z\", "
-        "__meta_docker_container_name=\"/web\", __meta_docker_container_network_mode=\"bridge\", "
-        "__meta_docker_network_id=\"n\", "
-        "__meta_docker_network_ingress=\"false\", __meta_docker_network_internal=\"true\", "
-        "__meta_docker_network_ip=\"10.0.0.2\","
-        " __meta_docker_network_label_k=\"v\", __meta_docker_network_name=\"first\", "
-        "__meta_docker_network_scope=\"local\", "
-        "__meta_docker_port_private=\"8080\", __meta_docker_port_public=\"18080\", "
-        "__meta_docker_port_public_ip=\"0.0.0.0\"}\n"
-        "{__address__=\"localhost\", __meta_docker_container_id=\"c\", "
-        "__meta_docker_container_name=\"/bare\", "
-        "__meta_docker_container_network_mode=\"host\"}\n");
-    sd_fixture_end(&h);
+    begin(&fixture, &docker_kind, "{host: 'tcp://d:2375'}");
+    sd_fixture_reply(&fixture, "/v1.45/containers/json", containers);
+    sd_fixture_reply(&fixture, "/v1.45/networks", networks);
+    assert_string_equal(sd_fixture_targets(&fixture),
+                        "{__address__=\"10.0.0.2:80\", "
+                        "__meta_docker_container_id=\"b\", "
+                        "__meta_docker_container_name=\"/beside\", "
+                        "__meta_docker_container_network_mode=\"container:a\", "
+                        "__meta_docker_network_id=\"n\", "
+                        "__meta_docker_network_ingress=\"false\", "
+                        "__meta_docker_network_internal=\"true\", "
+                        "__meta_docker_network_ip=\"10.0.0.2\", "
+                        "__meta_docker_network_label_k=\"v\", "
+                        "__meta_docker_network_name=\"first\", "
+                        "__meta_docker_network_scope=\"local\"}\n"
+                        "{__address__=\"10.0.0.2:8080\", "
+                        "__meta_docker_container_id=\"a\", "
+                        "__meta_docker_container_image=\"i\", "
+                        "__meta_docker_container_image_id=\"sha\", "
+                        "__meta_docker_container_label_x_y=\"z\", "
+                        "__meta_docker_container_name=\"/web\", "
+                        "__meta_docker_container_network_mode=\"bridge\", "
+                        "__meta_docker_network_id=\"n\", "
+                        "__meta_docker_network_ingress=\"false\", "
+                        "__meta_docker_network_internal=\"true\", "
+                        "__meta_docker_network_ip=\"10.0.0.2\", "
+                        "__meta_docker_network_label_k=\"v\", "
+                        "__meta_docker_network_name=\"first\", "
+                        "__meta_docker_network_scope=\"local\", "
+                        "__meta_docker_port_private=\"8080\", "
+                        "__meta_docker_port_public=\"18080\", "
+                        "__meta_docker_port_public_ip=\"0.0.0.0\"}\n"
+                        "{__address__=\"localhost\", "
+                        "__meta_docker_container_id=\"c\", "
+                        "__meta_docker_container_name=\"/bare\", "
+                        "__meta_docker_container_network_mode=\"host\"}\n");
+    sd_fixture_end(&fixture);
 }
 
 static void dockerswarm_nodes_are_targets_at_the_configured_port(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: nodes}");
-    sd_fixture_reply(&h, "/v1.45/nodes", nodes);
-    assert_string_equal(
-        sd_fixture_targets(&h),
-        "{__address__=\"192.0.2.1:80\", __meta_dockerswarm_node_address=\"192.0.2.1\", "
-        "__meta_dockerswarm_node_availability=\"active\", "
-        "__meta_dockerswarm_node_engine_version=\"28\", "
-        "__meta_dockerswarm_node_hostname=\"h\", __meta_dockerswarm_node_id=\"m\", "
-        "__meta_dockerswarm_node_manager_address=\"192.0.2.1:2377\", "
-        "__meta_dockerswarm_node_manager_leader=\"true\", "
-        "__meta_dockerswarm_node_manager_reachability=\"reachable\", "
-        "__meta_dockerswarm_node_role=\"manager\", "
-        "__meta_dockerswarm_node_status=\"ready\"}\n");
-    sd_fixture_end(&h);
+    begin(&fixture, &dockerswarm_kind, "{host: 'http://d:2375/', role: nodes}");
+    sd_fixture_reply(&fixture, "/v1.45/nodes", nodes);
+    assert_string_equal(sd_fixture_targets(&fixture),
+                        "{__address__=\"192.0.2.1:80\", "
+                        "__meta_dockerswarm_node_address=\"192.0.2.1\", "
+                        "__meta_dockerswarm_node_availability=\"active\", "
+                        "__meta_dockerswarm_node_engine_version=\"28\", "
+                        "__meta_dockerswarm_node_hostname=\"h\", "
+                        "__meta_dockerswarm_node_id=\"m\", "
+                        "__meta_dockerswarm_node_manager_address=\"192.0.2.1:2377\", "
+                        "__meta_dockerswarm_node_manager_leader=\"true\", "
+                        "__meta_dockerswarm_node_manager_reachability=\"reachable\", "
+                        "__meta_dockerswarm_node_role=\"manager\", "
+                        "__meta_dockerswarm_node_status=\"ready\"}\n");
+    sd_fixture_end(&fixture);
 }
 
 static void dockerswarm_services_are_targets_at_their_tcp_ports(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: services}");
-    sd_fixture_reply(&h, "/v1.45/services", services);
-    sd_fixture_reply(&h, "/v1.45/networks", networks);
-    assert_string_equal(
-        sd_fixture_targets(&h),
-        "{__address__=\"10.0.0.5:90\", "
-        "__meta_dockerswarm_service_endpoint_port_publish_mode=\"ingress\", "
-        "__meta_dockerswarm_service_id=\"s\", __meta_dockerswarm_service_mode=\"global\", "
-        "__meta_dockerswarm_service_name=\"web\", "
-        "__meta_dockerswarm_service_task_container_image=\"i\"}\n"
-        "{__address__=\"10.0.0.6:80\", __meta_dockerswarm_service_id=\"t\", "
-        "__meta_dockerswarm_service_mode=\"replicated\"}\n");
-    sd_fixture_end(&h);
+    begin(&fixture, &dockerswarm_kind, "{host: 'http://d:2375/', role: services}");
+    sd_fixture_reply(&fixture, "/v1.45/services", services);
+    sd_fixture_reply(&fixture, "/v1.45/networks", networks);
+    assert_string_equal(sd_fixture_targets(&fixture),
+                        "{__address__=\"10.0.0.5:90\", "
+                        "__meta_dockerswarm_service_endpoint_port_publish_mode=\"ingress\", "
+                        "__meta_dockerswarm_service_id=\"s\", "
+                        "__meta_dockerswarm_service_mode=\"global\", "
+                        "__meta_dockerswarm_service_name=\"web\", "
+                        "__meta_dockerswarm_service_task_container_image=\"i\"}\n"
+                        "{__address__=\"10.0.0.6:80\", "
+                        "__meta_dockerswarm_service_id=\"t\", "
+                        "__meta_dockerswarm_service_mode=\"replicated\"}\n");
+    sd_fixture_end(&fixture);
 }
 
 static void dockerswarm_tasks_are_targets_on_their_node_and_networks(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    begin(&h, &dockerswarm_kind, "{host: 'http://d:2375/', role: tasks}");
-    sd_fixture_reply(&h, "/v1.45/tasks", tasks);
-    sd_fixture_reply(&h, "/v1.45/networks", networks);
-    sd_fixture_reply(&h, "/v1.45/services", services);
-    sd_fixture_reply(&h, "/v1.45/nodes", nodes);
-    assert_string_equal(
-        sd_fixture_targets(&h),
-        "{__address__=\"10.0.0.7:90\", __meta_dockerswarm_network_id=\"n\", "
-        "__meta_dockerswarm_network_ingress=\"false\", "
-        "__meta_dockerswarm_network_internal=\"true\", __meta_dockerswarm_network_label_k=\"v\", "
-        "__meta_dockerswarm_network_name=\"first\", __meta_dockerswarm_network_scope=\"local\", "
-        "__meta_dockerswarm_node_address=\"192.0.2.1\", "
-        "__meta_dockerswarm_node_availability=\"active\", "
-        "__meta_dockerswarm_node_hostname=\"h\", __meta_dockerswarm_node_id=\"m\", "
-        "__meta_dockerswarm_node_role=\"manager\", "
-        "__meta_dockerswarm_node_status=\"ready\", __meta_dockerswarm_service_id=\"s\", "
-        "__meta_dockerswarm_service_mode=\"global\", __meta_dockerswarm_service_name=\"web\", "
-        "__meta_dockerswarm_task_desired_state=\"running\", __meta_dockerswarm_task_id=\"j\", "
-        "__meta_dockerswarm_task_port_publish_mode=\"ingress\", "
-        "__meta_dockerswarm_task_slot=\"2\", "
-        "__meta_dockerswarm_task_state=\"starting\"}\n"
-        "{__address__=\"192.0.2.1:91\", __meta_dockerswarm_node_address=\"192.0.2.1\", "
-        "__meta_dockerswarm_node_availability=\"active\", __meta_dockerswarm_node_hostname=\"h\", "
-        "__meta_dockerswarm_node_id=\"m\", __meta_dockerswarm_node_role=\"manager\", "
-        "__meta_dockerswarm_node_status=\"ready\", "
-        "__meta_dockerswarm_service_id=\"s\", __meta_dockerswarm_service_mode=\"global\", "
-        "__meta_dockerswarm_service_name=\"web\", "
-        "__meta_dockerswarm_task_desired_state=\"running\", "
-        "__meta_dockerswarm_task_id=\"j\", __meta_dockerswarm_task_port_publish_mode=\"host\", "
-        "__meta_dockerswarm_task_slot=\"2\", __meta_dockerswarm_task_state=\"starting\"}\n");
-    sd_fixture_end(&h);
+    begin(&fixture, &dockerswarm_kind, "{host: 'http://d:2375/', role: tasks}");
+    sd_fixture_reply(&fixture, "/v1.45/tasks", tasks);
+    sd_fixture_reply(&fixture, "/v1.45/networks", networks);
+    sd_fixture_reply(&fixture, "/v1.45/services", services);
+    sd_fixture_reply(&fixture, "/v1.45/nodes", nodes);
+    assert_string_equal(sd_fixture_targets(&fixture),
+                        "{__address__=\"10.0.0.7:90\", "
+                        "__meta_dockerswarm_network_id=\"n\", "
+                        "__meta_dockerswarm_network_ingress=\"false\", "
+                        "__meta_dockerswarm_network_internal=\"true\", "
+                        "__meta_dockerswarm_network_label_k=\"v\", "
+                        "__meta_dockerswarm_network_name=\"first\", "
+                        "__meta_dockerswarm_network_scope=\"local\", "
+                        "__meta_dockerswarm_node_address=\"192.0.2.1\", "
+                        "__meta_dockerswarm_node_availability=\"active\", "
+                        "__meta_dockerswarm_node_hostname=\"h\", "
+                        "__meta_dockerswarm_node_id=\"m\", "
+                        "__meta_dockerswarm_node_role=\"manager\", "
+                        "__meta_dockerswarm_node_status=\"ready\", "
+                        "__meta_dockerswarm_service_id=\"s\", "
+                        "__meta_dockerswarm_service_mode=\"global\", "
+                        "__meta_dockerswarm_service_name=\"web\", "
+                        "__meta_dockerswarm_task_desired_state=\"running\", "
+                        "__meta_dockerswarm_task_id=\"j\", "
+                        "__meta_dockerswarm_task_port_publish_mode=\"ingress\", "
+                        "__meta_dockerswarm_task_slot=\"2\", "
+                        "__meta_dockerswarm_task_state=\"starting\"}\n"
+                        "{__address__=\"192.0.2.1:91\", "
+                        "__meta_dockerswarm_node_address=\"192.0.2.1\", "
+                        "__meta_dockerswarm_node_availability=\"active\", "
+                        "__meta_dockerswarm_node_hostname=\"h\", "
+                        "__meta_dockerswarm_node_id=\"m\", "
+                        "__meta_dockerswarm_node_role=\"manager\", "
+                        "__meta_dockerswarm_node_status=\"ready\", "
+                        "__meta_dockerswarm_service_id=\"s\", "
+                        "__meta_dockerswarm_service_mode=\"global\", "
+                        "__meta_dockerswarm_service_name=\"web\", "
+                        "__meta_dockerswarm_task_desired_state=\"running\", "
+                        "__meta_dockerswarm_task_id=\"j\", "
+                        "__meta_dockerswarm_task_port_publish_mode=\"host\", "
+                        "__meta_dockerswarm_task_slot=\"2\", "
+                        "__meta_dockerswarm_task_state=\"starting\"}\n");
+    sd_fixture_end(&fixture);
 }
 
 int main(void)

@@ -12,44 +12,53 @@ static void file_sd_rereads_files_when_directory_changes(void **state)
                   "[\"c:3\"]}]"));
     memfs_put(h.files, STR("/t/x.yml"), STR("- targets: [d:4]\n"));
     sd_fixture_start(&h);
-    assert_string_equal(sd_fixture_targets(&h),
-                        "{__address__=\"a:1\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
-                        "{__address__=\"b:2\", __meta_filepath=\"/t/a.json\", env=\"x\"}\n"
-                        "{__address__=\"c:3\", __meta_filepath=\"/t/a.json\"}\n"
-                        "{__address__=\"d:4\", __meta_filepath=\"/t/x.yml\"}\n");
+    assert_string_equal(sd_fixture_targets(&h), "{__address__=\"a:1\", "
+                                                "__meta_filepath=\"/t/a.json\", "
+                                                "env=\"x\"}\n"
+                                                "{__address__=\"b:2\", "
+                                                "__meta_filepath=\"/t/a.json\", "
+                                                "env=\"x\"}\n"
+                                                "{__address__=\"c:3\", "
+                                                "__meta_filepath=\"/t/a.json\"}\n"
+                                                "{__address__=\"d:4\", "
+                                                "__meta_filepath=\"/t/x.yml\"}\n");
+
     struct sd_request *directory = sd_fixture_pop_request(&h, "/t/"),
                       *other = sd_fixture_pop_request(&h, "/t/");
     sd_fixture_wake(&h); /* The second scan catches changes made before the watch started. */
     assert_int_equal(h.now.ms, 1050);
-    assert_int_equal(h.m->wake.ms, 61000);
+    assert_int_equal(h.mechanism->wake.ms, 61000);
+
     memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:9\"]}]"));
-    assert_true(h.m->type->on_data(sd_fixture_enter(&h), directory, STR_EMPTY));
+    assert_true(h.mechanism->type->on_data(sd_fixture_enter(&h), directory, STR_EMPTY));
     sd_fixture_wake(&h);
-    assert_string_equal(sd_fixture_targets(&h),
-                        "{__address__=\"a:9\", __meta_filepath=\"/t/a.json\"}\n"
-                        "{__address__=\"d:4\", __meta_filepath=\"/t/x.yml\"}\n");
+    assert_string_equal(sd_fixture_targets(&h), "{__address__=\"a:9\", "
+                                                "__meta_filepath=\"/t/a.json\"}\n"
+                                                "{__address__=\"d:4\", "
+                                                "__meta_filepath=\"/t/x.yml\"}\n");
     (void)other;
     sd_fixture_end(&h);
 }
 
 static void file_sd_keeps_targets_of_invalid_but_not_removed_file(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     struct err err = { 0 };
     (void)state;
-    sd_fixture_begin(&h, &file_kind, "{files: [/t/*.json]}");
-    memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\"]}]"));
-    sd_fixture_start(&h);
-    memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"b:1\"]}, null]"));
-    sd_fixture_wake(&h);
-    assert_string_equal(sd_fixture_targets(&h),
+    sd_fixture_begin(&fixture, &file_kind, "{files: [/t/*.json]}");
+    memfs_put(fixture.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\"]}]"));
+    sd_fixture_start(&fixture);
+    memfs_put(fixture.files, STR("/t/a.json"), STR("[{\"targets\": [\"b:1\"]}, null]"));
+    sd_fixture_wake(&fixture);
+    assert_string_equal(sd_fixture_targets(&fixture),
                         "{__address__=\"a:1\", __meta_filepath=\"/t/a.json\"}\n");
-    assert_int_equal(counter_get(&h.env.stats->file_read_errors), 1);
-    struct fs *fs = memfs_fs(h.files);
+    assert_int_equal(counter_get(&fixture.env.stats->file_read_errors), 1);
+
+    struct fs *fs = memfs_fs(fixture.files);
     assert_true(fs->remove(fs, STR("/t/a.json"), &err));
-    sd_fixture_wake(&h);
-    assert_string_equal(sd_fixture_targets(&h), "");
-    sd_fixture_end(&h);
+    sd_fixture_wake(&fixture);
+    assert_string_equal(sd_fixture_targets(&fixture), "");
+    sd_fixture_end(&fixture);
 }
 
 int main(void)

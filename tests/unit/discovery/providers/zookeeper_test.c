@@ -6,73 +6,75 @@
 #define CONFIG "{servers: [zk], paths: [/s]}"
 
 /* Delivers the data of a node. An empty path marks the end of the existing nodes. */
-static void report(struct sd_fixture *h, struct sd_request *session, const char *path,
+static void report(struct sd_fixture *fixture, struct sd_request *session, const char *path,
                    const char *data)
 {
     session->response.node_path = str_c(path);
-    assert_true(h->m->type->on_data(sd_fixture_enter(h), session, str_c(data)));
+    assert_true(fixture->mechanism->type->on_data(sd_fixture_enter(fixture), session, str_c(data)));
 }
 
 static void serverset_member_becomes_target(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    sd_fixture_begin(&h, &serverset_kind, CONFIG);
-    sd_fixture_start(&h);
+    sd_fixture_begin(&fixture, &serverset_kind, CONFIG);
+    sd_fixture_start(&fixture);
 
-    report(&h, sd_fixture_pop_request(&h, ""), "/s/m",
+    report(&fixture, sd_fixture_pop_request(&fixture, ""), "/s/m",
            "{\"ServiceEndpoint\": {\"host\": \"::1\", \"port\": 1}, \"status\": \"ALIVE\","
            " \"additionalEndpoints\": {\"a-b\": {\"host\": \"h\", \"port\": 2}}}");
-    assert_string_equal(
-        sd_fixture_targets(&h),
-        "{__address__=\"[::1]:1\", __meta_serverset_endpoint_host=\"::1\", "
-        "__meta_serverset_endpoint_host_a_b=\"h\", __meta_serverset_endpoint_port=\"1\", "
-        "__meta_serverset_endpoint_port_a_b=\"2\", __meta_serverset_path=\"/s/m\", "
-        "__meta_serverset_shard=\"0\", __meta_serverset_status=\"ALIVE\"}\n");
-    sd_fixture_end(&h);
+    assert_string_equal(sd_fixture_targets(&fixture), "{__address__=\"[::1]:1\", "
+                                                      "__meta_serverset_endpoint_host=\"::1\", "
+                                                      "__meta_serverset_endpoint_host_a_b=\"h\", "
+                                                      "__meta_serverset_endpoint_port=\"1\", "
+                                                      "__meta_serverset_endpoint_port_a_b=\"2\", "
+                                                      "__meta_serverset_path=\"/s/m\", "
+                                                      "__meta_serverset_shard=\"0\", "
+                                                      "__meta_serverset_status=\"ALIVE\"}\n");
+    sd_fixture_end(&fixture);
 }
 
 static void invalid_data_removes_target(void **state)
 {
     static const char *const invalid[] = { "", "text", "[]", "{\"host\": 1}", "{\"port\": \"1\"}" };
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    sd_fixture_begin(&h, &nerve_kind, CONFIG);
-    sd_fixture_start(&h);
-    struct sd_request *session = sd_fixture_pop_request(&h, "");
+    sd_fixture_begin(&fixture, &nerve_kind, CONFIG);
+    sd_fixture_start(&fixture);
+    struct sd_request *session = sd_fixture_pop_request(&fixture, "");
 
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
-        report(&h, session, "/s/m", "{\"host\": \"h\", \"port\": 1}");
-        assert_int_equal(h.m->groups.count, 1);
-        report(&h, session, "/s/m", invalid[i]);
-        assert_int_equal(h.m->groups.count, 0);
+        report(&fixture, session, "/s/m", "{\"host\": \"h\", \"port\": 1}");
+        assert_int_equal(fixture.mechanism->groups.count, 1);
+        report(&fixture, session, "/s/m", invalid[i]);
+        assert_int_equal(fixture.mechanism->groups.count, 0);
     }
-    sd_fixture_end(&h);
+    sd_fixture_end(&fixture);
 }
 
 static void targets_are_kept_until_new_session_is_synced(void **state)
 {
-    struct sd_fixture h;
+    struct sd_fixture fixture;
     (void)state;
-    sd_fixture_begin(&h, &nerve_kind, CONFIG);
-    sd_fixture_start(&h);
-    struct sd_request *session = sd_fixture_pop_request(&h, "");
-    report(&h, session, "/s/a", "{\"host\": \"a\", \"port\": 1}");
-    report(&h, session, "/s/b", "{\"host\": \"b\", \"port\": 1}");
-    assert_true(h.m->partial);
-    report(&h, session, "", "");
-    assert_false(h.m->partial);
+    sd_fixture_begin(&fixture, &nerve_kind, CONFIG);
+    sd_fixture_start(&fixture);
+    struct sd_request *session = sd_fixture_pop_request(&fixture, "");
+    report(&fixture, session, "/s/a", "{\"host\": \"a\", \"port\": 1}");
+    report(&fixture, session, "/s/b", "{\"host\": \"b\", \"port\": 1}");
+    assert_true(fixture.mechanism->partial);
+    report(&fixture, session, "", "");
+    assert_false(fixture.mechanism->partial);
 
-    sd_fixture_respond(&h, session, 0, NULL, NULL, STR("the connection was lost"));
-    sd_fixture_wake(&h);
-    session = sd_fixture_pop_request(&h, "");
-    report(&h, session, "/s/b", "{\"host\": \"b\", \"port\": 1}");
-    assert_int_equal(h.m->groups.count, 2);
+    sd_fixture_respond_text(&fixture, session, 0, "the connection was lost");
+    sd_fixture_wake(&fixture);
+    session = sd_fixture_pop_request(&fixture, "");
+    report(&fixture, session, "/s/b", "{\"host\": \"b\", \"port\": 1}");
+    assert_int_equal(fixture.mechanism->groups.count, 2);
 
-    report(&h, session, "", "");
-    assert_int_equal(h.m->groups.count, 1);
-    assert_non_null(map_get(&h.m->groups, STR("/s/b")));
-    sd_fixture_end(&h);
+    report(&fixture, session, "", "");
+    assert_int_equal(fixture.mechanism->groups.count, 1);
+    assert_non_null(map_get(&fixture.mechanism->groups, STR("/s/b")));
+    sd_fixture_end(&fixture);
 }
 
 int main(void)
