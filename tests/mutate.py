@@ -122,7 +122,8 @@ class Mutant:
         return f"{self.number} {self.path}:{line}: {self.kind}"
 
     def diff(self):
-        start, end = self.source.rindex("\n", 0, self.start), self.source.index("\n", self.end)
+        start = self.source.rindex("\n", 0, self.start)
+        end = self.source.index("\n", self.end)
         return f"  - {self.source[start:end].strip()}\n  + {self.apply(start, end).strip()}"
 
 
@@ -177,7 +178,9 @@ def choose_mutants(lines, count, rng):
         )
         pattern, change = FAULTS[kind]
         match = rng.choice(list(re.finditer(pattern, code)))
-        source, start, end = tidy.read(path), offset + match.start(), offset + match.end()
+        source = tidy.read(path)
+        start = offset + match.start()
+        end = offset + match.end()
         mutant = Mutant(len(mutants) + 1, kind, path, source, start, end, change(source[start:end]))
         if compiles(mutant, commands):
             mutants.append(mutant)

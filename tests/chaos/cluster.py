@@ -58,7 +58,10 @@ class Program:
     """A process with its children. It is started again when it exits, as long as it is wanted."""
 
     def __init__(self, node, name, path, port, flags):
-        self.node, self.name, self.port, self.home = node, name, port, node.home / name
+        self.node = node
+        self.name = name
+        self.port = port
+        self.home = node.home / name
         self.child, self.is_wanted = None, False
         self.date = None  # The Date header of its last response.
         self.argv = [
@@ -116,7 +119,8 @@ class Program:
         return email.utils.parsedate_to_datetime(self.date).timestamp() - time.time()
 
     def shift_libc_clock(self, seconds):
-        library, offset = self.home / "skewed_clock.so", self.home / "skew"
+        library = self.home / "skewed_clock.so"
+        offset = self.home / "skew"
         subprocess.run(
             ["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", library, SKEWED_CLOCK], check=True
         )
@@ -132,7 +136,8 @@ class Program:
 
         # tools/unpack-peers puts a script in front of Debian's Alertmanager.
         if program.read_bytes().startswith(b"#!"):
-            unpacked, copy = original.parent / "../root/usr", self.home / "root/usr"
+            unpacked = original.parent / "../root/usr"
+            copy = self.home / "root/usr"
             (copy / "bin").mkdir(parents=True)
             (copy / "share").symlink_to(unpacked / "share")
             program = Path(shutil.copy(unpacked / "bin" / original.name, copy / "bin"))
@@ -152,10 +157,8 @@ class Node:
         self.lock = threading.Lock()  # Serializes starts, stops, pauses and reloads.
         self.home.mkdir()
         self.connect()
-        timers, server = (
-            schedule.timers,
-            index not in schedule.alertmanagers and paths.get("tocsin"),
-        )
+        timers = schedule.timers
+        server = index not in schedule.alertmanagers and paths.get("tocsin")
         cluster = [
             f"--cluster.listen-address={self.ip}:9094",
             f"--cluster.peer-timeout={timers.peer_timeout}s",

@@ -21,7 +21,8 @@ class Side:
 
     def __init__(self, messages, outcomes=()):
         self.outcomes = outcomes  # What each tocsin replica reports.
-        self.notices, self.groups = collections.defaultdict(list), collections.defaultdict(list)
+        self.notices = collections.defaultdict(list)
+        self.groups = collections.defaultdict(list)
         for message in (Message(*fields) for fields in messages):
             self.groups[message.channel, message.group].append(message)
             for name, status in message.alerts.items():
@@ -36,21 +37,15 @@ class Case:
     """
 
     def __init__(self, schedule, subject, channel, start, end):
-        self.schedule, self.subject, self.channel, self.start, self.end = (
-            schedule,
-            subject,
-            channel,
-            start,
-            end,
-        )
-        self.interval, self.members = (
-            schedule.timers.group_interval,
-            schedule.members(subject, channel),
-        )
-        self.mutes, self.outages = (
-            schedule.mutes(subject, channel),
-            sorted(schedule.outages(subject)),
-        )
+        self.schedule = schedule
+        self.subject = subject
+        self.channel = channel
+        self.start = start
+        self.end = end
+        self.interval = schedule.timers.group_interval
+        self.members = schedule.members(subject, channel)
+        self.mutes = schedule.mutes(subject, channel)
+        self.outages = sorted(schedule.outages(subject))
         self.next_start = min(
             (a for a, _ in subject.incidents if a > start), default=schedule.seconds
         )
@@ -94,7 +89,8 @@ class Case:
         """True if every replica has to create the group for this incident, so that the phase of
         its timer is known.
         """
-        due, slack = self.start + self.subject.wait, max(a.slack for a in self.members)
+        due = self.start + self.subject.wait
+        slack = max(a.slack for a in self.members)
         others = [
             firing
             for a in self.members
@@ -119,7 +115,8 @@ class Case:
         # Having the previous incident still open is an excuse, unless the other side closed it with
         # time to spare. An integration without resolutions does not show that, so the previous
         # incident must have ended undisturbed and long enough ago.
-        own_last, other_last = self.last(own, self.start), self.last(other, self.start)
+        own_last = self.last(own, self.start)
+        other_last = self.last(other, self.start)
         closed = (
             other_last.status == "resolved"
             and self.deadline(other_last.time, self.tolerance) <= self.start
@@ -169,7 +166,8 @@ class Case:
         )
 
     def check_repeats(self, own, other):
-        timers, pages = self.schedule.timers, [t for t in self.pages(own) if t < self.end]
+        timers = self.schedule.timers
+        pages = [t for t in self.pages(own) if t < self.end]
         longest = timers.repeat + self.tolerance + self.schedule.count * timers.peer_timeout
         if self.channel == "pager" or not pages or pages[0] + longest > self.end:
             return None
@@ -193,10 +191,8 @@ class Case:
             or not any(channel == "manager" for channel, _ in own.groups)
         ):
             return None
-        paged, timers = (
-            max(self.pages(own)[0], self.start + self.subject.wait),
-            self.schedule.timers,
-        )
+        paged = max(self.pages(own)[0], self.start + self.subject.wait)
+        timers = self.schedule.timers
         deadline = (
             paged
             + self.schedule.escalate_after
@@ -246,10 +242,8 @@ def count_false_pages(schedule, subject, channel, side):
     """Counts how often the receiver was newly notified of the alert while it was not active, or
     had been muted for a while.
     """
-    notices, tolerance = (
-        side.notices[channel, subject.labels["id"]],
-        schedule.timers.group_interval + subject.slack,
-    )
+    notices = side.notices[channel, subject.labels["id"]]
+    tolerance = schedule.timers.group_interval + subject.slack
     active = [(start, end + subject.linger + tolerance) for start, end in subject.incidents]
     muted = [(start + tolerance, end - 1) for start, end in schedule.mutes(subject, channel)]
     news = [
@@ -266,10 +260,8 @@ def count_duplicates(schedule, side):
     """Counts messages that equal the previous one of their group, although no repeat was due and
     no incident had begun.
     """
-    starts, count = (
-        {a.labels["id"]: [start for start, _ in a.incidents] for a in schedule.alerts},
-        0,
-    )
+    starts = {a.labels["id"]: [start for start, _ in a.incidents] for a in schedule.alerts}
+    count = 0
     for (channel, _), messages in side.groups.items():
         repeat = float("inf") if channel == "pager" else schedule.timers.repeat - 1
         for before, now in zip(messages, messages[1:]) if channel in CHANNELS else []:
@@ -291,10 +283,8 @@ def count_merged(schedule, own, other):
     count = 0
     for name in {a.labels["group"] for a in schedule.alerts}:
         members = [a for a in schedule.alerts if a.labels["group"] == name]
-        firings, mutes = (
-            [f for a in members for f in a.firings()],
-            [m for a in members for m in schedule.mutes(a, "pager")],
-        )
+        firings = [f for a in members for f in a.firings()]
+        mutes = [m for a in members for m in schedule.mutes(a, "pager")]
         for start in {start for start, _ in firings}:
             since = start - schedule.timers.group_interval - max(a.slack for a in members)
             own_last, other_last = (
@@ -308,15 +298,13 @@ def count_merged(schedule, own, other):
 
 def judge(schedule, own, other):
     """Returns one side's counts, and its failures."""
-    counts, failures = (
-        collections.Counter(
-            {
-                "duplicates": count_duplicates(schedule, own),
-                "merged": count_merged(schedule, own, other),
-            }
-        ),
-        {},
+    counts = collections.Counter(
+        {
+            "duplicates": count_duplicates(schedule, own),
+            "merged": count_merged(schedule, own, other),
+        }
     )
+    failures = {}
     for subject in schedule.alerts:
         for channel in (channel for channel, label in CHANNELS.items() if label in subject.labels):
             counts["false pages"] += count_false_pages(schedule, subject, channel, own)
@@ -372,7 +360,8 @@ def check_outcomes(schedule, side):
             }
             for receiver in {INTEGRATIONS[channel].split("/")[0] for channel in channels}:
                 own = [pages[c] for c in channels if INTEGRATIONS[c].startswith(receiver)]
-                count, checks = replica["notified"][name].get(receiver, 0), checks + 1
+                count = replica["notified"][name].get(receiver, 0)
+                checks = checks + 1
                 early = any(time < schedule.seconds - 5 for times in own for time in times)
                 if count > sum(map(len, own)) or (is_decidable and count < early):
                     wrong.append(f"{name} has {count} notified at {receiver}, which got {own}")
@@ -412,10 +401,8 @@ def check_missed(schedule, subject, pages, missed):
 def describe(verdict, case, sides):
     """Returns the lines of a timeline around a failure."""
     schedule, subject = case.schedule, case.subject
-    since, until = (
-        case.start - 2 * schedule.lifetime,
-        case.end + 2 * schedule.lifetime + case.tolerance,
-    )
+    since = case.start - 2 * schedule.lifetime
+    until = case.end + 2 * schedule.lifetime + case.tolerance
 
     def periods(what, spans):
         return [f"{what} {start}-{end}" for start, end in spans if end >= since and start <= until]

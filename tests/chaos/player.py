@@ -69,10 +69,13 @@ class Sender:
     """
 
     def __init__(self, player, source, lag=0, outage=None):
-        self.player, self.source, self.lag, self.outage = player, source, lag, outage
+        self.player = player
+        self.source = source
+        self.lag = lag
+        self.outage = outage
         self.alerts = [alert for alert in player.schedule.alerts if alert.source == source]
         self.is_prometheus = source in ("pair", "single", "balanced")
-        self.backends = collections.deque(n.alerting for n in player.nodes if n.alerting)
+        self.backends = collections.deque(node.alerting for node in player.nodes if node.alerting)
         self.host = f"{source}-{lag}"
         self.states = {}  # For each alert: whether it is active, its report, and its send time.
 
@@ -129,14 +132,18 @@ class Player:
     """
 
     def __init__(self, paths, schedule):
-        self.schedule, self.zero, self.messages, self.stalls = schedule, math.inf, [], []
+        self.schedule = schedule
+        self.zero = math.inf
+        self.messages = []
+        self.stalls = []
         self.has_extensions = schedule.extensions and "tocsin" in paths
-        self.pager, self.revoked, self.unused, self.muted_minutes = "/pager/0", set(), [], []
-        self.groups, self.edits, self.typo = (
-            [rule % 3 for rule in range(len(RULE_WAITS))],
-            collections.Counter(),
-            False,
-        )
+        self.pager = "/pager/0"
+        self.revoked = set()
+        self.unused = []
+        self.muted_minutes = []
+        self.groups = [rule % 3 for rule in range(len(RULE_WAITS))]
+        self.edits = collections.Counter()
+        self.typo = False
         run("ip", "-batch", "-", stdin=f"link set lo up\naddress add {HUB_HOST}/32 dev lo\n")
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         self.fixture = Fixture(self)
@@ -186,7 +193,8 @@ class Player:
                 ],
             )
 
-        timers, pager = self.schedule.timers, receiver("pager", self.pager)
+        timers = self.schedule.timers
+        pager = receiver("pager", self.pager)
         routes = [
             {
                 "matchers": ['team!=""'],
@@ -239,10 +247,8 @@ class Player:
         """Each node scrapes another path, and so at another moment. Relative file names give
         both sides the same evaluation times.
         """
-        interval, targets = (
-            f"{self.schedule.timers.evaluation}s",
-            [f"{n.ip}:9093" for n in self.nodes if n.alerting],
-        )
+        interval = f"{self.schedule.timers.evaluation}s"
+        targets = [f"{n.ip}:9093" for n in self.nodes if n.alerting]
         scraping = {
             "global": dict(scrape_interval=interval, evaluation_interval=interval),
             "rule_files": ["../rules-*.yml"],
@@ -355,8 +361,13 @@ class Player:
         if status != 200:
             return None
         missed = [
-            (e["labels"].get("id"), e["outcome"], seconds(e["beganAt"]), seconds(e["endedAt"]))
-            for e in json.loads(body)["events"]
+            (
+                event["labels"].get("id"),
+                event["outcome"],
+                seconds(event["beganAt"]),
+                seconds(event["endedAt"]),
+            )
+            for event in json.loads(body)["events"]
         ]
 
         notified = {}
@@ -399,11 +410,9 @@ class Player:
         return (500, b"") if fault and fault.node == node else (200, "".join(lines).encode())
 
     def receive(self, node, path, message):
-        arrived, fault, status = (
-            round(self.now(), 1),
-            self.current(*RECEIVER_FAULTS),
-            401 if path in self.revoked else 200,
-        )
+        arrived = round(self.now(), 1)
+        fault = self.current(*RECEIVER_FAULTS)
+        status = 401 if path in self.revoked else 200
         if status == 200 and fault and fault.node in (None, node):
             delay, status = RESPONSES[fault.kind]
             time.sleep(delay)
@@ -507,7 +516,8 @@ class Player:
 
     def do_crash(self, op):
         """Kills the process that evaluates rules."""
-        leader, names = self.nodes[op.node].scraping.child.pid, ("metrics", "prometheus")
+        leader = self.nodes[op.node].scraping.child.pid
+        names = ("metrics", "prometheus")
         for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
             with contextlib.suppress(OSError):
                 if os.getsid(pid) == leader and any(
@@ -517,17 +527,16 @@ class Player:
 
     def do_partition(self, op):
         """Only an isolated node also loses the hub. The other faults are between nodes."""
-        node, neighbor = self.nodes[op.node].ip, self.replicas[op.node - 1].ip
+        node = self.nodes[op.node].ip
+        neighbor = self.replicas[op.node - 1].ip
         both_ways = [f"ip saddr {node}", f"ip daddr {node}"]
         matches = dict(
             oneway=both_ways[op.rule % 2 :][:1],
             link=[f"ip saddr {{ {node}, {neighbor} }} ip daddr {{ {node}, {neighbor} }}"],
             loss=[f"{match} numgen random mod 100 < 15" for match in both_ways],
         ).get(op.kind, both_ways)
-        rules, hooks = (
-            "".join(f"{match} drop\n" for match in matches),
-            ("forward", "input") if op.kind == "isolate" else ("forward",),
-        )
+        rules = "".join(f"{match} drop\n" for match in matches)
+        hooks = ("forward", "input") if op.kind == "isolate" else ("forward",)
         chains = "".join(
             f"chain {hook} {{\ntype filter hook {hook} priority 0\n{rules}}}\n" for hook in hooks
         )

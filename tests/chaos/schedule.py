@@ -116,10 +116,8 @@ class Schedule:
             feature("hourly", 0.3),
             feature("extensions", 0.5) and self.layout != "mixed",
         )
-        window, minutes = (
-            60 * rng.randrange(self.calm_from // 60 or 1),
-            rng.randint(1, max(self.timers.stretch // 2, 1)),
-        )
+        window = 60 * rng.randrange(self.calm_from // 60 or 1)
+        minutes = rng.randint(1, max(self.timers.stretch // 2, 1))
         self.windows = [(window, window + 60 * minutes)] * feature("window", 0.4)
         lanes = [
             list(self.draw_operations(rng, *lane, 2 * attempt))
@@ -187,11 +185,9 @@ class Schedule:
         return alerts
 
     def draw_alert(self, rng, number, group):
-        source, rule, timers = (
-            rng.choices(SOURCES, (1, 1, 1, 1, 1, 8))[0],
-            rng.randrange(len(RULE_WAITS)),
-            self.timers,
-        )
+        source = rng.choices(SOURCES, (1, 1, 1, 1, 1, 8))[0]
+        rule = rng.randrange(len(RULE_WAITS))
+        timers = self.timers
         name, wait = (
             (f"rule{rule}", RULE_WAITS[rule] * timers.stretch) if source == "rule" else (source, 0)
         )

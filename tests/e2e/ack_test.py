@@ -39,7 +39,12 @@ def acknowledged(server):
 
 def wait_for_skipped_repeats(server):
     before = samples(server.port)[SKIPPED]
-    wait_for("three skipped repeats", lambda: samples(server.port)[SKIPPED] >= before + 3, 30, 0.1)
+    wait_for(
+        "three skipped repeats",
+        lambda: samples(server.port)[SKIPPED] >= before + 3,
+        deadline=30,
+        every=0.1,
+    )
 
 
 def expect_no_repeats(sink, *servers):
@@ -54,7 +59,7 @@ def expect_no_repeats(sink, *servers):
 
 def expect_repeats(sink):
     count = len(sink.bodies())
-    wait_for("three more notifications", lambda: len(sink.bodies()) >= count + 3, 60)
+    wait_for("three more notifications", lambda: len(sink.bodies()) >= count + 3, deadline=60)
 
 
 @pytest.mark.quick
@@ -73,7 +78,9 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
     post_alerts(server.port, alert("A", superset, ends=time.time()))
     expect_no_repeats(sink, server)
     post_alerts(server.port, alert("A", NAMESPACE, ends=time.time()))
-    wait_for("the resolved notification", lambda: sink.bodies()[-1]["status"] == "resolved", 30)
+    wait_for(
+        "the resolved notification", lambda: sink.bodies()[-1]["status"] == "resolved", deadline=30
+    )
 
     post_alerts(server.port, alert("A", NAMESPACE))
     expect_repeats(sink)
@@ -99,7 +106,7 @@ def test_acknowledgement_survives_only_a_repeated_end():
         connection.close()
 
     def wait_for_status(status):
-        wait_for(status, lambda: [b["status"] for b in sink.bodies()[-1:]] == [status], 30)
+        wait_for(status, lambda: [b["status"] for b in sink.bodies()[-1:]] == [status], deadline=30)
 
     def flap(ended):
         post_from("127.0.0.2", ended)
@@ -127,7 +134,9 @@ def test_acknowledgement_ends_at_the_maximum_age():
     server = Server(ACK_CONFIG % sink.url, extra=["--alerts.ack-max-age=2s"])
     post_alerts(server.port, alert("A", NAMESPACE))
     acknowledge(server, "A")
-    wait_for("the acknowledgement to expire", lambda: acknowledged(server) == 0, 30, 0.1)
+    wait_for(
+        "the acknowledgement to expire", lambda: acknowledged(server) == 0, deadline=30, every=0.1
+    )
     expect_repeats(sink)
 
 
@@ -163,7 +172,7 @@ def test_acknowledgement_is_replicated_and_survives_a_crash():
     first.restart()
     expect_no_repeats(sink, first)
 
-    assert call(first.port, "DELETE", f"/api/v2/silence/{ack_id}")[0] == 200
+    assert call(first.port, "DELETE", f"/api/v2/silence/{ack_id}").status == 200
     expect_repeats(sink)
 
 
@@ -174,7 +183,9 @@ def test_alertmanager_peer_still_notifies_acknowledged_alert():
     for node in cluster.nodes:
         post_alerts(node.port, alert("A", NAMESPACE))
     [ack_id] = acknowledge(tocsin, "A")
-    wait_for("Alertmanager to receive the record", lambda: ack_id in alertmanager.silences(), 30)
+    wait_for(
+        "Alertmanager to receive the record", lambda: ack_id in alertmanager.silences(), deadline=30
+    )
 
     expect_repeats(sink)
     assert acknowledged(tocsin) == 1

@@ -48,12 +48,16 @@ def start_server():
     ]
     server = Server(CONFIG, storage=str(directory), extra=flags, wait=False)
     server.wait_ready(DEADLINE)
-    wait_for("the API", lambda: call(server.port, "GET", PATH, None, READER)[0] == 200, DEADLINE)
+    wait_for(
+        "the API",
+        lambda: call(server.port, "GET", PATH, None, READER).status == 200,
+        deadline=DEADLINE,
+    )
     return server
 
 
 def queries(server):
-    return json.loads(call(server.port, "GET", PATH, None, READER)[2])["data"]
+    return json.loads(call(server.port, "GET", PATH, None, READER).body)["data"]
 
 
 def send(server, path=SLOW_REQUEST):
@@ -68,13 +72,13 @@ def wait_for_states(server, *states):
     wait_for(
         f"queries in the states {states}",
         lambda: tuple(q["state"] for q in queries(server)["active"]) == states,
-        DEADLINE,
+        deadline=DEADLINE,
     )
     return queries(server)["active"]
 
 
 def cancel(server, query, user=ADMIN):
-    return call(server.port, "DELETE", f"{PATH}/{query['id']}", None, user)[0]
+    return call(server.port, "DELETE", f"{PATH}/{query['id']}", None, user).status
 
 
 def test_admin_cancels_queued_and_running_queries():
@@ -112,9 +116,10 @@ def test_rankings_include_requests_and_rules():
         return sorted((q["query"], q.get("ruleGroup")) for q in queries(server)["byDuration"])
 
     expected = [(large, None), ("vector(1)", None), ("vector(7)", "g")]
-    wait_for("one entry for each expression", lambda: ranked() == expected, DEADLINE)
+    wait_for("one entry for each expression", lambda: ranked() == expected, deadline=DEADLINE)
     largest = queries(server)["byMemory"][0]
-    assert largest["query"] == large and largest["peakMemoryBytes"] >= 86_400 * 8
+    assert largest["query"] == large
+    assert largest["peakMemoryBytes"] >= 86_400 * 8
 
 
 def test_querier_cancels_a_query_that_waits_for_a_store():

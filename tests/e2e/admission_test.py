@@ -93,10 +93,10 @@ class Target(Service):
         self.post("send", "/api/v2/alerts", [alert(name, {"page": "1"}), *others])
         wait_for(
             "the notification",
-            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
-            PATIENCE,
+            lambda: any(body["groupLabels"]["alertname"] == name for body in self.sink.bodies()),
+            deadline=PATIENCE,
         )
-        assert call(self.port, "GET", "/-/healthy", timeout=PATIENCE)[0] == 200
+        assert call(self.port, "GET", "/-/healthy", timeout=PATIENCE).status == 200
 
     def silence_pods(self, pattern):
         matchers = [
@@ -236,7 +236,7 @@ def test_denied_grpc_calls_do_not_stop_the_metrics_process():
     target = Target("128MiB", f"--grpc-address=127.0.0.1:{port}")
 
     def has_shed():
-        text = call(target.port, "GET", "/metrics", headers=bearer("read"))[2]
+        text = call(target.port, "GET", "/metrics", headers=bearer("read")).body
         return re.search(rb"\ntocsin_grpc_server_connections_shed_total [1-9]", text)
 
     with contextlib.ExitStack() as connections:
@@ -244,7 +244,7 @@ def test_denied_grpc_calls_do_not_stop_the_metrics_process():
             connection = wait_for("gRPC", lambda: socket.create_connection(("127.0.0.1", port)))
             with contextlib.suppress(ConnectionError):
                 connections.enter_context(connection).sendall(calls)
-        wait_for("shedding", has_shed, PATIENCE)
+        wait_for("shedding", has_shed, deadline=PATIENCE)
         target.check_alerting()
     assert "The metrics process failed" not in target.output()
 
@@ -252,7 +252,10 @@ def test_denied_grpc_calls_do_not_stop_the_metrics_process():
 def test_long_url_reaches_the_metrics_process_whole():
     target = Target("2GiB")
     path = "/api/v1/query?query=1" + "+" * 66000 + "%2B1"
-    assert wait_for("the query", lambda: target.get(path), PATIENCE)["data"]["result"][1] == "2"
+    assert (
+        wait_for("the query", lambda: target.get(path), deadline=PATIENCE)["data"]["result"][1]
+        == "2"
+    )
 
 
 def test_costly_silences_spare_other_alerts_and_still_mute():
@@ -267,9 +270,11 @@ def test_costly_silences_spare_other_alerts_and_still_mute():
     target.check_acknowledgement()
 
     def notified():
-        return {a["labels"].get("pod") for b in target.sink.bodies() for a in b["alerts"]} - {None}
+        return {a["labels"].get("pod") for body in target.sink.bodies() for a in body["alerts"]} - {
+            None
+        }
 
-    assert wait_for("the unmuted alert", notified, DEADLINE) == {pods[1]}
+    assert wait_for("the unmuted alert", notified, deadline=DEADLINE) == {pods[1]}
 
 
 def test_groups_with_costly_matching_do_not_hold_up_other_groups():
@@ -287,8 +292,8 @@ def test_groups_with_costly_matching_do_not_hold_up_other_groups():
     target.post("send", "/api/v2/alerts", [alert("Costly", {"page": "1", "id": "x" * 20})])
     wait_for(
         "the notification",
-        lambda: any(b["groupLabels"]["alertname"] == "Costly" for b in target.sink.bodies()),
-        PATIENCE,
+        lambda: any(body["groupLabels"]["alertname"] == "Costly" for body in target.sink.bodies()),
+        deadline=PATIENCE,
     )
     target.kill()
 
@@ -305,7 +310,7 @@ def test_unfinished_matching_does_not_mute_a_retry():
 
     target.respond = respond
     target.post("send", "/api/v2/alerts", [alert("Load", {"page": "1", "pod": "x" * 60})])
-    wait_for("retries", lambda: len(target.sink.bodies()) > 4, DEADLINE)
+    wait_for("retries", lambda: len(target.sink.bodies()) > 4, deadline=DEADLINE)
     for i in range(4):
         target.silence_pods(f"{ALLOWED_PATTERN}{i}")
     accepting.set()
@@ -339,7 +344,7 @@ def test_large_client_certificate_works_and_a_huge_one_is_shed(version):
         ca.issue(str(n), ",".join(f"DNS:host-{i}.example.org" for i in range(n)))
         for n in (1000, 4000)
     )
-    wait_for("the server", lambda: metrics(large), DEADLINE)
+    wait_for("the server", lambda: metrics(large), deadline=DEADLINE)
     with pytest.raises(OSError):
         metrics(huge)
     assert b"\ntocsin_tls_handshakes_shed_total 1\n" in metrics(large)

@@ -21,8 +21,8 @@ def wait_sharing(c, state):
         wait_for(
             f"{node.name} reports sharing as {state}",
             lambda n=node: [r["alertSharing"] for r in replicas(n) if not r["self"]] == [state],
-            40,
-            0.1,
+            deadline=40,
+            every=0.1,
         )
         assert samples(node.port)[f'tocsin_cluster_peers{{alert_sharing="{state}"}}'] == 1
 
@@ -30,7 +30,7 @@ def wait_sharing(c, state):
 def reload(node, config):
     with open(node.config_path, "w", encoding="utf-8") as f:
         f.write(config)
-    assert call(node.port, "POST", "/-/reload")[0] == 200
+    assert call(node.port, "POST", "/-/reload").status == 200
 
 
 def expect_only_silences_replicate(c):
@@ -39,69 +39,71 @@ def expect_only_silences_replicate(c):
     c.fire(["first"], to=[first])
     c.fire(["second"], to=[second])
     silence_id = post_silence(first.port, silence({"tag": "x"}))
-    wait_for("the silence replicates", lambda: silence_id in second.silences(), 30)
+    wait_for("the silence replicates", lambda: silence_id in second.silences(), deadline=30)
     c.expect_once(["first"])
     assert (alert_names(first), alert_names(second)) == ({"first"}, {"second"})
 
 
 def test_alerts_are_shared_only_while_receivers_match():
-    c, other = Cluster("tocsin", "tocsin"), Sink()
-    first, second = c.nodes
-    wait_sharing(c, "active")
+    cluster, other = Cluster("tocsin", "tocsin"), Sink()
+    first, second = cluster.nodes
+    wait_sharing(cluster, "active")
 
-    reload(second, c.config.replace(c.sink.url, other.url))
-    wait_sharing(c, "different-configuration")
+    reload(second, cluster.config.replace(cluster.sink.url, other.url))
+    wait_sharing(cluster, "different-configuration")
     assert "Not sharing alerts with a peer" in first.output()
-    expect_only_silences_replicate(c)
-    wait_for("the other receiver is notified", other.bodies, 30)
-    assert [b["groupLabels"]["alertname"] for b in other.bodies()] == ["second"]
-    assert set(c.received()) == {"first"}
+    expect_only_silences_replicate(cluster)
+    wait_for("the other receiver is notified", other.bodies, deadline=30)
+    assert [body["groupLabels"]["alertname"] for body in other.bodies()] == ["second"]
+    assert set(cluster.received()) == {"first"}
 
-    reload(second, "# Only this comment differs.\n" + c.config)
-    wait_sharing(c, "active")
+    reload(second, "# Only this comment differs.\n" + cluster.config)
+    wait_sharing(cluster, "active")
     wait_for(
         "both have both alerts",
         lambda: alert_names(first) == alert_names(second) == {"first", "second"},
-        40,
-        0.1,
+        deadline=40,
+        every=0.1,
     )
 
 
 def test_different_template_files_stop_sharing():
-    c = Cluster("tocsin", "tocsin")
-    for node in c.nodes:
+    cluster = Cluster("tocsin", "tocsin")
+    for node in cluster.nodes:
         with open(f"{node.directory}/a.tmpl", "w", encoding="utf-8") as f:
             f.write(node.name)
-        reload(node, c.config + "templates: [a.tmpl]\n")
-    wait_sharing(c, "different-configuration")
+        reload(node, cluster.config + "templates: [a.tmpl]\n")
+    wait_sharing(cluster, "different-configuration")
     wait_for(
         "the cause is reported",
-        lambda: any("template files" in p for r in replicas(c.nodes[0]) for p in r["problems"]),
-        40,
-        0.1,
+        lambda: any(
+            "template files" in p for r in replicas(cluster.nodes[0]) for p in r["problems"]
+        ),
+        deadline=40,
+        every=0.1,
     )
 
 
 def test_flag_on_one_replica_stops_sharing_in_both_directions():
-    c = Cluster("tocsin", "tocsin")
-    assert c.nodes[1].stop() == 0
-    c.nodes[1].more = ["--no-cluster.share-alerts"]
-    c.nodes[1].restart()
-    c.wait_whole()
-    wait_sharing(c, "disabled")
-    expect_only_silences_replicate(c)
-    c.expect_once(["second"], quiet=0)
+    cluster = Cluster("tocsin", "tocsin")
+    assert cluster.nodes[1].stop() == 0
+    cluster.nodes[1].more = ["--no-cluster.share-alerts"]
+    cluster.nodes[1].restart()
+    cluster.wait_whole()
+    wait_sharing(cluster, "disabled")
+    expect_only_silences_replicate(cluster)
+    cluster.expect_once(["second"], quiet=0)
 
 
 def test_wrong_label_is_named_in_the_log_the_metrics_and_tocsinctl():
-    c = Cluster("tocsin", "tocsin", extra=["--cluster.label=blue"])
-    first, second = c.nodes
+    cluster = Cluster("tocsin", "tocsin", extra=["--cluster.label=blue"])
+    first, second = cluster.nodes
     assert second.stop() == 0
     second.more = ["--cluster.label=green"]
     second.restart(wait=False)
 
     metric = 'tocsin_cluster_misconfigured{setting="label"}'
-    wait_for("the metric is set", lambda: samples(first.port)[metric] == 1, 40, 0.1)
+    wait_for("the metric is set", lambda: samples(first.port)[metric] == 1, deadline=40, every=0.1)
     assert "cluster label differs" in first.output()
     url = f"--alertmanager.url=http://127.0.0.1:{first.port}"
     code, _, err = run([TOCSINCTL, url, "--verbose", "cluster", "show"])
@@ -134,11 +136,11 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{sink.url}"}}]}}]
         series = [({"__name__": "m"}, [(int(time.time() * 1000), float(value))])]
         assert tsdb_lib.write(node.port, series) == 204
         alerts = lambda: get_json(node.port, "/api/v1/alerts")["data"]["alerts"]
-        wait_for("the evaluation", lambda: len(alerts()) == value, 30, 0.1)
+        wait_for("the evaluation", lambda: len(alerts()) == value, deadline=30, every=0.1)
 
     for node in cluster.nodes:
         set_metric(node, 1)
-    wait_for("the page", lambda: cluster.received()["High"], 30)
+    wait_for("the page", lambda: cluster.received()["High"], deadline=30)
 
     def last_evaluation(node):
         return get_json(node.port, "/api/v1/rules")["data"]["groups"][0]["lastEvaluation"]
@@ -147,6 +149,13 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{sink.url}"}}]}}]
     for node in cluster.nodes:
         set_metric(node, 0)
         before = last_evaluation(node)
-        wait_for("another evaluation", lambda: last_evaluation(node) != before, 30, 0.1)
-        wait_for("the report of the other replica", lambda: "High" in alert_names(node), 30, 0.1)
+        wait_for(
+            "another evaluation", lambda: last_evaluation(node) != before, deadline=30, every=0.1
+        )
+        wait_for(
+            "the report of the other replica",
+            lambda: "High" in alert_names(node),
+            deadline=30,
+            every=0.1,
+        )
         set_metric(node, 1)

@@ -35,7 +35,12 @@ def start_postgresql():
 
     options = ["-D", directory, "-k", directory, "-h", "127.0.0.1", "-p", port, "--fsync=off"]
     server = Process([*prefix, f"{POSTGRESQL}/postgres", *options], name="postgres")
-    wait_for("PostgreSQL", lambda: "ready to accept connections" in server.output(), 60, 0.5)
+    wait_for(
+        "PostgreSQL",
+        lambda: "ready to accept connections" in server.output(),
+        deadline=60,
+        every=0.5,
+    )
     return server, f"postgres://alerta@127.0.0.1:{port}/postgres"
 
 
@@ -45,7 +50,7 @@ class Alerta(Process):
         program = f"import alerta; alerta.create_app().run('127.0.0.1', {self.port})"
         env = {"PYTHONPATH": ALERTA, "DATABASE_URL": database_url}
         super().__init__(["python3", "-c", program], name="alerta", env=env)
-        wait_for("Alerta", lambda: self.statuses() == {}, DEADLINE_S, 0.5)
+        wait_for("Alerta", lambda: self.statuses() == {}, deadline=DEADLINE_S, every=0.5)
 
     def statuses(self):
         return {a["resource"]: a["status"] for a in get_json(self.port, "/alerts")["alerts"]}
@@ -114,7 +119,7 @@ def test_every_outage_opens_and_closes_in_alerta(alerta):
             }
             return True
 
-        wait_for(f"a true list {situation}", matches, DEADLINE_S, 1)
+        wait_for(f"a true list {situation}", matches, deadline=DEADLINE_S, every=1)
 
     def crash(processes):
         for process in processes:

@@ -29,7 +29,7 @@ def first_request(program, sink, integrations, **sections):
     """Fires one alert, and returns the path, headers and body of the resulting request."""
     server = Server(config(integrations, **sections), binary=program)
     post_alerts(server.port, alert("DiskFull", {"rack": "007"}, starts=1700000000))
-    return wait_for("a request", lambda: sink.calls, DEADLINE)[0][1:]
+    return wait_for("a request", lambda: sink.calls, deadline=DEADLINE)[0][1:]
 
 
 def first_body(program, kind, url_key, **settings):
@@ -90,7 +90,7 @@ def test_telegram_timeout_ends_the_request_and_retries(program):
     route = {**ROUTE, "group_interval": "1h"}
     server = Server(config({"telegram": telegram}, route=route), binary=program)
     post_alerts(server.port, alert("DiskFull"))
-    wait_for("a retry", lambda: len(sink.calls) >= 2, DEADLINE)
+    wait_for("a retry", lambda: len(sink.calls) >= 2, deadline=DEADLINE)
     wait_for("the error", lambda: "configured telegram timeout reached (300ms)" in server.output())
     assert "sesame" not in server.output()
 
@@ -125,7 +125,7 @@ def test_pagerduty_failure_has_a_specific_reason(program, settings, reason):
     server = Server(config({"pagerduty": {"url": Sink().url, **settings}}), binary=program)
     post_alerts(server.port, alert("DiskFull"))
     series = f'alertmanager_notifications_failed_total{{integration="pagerduty",reason="{reason}"}}'
-    wait_for(reason, lambda: samples(server.port)[series], DEADLINE)
+    wait_for(reason, lambda: samples(server.port)[series], deadline=DEADLINE)
 
 
 class FakeService(HttpServer):
@@ -155,12 +155,13 @@ class FakeService(HttpServer):
         self.http_config = {"proxy_url": self.url, "tls_config": {"ca_file": root.path}}
 
     def wait(self, count):
-        wait_for(f"{count} requests", lambda: len(self.requests) >= count, DEADLINE)
+        wait_for(f"{count} requests", lambda: len(self.requests) >= count, deadline=DEADLINE)
         return self.requests[:count]
 
 
 def test_pushover_trims_its_key_files(program):
-    service, key = FakeService("api.pushover.net"), write(scratch() + "/key", " k\n")
+    service = FakeService("api.pushover.net")
+    key = write(scratch() + "/key", " k\n")
     pushover = {"token_file": key, "user_key_file": key, "http_config": service.http_config}
     post_alerts(Server(config({"pushover": pushover}), binary=program).port, alert("DiskFull"))
     path, body = service.wait(1)[0]
@@ -205,16 +206,17 @@ def test_slack_thread_lasts_for_one_incident(program, later):
 
 
 def check_thread_after_failover(first_program, second_program):
-    service, address = FakeService("slack.com"), f"127.0.0.1:{free_port()}"
+    service = FakeService("slack.com")
+    address = f"127.0.0.1:{free_port()}"
     text = slack_config(service)
     flags = ["--cluster.settle-timeout=1s", "--cluster.peer-timeout=1s"]
     first = Server(text, binary=first_program, cluster=address, extra=flags)
     post_alerts(first.port, alert("A"))
-    wait_for("the first message", lambda: has_sent(first), DEADLINE)
+    wait_for("the first message", lambda: has_sent(first), deadline=DEADLINE)
 
     flags.append(f"--cluster.peer={address}")
     second = Server(text, binary=second_program, cluster=f"127.0.0.1:{free_port()}", extra=flags)
-    wait_for("the exchange of state", lambda: has_joined(second), DEADLINE)
+    wait_for("the exchange of state", lambda: has_joined(second), deadline=DEADLINE)
     first.kill()
     post_alerts(second.port, alert("A"), alert("B"))
     assert slack_destinations(service, 2) == [NEW, REPLY]
@@ -296,11 +298,12 @@ def test_named_output_records_events_of_schema_v2(program):
         events = [json.loads(line)["data"] for line in text_of(path).splitlines()]
         return [event["notification"] for event in events if "notification" in event]
 
-    event = wait_for("the event", notifications, DEADLINE)[0]
+    event = wait_for("the event", notifications, deadline=DEADLINE)[0]
     firing, muted = event["alerts"]
     assert event["firingAlerts"] == [{"fingerprint": firing["details"]["fingerprint"]}]
     assert event["mutedAlerts"] == [{"fingerprint": muted["fingerprint"]}]
-    assert event["groupInfo"]["groupLabels"] == {"rack": "7"} and "resolvedAlerts" not in event
+    assert event["groupInfo"]["groupLabels"] == {"rack": "7"}
+    assert "resolvedAlerts" not in event
     assert muted["details"] == {
         "fingerprint": muted["fingerprint"],
         "name": "A",
@@ -350,7 +353,7 @@ def test_cors_grants_no_other_cross_site_writes():
     """Alertmanager has no such check; see "Cross-site requests" in the manual."""
     server = Server(config(), extra=[f"--web.cors.origin={ORIGIN}"])
     assert cors(server, "POST", ORIGIN + ".net", body=[alert("A")]) == (403, {})
-    assert call(server.port, "POST", "/-/reload", headers={"Origin": ORIGIN})[0] == 403
+    assert call(server.port, "POST", "/-/reload", headers={"Origin": ORIGIN}).status == 403
 
 
 def test_new_flags_are_accepted(program):

@@ -58,7 +58,7 @@ def status_of(server, run_id):
 
 
 def wait_for_end(server, run_id):
-    wait_for("the end", lambda: status_of(server, run_id)["state"] != "running", 60)
+    wait_for("the end", lambda: status_of(server, run_id)["state"] != "running", deadline=60)
     return status_of(server, run_id)
 
 
@@ -82,7 +82,7 @@ def test_backtest_predicts_the_notifications_of_a_live_run():
     """Groups are flushed halfway between evaluations, so that a busy machine has a second to spare."""
     interval = 2
     server = BacktestServer("2s", "1s", "2s", "4s")
-    begin = int(wait_for("an evaluation", lambda: tick_of(server), 30)) + 2
+    begin = int(wait_for("an evaluation", lambda: tick_of(server), deadline=30)) + 2
 
     # The samples are written in advance, so that the time of their arrival cannot matter.
     steps = {"a": [(0, 2), (4, 9), (14, 0)], "b": [(0, 0), (8, 9), (16, 0)]}
@@ -92,7 +92,7 @@ def test_backtest_predicts_the_notifications_of_a_live_run():
     ]
     assert write(server.port, series) == 204
     ended = lambda: {b["receiver"] for b in server.sink.bodies() if b["status"] == "resolved"}
-    wait_for("the resolution", lambda: "pager" in ended() and time.time() > begin + 21, 60)
+    wait_for("the resolution", lambda: "pager" in ended() and time.time() > begin + 21, deadline=60)
 
     live = []
     for at, _, _, body in server.sink.calls:
@@ -130,9 +130,12 @@ def test_longer_for_removes_the_short_episode_and_nothing_is_sent_or_stored():
     assert counts(report["alerts"]) == {"High": (2, 1), "Minor": (2, 2)}
     assert counts(report["receivers"])["pager"] == (4, 2)
     timeline = report["alerts"][0]["proposed"]["timeline"]
-    assert timeline[:30] == [0] * 30 and timeline[32:42] == [1] * 10 and timeline[44:] == [0] * 16
+    assert timeline[:30] == [0] * 30
+    assert timeline[32:42] == [1] * 10
+    assert timeline[44:] == [0] * 16
 
-    assert server.sink.calls == [] and get_json(server.port, "/api/v2/alerts") == []
+    assert server.sink.calls == []
+    assert get_json(server.port, "/api/v2/alerts") == []
     assert get_json(server.port, "/api/v1/label/__name__/values")["data"] == ["load"]
 
 
@@ -273,7 +276,7 @@ def test_invalid_input_and_limits_are_reported():
     ):
         ended = backtest(server, **period, **form)
         assert ended["state"] == "failed" and text in ended["error"], ended
-    assert call(server.port, "GET", "/api/v1/backtests/unknown")[0] == 404
+    assert call(server.port, "GET", "/api/v1/backtests/unknown").status == 404
 
 
 SLOW = "groups: [{name: g, interval: 1s, rules: [{alert: A, expr: 'count_over_time(vector(1)[1h:1s] @ end())'}]}]"
@@ -286,7 +289,7 @@ def test_running_backtest_reports_progress_excludes_others_and_is_cancelled():
     assert start(server, **period)[0] == 409
     assert get_json(server.port, "/api/v1/query?query=1")["status"] == "success"
 
-    assert call(server.port, "DELETE", "/api/v1/backtests/" + run_id)[0] == 200
+    assert call(server.port, "DELETE", "/api/v1/backtests/" + run_id).status == 200
     assert wait_for_end(server, run_id)["state"] == "cancelled"
 
 
@@ -306,5 +309,6 @@ def test_command_prints_the_comparison_and_cancels_on_a_signal():
     wait_for(
         "the handler", lambda: catches_sigint(Path(f"/proc/{command.p.pid}/status").read_text())
     )
+
     command.signal(signal.SIGINT)
     assert command.p.wait(30) == 1 and "cancelled" in command.output()

@@ -63,7 +63,7 @@ def start(config, directory=None, flags=("--web.enable-admin-api",)):
             *flags,
         ],
     )
-    wait_for("the TSDB", lambda: get_json(server.port, "/api/v1/labels"), DEADLINE)
+    wait_for("the TSDB", lambda: get_json(server.port, "/api/v1/labels"), deadline=DEADLINE)
     return server
 
 
@@ -130,7 +130,7 @@ def test_backup_under_write_load_restores_everything_confirmed_before_it():
     def change_silences(n):
         created.append(post_silence(server.port, silence({"n": str(n)}, comment="x" * 2000)))
         doomed = post_silence(server.port, silence({"doomed": str(n)}))
-        assert call(server.port, "DELETE", "/api/v2/silence/" + doomed)[0] == 200
+        assert call(server.port, "DELETE", "/api/v2/silence/" + doomed).status == 200
         expired.append(doomed)
 
     def change_others(n):
@@ -152,15 +152,22 @@ def test_backup_under_write_load_restores_everything_confirmed_before_it():
     for thread in threads:
         thread.start()
     try:
-        wait_for("the load", lambda: errors or min(len(created), len(written)) >= 60, DEADLINE)
-        active_before, expired_before, written_before = set(created), set(expired), set(written)
+        wait_for(
+            "the load", lambda: errors or min(len(created), len(written)) >= 60, deadline=DEADLINE
+        )
+        active_before = set(created)
+        expired_before = set(expired)
+        written_before = set(written)
         path = backup(server, "--tsdb")
-        wait_for("more writes", lambda: errors or len(created) > len(active_before), DEADLINE)
+        wait_for(
+            "more writes", lambda: errors or len(created) > len(active_before), deadline=DEADLINE
+        )
     finally:
         stop.set()
         for thread in threads:
             thread.join()
     assert not errors
+
     original = silences(server)
     server.kill()
 
@@ -188,9 +195,9 @@ def test_restore_keeps_acknowledgements_history_and_notification_log():
     def notifications():
         return [e for e in events(server) if e["kind"] == "notification"]
 
-    wait_for("two notifications", lambda: len(notifications()) == 2, DEADLINE)
+    wait_for("two notifications", lambda: len(notifications()) == 2, deadline=DEADLINE)
     url = f"--url=http://127.0.0.1:{server.port}"
-    assert run([TOCSINCTL, url, "alert", "ack", "Acknowledged", "--author=ann"])[0] == 0
+    assert run([TOCSINCTL, url, "alert", "ack", "Acknowledged", "--author=ann"]).returncode == 0
     history = events(server)
     path = backup(server)
     server.kill()
@@ -200,11 +207,15 @@ def test_restore_keeps_acknowledgements_history_and_notification_log():
 
     # A rule assigns a new start time after a restart.
     post_alerts(restored.port, alert("Acknowledged"), alert("Notified"))
-    wait_for("the ack", lambda: samples(restored.port)["tocsin_alerts_acknowledged"] == 1, DEADLINE)
+    wait_for(
+        "the ack",
+        lambda: samples(restored.port)["tocsin_alerts_acknowledged"] == 1,
+        deadline=DEADLINE,
+    )
 
     # The restored groups flush before this one, and their log entries suppress a notification.
     post_alerts(restored.port, alert("New"))
-    wait_for("a notification", lambda: len(sink.bodies()) >= 3, DEADLINE)
+    wait_for("a notification", lambda: len(sink.bodies()) >= 3, deadline=DEADLINE)
     assert restored.stop() == 0
     names = [body["groupLabels"]["alertname"] for body in sink.bodies()]
     assert sorted(names) == ["Acknowledged", "New", "Notified"]
@@ -220,9 +231,10 @@ def test_old_backup_pages_only_for_alerts_that_are_reported_again():
     clock = Clock()
     server = start(config)
     post_alerts(server.port, alert("Ended"), alert("Acknowledged"))
-    wait_for("two notifications", lambda: len(sink.bodies()) == 2, DEADLINE)
+    wait_for("two notifications", lambda: len(sink.bodies()) == 2, deadline=DEADLINE)
+
     url = f"--url=http://127.0.0.1:{server.port}"
-    assert run([TOCSINCTL, url, "alert", "ack", "Acknowledged", "--author=ann"])[0] == 0
+    assert run([TOCSINCTL, url, "alert", "ack", "Acknowledged", "--author=ann"]).returncode == 0
     path = backup(server)
     server.kill()
 
@@ -230,12 +242,12 @@ def test_old_backup_pages_only_for_alerts_that_are_reported_again():
     env = {**clock.env, "ASAN_OPTIONS": "verify_asan_link_order=0"}
     restored = Server(config.replace("1m", "1s"), restore(path), env=env)
     post_alerts(restored.port, alert("New"))
-    wait_for("a repeat", lambda: len(sink.bodies()) >= 4, DEADLINE)
+    wait_for("a repeat", lambda: len(sink.bodies()) >= 4, deadline=DEADLINE)
     assert {body["groupLabels"]["alertname"] for body in sink.bodies()[2:]} == {"New"}
 
     post_alerts(restored.port, alert("Acknowledged"))
     skipped = "tocsin_notification_repeats_skipped_total"
-    wait_for("a skipped repeat", lambda: samples(restored.port)[skipped], DEADLINE)
+    wait_for("a skipped repeat", lambda: samples(restored.port)[skipped], deadline=DEADLINE)
     assert samples(restored.port)["tocsin_escalation_notifications_total"] == 0
 
 
@@ -244,22 +256,25 @@ def test_server_without_alerting_restores_rules_blocks_and_deletions_through_a_p
     with open(directory + "/old.om", "w", encoding="utf-8") as f:
         f.write(f"deleted 1 {now - 36000}\nm 1 {now - 36000}\n# EOF\n")
     create = ["tsdb", "create-blocks-from", "openmetrics", "old.om", "data"]
-    assert run([TOCSINCTL, *create], cwd=directory)[0] == 0
+    assert run([TOCSINCTL, *create], cwd=directory).returncode == 0
 
     server = start(METRICS, directory)
     write_sample(server, "m", now * 1000, 2)
-    assert call(server.port, "POST", "/config/v1/rules/team", GROUP)[0] == 202
-    assert call(server.port, "POST", "/api/v1/admin/tsdb/delete_series?match[]=deleted")[0] == 204
+    assert call(server.port, "POST", "/config/v1/rules/team", GROUP).status == 202
+    assert (
+        call(server.port, "POST", "/api/v1/admin/tsdb/delete_series?match[]=deleted").status == 204
+    )
 
     piped = subprocess.run(backup_command(server.port, "--tsdb", "-"), capture_output=True)
     assert piped.returncode == 0 and b"Saved" in piped.stderr, piped.stderr
     destination = scratch()
     os.makedirs(destination + "/data/lost+found")
-    assert run(restore_command("-", destination), stdin=piped.stdout)[0] == 0
+    assert run(restore_command("-", destination), stdin=piped.stdout).returncode == 0
 
     restored = start(METRICS, destination)
-    assert stored_values(restored, "m") == {1, 2} and not stored_values(restored, "deleted")
-    assert b"vector(1)" in call(restored.port, "GET", "/config/v1/rules/team/g")[2]
+    assert stored_values(restored, "m") == {1, 2}
+    assert not stored_values(restored, "deleted")
+    assert b"vector(1)" in call(restored.port, "GET", "/config/v1/rules/team/g").body
 
 
 def test_out_of_order_samples_are_restored_and_stay_on_the_server():
@@ -272,7 +287,8 @@ def test_out_of_order_samples_are_restored_and_stay_on_the_server():
     assert stored_values(restored, "m") == {0, 3, 5}
 
     write_sample(server, "m", now_ms - 4 * 3600_000, 4)
-    assert stored_values(server, "m") == {0, 3, 4, 5} and server.stop() == 0
+    assert stored_values(server, "m") == {0, 3, 4, 5}
+    assert server.stop() == 0
     assert stored_values(start(config, directory), "m") == {0, 3, 4, 5}
 
 
@@ -294,7 +310,8 @@ def test_standard_tools_can_unpack_and_verify_the_archive(archive):
     assert run(["tar", "-xf", "-"], stdin=archive, cwd=directory) == (0, "", "")
     code, out, _ = run(["sha256sum", "--check", "--strict", "SHA256SUMS"], cwd=directory)
     manifest = json.loads(read(directory + "/manifest.json"))
-    assert code == 0 and len(out.splitlines()) == 1 + len(manifest["files"]) == 10
+    assert code == 0
+    assert len(out.splitlines()) == 1 + len(manifest["files"]) == 10
     for file in manifest["files"]:
         assert os.path.getsize(f"{directory}/{file['name']}") == file["size"]
 
@@ -305,9 +322,11 @@ def test_parts_can_be_skipped_but_not_forgotten(archive):
     code, _, err = run(command, stdin=archive)
     assert code == 1 and "--ruler.path" in err, err
     code, out, _ = run([*command, "--verify-only", "-o", "json"], stdin=archive)
-    assert code == 0 and json.loads(out)["version"] == 1 and not os.listdir(directory)
+    assert code == 0
+    assert json.loads(out)["version"] == 1
+    assert not os.listdir(directory)
 
-    assert run([*command, "--skip=rules", "--skip=tsdb"], stdin=archive)[0] == 0
+    assert run([*command, "--skip=rules", "--skip=tsdb"], stdin=archive).returncode == 0
     assert sorted(os.listdir(directory)) == ["alerts", "history.old", "nflog", "silences"]
 
 
@@ -342,7 +361,7 @@ def build_archive(name, listed=None, size=1, version=1, **header):
 
 def test_damaged_and_hostile_archives_change_nothing(archive):
     name, outside = "alerting/silences", scratch()
-    assert run(restore_command("-", scratch()), stdin=build_archive(name))[0] == 0
+    assert run(restore_command("-", scratch()), stdin=build_archive(name)).returncode == 0
 
     cases = [
         (b"", "truncated"),
@@ -376,7 +395,8 @@ def test_non_empty_destination_changes_nothing(archive):
     command = restore_command("-", directory, f"--storage.tsdb.path={directory}/tsdb")
     code, _, err = run(command, stdin=archive)
     assert code == 1 and "is not empty" in err, err
-    assert os.listdir(directory) == ["tsdb"] and os.listdir(directory + "/tsdb") == ["link"]
+    assert os.listdir(directory) == ["tsdb"]
+    assert os.listdir(directory + "/tsdb") == ["link"]
 
 
 def test_interrupted_restore_shows_progress_and_removes_its_files(archive):
@@ -409,7 +429,8 @@ def test_failed_backup_keeps_the_previous_archive():
 
     code, _, err = run(backup_command(server.port, "--tsdb", path))
     assert code == 1 and "--web.enable-admin-api" in err, err
-    assert read(path) == before and os.listdir(os.path.dirname(path)) == ["backup.tar"]
+    assert read(path) == before
+    assert os.listdir(os.path.dirname(path)) == ["backup.tar"]
 
 
 @pytest.mark.parametrize("fault", ["corrupt", "truncated", "stalled"])
@@ -462,8 +483,9 @@ def test_unfinished_backups_are_limited_and_leave_no_files_on_the_server():
     with contextlib.ExitStack() as stack:
         begin_backup(stack)
         begin_backup(stack)
-        assert len(snapshots()) == 2 and call(server.port, "POST", TSDB_BACKUP)[0] == 503
-    wait_for("the removal", lambda: not snapshots(), DEADLINE)
+        assert len(snapshots()) == 2
+        assert call(server.port, "POST", TSDB_BACKUP).status == 503
+    wait_for("the removal", lambda: not snapshots(), deadline=DEADLINE)
     assert samples(server.port)["tocsin_backup_archives_failed_total"] == 2
 
     with contextlib.ExitStack() as stack:

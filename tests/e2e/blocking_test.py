@@ -26,7 +26,7 @@ receivers:
 def expect_page(server, sink, name="Page"):
     before = len(sink.calls)
     post_alerts(server.port, alert(name))
-    wait_for("the notification", lambda: len(sink.calls) > before, 30)
+    wait_for("the notification", lambda: len(sink.calls) > before, deadline=30)
 
 
 def test_full_log_pipe_delays_neither_notifications_nor_shutdown():
@@ -60,11 +60,11 @@ def test_hanging_secret_files_delay_only_their_integrations():
 
     post_alerts(server.port, alert("Ticket"))
     expect_page(server, page)
-    wait_for("both timeouts", lambda: server.output().count("i/o timeout") >= 2, 30)
+    wait_for("both timeouts", lambda: server.output().count("i/o timeout") >= 2, deadline=30)
 
     write(url, ticket.url)
     write(token, "rotated")
-    wait_for("the retries", lambda: len(ticket.calls) == 2, 60)
+    wait_for("the retries", lambda: len(ticket.calls) == 2, deadline=60)
 
 
 def test_hanging_mail_server_leaves_descriptors_for_other_receivers():
@@ -117,7 +117,7 @@ def test_dns_lookups_follow_hosts_search_list_and_changed_resolv_conf():
             with open(resolv, "w", encoding="ascii") as f:
                 f.write(f"nameserver {new}\noptions timeout:1 attempts:1\n")
                 f.write("search empty.test broken.test silent.test last.test\n")
-            wait_for("the ticket", lambda: len(sink.calls) == 2, 30)
+            wait_for("the ticket", lambda: len(sink.calls) == 2, deadline=30)
 
 
 def test_overlong_peer_name_is_rejected():

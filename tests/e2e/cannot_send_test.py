@@ -41,7 +41,7 @@ def warnings(node):
 
 def cluster_show(node):
     url = f"--url=http://127.0.0.1:{node.port}"
-    return run([TOCSINCTL, url, "cluster", "show", "-o", "json"])[2]
+    return run([TOCSINCTL, url, "cluster", "show", "-o", "json"]).stderr
 
 
 def test_replica_that_cannot_send_is_reported_until_it_can():
@@ -50,7 +50,7 @@ def test_replica_that_cannot_send_is_reported_until_it_can():
 
     # A very slow first attempt is not repeated, so it may take two groups to find the fault.
     cluster.fire(["DiskFull", "HostDown"])
-    wait_for("a counted failure", lambda: failed_total(first), 40, 0.5)
+    wait_for("a counted failure", lambda: failed_total(first), deadline=40, every=0.5)
     assert cluster.received() == {"DiskFull": 1, "HostDown": 1}
     assert failed_total(second) == 0
 
@@ -58,11 +58,11 @@ def test_replica_that_cannot_send_is_reported_until_it_can():
     assert warning["labels"]["receiver"] == "pager"
     assert "A peer has delivered" in warning["annotations"]["description"]
     expected = f":{first.gossip} {PROBLEM}"
-    wait_for("the peer's report", lambda: expected in cluster_show(second), 30, 2)
+    wait_for("the peer's report", lambda: expected in cluster_show(second), deadline=30, every=2)
 
     proxy_status = 200
     cluster.fire(["AfterRepair"])
-    wait_for("the end of the alert", lambda: not warnings(first), 40, 0.5)
+    wait_for("the end of the alert", lambda: not warnings(first), deadline=40, every=0.5)
     assert PROBLEM not in cluster_show(first)
 
 

@@ -123,7 +123,7 @@ def test_diff_as_a_reader_lists_secrets_as_not_compared():
     server = Server(CONFIG, extra=[f"--web.config.file={web}"], wait=False)
     client = "--http.config.file=" + file_with("authorization: {credentials: reader}")
     show = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", client, "config", "routes"]
-    wait_for("the server starts", lambda: run(show)[0] == 0, 60, 0.2)
+    wait_for("the server starts", lambda: run(show).returncode == 0, deadline=60, every=0.2)
 
     code, out = diff(server, CONFIG.replace("hidden-pager", "hidden-new"), client)
     assert code == 0, out
@@ -153,7 +153,9 @@ def test_diff_and_routing_tests_agree_with_alertmanager():
             for found in get_json(server.port, "/api/v2/alerts")
         ]
 
-    wait_for("inhibition", lambda: sum(a["expected_inhibited"] for a in observed()) == 3, 30)
+    wait_for(
+        "inhibition", lambda: sum(a["expected_inhibited"] for a in observed()) == 3, deadline=30
+    )
     tests = json.dumps({"tests": [{"alerts": observed()}]})
     assert run_tests(UPSTREAM, tests) == (0, "PASS tests[0]\n")
 
@@ -183,6 +185,7 @@ def test_routing_tests_report_each_unmet_expectation():
     test = "- {time: '1999-12-31T23:30:00-01:00', alerts: [{labels: {team: db}}, {labels: {team: %s}, %s}]}\n"
     code, out = run_tests(CONFIG, "tests:\n" + "".join(test % case[:2] for case in cases))
     assert code == 1 and "8 of 13 tests failed" in out, out
+
     for i, (team, _, failure) in enumerate(cases):
         expected = (
             f'file.yml:{i + 2}: {{team="{team}"}}: {failure}' if failure else f"PASS tests[{i}]"

@@ -195,11 +195,11 @@ def compact(bucket_flag, **env):
 
 def ship_and_compact(cloud, bucket_flag):
     data = make_data(12, start=START)
-    before, blocks = samples_of(data), [m["ulid"] for m, _ in metas(data)]
+    before = samples_of(data)
+    blocks = [m["ulid"] for m, _ in metas(data)]
     large = f"/{blocks[0]}/chunks/000001"
-    with open(
-        data + large, "ab"
-    ) as f:  # Padding after the last chunk is never read, but forces a multipart upload.
+    # Padding after the last chunk is never read, but forces a multipart upload.
+    with open(data + large, "ab") as f:
         f.write(random.Random(1).randbytes(9 << 20))
     shipper = server(
         data,
@@ -210,9 +210,8 @@ def ship_and_compact(cloud, bucket_flag):
     )
     wait_for("the uploads", lambda: len(list(metas(cloud.bucket()))) == len(blocks), deadline=120)
     assert shipper.stop() == 0, shipper.output()
-    assert len(cloud.parts) == 2 and filecmp.cmp(
-        data + large, cloud.bucket() + large, shallow=False
-    )
+    assert len(cloud.parts) == 2
+    assert filecmp.cmp(data + large, cloud.bucket() + large, shallow=False)
     for _ in ("compacts", "deletes"):
         code, output = compact(bucket_flag)
         assert code == 0, output
@@ -295,10 +294,8 @@ class SessionCheckingS3(S3):
 
 def test_s3_uses_web_identity_or_reports_the_error():
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
-    sts, refusing = (
-        Gate(respond=lambda _: (200, {}, keys)),
-        Gate(respond=lambda _: (403, {}, b"<Message>Not you.</Message>")),
-    )
+    sts = Gate(respond=lambda _: (200, {}, keys))
+    refusing = Gate(respond=lambda _: (403, {}, b"<Message>Not you.</Message>"))
     env = {
         "AWS_ACCESS_KEY_ID": "",
         "AWS_ROLE_ARN": "r",

@@ -44,9 +44,8 @@ class Clock:
         self.skew(0)
 
     def skew(self, seconds):
-        with open(
-            os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb"
-        ) as f:  # Write in place, because the file is memory-mapped.
+        # Write in place, because the file is memory-mapped.
+        with open(os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb") as f:
             f.write(struct.pack("q", seconds))
 
 
@@ -56,12 +55,19 @@ class Node(Server):
     """
 
     def __init__(self, cluster, index, kind="tocsin", host="127.0.0.1", gossip=None, extra=()):
-        self.cluster, self.index, self.kind, self.host = cluster, index, kind, host
+        self.cluster = cluster
+        self.index = index
+        self.kind = kind
+        self.host = host
         self.gossip = gossip or free_port()
         self.more = list(extra)
 
     def begin(self, wait=True, **kept):
-        peers = [f"--cluster.peer={n.host}:{n.gossip}" for n in self.cluster.nodes if n is not self]
+        peers = [
+            f"--cluster.peer={node.host}:{node.gossip}"
+            for node in self.cluster.nodes
+            if node is not self
+        ]
         flags = [
             "--cluster.settle-timeout=3s",
             f"--cluster.peer-timeout={self.cluster.peer_timeout}s",
@@ -132,14 +138,14 @@ class Cluster:
                 wait_for(
                     f"{node.name} sees {count} members",
                     lambda n=node: n.members() == count,
-                    deadline,
-                    0.1,
+                    deadline=deadline,
+                    every=0.1,
                 )
                 wait_for(
                     f"{node.name} has settled",
                     lambda n=node: n.status()["status"] == "ready",
-                    deadline,
-                    0.1,
+                    deadline=deadline,
+                    every=0.1,
                 )
 
     def fire(self, names, to=None, ends=None):
@@ -150,7 +156,9 @@ class Cluster:
 
     def received(self, status="firing"):
         return Counter(
-            b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == status
+            body["groupLabels"]["alertname"]
+            for body in self.sink.bodies()
+            if body["status"] == status
         )
 
     def expect_once(self, names, status="firing", deadline=30, quiet=None):
@@ -161,8 +169,8 @@ class Cluster:
         wait_for(
             f"all of {len(wanted)} are {status}",
             lambda: wanted <= set(self.received(status)),
-            deadline,
-            0.1,
+            deadline=deadline,
+            every=0.1,
         )
         # No duplicate may arrive before the last replica's peer wait has ended.
         time.sleep(self.peer_timeout * (len(self.nodes) - 1) + 1 if quiet is None else quiet)
@@ -241,14 +249,15 @@ def certificates(directory):
 def ssl_certificate(port, directory):
     """Returns the certificate that the gossip port presents, or None."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     context.load_cert_chain(
         os.path.join(directory, "node.crt"), os.path.join(directory, "node.key")
     )
     try:
         with (
-            socket.create_connection(("127.0.0.1", port), timeout=2) as s,
-            context.wrap_socket(s) as t,
+            socket.create_connection(("127.0.0.1", port), timeout=2) as connection,
+            context.wrap_socket(connection) as t,
         ):
             return t.getpeercert(True)
     except OSError:

@@ -10,35 +10,45 @@ pytestmark = [pytest.mark.release, pytest.mark.slow]
 
 
 def test_five_hundred_groups_are_notified_once_each():
-    c = Cluster("tocsin", "tocsin", "tocsin")
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"burst{i}" for i in range(500)]
-    c.fire(names)
-    c.expect_once(names)
-    c.fire(names, ends=time.time() - 0.1)
-    c.expect_once(names, "resolved", quiet=2)
-    assert sum(c.received().values()) == 500 and sum(c.received("resolved").values()) == 500
+    cluster.fire(names)
+    cluster.expect_once(names)
+    cluster.fire(names, ends=time.time() - 0.1)
+    cluster.expect_once(names, "resolved", quiet=2)
+    assert sum(cluster.received().values()) == 500
+    assert sum(cluster.received("resolved").values()) == 500
 
 
 @pytest.mark.quick
 def test_killed_node_loses_nothing_and_recovers_its_state():
-    c = Cluster("tocsin", "tocsin", "tocsin")
-    ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(30)}
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
+    ids = {post_silence(cluster.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(30)}
     names = [f"before{i}" for i in range(50)]
-    c.fire(names)
-    c.expect_once(names, quiet=1)
-    c.nodes[0].kill()
+    cluster.fire(names)
+    cluster.expect_once(names, quiet=1)
+
+    cluster.nodes[0].kill()
     later = [f"after{i}" for i in range(50)]
-    c.fire(later)
-    c.expect_once(later)
-    for node in c.nodes[1:]:
-        wait_for("the death is found out", lambda n=node: n.members() == 2, 40, 0.1)
-    c.nodes[0].restart()
-    c.wait_whole()
-    wait_for("it has every silence", lambda: ids <= c.nodes[0].silences(), 10)
+    cluster.fire(later)
+    cluster.expect_once(later)
+    for node in cluster.nodes[1:]:
+        wait_for(
+            "the failure to be detected", lambda n=node: n.members() == 2, deadline=40, every=0.1
+        )
+
+    cluster.nodes[0].restart()
+    cluster.wait_whole()
+    wait_for(
+        "the restarted node to have every silence",
+        lambda: ids <= cluster.nodes[0].silences(),
+        deadline=10,
+    )
+
     last = [f"last{i}" for i in range(20)]
-    c.fire(last)
-    c.expect_once(last)
-    c.expect_once(names + later, quiet=0)
+    cluster.fire(last)
+    cluster.expect_once(last)
+    cluster.expect_once(names + later, quiet=0)
 
 
 @pytest.mark.parametrize("kind, megabytes", [("tocsin", 45), ("am", 24)])
@@ -46,60 +56,68 @@ def test_new_node_gets_a_state_that_exceeds_one_message(kind, megabytes):
     """Alertmanager accepts 20 MiB in one message. It responds with its whole state, which must stay
     below the 40 MiB that tocsin accepts.
     """
-    c = Cluster("tocsin", extra=["--cluster.pushpull-interval=2s"] if kind == "am" else [])
+    cluster = Cluster("tocsin", extra=["--cluster.pushpull-interval=2s"] if kind == "am" else [])
     bodies = (silence({"tag": f"s{i}"}, comment="x" * 1_000_000) for i in range(megabytes))
-    ids = [post_silence(c.nodes[0].port, body) for body in bodies]
-    c.nodes.append(Node(c, 1, kind))
-    new = c.nodes[1].begin()
+    ids = [post_silence(cluster.nodes[0].port, body) for body in bodies]
+    cluster.nodes.append(Node(cluster, 1, kind))
+    new = cluster.nodes[1].begin()
     for id in ids:
-        wait_for(id, lambda id=id: call(new.port, "GET", f"/api/v2/silence/{id}")[0] == 200, 60)
+        wait_for(
+            id,
+            lambda id=id: call(new.port, "GET", f"/api/v2/silence/{id}").status == 200,
+            deadline=60,
+        )
 
 
 def test_alert_sent_to_only_one_node_is_notified():
-    c = Cluster("tocsin", "tocsin", "tocsin")
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"spread{i}" for i in range(120)]
     chance = random.Random(7)
     for _ in range(3):
         for name in names:
-            c.fire([name], to=[chance.choice(c.nodes)])
-    c.expect_once(names)
-    for node in c.nodes:
+            cluster.fire([name], to=[chance.choice(cluster.nodes)])
+    cluster.expect_once(names)
+
+    for node in cluster.nodes:
         seen = {a["labels"]["alertname"] for a in get_json(node.port, "/api/v2/alerts")}
         assert set(names) <= seen, (node.name, len(seen))
     for name in names:
-        c.fire([name], to=[chance.choice(c.nodes)], ends=time.time() - 0.1)
-    c.expect_once(names, "resolved")
-    assert sum(c.received().values()) == len(names)
+        cluster.fire([name], to=[chance.choice(cluster.nodes)], ends=time.time() - 0.1)
+    cluster.expect_once(names, "resolved")
+    assert sum(cluster.received().values()) == len(names)
 
 
 def test_rolling_restart_causes_no_duplicate_notifications():
-    c = Cluster("tocsin", "tocsin", "tocsin")
-    ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(5)}
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
+    ids = {post_silence(cluster.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(5)}
     names = [f"steady{i}" for i in range(40)]
-    c.fire(names)
-    c.expect_once(names, quiet=1)
-    for node in c.nodes:
+    cluster.fire(names)
+    cluster.expect_once(names, quiet=1)
+
+    for node in cluster.nodes:
         assert node.stop() == 0
         node.restart()
-        c.wait_whole()
-        c.fire(names)
+        cluster.wait_whole()
+        cluster.fire(names)
         assert ids <= node.silences()
-    c.expect_once(names)
+    cluster.expect_once(names)
 
 
 def test_empty_replica_is_not_ready_until_it_has_silences():
     """Otherwise a rollout would stop the next replica, which may hold the last copy."""
-    c = Cluster("tocsin", "tocsin")
-    old, new = c.nodes
+    cluster = Cluster("tocsin", "tocsin")
+    old, new = cluster.nodes
     sid = post_silence(old.port, silence({"tag": "kept"}))
     assert new.stop() == 0
+
     old.signal(signal.SIGSTOP)
     new.begin(wait=False)
     wait_for(
-        "it says why it is not ready",
+        "the reason for not being ready",
         lambda: call(new.port, "GET", "/-/ready")[::2] == (503, b"joining the cluster"),
-        5,
+        deadline=5,
     )
+
     old.signal(signal.SIGCONT)
     new.wait_ready()
     assert sid in new.silences()
@@ -113,17 +131,19 @@ def test_recovered_receiver_gets_each_group_once(first_dies=False):
         time.sleep(0.2)  # The receiver is slow.
         return 200
 
-    recovered, taken, sink = threading.Event(), [], Sink(respond=take)
+    recovered = threading.Event()
+    taken = []
+    sink = Sink(respond=take)
     sink.bodies = taken.copy
-    c = Cluster("tocsin", "tocsin", "tocsin", sink=sink)
+    cluster = Cluster("tocsin", "tocsin", "tocsin", sink=sink)
     names = [f"late{i}" for i in range(100)]
-    c.fire(names)
+    cluster.fire(names)
     time.sleep(6.5)  # The receiver's outage lasts beyond every replica's peer wait.
     if first_dies:  # It is still a member when its peers retry.
-        min(c.nodes, key=lambda n: n.status()["name"]).kill()
+        min(cluster.nodes, key=lambda n: n.status()["name"]).kill()
     time.sleep(1.5)  # The outage continues.
     recovered.set()
-    c.expect_once(names)
+    cluster.expect_once(names)
 
 
 def test_recovered_receiver_is_notified_once_if_first_replica_dies():
@@ -141,11 +161,11 @@ def test_two_slowly_failing_replicas_let_the_third_notify():
         return 504
 
     through = threading.Event()
-    c = Cluster(
+    cluster = Cluster(
         "tocsin", "tocsin", "tocsin", sink=Sink(respond=only_the_last_gets_through), peer_timeout=15
     )
-    last = max(c.nodes, key=lambda n: n.status()["name"])
-    c.fire(["page"])
+    last = max(cluster.nodes, key=lambda n: n.status()["name"])
+    cluster.fire(["page"])
     assert through.wait(45), "Alertmanager's peer wait would send it after 31 s"
 
 
@@ -159,15 +179,20 @@ def test_notification_is_resent_if_sender_dies_mid_request():
                 posted.wait(30)
                 next(
                     node
-                    for node in c.nodes
+                    for node in cluster.nodes
                     if json.loads(body)["externalURL"].endswith(f":{node.port}")
                 ).kill()
             return 200
 
-        c = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
-        c.fire(["page"])
+        cluster = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
+        cluster.fire(["page"])
         posted.set()
-        wait_for(f"{kind}: the repeated notification", lambda: c.received()["page"] == 2, 30, 0.1)
+        wait_for(
+            f"{kind}: the repeated notification",
+            lambda: cluster.received()["page"] == 2,
+            deadline=30,
+            every=0.1,
+        )
 
 
 def test_late_resolved_notification_is_followed_by_firing():
@@ -183,16 +208,16 @@ def test_late_resolved_notification_is_followed_by_firing():
             taken.append(json.loads(body)["status"])
             return 200
 
-        c = Cluster(kind, kind, sink=Sink(respond=take), peer_timeout=1, interval="1s")
+        cluster = Cluster(kind, kind, sink=Sink(respond=take), peer_timeout=1, interval="1s")
         for n in (1, 2, 3):
-            c.fire(["page"], ends=time.time() if n == 2 else None)
-            wait_for(f"{kind}: word {n}", lambda: len(taken) >= n, 15, 0.05)
+            cluster.fire(["page"], ends=time.time() if n == 2 else None)
+            wait_for(f"{kind}: notification {n}", lambda: len(taken) >= n, deadline=15, every=0.05)
         arrives.set()
         wait_for(
-            f"{kind}: it is put right",
+            f"{kind}: the correcting notification",
             lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"],
-            15,
-            0.1,
+            deadline=15,
+            every=0.1,
         )
 
 
@@ -201,7 +226,7 @@ def test_late_receiver_response_does_not_suppress_next_firing():
     another replica has notified the resolution, when the alert fires again.
     """
     responses = threading.Event()
-    c = Cluster(
+    cluster = Cluster(
         "tocsin",
         "tocsin",
         sink=Sink(respond=lambda n, *_: 200 if n or responses.wait(30) else 500),
@@ -209,83 +234,106 @@ def test_late_receiver_response_does_not_suppress_next_firing():
         wait="2s",
         interval="1s",
     )
-    c.fire(["page"])
-    wait_for("it is taken over", lambda: c.received()["page"] == 2, 15, 0.05)
-    c.fire(["page"], ends=time.time())
+    cluster.fire(["page"])
     wait_for(
-        "its end is known to both",
+        "a peer to take over the notification",
+        lambda: cluster.received()["page"] == 2,
+        deadline=15,
+        every=0.05,
+    )
+
+    cluster.fire(["page"], ends=time.time())
+    wait_for(
+        "the resolution to replicate",
         lambda: any(
             samples(n.port)["alertmanager_nflog_gossip_messages_propagated_total"] >= 2
-            for n in c.nodes
+            for n in cluster.nodes
         ),
-        15,
-        0.05,
+        deadline=15,
+        every=0.05,
     )
-    c.fire(["page"])
+
+    cluster.fire(["page"])
     responses.set()
-    wait_for("it is paged", lambda: c.sink.bodies()[-1]["status"] == "firing", 15, 0.1)
+    wait_for(
+        "the new firing notification",
+        lambda: cluster.sink.bodies()[-1]["status"] == "firing",
+        deadline=15,
+        every=0.1,
+    )
 
 
 @pytest.mark.quick
 def test_silences_and_nflog_replicate_with_alertmanager_peers():
-    c = Cluster("am", "am", "tocsin")
-    ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
-    for node in c.nodes:
-        wait_for(f"{node.name} has all", lambda n=node: set(ids) <= n.silences(), 10)
-    assert call(c.nodes[2].port, "DELETE", f"/api/v2/silence/{ids[0]}")[0] == 200
-    assert call(c.nodes[0].port, "DELETE", f"/api/v2/silence/{ids[2]}")[0] == 200
-    for node in c.nodes:
+    cluster = Cluster("am", "am", "tocsin")
+    ids = [post_silence(n.port, silence({"tag": n.name})) for n in cluster.nodes]
+    for node in cluster.nodes:
         wait_for(
-            f"{node.name} hears of both ends",
-            lambda n=node: {ids[0], ids[2]} <= n.silences("expired"),
-            10,
+            f"{node.name} has all silences", lambda n=node: set(ids) <= n.silences(), deadline=10
         )
+    assert call(cluster.nodes[2].port, "DELETE", f"/api/v2/silence/{ids[0]}").status == 200
+    assert call(cluster.nodes[0].port, "DELETE", f"/api/v2/silence/{ids[2]}").status == 200
+    for node in cluster.nodes:
+        wait_for(
+            f"{node.name} has both expirations",
+            lambda n=node: {ids[0], ids[2]} <= n.silences("expired"),
+            deadline=10,
+        )
+
     names = [f"mixed{i}" for i in range(60)]
-    c.fire(names)
-    c.expect_once(names)
+    cluster.fire(names)
+    cluster.expect_once(names)
 
 
 def test_cluster_with_alertmanager_works_over_mutual_tls():
     directory = scratch()
-    c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
-    ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
-    for node in c.nodes:
-        wait_for(f"{node.name} has all", lambda n=node: set(ids) <= n.silences(), 10)
-    c.fire(["secret"])
-    c.expect_once(["secret"])
+    cluster = Cluster(
+        "am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"]
+    )
+    ids = [post_silence(n.port, silence({"tag": n.name})) for n in cluster.nodes]
+    for node in cluster.nodes:
+        wait_for(
+            f"{node.name} has all silences", lambda n=node: set(ids) <= n.silences(), deadline=10
+        )
+
+    cluster.fire(["secret"])
+    cluster.expect_once(["secret"])
 
 
 def test_new_cluster_certificate_is_used_without_restart():
     directory = scratch()
-    c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
+    cluster = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(directory)}"])
 
     def shown():
-        return ssl_certificate(c.nodes[0].gossip, directory)
+        return ssl_certificate(cluster.nodes[0].gossip, directory)
 
     before = shown()
-    certificates(
-        directory
-    )  # The CA changes too, so a node that kept the old one would be isolated.
-    wait_for("the new one", lambda: shown() not in (None, before), 10)
-    id = post_silence(c.nodes[0].port, silence({"tag": "renewed"}))
-    wait_for("the other has it", lambda: id in c.nodes[1].silences(), 10)
+    # The CA changes too, so a node that kept the old one would be isolated.
+    certificates(directory)
+    wait_for("the new certificate", lambda: shown() not in (None, before), deadline=10)
+    id = post_silence(cluster.nodes[0].port, silence({"tag": "renewed"}))
+    wait_for("the peer to have the silence", lambda: id in cluster.nodes[1].silences(), deadline=10)
 
 
 def test_gossip_key_encrypts_and_wrong_key_is_rejected():
     directory = scratch()
     right, other = os.urandom(32), os.urandom(16)
-    c = Cluster(
+    cluster = Cluster(
         "tocsin", "tocsin", extra=[f"--cluster.secret-key-file={key_file(directory, right)}"]
     )
-    sid = post_silence(c.nodes[0].port, silence({"tag": "x"}))
-    wait_for("the other has it", lambda: sid in c.nodes[1].silences(), 10)
-    untrusted = Node(c, 2, extra=[f"--cluster.secret-key-file={key_file(directory, other)}"])
-    plain = Node(c, 3)
+    sid = post_silence(cluster.nodes[0].port, silence({"tag": "x"}))
+    wait_for(
+        "the peer to have the silence", lambda: sid in cluster.nodes[1].silences(), deadline=10
+    )
+
+    untrusted = Node(cluster, 2, extra=[f"--cluster.secret-key-file={key_file(directory, other)}"])
+    plain = Node(cluster, 3)
     for node in (untrusted, plain):
         node.begin()
     time.sleep(4)  # Neither node may join in this time.
-    assert c.nodes[0].members() == 2 and c.nodes[1].members() == 2
+    assert cluster.nodes[0].members() == 2 and cluster.nodes[1].members() == 2
     assert untrusted.members() == 1 and plain.members() == 1
     assert sid not in untrusted.silences() | plain.silences()
-    rejected = {k: v for k, v in samples(c.nodes[0].port).items() if "crypt" in k}
+
+    rejected = {k: v for k, v in samples(cluster.nodes[0].port).items() if "crypt" in k}
     assert sum(rejected.values()) > 0, rejected

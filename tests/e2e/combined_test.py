@@ -62,7 +62,11 @@ def start(port, *flags, cwd=None, env=None):
         cwd=cwd,
         env=env,
     )
-    wait_for("the server to start", lambda: call(port, "GET", "/-/ready")[0] == 200, DEADLINE)
+    wait_for(
+        "the server to start",
+        lambda: call(port, "GET", "/-/ready").status == 200,
+        deadline=DEADLINE,
+    )
     return server
 
 
@@ -114,7 +118,8 @@ receivers:
         "--config.auto-reload-interval=1s",
         env={"ASAN_OPTIONS": "detect_leaks=0"},
     )
-    assert wait_for("the notification", sink.bodies, DEADLINE) == [{"title": "Alert A"}]
+    assert wait_for("the notification", sink.bodies, deadline=DEADLINE) == [{"title": "Alert A"}]
+
     flags = get_json(port, "/api/v1/status/flags")["data"]
     assert flags["config.file"] == f"{prometheus},{alertmanager}"
 
@@ -123,18 +128,21 @@ receivers:
     wait_for(
         "the reload of alertmanager.yml",
         lambda: "resolve_timeout: 8m" in get_json(port, "/api/v2/status")["config"]["original"],
-        DEADLINE,
+        deadline=DEADLINE,
     )
+
     write(prometheus, prometheus.read_text().replace("200ms", "200ms, query_log_file: query.log"))
     wait_for(
         "the reload of prometheus.yml",
         lambda: (
             f"{tmp_path}/p/query.log" in get_json(port, "/api/v1/status/config")["data"]["yaml"]
         ),
-        DEADLINE,
+        deadline=DEADLINE,
     )
     wait_for(
-        "the query log", lambda: "vector(1)" in (tmp_path / "p/query.log").read_text(), DEADLINE
+        "the query log",
+        lambda: "vector(1)" in (tmp_path / "p/query.log").read_text(),
+        deadline=DEADLINE,
     )
 
     write(prometheus, prometheus.read_text() + "route: {receiver: r}\n")
@@ -182,11 +190,11 @@ receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]
             if name.startswith("prometheus_notifications_sent_total")
         )
 
-    wait_for("the notification", sink.bodies, DEADLINE)
+    wait_for("the notification", sink.bodies, deadline=DEADLINE)
     wait_for(
         "the alert to be posted for longer than group_interval",
         lambda: sent_over_http() >= 5,
-        DEADLINE,
+        deadline=DEADLINE,
     )
     assert alert_labels(port) == [labels]
     assert [body["commonLabels"] for body in sink.bodies()] == [labels]
@@ -220,7 +228,7 @@ rule_files: [rules.yml]
         f"--grpc-address=127.0.0.1:{free_port()}",
     )
 
-    wait_for("both alerts", lambda: len(alert_labels(port)) == 2, DEADLINE)
+    wait_for("both alerts", lambda: len(alert_labels(port)) == 2, deadline=DEADLINE)
     assert alert_labels(port) == [
         {"alertname": "A", "site": "x"},
         {"alertname": "B", "replica": "database-2", "site": "x"},
@@ -329,7 +337,7 @@ def test_server_warns_of_config_mistakes_that_upstream_accepts():
     wait_for(
         "the warnings of the reload",
         lambda: [server.output().count(place) for place in places] == [2, 2],
-        DEADLINE,
+        deadline=DEADLINE,
     )
 
 
@@ -363,8 +371,8 @@ def test_template_error_is_shown_in_log_metric_and_tocsinctl(integration, fields
         "why",
         "alertname=A",
     ]
-    wait_for("the error in alert why", lambda: "nosuch" in run(why)[1], DEADLINE)
-    wait_for("the metric", lambda: samples(server.port)[metric] == 1, DEADLINE)
+    wait_for("the error in alert why", lambda: "nosuch" in run(why).stdout, deadline=DEADLINE)
+    wait_for("the metric", lambda: samples(server.port)[metric] == 1, deadline=DEADLINE)
     assert re.search(
         rf"Failed to render notification template.* receiver=r integration={integration}\[0\].*nosuch",
         server.output(),
@@ -388,7 +396,12 @@ def test_stopped_node_exporter_is_notified_once_while_a_replica_is_down(tmp_path
     exporter = Process(
         ["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter_port}"]
     )
-    wait_for("the node exporter", lambda: call(exporter_port, "GET", "/")[0] == 200, DEADLINE)
+    wait_for(
+        "the node exporter",
+        lambda: call(exporter_port, "GET", "/").status == 200,
+        deadline=DEADLINE,
+    )
+
     shutil.copy(f"{ROOT}/config/rules.yml", tmp_path)
     config = write(
         tmp_path / "tocsin.yml",
@@ -399,12 +412,12 @@ def test_stopped_node_exporter_is_notified_once_while_a_replica_is_down(tmp_path
     )
 
     demo = Process([*DEMO, f"--config.file={config}"], name="demo")
-    wait_for("three replicas", lambda: len(replicas_in(demo.output())) == 3, DEADLINE)
+    wait_for("three replicas", lambda: len(replicas_in(demo.output())) == 3, deadline=DEADLINE)
     replicas = replicas_in(demo.output())
     wait_for(
         "every replica to scrape the exporter",
         lambda: all(query(port, "node_exporter_build_info") for port, _ in replicas),
-        DEADLINE,
+        deadline=DEADLINE,
     )
 
     os.kill(replicas[0][1], signal.SIGKILL)
@@ -412,9 +425,10 @@ def test_stopped_node_exporter_is_notified_once_while_a_replica_is_down(tmp_path
     wait_for(
         "the alert to fire on both remaining replicas",
         lambda: all(query(port, 'ALERTS{alertstate="firing"}') for port, _ in replicas[1:]),
-        DEADLINE,
+        deadline=DEADLINE,
     )
-    wait_for("the notification", sink.bodies, DEADLINE)
+    wait_for("the notification", sink.bodies, deadline=DEADLINE)
+
     time.sleep(3)  # A duplicate would follow after the peer timeout of 2 seconds.
     assert [
         (body["status"], body["commonLabels"]["alertname"], len(body["alerts"]))
@@ -450,12 +464,12 @@ def check_demo_examples(port, output):
         return page["totals"], page["deliveryTotals"]["undelivered"]
 
     states = {"active": 37, "acknowledged": 1, "silenced": 1, "inhibited": 1, "muted": 0}
-    wait_for("the states of the examples", lambda: counts() == (states, 1), DEADLINE)
+    wait_for("the states of the examples", lambda: counts() == (states, 1), deadline=DEADLINE)
 
     why, listing = re.findall(r"^ +(.*tocsinctl.* --url=.*\S)", output, re.M)
     assert why[why.index("alert why") :] in Path(ROOT, "README.md").read_text()
-    assert "Rebuilding the standby" in run(["sh", "-c", why])[1]
-    assert "KubeSchedulerDown" in run(["sh", "-c", listing])[1]
+    assert "Rebuilding the standby" in run(["sh", "-c", why]).stdout
+    assert "KubeSchedulerDown" in run(["sh", "-c", listing]).stdout
 
 
 def test_demo_cluster_stays_up_on_a_terminal():

@@ -67,7 +67,9 @@ class Endpoint(Listener):
     """Records that a client has begun a request. The same port is dead on the address DEAD."""
 
     def __init__(self, client, drops_first_connection):
-        self.client, self.drops, self.reached = client, drops_first_connection, False
+        self.client = client
+        self.drops = drops_first_connection
+        self.reached = False
         super().__init__(LIVE)
         self.dead = socket.create_server((DEAD, self.port))
         drop_packets(self.dead)
@@ -179,7 +181,7 @@ def expect_reached(endpoints, deadline):
         assert not missing, missing
         return True
 
-    wait_for("a request from every client", all_reached, deadline, every=0.1)
+    wait_for("a request from every client", all_reached, deadline=deadline, every=0.1)
 
 
 @pytest.fixture
@@ -218,7 +220,10 @@ class Http2Receiver(Listener):
     STATUS_200, PREFACE_BYTES, FRAME_BYTES = b"\x88", 24, 16384
 
     def __init__(self, fault=None, headers=b""):
-        self.fault, self.headers, self.requests, self.pings = fault, headers, 0, 0
+        self.fault = fault
+        self.headers = headers
+        self.requests = 0
+        self.pings = 0
         self.tls = server_tls(Authority("h2").issue("receiver"), alpn=["h2"])
         super().__init__("127.0.0.1")
 
@@ -240,11 +245,15 @@ class Http2Receiver(Listener):
             kind, flags = self.HEADERS, self.END_STREAM
             while len(block) > self.FRAME_BYTES:
                 send(kind, flags, stream, block[: self.FRAME_BYTES])
-                kind, flags, block = self.CONTINUATION, 0, block[self.FRAME_BYTES :]
+                kind = self.CONTINUATION
+                flags = 0
+                block = block[self.FRAME_BYTES :]
             send(kind, flags | self.END_HEADERS, stream, block)
 
         connection = self.tls.wrap_socket(plain.dup(), server_side=True)
-        incoming, fault, withheld = connection.makefile("rb"), None, None
+        incoming = connection.makefile("rb")
+        fault = None
+        withheld = None
         incoming.read(self.PREFACE_BYTES)
         send(self.SETTINGS, 0, 0)
         while head := incoming.read(9):
@@ -270,11 +279,12 @@ class Http2Receiver(Listener):
 
 def wait_for_successes(server, count, integration="webhook", deadline=30):
     def successes():
-        values, labels = samples(server.port), f'_total{{integration="{integration}"}}'
+        values = samples(server.port)
+        labels = f'_total{{integration="{integration}"}}'
         name = "alertmanager_notification_requests"
         return values[name + labels] - values[name + "_failed" + labels]
 
-    wait_for(f"{count} notifications", lambda: successes() == count, deadline, every=0.2)
+    wait_for(f"{count} notifications", lambda: successes() == count, deadline=deadline, every=0.2)
 
 
 def test_every_client_replaces_a_dropped_connection(resolver):
@@ -289,13 +299,15 @@ def test_every_client_replaces_a_dropped_connection(resolver):
 
     expect_reached(start_clients(drops_first_connection=True), 100)
     for fault in "dropped", "silent":
-        wait_for(f"the {fault} receiver", lambda f=fault: hooks[f].requests == 2, 100)
+        wait_for(f"the {fault} receiver", lambda f=fault: hooks[f].requests == 2, deadline=100)
 
     # Connections that have responded to a ping stay in use.
     post_alerts(server.port, alert("idle", {"n": "2"}))
-    wait_for("the idle receiver", lambda: hooks["idle"].requests == 2, 30)
+    wait_for("the idle receiver", lambda: hooks["idle"].requests == 2, deadline=30)
     for hook in hooks["slow"], hooks["idle"]:
-        assert hook.pings > 0 and hook.requests == 2 and len(hook.connections) == 1
+        assert hook.pings > 0
+        assert hook.requests == 2
+        assert len(hook.connections) == 1
 
 
 @pytest.mark.long
@@ -309,23 +321,25 @@ def test_slow_receivers_get_one_request():
                 pass
             connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
 
-    slow, reader = Http2Receiver("slow"), SlowReader("127.0.0.1")
+    slow = Http2Receiver("slow")
+    reader = SlowReader("127.0.0.1")
     large = {"webhook_configs": [{"url": f"http://127.0.0.1:{reader.port}/"}]}
     server = Server(json.dumps(alerting_config({"Slow": slow.receiver(), "Large": large})))
     post_alerts(server.port, alert("Slow"))
     wait_for_successes(server, 1)
     post_alerts(server.port, alert("Slow", {"n": "2"}), alert("Large", {}, {"a": "x" * 500_000}))
     wait_for_successes(server, 3, deadline=120)
-    assert slow.requests == 2 and len(slow.connections) == len(reader.connections) == 1
+    assert slow.requests == 2
+    assert len(slow.connections) == len(reader.connections) == 1
 
 
 def test_retry_after_a_timeout_opens_a_new_http2_connection():
     hook = Http2Receiver("silent")
     server = Server(json.dumps(alerting_config({"A": hook.receiver(timeout="1s")})))
     post_alerts(server.port, alert("A"))
-    wait_for("the first request", lambda: hook.requests, 30)
+    wait_for("the first request", lambda: hook.requests, deadline=30)
     post_alerts(server.port, alert("A", {"n": "2"}))
-    wait_for("the retry", lambda: hook.requests > 1, 30)
+    wait_for("the retry", lambda: hook.requests > 1, deadline=30)
 
 
 def start_with_resolver(config, settings=""):
@@ -374,12 +388,13 @@ def test_retry_returns_from_a_standby_to_the_first_address(resolver):
     hook = {"url": f"http://pair.test:{primary.port}/"}
     server = start_with_resolver(alerting_config({"A": {"webhook_configs": [hook]}}))
     post_alerts(server.port, alert("A"))
-    wait_for("the last request", lambda: not primary.statuses, 30)
+    wait_for("the last request", lambda: not primary.statuses, deadline=30)
     assert (len(primary.connections), len(standby.connections)) == (2, 1)
 
 
 def test_malformed_sortlist_does_not_stop_lookups(resolver):
-    resolver.find, endpoint = {"hook.b.test": [LIVE]}.get, Endpoint("webhook", False)
+    resolver.find = {"hook.b.test": [LIVE]}.get
+    endpoint = Endpoint("webhook", False)
     config = alerting_config({"A": {"webhook_configs": [{"url": f"http://hook:{endpoint.port}/"}]}})
     server = start_with_resolver(config, "search a.test b.test\nsortlist fd00::/8")
     post_alerts(server.port, alert("A"))
@@ -390,7 +405,10 @@ class FaultyNameServer(Listener):
     """Has the fault that the first label of the name selects. It never responds over TCP."""
 
     A, AAAA = 1, 28
-    SUCCESS, FORMERR, NXDOMAIN, TRUNCATED = 0x8180, 0x8181, 0x8183, 0x8380
+    SUCCESS = 0x8180
+    FORMERR = 0x8181
+    NXDOMAIN = 0x8183
+    TRUNCATED = 0x8380
 
     def __init__(self, host, is_first):
         super().__init__(host, 53)
@@ -406,7 +424,9 @@ class FaultyNameServer(Listener):
         while True:
             query, peer = self.udp.recvfrom(2048)
             name, end = Resolver.name_of(query)
-            fault, kind, has_edns = name.split(".")[0], query[end - 3], len(query) > end
+            fault = name.split(".")[0]
+            kind = query[end - 3]
+            has_edns = len(query) > end
             if fault == "lost-a" and kind == self.A:
                 continue
             flags = {
@@ -460,7 +480,8 @@ def test_lookup_that_outlasts_a_scrape_serves_the_next_one(resolver):
         time.sleep(0.35)  # For each of the two address families.
         return [LIVE]
 
-    resolver.find, endpoint = find_slowly, Endpoint("scrape", False)
+    resolver.find = find_slowly
+    endpoint = Endpoint("scrape", False)
     job = {
         "job_name": "j",
         "scrape_interval": "1s",
@@ -538,4 +559,4 @@ def test_large_headers_work_or_name_the_limit():
             )
         return True
 
-    wait_for("the result of every scrape", all_as_expected, 30, every=0.2)
+    wait_for("the result of every scrape", all_as_expected, deadline=30, every=0.2)

@@ -53,19 +53,26 @@ def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     cluster.fire(["InJournal"])
     kept = post_silence(server.port, silence({"alertname": "Quiet"}))
     stored = {"InSnapshot", "InJournal"}
-    wait_for("the notifications", lambda: stored <= set(cluster.received()), 30)
+    wait_for("the notifications", lambda: stored <= set(cluster.received()), deadline=30)
 
     for _ in range(3):
         assert stored <= names(server) and not in_safe_mode(server)
         restart_after(server, signal.SIGABRT)
     cluster.fire(["New"], to=[server])
-    wait_for("new notifications", lambda: {"New", "TocsinSafeMode"} <= set(cluster.received()), 30)
+    wait_for(
+        "new notifications",
+        lambda: {"New", "TocsinSafeMode"} <= set(cluster.received()),
+        deadline=30,
+    )
     wait_for(
         "the peer reports safe mode",
         lambda: "is in safe mode" in str(get_json(peer.port, "/api/v2/tocsin/cluster")),
-        30,
+        deadline=30,
     )
-    assert in_safe_mode(server) and not stored & names(server) and server.silences() == {kept}
+    assert in_safe_mode(server)
+    assert not stored & names(server)
+    assert server.silences() == {kept}
+
     evidence = b"".join(path.read_bytes() for path in Path(server.storage, "crashed").iterdir())
     assert b"InSnapshot" in evidence and b"InJournal" in evidence
     snapshot = Path(server.storage, "alerts")
@@ -75,8 +82,9 @@ def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     record = struct.pack(">4q", 0, 0, int(time.time() * 1000) + 4000, 0)
     Path(server.storage, "crashes").write_bytes(record)
     restart_after(server, signal.SIGKILL)
-    wait_for("the peer's alerts", lambda: stored | {"New"} <= names(server), 40)
-    assert not in_safe_mode(server) and not stored & set(cluster.received("resolved"))
+    wait_for("the peer's alerts", lambda: stored | {"New"} <= names(server), deadline=40)
+    assert not in_safe_mode(server)
+    assert not stored & set(cluster.received("resolved"))
 
 
 def test_crash_loop_is_detected_on_a_full_disk_in_the_sandbox():

@@ -42,7 +42,11 @@ class Service(HttpServer):
         do_GET = do_POST
 
     def __init__(self):
-        self.issued, self.rejected, self.first_valid, self.tokens, self.ports = 0, 0, 0, {}, {}
+        self.issued = 0
+        self.rejected = 0
+        self.first_valid = 0
+        self.tokens = {}
+        self.ports = {}
         super().__init__(self.Handler)
         self.oauth2 = {"client_id": "c", "client_secret": "s", "token_url": self.url + "/token"}
 
@@ -55,7 +59,7 @@ class Service(HttpServer):
     def page(self, server, name):
         """Fires an alert, and returns the token with which it was delivered."""
         post_alerts(server.port, alert(name))
-        wait_for(name, lambda: name in self.ports, DEADLINE)
+        wait_for(name, lambda: name in self.ports, deadline=DEADLINE)
         return self.tokens[name]
 
 
@@ -83,7 +87,7 @@ def test_reload_replaces_the_token_and_the_connection(program):
     server = service.start(program)
     assert [service.page(server, name) for name in "AB"] == [1, 1]
     old_ports = set(service.ports.values())
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
     assert service.page(server, "C") == 2
     assert service.ports["C"] not in old_ports
 
@@ -106,7 +110,7 @@ def test_revoked_token_costs_no_notification():
     # A receiver that rejects every token gets one more request.
     service.first_valid, service.rejected = 100, 0
     post_alerts(server.port, alert("Rejected"))
-    wait_for("the failure", lambda: "status code 401" in server.output(), DEADLINE)
+    wait_for("the failure", lambda: "status code 401" in server.output(), deadline=DEADLINE)
     assert (service.issued, service.rejected) == (4, 2)
 
 
@@ -120,7 +124,7 @@ def test_target_that_rejects_all_tokens_causes_one_renewal():
         "static_configs": [{"targets": [service.address]}],
     }
     Server(json.dumps({"scrape_configs": [job]}), extra=[f"--storage.tsdb.path={scratch()}"])
-    wait_for("five scrapes", lambda: service.rejected >= 5, DEADLINE)
+    wait_for("five scrapes", lambda: service.rejected >= 5, deadline=DEADLINE)
     assert service.issued == 2
 
 
@@ -131,9 +135,9 @@ def test_reload_reads_the_time_zone_again():
     server = Server(config({"slack_configs": [slack]}), env={"TZ": zone})
     for name in "JST", "IST":
         post_alerts(server.port, alert(name.lower()))
-        wait_for(name, lambda: any(name.encode() in c[3] for c in sink.calls), DEADLINE)
+        wait_for(name, lambda: any(name.encode() in c[3] for c in sink.calls), deadline=DEADLINE)
         shutil.copy("/usr/share/zoneinfo/Asia/Kolkata", zone)
-        assert call(server.port, "POST", "/-/reload")[0] == 200
+        assert call(server.port, "POST", "/-/reload").status == 200
 
 
 @pytest.mark.parametrize("client, hangs", [("querier", False), ("kafka", False), ("kafka", True)])
@@ -146,7 +150,8 @@ def test_client_presents_its_renewed_certificate(client, hangs):
             names.append(self.connection.getpeercert()["subject"][0][0][1])
 
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certificates.ca.path)
-    context.verify_mode, context.verify_flags = ssl.CERT_REQUIRED, ssl.VERIFY_DEFAULT
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_flags = ssl.VERIFY_DEFAULT
     context.load_cert_chain(certificates.client.path, certificates.client.key)
     peer = HttpServer(Handler, tls=context)
     if client == "kafka":
@@ -163,7 +168,7 @@ def test_client_presents_its_renewed_certificate(client, hangs):
     def wait_with_events(what, condition):
         if client == "kafka":
             post_alerts(process.port, alert(what))
-        wait_for(what, condition, DEADLINE, every=0.1)
+        wait_for(what, condition, deadline=DEADLINE, every=0.1)
 
     wait_with_events("the first certificate", lambda: "old" in names)
     key = certificates.client.key
@@ -192,9 +197,11 @@ def test_failing_template_of_a_secret_is_not_quoted():
     def failures():
         return get_json(server.port, "/api/v2/tocsin/events?failed=true")["events"]
 
-    wait_for("all failures", lambda: len(failures()) >= 4, DEADLINE)
+    wait_for("all failures", lambda: len(failures()) >= 4, deadline=DEADLINE)
     for text in str(failures()), server.output():
-        assert SECRET not in text and "public" in text and "secret value cannot be" in text
+        assert SECRET not in text
+        assert "public" in text
+        assert "secret value cannot be" in text
 
 
 def test_invalid_secret_is_not_quoted():

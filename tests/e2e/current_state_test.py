@@ -36,7 +36,7 @@ def test_silence_and_its_expiry_show_in_api_immediately():
     for i in range(20):
         silence_id = post_silence(server.port, silence({"zone": "x"}, ends=time.time() + 3600))
         assert state_of(server.port, "A") == ("suppressed", [silence_id], []), i
-        assert call(server.port, "DELETE", "/api/v2/silence/" + silence_id)[0] == 200
+        assert call(server.port, "DELETE", "/api/v2/silence/" + silence_id).status == 200
         assert state_of(server.port, "A") == ("active", [], []), i
 
 
@@ -72,10 +72,8 @@ def test_inhibition_and_its_end_show_in_api_immediately():
         alert("Source", {"kind": "source", "zone": "y"}),
         alert("Late", {"kind": "target", "zone": "y"}),
     )
-    assert (
-        state_of(server.port, "Target")[0] == "active"
-        and state_of(server.port, "Late")[0] == "suppressed"
-    )
+    assert state_of(server.port, "Target")[0] == "active"
+    assert state_of(server.port, "Late")[0] == "suppressed"
 
 
 def test_inhibit_rule_change_shows_in_api_when_reload_returns():
@@ -91,5 +89,5 @@ def test_inhibit_rule_change_shows_in_api_when_reload_returns():
     ):
         with open(server.config_path, "w", encoding="utf-8") as f:
             f.write(text)
-        assert call(server.port, "POST", "/-/reload")[0] == 200
+        assert call(server.port, "POST", "/-/reload").status == 200
         assert state_of(server.port, "Target")[0] == expected

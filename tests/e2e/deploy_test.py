@@ -56,7 +56,7 @@ def with_keys():
     shutil.copytree(KUBERNETES, copy)
     shutil.copytree(os.path.join(DEPLOY, "mixin"), os.path.join(os.path.dirname(copy), "mixin"))
     for _ in range(2):  # The second run keeps the secret.
-        assert run([os.path.join(copy, "generate-keys")])[0] == 0
+        assert run([os.path.join(copy, "generate-keys")]).returncode == 0
     return copy
 
 
@@ -81,7 +81,11 @@ def rendered(variant):
 
 
 def only(documents, kind, name=None):
-    found = [d for d in documents if d["kind"] == kind and name in (None, d["metadata"]["name"])]
+    found = [
+        document
+        for document in documents
+        if document["kind"] == kind and name in (None, document["metadata"]["name"])
+    ]
     assert len(found) == 1, f"{kind} {name or ''}: {len(found)}"
     return found[0]
 
@@ -103,11 +107,13 @@ def container_of(documents):
 
 def test_kubernetes_manifests_have_the_right_groups_and_fields():
     def check(variant, documents):
-        assert sorted(d["kind"] for d in documents) == sorted(list(KINDS) + ["Service"])
-        for d in documents:
-            assert d["apiVersion"] == KINDS[d["kind"]], d["kind"]
-            assert re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", d["metadata"]["name"])
-            assert d["metadata"].get("namespace") == (
+        assert sorted(document["kind"] for document in documents) == sorted(
+            list(KINDS) + ["Service"]
+        )
+        for document in documents:
+            assert document["apiVersion"] == KINDS[document["kind"]], document["kind"]
+            assert re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", document["metadata"]["name"])
+            assert document["metadata"].get("namespace") == (
                 "monitoring" if variant.endswith("monitoring") else None
             )
         spec = only(documents, "StatefulSet")["spec"]
@@ -115,10 +121,8 @@ def test_kubernetes_manifests_have_the_right_groups_and_fields():
             assert field in spec, field
         assert spec["replicas"] == (1 if variant.endswith("single") else 3)
         pod = spec["template"]["spec"]
-        assert (
-            pod["securityContext"]["runAsNonRoot"] is True
-            and pod["terminationGracePeriodSeconds"] >= 30
-        )
+        assert pod["securityContext"]["runAsNonRoot"] is True
+        assert pod["terminationGracePeriodSeconds"] >= 30
         assert pod["serviceAccountName"] == only(documents, "ServiceAccount")["metadata"]["name"]
         one = container_of(documents)
         for field in (
@@ -161,7 +165,7 @@ def test_kubernetes_selectors_select_the_pods():
             for f in rule.get("from", [])
         ]
         assert peers and all(selects(p) for p in peers)
-        for service in (d for d in documents if d["kind"] == "Service"):
+        for service in (document for document in documents if document["kind"] == "Service"):
             assert selects(service["spec"]["selector"]), service["metadata"]["name"]
         terms = stateful["template"]["spec"]["affinity"]["podAntiAffinity"][
             "preferredDuringSchedulingIgnoredDuringExecution"
@@ -178,18 +182,17 @@ def test_kubernetes_ports_probes_and_volumes_are_consistent():
         flags = dict(a[2:].split("=", 1) for a in one["args"] if "cluster.peer=" not in a)
         assert ports["web"] == (int(flags["web.listen-address"].rpartition(":")[2]), "TCP")
         for probe in ("livenessProbe", "readinessProbe"):
-            assert one[probe]["httpGet"]["port"] in ports and one[probe]["httpGet"]["path"] in (
+            assert one[probe]["httpGet"]["port"] in ports
+            assert one[probe]["httpGet"]["path"] in (
                 "/-/healthy",
                 "/-/ready",
             )
-        for service in (d for d in documents if d["kind"] == "Service"):
+        for service in (document for document in documents if document["kind"] == "Service"):
             for p in service["spec"]["ports"]:
                 assert ports[p["targetPort"]] == (p["port"], p.get("protocol", "TCP")), p
         headless = only(documents, "Service", only(documents, "StatefulSet")["spec"]["serviceName"])
-        assert (
-            headless["spec"]["clusterIP"] == "None"
-            and headless["spec"]["publishNotReadyAddresses"] is True
-        )
+        assert headless["spec"]["clusterIP"] == "None"
+        assert headless["spec"]["publishNotReadyAddresses"] is True
         open_ports = {
             (p["port"], p["protocol"])
             for rule in only(documents, "NetworkPolicy")["spec"]["ingress"]
@@ -209,10 +212,8 @@ def test_kubernetes_ports_probes_and_volumes_are_consistent():
         else:
             gossip = int(flags["cluster.listen-address"].rpartition(":")[2])
             assert {ports["mesh-tcp"], ports["mesh-udp"]} == {(gossip, "TCP"), (gossip, "UDP")}
-            replicas, name = (
-                only(documents, "StatefulSet")["spec"]["replicas"],
-                only(documents, "StatefulSet")["metadata"]["name"],
-            )
+            replicas = only(documents, "StatefulSet")["spec"]["replicas"]
+            name = only(documents, "StatefulSet")["metadata"]["name"]
             assert peers == [
                 f"{name}-{i}.{headless['metadata']['name']}:{gossip}" for i in range(replicas)
             ]
@@ -266,8 +267,10 @@ def start_with(arguments, config, responses, keys=""):
     for port, path in responses:
         wait_for(
             f"{path}",
-            lambda path=path, port=port: call(ports[str(port)], "GET", path, timeout=2)[0] == 200,
-            30,
+            lambda path=path, port=port: (
+                call(ports[str(port)], "GET", path, timeout=2).status == 200
+            ),
+            deadline=30,
         )
     assert process.alive()
     assert process.stop() == 0, process.output()[-2000:]
@@ -305,9 +308,9 @@ def test_systemd_unit_is_valid():
         f.write(text.replace("/usr/bin/tocsin ", os.path.abspath(TOCSIN) + " "))
     code, out, err = run(["systemd-analyze", "verify", "--man=no", path])
     assert code == 0 and "tocsin.service" not in out + err, out + err
-    code, out, err = run(
-        ["systemd-analyze", "security", "--offline=true", "--threshold=20", path]
-    )  # The exposure score, out of 100.
+
+    # The exposure score, out of 100.
+    code, out, err = run(["systemd-analyze", "security", "--offline=true", "--threshold=20", path])
     assert code == 0, out[-300:] + err
 
 
@@ -384,6 +387,7 @@ def test_container_image_runs_without_files_from_the_host():
     with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
         starts = re.findall(r"^ENTRYPOINT (.*)\nCMD (.*)", f.read(), re.M)
     assert len(starts) == 2, starts
+
     for argv in [
         ["/usr/bin/tocsin", "--version"],
         ["/usr/bin/tocsinctl", "check-config", "/etc/tocsin/tocsin.yml"],
@@ -446,6 +450,7 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
         tested = f.read()
     for name in re.findall(r"- alert: (\w+)", texts[0]):
         assert tested.count(f"alertname: {name}") in (2, 4), f"{name} is not tested both ways"
+
     bucket = f"{{type: FILESYSTEM, config: {{directory: {scratch()}}}}}"
     server = Server(
         "global: {external_labels: {a: b}}\nroute: {receiver: r}\n"
@@ -457,7 +462,7 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
             f"--objstore.config={bucket}",
         ],
     )
-    exposed = call(server.port, "GET", "/metrics")[2].decode()
+    exposed = call(server.port, "GET", "/metrics").body.decode()
     known = {
         re.sub(r"_(bucket|sum|count)$", "", m) for m in re.findall(r"^(\w+)[{ ]", exposed, re.M)
     }
@@ -479,7 +484,8 @@ def test_kube_prometheus_stack_values_are_a_valid_configuration(tmp_path):
         text = f.read()
 
     def check():
-        values, argv = yaml.safe_load(text), [TOCSIN, "--config.check"]
+        values = yaml.safe_load(text)
+        argv = [TOCSIN, "--config.check"]
         for flag, content in (
             ("config.file", values["alertmanager"]["config"]),
             ("config.extensions-file", values["tocsin"]["extensions"]),

@@ -54,7 +54,9 @@ def run_dev(directory, system, command):
 def test_unsupported_system_gets_advice_before_any_work(tmp_path, system, reason, command):
     code, out, err = run_dev(tmp_path, system, command)
     assert (code, out) == (2, "")
-    assert reason in err and "debian:12" in err and f"/dev {command}'" in err
+    assert reason in err
+    assert "debian:12" in err
+    assert f"/dev {command}'" in err
     assert not (tmp_path / "build").exists()
 
 
@@ -69,7 +71,8 @@ def test_system_that_has_or_can_install_the_tools_continues(tmp_path, system, fi
 def test_pending_update_stops_a_release_before_the_build(tmp_path):
     failing_check = {"python3": '#!/bin/sh\necho "$@"\nexit 1\n', "dpkg": "arm64"}
     code, out, _ = run_dev(tmp_path, LINUX | TOOLS | failing_check, "release")
-    assert code == 1 and out.startswith("tools/check_updates.py --installed ")
+    assert code == 1
+    assert out.startswith("tools/check_updates.py --installed ")
     assert {"libssl-dev", "busybox"} <= set(out.split())
     assert not (tmp_path / "build").exists()
 

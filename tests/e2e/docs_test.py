@@ -123,7 +123,7 @@ def extract_blocks(script, directory):
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_commands_in_documentation_page_succeed(name):
-    if run(ISOLATED + ["sh", "-c", NETWORK])[0] != 0:
+    if run(ISOLATED + ["sh", "-c", NETWORK]).returncode != 0:
         pytest.skip("network namespaces need root")
     script = text_of(os.path.join(MANUAL, name))
     for program in " ".join(re.findall(r"^# Needs: (.*)", script, re.M)).split():
@@ -174,8 +174,9 @@ def test_failed_snapshot_request_changes_no_file(tmp_path):
     older.mkdir(parents=True)
     (tmp_path / "samples.tar").write_text("good")
 
-    assert run(["bash", "-c", "curl() { return 22; }\n" + recipe], cwd=tmp_path)[0] != 0
-    assert older.exists() and (tmp_path / "samples.tar").read_text() == "good"
+    assert run(["bash", "-c", "curl() { return 22; }\n" + recipe], cwd=tmp_path).returncode != 0
+    assert older.exists()
+    assert (tmp_path / "samples.tar").read_text() == "good"
 
 
 def test_untested_documented_commands_are_listed_with_a_reason():
@@ -222,12 +223,14 @@ def test_ignored_settings_are_documented_as_differences():
             assert re.search(rf"`--(\[no-\])?{re.escape(name)}[=`]", roles), (
                 f"{path}: {name} has no effect and is not listed"
             )
+
     keys = re.findall(
         r"^\| `(\w+)` .*\*not active\* \|$",
         text_of(os.path.join(ROOT, "docs", "reference", "configuration.md")),
         re.M,
     )
     assert len(names) > 10 and len(keys) > 5
+
     unlisted = [n for n in names + keys if not any(re.fullmatch(p, n) for p in patterns)]
     assert not unlisted, f"neither active nor listed: {unlisted}"
 
@@ -263,6 +266,7 @@ def test_ignored_settings_warn_with_line_number():
         ]
     )
     assert code == 0 and "Prometheus component: yes" in out, out + log
+
     _, out, output = run([TOCSINCTL, "check-config", path])
     assert "SUCCESS" in out
     for line, name in enumerate(sections, 1):
@@ -273,6 +277,7 @@ def test_ignored_settings_warn_with_line_number():
         assert output.count(f"line {line}: {key}: accepted, but ") == times, name + "\n" + output
     assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
+
     code, _, err = run(
         [
             TOCSIN,
@@ -330,6 +335,7 @@ def test_api_documentation_lists_served_and_missing_paths():
     )
     there = [p for p in named(rows) if p != "/-/quit"]
     assert len(there) > 25 and "/api/v1/status/tsdb/blocks" in there, there
+
     missing = [p for p in there if not status(p)]
     assert not missing, f"said to be there: {missing}"
     rows = re.findall(
@@ -358,7 +364,7 @@ def test_documented_metrics_are_exposed():
         ],
     )
     exposed = set(
-        re.findall(r"^# TYPE (\w+)", call(server.port, "GET", "/metrics")[2].decode(), re.M)
+        re.findall(r"^# TYPE (\w+)", call(server.port, "GET", "/metrics").body.decode(), re.M)
     )
     named = {
         m
@@ -373,6 +379,7 @@ def test_documented_layout_matches_the_source_tree():
     page = text_of(os.path.join(ROOT, "ARCHITECTURE.md"))
     directories = {entry.name for entry in os.scandir(os.path.join(ROOT, "src")) if entry.is_dir()}
     assert set(re.findall(r"^\| \[`(\w+)`\]\(src/", page, re.M)) == directories
+
     sources = [
         os.path.join(directory, f)
         for directory, _, files in os.walk(os.path.join(ROOT, "src"))
@@ -383,7 +390,7 @@ def test_documented_layout_matches_the_source_tree():
     threads = set(re.findall(r'thread_start(?:_deep)?\([^;]*?"([a-z-]+)"', code))
     page = text_of(os.path.join(ROOT, "src", "server", "README.md"))
     table = page[page.index("## Threads") :]
-    missing = [t for t in threads if not re.search(rf"\b{t}\b", table)]
+    missing = [thread for thread in threads if not re.search(rf"\b{thread}\b", table)]
     assert len(threads) >= 6 and not missing, missing
 
 
@@ -407,19 +414,22 @@ def test_links_between_documentation_pages_resolve():
 
 def test_documented_flags_exist():
     known = set()
-    roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help-long"])[1], re.M)
+    roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help-long"]).stdout, re.M)
     assert "compact" in roles
+
     for program in [[TOCSIN], [TOCSINCTL]] + [[TOCSIN, role] for role in roles]:
         code, text, _ = run(program + ["--help-long"], env={"HOME": "/nonexistent"})
         assert code == 0
         known |= {
             name.replace("[no-]", "") for name in re.findall(r"--((?:\[no-\])?[a-z][\w.-]*)", text)
         }
-    for path in glob.glob(
-        os.path.join(ROOT, "src", "thanos", "*_role.c")
-    ):  # These older names are accepted but hidden.
+    # These older names are accepted but hidden.
+    for path in glob.glob(os.path.join(ROOT, "src", "thanos", "*_role.c")):
         known |= set(flags_marked("hidden", path))
-    assert "config.file" in known and "alertmanager.url" in known and len(known) > 80
+    assert "config.file" in known
+    assert "alertmanager.url" in known
+    assert len(known) > 80
+
     for path in pages():
         for line in text_of(path).splitlines():
             if "tocsin" not in line:
@@ -432,9 +442,9 @@ def test_demo_sends_each_notification_once():
     code, out, err = run(
         ["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120
     )
+    assert code == 0, out + err
     assert (
-        code == 0
-        and "Success: the webhook received exactly one firing and one resolved notification." in out
+        "Success: the webhook received exactly one firing and one resolved notification." in out
     ), out + err
 
 

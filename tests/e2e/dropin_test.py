@@ -111,7 +111,9 @@ def fire(kube, *names):
         pod.send_request(
             "POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names]
         )
-    wait_for(f"{names} are heard", lambda: set(names) <= set(kube.received()), 120)
+    wait_for(
+        f"the notifications of {names}", lambda: set(names) <= set(kube.received()), deadline=120
+    )
     for pod in kube.pods:
         wait_for(
             f"{pod.name} knows of it",
@@ -121,8 +123,8 @@ def fire(kube, *names):
                     "GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}"
                 )[0]["steps"]
             ),
-            120,
-            0.1,
+            deadline=120,
+            every=0.1,
         )
 
 
@@ -157,7 +159,7 @@ def life_of_a_cluster(workload, health_check=("sh", "-c", EXEC_PROBE % 9093)):
         for pod in reversed(kube.pods):
             pod.stop()
             pod.start()
-            wait_for(f"{pod.name} is ready", pod.ready, 120)
+            wait_for(f"{pod.name} is ready", pod.ready, deadline=120)
             kube.whole(("settling", "ready"))  # The delay before a kubelet's first probe.
         kube.whole()
         fire(kube, "first", "second")
@@ -165,13 +167,13 @@ def life_of_a_cluster(workload, health_check=("sh", "-c", EXEC_PROBE % 9093)):
             wait_for(
                 "the silence stays",
                 lambda pod=pod: pod.send_request("GET", f"/api/v2/silence/{kept}"),
-                120,
+                deadline=120,
             )
         for pod in kube.pods:
             pod.stop()
         assert kube.received() == {"first": 1, "second": 1}, kube.received()
         pod.start(read_only=True)  # Alertmanager also runs on a read-only volume.
-        wait_for(f"{pod.name} is ready", pod.ready, 120)
+        wait_for(f"{pod.name} is ready", pod.ready, deadline=120)
         assert pod.send_request("GET", f"/api/v2/silence/{kept}")
         wait_for("the error", lambda: "Storage path is not writable" in pod.process.output())
         pod.stop()
@@ -190,7 +192,7 @@ def test_docker_compose_services_run_with_tocsin_images():
     directory = os.path.join(ROOT, "deploy", "compose")
     with open(directory + "/compose.yaml", encoding="utf-8") as file:
         services = yaml.safe_load(file)["services"]
-    assert run([TOCSINCTL, "check-config", directory + "/config/tocsin.yml"])[0] == 0
+    assert run([TOCSINCTL, "check-config", directory + "/config/tocsin.yml"]).returncode == 0
     assert list(services) == ["tocsin-0", "tocsin-1", "tocsin-2"]
     assert len({service["volumes"][1] for service in services.values()}) == 3
 
@@ -214,13 +216,13 @@ def test_operator_and_helm_prometheus_pods_run_with_tocsin():
         with running(workload) as kube:
             pod = kube.pods[0]
             wait_for(
-                "it scrapes",
+                "a successful scrape",
                 lambda: (
                     "=> 1 @"
                     in pod.execute("promtool", "query", "instant", "http://localhost:9090", "up")
                 ),
-                120,
-                0.3,
+                deadline=120,
+                every=0.3,
             )
             pod.send_request("POST", "/-/reload")
             pod.stop()
@@ -228,7 +230,7 @@ def test_operator_and_helm_prometheus_pods_run_with_tocsin():
 
 def test_each_container_image_runs_standalone():
     for output, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
-        version = run([TOCSIN, "--version"])[1].split()[2]
+        version = run([TOCSIN, "--version"]).stdout.split()[2]
         assert f'image.version="{version}"' in output["LABEL"]
         with running(
             Workload(
@@ -242,7 +244,7 @@ def test_each_container_image_runs_standalone():
             wait_for(
                 "healthy",
                 lambda: pod.execute("wget", "--spider", "-q", f"localhost:{port}/-/healthy") == "",
-                60,
+                deadline=60,
             )
             pod.execute("tocsinctl", "check", "healthy", f"--url=localhost:{port}")
             assert pod.execute("sh", "-c", "id -un | sed s/no/some/") == "somebody\n"

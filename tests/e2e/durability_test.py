@@ -156,7 +156,9 @@ def settle_alerts(ledger, port):
 
 
 def test_acknowledged_writes_survive_kill_9():
-    rng, ledger, directory = random.Random(20), Ledger(), scratch()
+    rng = random.Random(20)
+    ledger = Ledger()
+    directory = scratch()
     for kill in range(200 if LONG_RUN else 25):
         # A short maintenance interval makes some kills interrupt journal compaction.
         server = Server(
@@ -179,11 +181,14 @@ def test_acknowledged_writes_survive_kill_9():
         for w in writers:
             w.join(20)
         problems = [
-            l for l in server.output().splitlines() if "level=ERROR" in l or "corrupt" in l.lower()
+            line
+            for line in server.output().splitlines()
+            if "level=ERROR" in line or "corrupt" in line.lower()
         ]
         assert not problems, problems[:3]
     server = Server(QUIET, storage=directory)
-    silences, alerts = settle_silences(ledger, server.port), settle_alerts(ledger, server.port)
+    silences = settle_silences(ledger, server.port)
+    alerts = settle_alerts(ledger, server.port)
     assert silences > 100 and alerts > 100, (
         f"the writers got nowhere: {silences} silences, {alerts} alerts"
     )
@@ -229,17 +234,17 @@ def test_restart_notifies_at_once_only_if_route_changed():
             config.replace("receiver: hook", "receiver: none"), extra=["--log.level=debug"]
         )
         post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR_FUTURE))
-        wait_for("it goes nowhere", lambda: "flushing" in server.output())
+        wait_for("the flush", lambda: "flushing" in server.output())
         all_is_written(server)
         end(server)
         server = Server(config, storage=server.directory, extra=["--log.level=debug"])
         wait_for(
-            "it is paged",
+            "the notification",
             lambda: (
                 samples(server.port)['alertmanager_notifications_total{integration="webhook"}']
                 and sink.calls
             ),
-            10,
+            deadline=10,
         )
         # As in Alertmanager, the first report after a start flushes the group. A later one waits.
         post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR_FUTURE))
@@ -259,7 +264,7 @@ def test_restart_notifies_at_once_only_if_route_changed():
         server = Server(config, storage=server.directory)
         post_alerts(server.port, alert("Barrier", ends=FAR_FUTURE))
         wait_for("a later group is paged", lambda: len(sink.calls) >= 2)
-        assert [b["groupLabels"]["alertname"] for b in sink.bodies()] == ["Lost", "Barrier"]
+        assert [body["groupLabels"]["alertname"] for body in sink.bodies()] == ["Lost", "Barrier"]
         server.kill()
 
 
@@ -295,7 +300,9 @@ def test_alert_resolution_during_downtime_is_notified():
             alert("Returns", starts=soon - 3, ends=FAR_FUTURE),
         )
         wait_for("two resolved calls", lambda: len(sink.calls) >= 5)
-        notified = sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
+        notified = sorted(
+            (body["status"], body["groupLabels"]["alertname"]) for body in sink.bodies()
+        )
         assert notified == [
             ("firing", "ByItself"),
             ("firing", "BySender"),
@@ -312,13 +319,14 @@ def test_restart_with_1000_alerts_notifies_only_changes():
     batch = [alert(f"A{i}", {"instance": f"i{i}"}) for i in range(1000)]
     for i in range(0, 1000, 100):
         post_alerts(server.port, *batch[i : i + 100])
-    wait_for("a thousand calls", lambda: len(sink.calls) == 1000, 60)
+    wait_for("a thousand calls", lambda: len(sink.calls) == 1000, deadline=60)
     wait_for(
         "all are logged",
         lambda: (
             samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 1000
         ),
     )
+
     all_is_written(server)
     server.kill()
     time.sleep(1)  # The server is down for this time.
@@ -340,7 +348,10 @@ def test_restart_with_1000_alerts_notifies_only_changes():
     def notified():
         return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies()[1000:])
 
-    wait_for("what changed", lambda: len(notified()) >= len(expected), 30)
+    wait_for(
+        "the notifications of the changes", lambda: len(notified()) >= len(expected), deadline=30
+    )
+
     # Two more group intervals must pass without a notification. The marker's group is notified in
     # its third interval.
     post_alerts(again.port, alert("Marker", {"instance": "m"}))
@@ -365,7 +376,7 @@ def test_data_directory_round_trips_with_alertmanager():
 
     def notified(*expected):
         wait_for(f"{len(expected)} calls", lambda: len(sink.calls) >= len(expected))
-        names = [b["groupLabels"]["alertname"] for b in sink.bodies()]
+        names = [body["groupLabels"]["alertname"] for body in sink.bodies()]
         assert names == list(expected), names
 
     def comments(server):
@@ -376,14 +387,17 @@ def test_data_directory_round_trips_with_alertmanager():
 
     ids = {silence_of(peer.port, "by-the-peer"): "by-the-peer"}
     gone = silence_of(peer.port, "expired")
-    assert call(peer.port, "DELETE", "/api/v2/silence/" + gone)[0] == 200
+    assert call(peer.port, "DELETE", "/api/v2/silence/" + gone).status == 200
+
     post_alerts(peer.port, alert("First"))
     notified("First")
     assert peer.stop() == 0
+
     ours = Server(config, storage=peer.directory)
     assert comments(ours) == sorted(
         [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
     ), comments(ours)
+
     ids[silence_of(ours.port, "by-tocsin")] = "by-tocsin"
     post_alerts(ours.port, alert("First"), alert("Second"))
     notified("First", "Second")  # The first is in the notification log that Alertmanager wrote.
@@ -392,15 +406,18 @@ def test_data_directory_round_trips_with_alertmanager():
         lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1,
     )
     assert ours.stop() == 0
+
     back = Server(
         config, storage=peer.directory, binary="prometheus-alertmanager", name="alertmanager"
     )
     assert comments(back) == sorted(
         [(i, c, "active") for i, c in ids.items()] + [(gone, "expired", "expired")]
     ), comments(back)
+
     post_alerts(back.port, alert("First"), alert("Second"), alert("Third"))
     notified("First", "Second", "Third")
     assert back.stop() == 0
+
     code, out, err = run(["grep", "-ci", "error", back.log])
     assert code == 1, back.output()
 
@@ -433,7 +450,7 @@ def test_alert_flood_is_rejected_while_other_alerts_are_notified():
     wait_for("the flood is reported", lambda: notified("TocsinAlertsRejected"))
 
     tiny_alerts = [alert("A")] * 17_000
-    assert call(server.port, "POST", "/api/v2/alerts", tiny_alerts)[0] == 413
+    assert call(server.port, "POST", "/api/v2/alerts", tiny_alerts).status == 413
 
     server.kill()
     server = Server(config, storage=server.directory, extra=limit)
@@ -456,12 +473,12 @@ def test_flood_in_one_group_is_notified_without_displacing_other_alerts(text_byt
     def flood(batch):
         text = {"text": "x" * text_bytes}
         alerts = [alert("Flood", {"id": f"{batch}-{i}"}, text) for i in range(200)]
-        return call(server.port, "POST", "/api/v2/alerts", alerts)[0]
+        return call(server.port, "POST", "/api/v2/alerts", alerts).status
 
     assert any(flood(batch) == 429 for batch in range(500))
-    wait_for("the flood is notified", lambda: sink.calls, 30)
+    wait_for("the flood is notified", lambda: sink.calls, deadline=30)
     post_alerts(server.port, alert("Unrelated"))
-    wait_for("the other alert is notified", lambda: b"Unrelated" in sink.calls[-1][-1], 30)
+    wait_for("the other alert is notified", lambda: b"Unrelated" in sink.calls[-1][-1], deadline=30)
     may_respond.set()
 
     assert samples(server.port)['tocsin_sender_failures_total{reason="memory"}'] == 0
@@ -506,12 +523,12 @@ def test_full_disk_is_reported_and_survived():
         assert {s["id"] for s in get_json(server.port, "/api/v2/silences")} == set(kept), (
             "a rejected silence is active"
         )
-        assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0])[0] == 200
-        assert call(server.port, "GET", "/-/ready")[0] == 200
+        assert call(server.port, "DELETE", "/api/v2/silence/" + kept[0]).status == 200
+        assert call(server.port, "GET", "/-/ready").status == 200
         assert samples(server.port)["tocsin_storage_nearly_full"] == 1
         post_alerts(server.port, alert("TakenAnyway", annotations={"text": "y" * 5000}))
         wait_for("notifications go on", lambda: sink.calls)
-        assert call(server.port, "GET", "/-/healthy")[0] == 200
+        assert call(server.port, "GET", "/-/healthy").status == 200
         wait_for("the metric", lambda: samples(server.port)["tocsin_journal_failures_total"] > 0)
         assert re.search(r"level=(ERROR|WARN) .*no space left on device", server.output()), (
             server.output()[-1500:]
@@ -541,7 +558,7 @@ def test_full_disk_is_reported_and_survived():
         wait_for(
             "the free space is reported",
             lambda: samples(server.port)["tocsin_storage_nearly_full"] == 0,
-            30,
+            deadline=30,
         )
         server.kill()
         again = Server(GROUPED % sink.url, storage=disk.path)

@@ -25,12 +25,10 @@ class SmtpServer:
     def __init__(
         self, mechanisms="", tls=None, implicit=False, reject=None, extensions=("8BITMIME",)
     ):
-        self.mechanisms, self.tls, self.implicit, self.reject = (
-            mechanisms,
-            tls,
-            implicit,
-            reject or {},
-        )
+        self.mechanisms = mechanisms
+        self.tls = tls
+        self.implicit = implicit
+        self.reject = reject or {}
         self.extensions = list(extensions)
         self.mails, self.sessions = [], []
         ready = threading.Event()
@@ -167,7 +165,7 @@ def read(state):
     return email.message_from_bytes(state["message"], policy=email.policy.default)
 
 
-def one_of_each(receivers, posts, deadline=20):
+def send_one_email_each(receivers, smarthosts, deadline=20):
     """Sends one alert through all receivers, and returns the first session of each SMTP server that
     got a message.
     """
@@ -175,13 +173,13 @@ def one_of_each(receivers, posts, deadline=20):
     post_alerts(server.port, alert("Mail"))
 
     def all_there():
-        missing = {k: (p.sessions[:2]) for k, p in posts.items() if not p.mails}
+        missing = {k: (p.sessions[:2]) for k, p in smarthosts.items() if not p.mails}
         assert not missing, missing
         return True
 
-    wait_for("all mails", all_there, deadline)
+    wait_for("all mails", all_there, deadline=deadline)
     server.stop()
-    return {k: p.mails[0] for k, p in posts.items()}
+    return {k: p.mails[0] for k, p in smarthosts.items()}
 
 
 def test_long_email_arrives_intact():
@@ -189,14 +187,16 @@ def test_long_email_arrives_intact():
     post, padding = SmtpServer(), "x" * 65
     text = "{{ range $i := 100000 }}.{{ $i }}" + padding + "\n{{ end }}"
 
-    state = one_of_each({"long": mail_to(post, html="", text=text)}, {"long": post})["long"]
+    state = send_one_email_each({"long": mail_to(post, html="", text=text)}, {"long": post})["long"]
 
     lines = read(state).get_body().get_content().splitlines()
     assert lines == [f".{i}{padding}" for i in range(100000)]
 
 
 def test_email_has_expected_parts_and_headers():
-    post, html_only, text_only = SmtpServer(), SmtpServer(), SmtpServer()
+    post = SmtpServer()
+    html_only = SmtpServer()
+    text_only = SmtpServer()
     both = mail_to(
         post,
         to="Ops <ops@example.org>, two@example.org",
@@ -221,24 +221,22 @@ def test_email_has_expected_parts_and_headers():
         )
     )
     post_alerts(server.port, alert("Mail", {"markup": "<b>"}))
-    wait_for("three mails", lambda: post.mails and html_only.mails and text_only.mails, 15)
+    wait_for("three mails", lambda: post.mails and html_only.mails and text_only.mails, deadline=15)
+
     state, message = post.mails[0], read(post.mails[0])
     assert state["hello"] == "me.example" and state["verbs"][-1] in ("QUIT", "DATA"), state["verbs"]
     assert state["from"] == "FROM:<am@example.org> BODY=8BITMIME", state["from"]
     assert state["message"].isascii(), "the message must also suit a server without 8BITMIME"
     assert state["to"] == ["TO:<ops@example.org>", "TO:<two@example.org>"], state["to"]
-    assert message["Subject"] == "[firing] žluť" and message["X-Custom"] == "v Mail", (
-        message.items()
-    )
-    assert (
-        message["To"] == "Ops <ops@example.org>, two@example.org"
-        and message["From"] == "am@example.org"
-    )
+    assert message["Subject"] == "[firing] žluť", message.items()
+    assert message["X-Custom"] == "v Mail", message.items()
+    assert message["To"] == "Ops <ops@example.org>, two@example.org"
+    assert message["From"] == "am@example.org"
     assert re.fullmatch(r"<\d+\.\d+@[^@>]+>", message["Message-Id"]), message["Message-Id"]
     assert abs(message["Date"].datetime.timestamp() - time.time()) < 60, message["Date"]
-    assert (
-        message.get_content_type() == "multipart/alternative" and message["MIME-Version"] == "1.0"
-    )
+    assert message.get_content_type() == "multipart/alternative"
+    assert message["MIME-Version"] == "1.0"
+
     parts = list(message.iter_parts())
     assert [p.get_content_type() for p in parts] == ["text/plain", "text/html"]
     assert all(
@@ -252,8 +250,9 @@ def test_email_has_expected_parts_and_headers():
     assert [p.get_content_type() for p in read(html_only.mails[0]).iter_parts()] == ["text/html"]
     assert "Sent by Alertmanager" in read(html_only.mails[0]).get_body().get_content()
     assert [p.get_content_type() for p in read(text_only.mails[0]).iter_parts()] == ["text/plain"]
+
     post_alerts(server.port, alert("Mail", {"markup": "<b>"}, ends=time.time() - 1))
-    wait_for("the resolved one", lambda: len(post.mails) == 2, 15)
+    wait_for("the resolved email", lambda: len(post.mails) == 2, deadline=15)
     assert read(post.mails[1])["Subject"] == "[resolved] žluť"
     assert len(html_only.mails) == 1, "send_resolved is off for mail unless asked for"
     server.stop()
@@ -277,22 +276,20 @@ def test_emails_of_an_alert_group_share_a_thread():
         )
     )
     post_alerts(server.port, alert("Mail"))
-    wait_for("two mails", lambda: daily.mails and never.mails, 15)
+    wait_for("two mails", lambda: daily.mails and never.mails, deadline=15)
+
     post_alerts(server.port, alert("Mail", ends=time.time() - 1))
-    wait_for("their ends", lambda: len(daily.mails) == 2 and len(never.mails) == 2, 15)
+    wait_for("their ends", lambda: len(daily.mails) == 2 and len(never.mails) == 2, deadline=15)
     for post, form in (
         (daily, rf"<alert-{group}-\d{{4}}-\d\d-\d\d@alertmanager>"),
         (never, rf"<alert-{group}-@alertmanager>"),
     ):
         messages = [read(m) for m in post.mails]
         for m in messages:
-            assert re.fullmatch(form, m["References"]) and m["In-Reply-To"] == m["References"], (
-                m.items()
-            )
-        assert (
-            messages[0]["References"] == messages[1]["References"]
-            and messages[0]["Message-Id"] != messages[1]["Message-Id"]
-        )
+            assert re.fullmatch(form, m["References"]), m.items()
+            assert m["In-Reply-To"] == m["References"], m.items()
+        assert messages[0]["References"] == messages[1]["References"]
+        assert messages[0]["Message-Id"] != messages[1]["Message-Id"]
     server.stop()
 
 
@@ -301,7 +298,7 @@ def test_email_is_sent_in_plain_text_starttls_and_implicit_tls():
     context = server_tls(ca.issue("post"))
     trust = {"tls_config": {"ca_file": ca.crt}}
     named = Authority.issue(ca, "named", "DNS:mail.inside.example")
-    posts = {
+    smarthosts = {
         "plain": SmtpServer(),
         "started": SmtpServer(tls=context),
         "implicit": SmtpServer(tls=context, implicit=True),
@@ -309,19 +306,19 @@ def test_email_is_sent_in_plain_text_starttls_and_implicit_tls():
         "named": SmtpServer(tls=server_tls(named)),
     }
     receivers = {
-        "plain": mail_to(posts["plain"]),
-        "started": mail_to(posts["started"], require_tls=True, **trust),
-        "implicit": mail_to(posts["implicit"], force_implicit_tls=True, **trust),
+        "plain": mail_to(smarthosts["plain"]),
+        "started": mail_to(smarthosts["started"], require_tls=True, **trust),
+        "implicit": mail_to(smarthosts["implicit"], force_implicit_tls=True, **trust),
         "unverified": mail_to(
-            posts["unverified"], require_tls=True, tls_config={"insecure_skip_verify": True}
+            smarthosts["unverified"], require_tls=True, tls_config={"insecure_skip_verify": True}
         ),
         "named": mail_to(
-            posts["named"],
+            smarthosts["named"],
             require_tls=True,
             tls_config={"ca_file": ca.crt, "server_name": "mail.inside.example"},
         ),
     }
-    sent = one_of_each(receivers, posts)
+    sent = send_one_email_each(receivers, smarthosts)
     assert {k: m["tls"] for k, m in sent.items()} == {
         "plain": False,
         "started": True,
@@ -336,7 +333,7 @@ def test_smtp_client_certificate_is_presented():
     ca, clients = Authority("mail"), Authority("clients")
     post = SmtpServer(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
     crt, key = clients.issue("tocsin")
-    one_of_each(
+    send_one_email_each(
         {
             "mutual": mail_to(
                 post,
@@ -350,11 +347,9 @@ def test_smtp_client_certificate_is_presented():
 
 def test_each_smtp_auth_mechanism_works():
     directory = scratch()
-    password, secret = (
-        write(os.path.join(directory, "password"), PASSWORD + "\n"),
-        write(os.path.join(directory, "secret"), SECRET),
-    )
-    posts = {
+    password = write(os.path.join(directory, "password"), PASSWORD + "\n")
+    secret = write(os.path.join(directory, "secret"), SECRET)
+    smarthosts = {
         "plain": SmtpServer("PLAIN"),
         "login": SmtpServer("LOGIN"),
         "cram": SmtpServer("CRAM-MD5"),
@@ -369,19 +364,21 @@ def test_each_smtp_auth_mechanism_works():
     }
     known = {"auth_username": USER, "auth_password": PASSWORD}
     receivers = {
-        "plain": mail_to(posts["plain"], auth_identity="ident", **known),
-        "login": mail_to(posts["login"], **known),
-        "cram": mail_to(posts["cram"], auth_username=USER, auth_secret=SECRET),
-        "order": mail_to(posts["order"], **known),
-        "file": mail_to(posts["file"], auth_username=USER, auth_password_file=password),
-        "secret file": mail_to(posts["secret file"], auth_username=USER, auth_secret_file=secret),
-        "both": mail_to(posts["both"], auth_secret=SECRET, **known),
-        "both, cram first": mail_to(posts["both, cram first"], auth_secret=SECRET, **known),
-        "cram later": mail_to(posts["cram later"], **known),
-        "nobody asks": mail_to(posts["nobody asks"], **known),
-        "no user": mail_to(posts["no user"]),
+        "plain": mail_to(smarthosts["plain"], auth_identity="ident", **known),
+        "login": mail_to(smarthosts["login"], **known),
+        "cram": mail_to(smarthosts["cram"], auth_username=USER, auth_secret=SECRET),
+        "order": mail_to(smarthosts["order"], **known),
+        "file": mail_to(smarthosts["file"], auth_username=USER, auth_password_file=password),
+        "secret file": mail_to(
+            smarthosts["secret file"], auth_username=USER, auth_secret_file=secret
+        ),
+        "both": mail_to(smarthosts["both"], auth_secret=SECRET, **known),
+        "both, cram first": mail_to(smarthosts["both, cram first"], auth_secret=SECRET, **known),
+        "cram later": mail_to(smarthosts["cram later"], **known),
+        "nobody asks": mail_to(smarthosts["nobody asks"], **known),
+        "no user": mail_to(smarthosts["no user"]),
     }
-    sent = one_of_each(receivers, posts)
+    sent = send_one_email_each(receivers, smarthosts)
     want = {
         "plain": "PLAIN",
         "login": "LOGIN",
@@ -401,7 +398,7 @@ def test_each_smtp_auth_mechanism_works():
 
 def test_smtp_rejections_are_reported_and_retried_as_upstream():
     ca = Authority("mail")
-    posts = {
+    smarthosts = {
         "no starttls": SmtpServer(),
         "wrong password": SmtpServer("PLAIN"),
         "strange authority": SmtpServer(tls=server_tls(ca.issue("post"))),
@@ -411,12 +408,16 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
     }
     bodiless = SmtpServer()
     receivers = {
-        "no starttls": mail_to(posts["no starttls"], require_tls=True),
-        "wrong password": mail_to(posts["wrong password"], auth_username=USER, auth_password="no"),
-        "strange authority": mail_to(posts["strange authority"], require_tls=True),
-        "no mail": mail_to(posts["no mail"]),
-        "no recipient": mail_to(posts["no recipient"]),
-        "no mechanism": mail_to(posts["no mechanism"], auth_username=USER, auth_password=PASSWORD),
+        "no starttls": mail_to(smarthosts["no starttls"], require_tls=True),
+        "wrong password": mail_to(
+            smarthosts["wrong password"], auth_username=USER, auth_password="no"
+        ),
+        "strange authority": mail_to(smarthosts["strange authority"], require_tls=True),
+        "no mail": mail_to(smarthosts["no mail"]),
+        "no recipient": mail_to(smarthosts["no recipient"]),
+        "no mechanism": mail_to(
+            smarthosts["no mechanism"], auth_username=USER, auth_password=PASSWORD
+        ),
         "template": mail_to(bodiless, html="{{ .Nope }}"),
         "address": mail_to(SmtpServer(), to="not an address <"),
     }
@@ -434,7 +435,7 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
     }
     server = Server(configuration(receivers))
     post_alerts(server.port, alert("Mail"))
-    wait_for("the good one", lambda: good.mails, 15)
+    wait_for("the email to the working server", lambda: good.mails, deadline=15)
 
     def transcript():
         text = server.output()
@@ -450,24 +451,23 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
         assert not missing, missing
         return True
 
-    wait_for("every refusal in the log", transcript, 20)
+    wait_for("every refusal in the log", transcript, deadline=20)
     wait_for(
-        "a second try of what may heal",
-        lambda: all(len(p.sessions) >= 2 for p in posts.values()),
-        15,
+        "a retry of each temporary failure",
+        lambda: all(len(p.sessions) >= 2 for p in smarthosts.values()),
+        deadline=15,
     )
-    assert not any(p.mails for p in posts.values())
+    assert not any(p.mails for p in smarthosts.values())
+
     notified = read(bodiless.mails[0])
-    assert (
-        "FIRING:1" in notified["Subject"]
-        and "execute html template" in next(notified.iter_parts()).get_content()
-    ), notified
+    assert "FIRING:1" in notified["Subject"], notified
+    assert "execute html template" in next(notified.iter_parts()).get_content(), notified
     server.stop()
 
 
 def test_smtp_client_sends_helo_when_ehlo_is_unknown():
     post = SmtpServer(reject={"EHLO": "502 what"})
-    sent = one_of_each({"old": mail_to(post)}, {"old": post})["old"]
+    sent = send_one_email_each({"old": mail_to(post)}, {"old": post})["old"]
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 
 
@@ -518,7 +518,7 @@ def test_aiosmtpd_accepts_the_email():
             with socket.create_connection(("127.0.0.1", port), timeout=1):
                 return True
 
-        wait_for("aiosmtpd " + name, listening, 15)
+        wait_for("aiosmtpd " + name, listening, deadline=15)
     server = Server(configuration(receivers))
     post_alerts(server.port, alert("Mail"))
 
@@ -526,7 +526,7 @@ def test_aiosmtpd_accepts_the_email():
         new = os.path.join(boxes[name], "new")
         return os.listdir(new) if os.path.isdir(new) else []
 
-    wait_for("a mail in each box", lambda: all(delivered(n) for n in boxes), 25)
+    wait_for("a mail in each box", lambda: all(delivered(n) for n in boxes), deadline=25)
     for name in boxes:
         message = email.message_from_string(
             text_of(os.path.join(boxes[name], "new", delivered(name)[0])),
@@ -607,7 +607,7 @@ def test_exim_accepts_each_mechanism_with_8bitmime():
             bind(directory, "/var"),
         ),
     )
-    wait_for("Exim", lambda: "daemon started" in text_of(f"{directory}/mainlog"), 30)
+    wait_for("Exim", lambda: "daemon started" in text_of(f"{directory}/mainlog"), deadline=30)
 
     common = {
         "to": "ops@example.org",
@@ -631,7 +631,7 @@ def test_exim_accepts_each_mechanism_with_8bitmime():
         assert set(re.findall(r" <= .* P=esmtpsa .* A=(\w+) .*M8S=8", log)) == set(ports), log
         return True
 
-    wait_for("three mails", all_accepted, 30)
+    wait_for("three mails", all_accepted, deadline=30)
 
 
 def test_hung_sessions_do_not_keep_an_email_from_its_smarthost():

@@ -55,7 +55,10 @@ class Aws(HttpServer):
             self.respond(200, f"<{action}Response>{result}</{action}Response>".encode())
 
     def __init__(self, tls=None):
-        self.hosts, self.revoked, self.assumed, self.published = set(), set(), [], []
+        self.hosts = set()
+        self.revoked = set()
+        self.assumed = []
+        self.published = []
         self.skew_s = 0
         self.errors = {}  # The status and code for the next request of a region.
         super().__init__(self.Handler, tls=tls)
@@ -116,7 +119,7 @@ def test_sns_endpoint_follows_the_partition_and_variant(program, variants):
         for host in hosts
     ]
     fire(program, sns(*integrations), **{f"AWS_USE_{v}_ENDPOINT": "true" for v in variants.split()})
-    wait_for("all connections", lambda: len(proxy.hosts) >= len(hosts), DEADLINE)
+    wait_for("all connections", lambda: len(proxy.hosts) >= len(hosts), deadline=DEADLINE)
     assert proxy.hosts == set(hosts)
 
 
@@ -125,7 +128,9 @@ def test_aws_ca_bundle_adds_to_the_configured_ca(program):
     plain = {"sigv4": {**KEYS, "region": "r"}, "api_url": first.url}
     with_ca = {**plain, "http_config": {"tls_config": {"ca_file": ca_file}}}
     fire(program, sns(plain, with_ca, {**with_ca, "api_url": second.url}), AWS_CA_BUNDLE=bundle)
-    wait_for("three messages", lambda: len(first.published) > 1 and second.published, DEADLINE)
+    wait_for(
+        "three messages", lambda: len(first.published) > 1 and second.published, deadline=DEADLINE
+    )
 
 
 def test_profile_supplies_the_region_and_endpoint(program):
@@ -135,7 +140,10 @@ def test_profile_supplies_the_region_and_endpoint(program):
         "s3 =\n  region = nested\n[profile other]\nregion = other\n"
     )
     fire(program, sns({"sigv4": KEYS}), AWS_CONFIG_FILE=path)
-    assert wait_for("a message", lambda: aws.published, DEADLINE)[0] == ("static", "eu-north-1")
+    assert wait_for("a message", lambda: aws.published, deadline=DEADLINE)[0] == (
+        "static",
+        "eu-north-1",
+    )
 
 
 def test_roles_of_profiles_are_assumed_in_turn(program):
@@ -153,7 +161,7 @@ def test_roles_of_profiles_are_assumed_in_turn(program):
         AWS_ENDPOINT_URL_STS=aws.url,
         AWS_ENDPOINT_URL_SNS=aws.url,
     )
-    assert wait_for("a message", lambda: aws.published, DEADLINE)[0] == ("last3", "r")
+    assert wait_for("a message", lambda: aws.published, deadline=DEADLINE)[0] == ("last3", "r")
     assert aws.assumed == [
         ("base", "inner", None),
         ("inner1", "outer", "ext"),
@@ -165,36 +173,38 @@ def test_aws_session_is_replaced_after_a_rejection_or_reload(program):
     aws = Aws()
     text = sns({"sigv4": {**KEYS, "region": "r", "role_arn": "role"}}).replace('"1s"', '"1h"')
     server = fire(program, text, AWS_ENDPOINT_URL=aws.url)
-    wait_for("the first session", lambda: aws.published, DEADLINE)
+    wait_for("the first session", lambda: aws.published, deadline=DEADLINE)
 
     aws.revoked.add("role1")
     post_alerts(server.port, alert("Second"))
-    wait_for("the second session", lambda: ("role2", "r") in aws.published, DEADLINE)
+    wait_for("the second session", lambda: ("role2", "r") in aws.published, deadline=DEADLINE)
 
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
     post_alerts(server.port, alert("Third"))
-    wait_for("the third session", lambda: ("role3", "r") in aws.published, DEADLINE)
+    wait_for("the third session", lambda: ("role3", "r") in aws.published, deadline=DEADLINE)
 
 
 @pytest.mark.parametrize("skew_s", [0, -3600])
 def test_sns_retries_temporary_errors_within_the_flush(program, skew_s):
     aws = Aws()
     temporary = {"a": (400, "Throttling"), "b": (429, "Throttling"), "c": (400, "RequestTimeout")}
-    aws.skew_s, aws.errors = skew_s, {**temporary, "d": (400, "InvalidParameter")}
+    aws.skew_s = skew_s
+    aws.errors = {**temporary, "d": (400, "InvalidParameter")}
     text = sns(*({"sigv4": {**KEYS, "region": region}} for region in aws.errors))
 
     server = fire(program, text.replace('"1s"', '"1h"'), AWS_ENDPOINT_URL=aws.url)
 
-    wait_for("the end of the flush", lambda: "unrecoverable" in server.output(), DEADLINE)
-    wait_for("three messages", lambda: len(aws.published) >= 3, DEADLINE)
+    wait_for("the end of the flush", lambda: "unrecoverable" in server.output(), deadline=DEADLINE)
+    wait_for("three messages", lambda: len(aws.published) >= 3, deadline=DEADLINE)
     assert {region for _, region in aws.published} == set(temporary)
 
 
 def test_unsupported_setting_fails_only_the_checks():
     env = {"AWS_CONFIG_FILE": aws_file("[default]\ncredential_process=x\n"), "ZONEINFO": "/z"}
     server = fire(TOCSIN, sns({}), **env)
-    assert call(server.port, "POST", "/-/reload")[0] == 200
-    assert "uses credential_process" in server.output() and "ZONEINFO" in server.output()
+    assert call(server.port, "POST", "/-/reload").status == 200
+    assert "uses credential_process" in server.output()
+    assert "ZONEINFO" in server.output()
 
     code, out, err = run([*server.argv, "--config.check"], env=env)
     assert code == 1 and "[unsupported-environment]" in err, out + err
@@ -226,7 +236,7 @@ def test_sandbox_allows_a_ca_directory_among_the_data():
     env = {"SSL_CERT_DIR": f"/nonexistent:{directory}/data/trusted/"}
     server = Server(text, storage=directory, extra=["--sandbox"], env=env)
     post_alerts(server.port, alert("QueueFull"))
-    wait_for("a message", lambda: aws.published, DEADLINE)
+    wait_for("a message", lambda: aws.published, deadline=DEADLINE)
 
 
 def test_default_times_are_in_the_local_zone(program):
@@ -236,9 +246,12 @@ def test_default_times_are_in_the_local_zone(program):
         program, config({"slack": {"api_url": sink.url, "text": text}}), TZ="Asia/Kolkata"
     )
     assert get_json(server.port, "/api/v2/alerts")[0]["endsAt"].endswith("+05:30")
+
     post_alerts(server.port, alert("WithStart", starts=time.time()))
     wait_for(
-        "both alerts", lambda: any(b"+0530 IST,+0000 UTC," in c[3] for c in sink.calls), DEADLINE
+        "both alerts",
+        lambda: any(b"+0530 IST,+0000 UTC," in c[3] for c in sink.calls),
+        deadline=DEADLINE,
     )
 
 

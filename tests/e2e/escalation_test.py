@@ -62,7 +62,7 @@ def times(sink, receiver, name, status="firing"):
 
 
 def wait_notified(sink, *what):
-    return wait_for(f"a notification for {what}", lambda: times(sink, *what), 40)[0]
+    return wait_for(f"a notification for {what}", lambda: times(sink, *what), deadline=40)[0]
 
 
 def ctl(node, *arguments):
@@ -84,6 +84,7 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
         sender.port, *[alert(n, {"team": "db"}, starts=posted - 3600) for n in ("Open", "Acked")]
     )
     assert wait_notified(sink, "second", "Open") >= posted + 3
+
     wait_notified(sink, "second", "Acked")
     ctl(last, "ack", "--author=ann", "Acked")
     assert "the alert escalates to third at" in ctl(second, "why", "Open")
@@ -94,7 +95,7 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
                 lambda n=node, a=name: (
                     "second/webhook[0] (escalation step 1) was notified" in ctl(n, "why", a)
                 ),
-                30,
+                deadline=30,
             )
     sender.kill()
 
@@ -116,10 +117,12 @@ def test_heartbeats_and_fallbacks_count_for_all_replicas():
     # The heartbeats may have been missed while the cluster formed, so only later alerts count.
     def beat():
         post_alerts(nodes[2].port, alert("Watchdog"))
-        assert call(nodes[1].port, "POST", HEARTBEATS + "/cron")[0] == 200
+        assert call(nodes[1].port, "POST", HEARTBEATS + "/cron").status == 200
         return [heartbeat(n, name)["state"] for n in nodes for name in ("watchdog", "cron")]
 
-    wait_for("all replicas have both heartbeats", lambda: set(beat()) == {"ok"}, 30, 0.2)
+    wait_for(
+        "all replicas have both heartbeats", lambda: set(beat()) == {"ok"}, deadline=30, every=0.2
+    )
     for _ in range(14):
         time.sleep(0.5)  # The pace of the heartbeats.
         last_beat = time.time()
@@ -129,24 +132,28 @@ def test_heartbeats_and_fallbacks_count_for_all_replicas():
     assert wait_notified(sink, "second", "Failing") >= posted + 4
     wait_notified(sink, "second", "Rejected")
     assert "(as the fallback for rejecting)" in ctl(nodes[0], "why", "Rejected")
-    assert (
-        len(times(sink, "rejecting", "Rejected")) > 1 and len(times(sink, "failing", "Failing")) > 1
-    )
+    assert len(times(sink, "rejecting", "Rejected")) > 1
+    assert len(times(sink, "failing", "Failing")) > 1
     post_alerts(nodes[1].port, alert("Rejected", ends=time.time()))
 
     missed = lambda name, status="firing": [
         t for t in times(sink, "first", name, status) if t > last_beat
     ]
     for name in "watchdog", "cron":
-        assert wait_for(f"{name} is missed", lambda n=name: missed(n), 30)[0] >= last_beat + 5
+        assert (
+            wait_for(f"{name} is missed", lambda n=name: missed(n), deadline=30)[0] >= last_beat + 5
+        )
     assert samples(nodes[0].port)['tocsin_heartbeat_missed{heartbeat="cron"}'] == 1
+
     [labels] = [
         a["labels"] for a in get_json(nodes[0].port, "/api/v2/alerts?filter=heartbeat=cron")
     ]
     assert labels == {"alertname": "HeartbeatMissed", "heartbeat": "cron", "severity": "critical"}
     assert [len(missed(name)) for name in ("watchdog", "cron")] == [1, 1]
 
-    wait_for("the resolution", lambda: beat() and missed("cron", "resolved"), 30, 0.2)
+    wait_for(
+        "the resolution", lambda: beat() and missed("cron", "resolved"), deadline=30, every=0.2
+    )
     wait_notified(sink, "second", "Rejected", "resolved")
     assert [len(times(sink, "second", name)) for name in ("Rejected", "Failing")] == [1, 1]
     assert len(times(sink, "first", "never")) == 1
@@ -156,8 +163,8 @@ def test_step_and_heartbeat_times_survive_a_crash():
     sink = new_sink()
     config = CONFIG % {"url": sink.url}
     server = Server(config)
-    assert call(server.port, "POST", HEARTBEATS + "/unknown")[0] == 404
-    assert call(server.port, "POST", HEARTBEATS + "/cron")[0] == 200
+    assert call(server.port, "POST", HEARTBEATS + "/unknown").status == 404
+    assert call(server.port, "POST", HEARTBEATS + "/cron").status == 200
     post_alerts(server.port, alert("Open", {"team": "db"}))
 
     def state():
@@ -251,13 +258,16 @@ def test_heartbeats_need_a_gossip_secret_if_the_server_requires_one():
 
 def test_repeated_end_of_a_partner_does_not_restart_the_steps():
     sink = new_sink()
-    server, started = Server(CONFIG % {"url": sink.url}), time.time() - 60
+    server = Server(CONFIG % {"url": sink.url})
+    started = time.time() - 60
 
     def report(host, ends, status, notifications):
         wanted = len(times(sink, "first", "Flapping", status)) + notifications
         body = alert("Flapping", starts=started, ends=ends)
         post_alerts(server.port, {**body, "generatorURL": f"http://{host}/graph?g0.expr=up"})
-        wait_for(status, lambda: len(times(sink, "first", "Flapping", status)) >= wanted, 40)
+        wait_for(
+            status, lambda: len(times(sink, "first", "Flapping", status)) >= wanted, deadline=40
+        )
 
     # Each firing lasts until its first repeat, which is much earlier than the step.
     for _ in range(15):

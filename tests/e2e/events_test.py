@@ -45,47 +45,53 @@ def kind_of(event):
 
 
 def test_event_recorder_writes_to_every_output():
-    pager, hook = Sink(), Sink(respond=lambda n, path, body: 500 if n == 0 else 200)
-    s = Server(
+    pager = Sink()
+    hook = Sink(respond=lambda n, path, body: 500 if n == 0 else 200)
+    server = Server(
         CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"]
     )
-    file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
-    post_silence(s.port, silence({"alertname": "Silenced"}))
-    post_alerts(s.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")])
+    file = os.path.join(os.path.dirname(server.config_path), "events.jsonl")
+    post_silence(server.port, silence({"alertname": "Silenced"}))
+    post_alerts(
+        server.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")]
+    )
     wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)})
+
     notified = [e for e in read_events(file) if kind_of(e) == "notification"][0]["data"][
         "notification"
     ]
     names = {a["fingerprint"]: a["details"]["name"] for a in notified["alerts"]}
     assert {names[a["fingerprint"]] for a in notified["firingAlerts"]} == {"ToNotify", "Source"}
-    assert (
-        len(notified["mutedAlerts"]) == 2
-        and notified["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION"
-    ), notified
-    assert (
-        notified["groupInfo"]["receiverName"] == "pager" and notified["repeatInterval"] == "14400s"
-    ), notified
+    assert len(notified["mutedAlerts"]) == 2, notified
+    assert notified["reason"] == "NOTIFY_REASON_FIRST_NOTIFICATION", notified
+    assert notified["groupInfo"]["receiverName"] == "pager", notified
+    assert notified["repeatInterval"] == "14400s", notified
+
     os.rename(file, file + ".1")
-    post_alerts(s.port, alert("Later"))
+    post_alerts(server.port, alert("Later"))
     wait_for("a file of that name again", lambda: "Later" in str(read_events(file)))
     wait_for(
         "every kind at the webhook",
         lambda: KINDS <= {kind_of(e) for batch in hook.bodies()[1:] for e in batch},
     )
-    s.stop()
+
+    server.stop()
     assert kind_of(read_events(file)[-1]) == "alertmanagerShutdownEvent"
-    assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
+    assert '"silenceMutedAlert"' in server.output()
+    assert '"alertmanagerShutdownEvent"' in server.output()
 
 
 def test_unnamed_output_warns_and_is_labelled_by_index():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
-    s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
+    server = Server(
+        CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"]
+    )
     named = wait_for(
-        "the first event", lambda: [name for name in samples(s.port) if "webhook:" in name]
+        "the first event", lambda: [name for name in samples(server.port) if "webhook:" in name]
     )
     assert all('"webhook:0"' in name for name in named), named
-    assert "webhook output has no name" in s.output()
+    assert "webhook output has no name" in server.output()
 
 
 class Kafka:
@@ -134,7 +140,7 @@ class Kafka:
 
 def test_event_recorder_publishes_to_kafka():
     kafka = Kafka("alerts")
-    s = Server(
+    server = Server(
         """
 route: {receiver: nobody}
 receivers: [{name: nobody}]
@@ -143,7 +149,7 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
         % kafka.brokers,
         extra=["--enable-feature=event-recorder"],
     )
-    post_alerts(s.port, alert("ToNotify"))
+    post_alerts(server.port, alert("ToNotify"))
     notified = []
 
     def read(kind):
@@ -155,14 +161,18 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
         return kind in notified
 
     wait_for("the alert at Kafka", lambda: read("alertCreated"))
-    s.stop()
+    server.stop()
     wait_for("the last event, sent while it stopped", lambda: read("alertmanagerShutdownEvent"))
 
 
 def event_class():
     """Compiles the event schema for Google's library, with the standard types for times."""
-    directory, compiled = os.path.join(ROOT, "src/server/alertmanager/proto"), scratch() + "/set"
-    assert run([require_program("protoc"), "-I", directory, "-o", compiled, "events.proto"])[0] == 0
+    directory = os.path.join(ROOT, "src/server/alertmanager/proto")
+    compiled = scratch() + "/set"
+    assert (
+        run([require_program("protoc"), "-I", directory, "-o", compiled, "events.proto"]).returncode
+        == 0
+    )
     with open(compiled, "rb") as f:
         schema = descriptor_pb2.FileDescriptorSet.FromString(f.read()).file[0]
 
@@ -183,19 +193,25 @@ def test_kafka_protobuf_events_equal_the_json_events():
     output = (
         f'  kafka_outputs: [{{brokers: ["{kafka.brokers}"], topic: alerts, format: protobuf}}]\n'
     )
-    s = Server(
+    server = Server(
         CONFIG % {"pager": pager.url, "hook": Sink().url} + output,
         extra=["--enable-feature=event-recorder"],
     )
-    file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
-    post_silence(s.port, silence({"alertname": "Silenced"}))
-    post_alerts(s.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")])
-    wait_for("every kind in the file", lambda: KINDS <= {kind_of(e) for e in read_events(file)}, 60)
-    s.stop()
+    file = os.path.join(os.path.dirname(server.config_path), "events.jsonl")
+    post_silence(server.port, silence({"alertname": "Silenced"}))
+    post_alerts(
+        server.port, *[alert(name) for name in ("ToNotify", "Silenced", "Source", "Target")]
+    )
+    wait_for(
+        "every kind in the file",
+        lambda: KINDS <= {kind_of(e) for e in read_events(file)},
+        deadline=60,
+    )
+    server.stop()
 
     for written in read_events(file):
         written["timestamp"] = written.pop("@timestamp")
-        _, payload = wait_for("the next message", kafka.read, 60)
+        _, payload = wait_for("the next message", kafka.read, deadline=60)
         assert event.FromString(payload) == json_format.ParseDict(written, event())
 
 
@@ -222,15 +238,17 @@ def test_stalled_webhook_keeps_one_bounded_queue_across_reloads():
         for batch in range(15):
             ids = [f"{generation}-{batch}-{i}" for i in range(100)]
             post_alerts(server.port, *[alert("A", {"id": id}, text) for id in ids])
-        assert call(server.port, "POST", "/-/reload")[0] == 200
-    recorded, dropped = (
-        "alertmanager_events_recorded_total",
-        "alertmanager_event_output_drops_total",
+        assert call(server.port, "POST", "/-/reload").status == 200
+    recorded = "alertmanager_events_recorded_total"
+    dropped = "alertmanager_event_output_drops_total"
+    wait_for(
+        "the events are recorded", lambda: total(recorded, "alert_created") == 4500, deadline=60
     )
-    wait_for("the events are recorded", lambda: total(recorded, "alert_created") == 4500, 60)
     stalled_events = total(recorded) - total(dropped)
 
     assert 1024 <= stalled_events < 4096, "Alertmanager queues 1,024 events"
     may_respond.set()
-    wait_for("the queue is sent", lambda: received() == total(recorded) - total(dropped), 60)
+    wait_for(
+        "the queue is sent", lambda: received() == total(recorded) - total(dropped), deadline=60
+    )
     assert server.stop() == 0, server.output()[-1000:]

@@ -56,9 +56,9 @@ def start(extensions, respond=None):
 
 def wait_notified(sink, receiver, name):
     def notified():
-        return {(b["receiver"], b["groupLabels"]["alertname"]) for b in sink.bodies()}
+        return {(body["receiver"], body["groupLabels"]["alertname"]) for body in sink.bodies()}
 
-    wait_for(f"{receiver} gets {name}", lambda: (receiver, name) in notified(), 40)
+    wait_for(f"{receiver} gets {name}", lambda: (receiver, name) in notified(), deadline=40)
 
 
 def active(server):
@@ -71,7 +71,7 @@ def problem(server):
 
 
 def reload(server):
-    return call(server.port, "POST", "/-/reload")[0]
+    return call(server.port, "POST", "/-/reload").status
 
 
 def ctl(server, *arguments):
@@ -97,7 +97,9 @@ def test_every_extension_works_with_a_main_file_that_amtool_accepts():
     assert "step 1 to manager" in ctl(server, "alert", "why", "HeartbeatMissed")[1]
     assert ctl(server, "config", "diff", server.config_path)[0] == 0
     code, out, _ = ctl(server, "config", "diff", server.config_path, ConfigMap(STEP % "chat").flag)
-    assert code == 1 and "fallback chat after 1h" in out and "escalation chat after 1s" in out
+    assert code == 1
+    assert "fallback chat after 1h" in out
+    assert "escalation chat after 1s" in out
     assert server.stop() == 0
 
 
@@ -127,11 +129,12 @@ def test_invalid_file_keeps_the_last_good_version():
     for text, error in (None, "extensions.yml"), (STEP % "broken", "missing.pem"):
         file.update(text)
         assert reload(server) == 200
-        assert "manager" in active(server) and samples(server.port)[LOADED % "extensions"] == 0
+        assert "manager" in active(server)
+        assert samples(server.port)[LOADED % "extensions"] == 0
         assert error in get_json(server.port, "/api/v2/tocsin/cluster")["components"][1]["error"]
 
     file.update(STEP % "manager")
-    wait_for("the alert resolves", lambda: not problem(server), 40)
+    wait_for("the alert resolves", lambda: not problem(server), deadline=40)
     assert server.stop() == 0
 
 
@@ -140,9 +143,9 @@ def test_mistake_fails_the_check_but_not_the_startup(text):
     sink, file, server = start(text)
     wait_notified(sink, "pager", "TocsinConfigInvalid")
     assert server.stop() == 0
-    assert run([*server.argv, "--config.check"])[0] == 1
+    assert run([*server.argv, "--config.check"]).returncode == 1
     file.update(EVERY_EXTENSION)
-    assert run([*server.argv, "--config.check"])[0] == 0
+    assert run([*server.argv, "--config.check"]).returncode == 0
 
 
 def test_entry_takes_effect_once_its_receiver_exists():
@@ -152,7 +155,7 @@ def test_entry_takes_effect_once_its_receiver_exists():
     assert code == 1 and 'undefined receiver "director"' in out
 
     Path(server.config_path).write_text(MAIN.replace("manager", "director") % {"url": sink.url})
-    assert run(check)[0] == 0 and reload(server) == 200
+    assert run(check).returncode == 0 and reload(server) == 200
     assert samples(server.port)[LOADED % "extensions"] == 1
     post_alerts(server.port, alert("Down"))
     wait_notified(sink, "director", "Down")
@@ -177,11 +180,11 @@ def test_series_limit_changes_while_the_main_file_is_invalid(combined):
         status, _, body = call(server.port, "GET", "/api/v1/label/__name__/values")
         return status == 200 and len({"a", "b", "c"} & set(json.loads(body)["data"]))
 
-    assert wait_for("the first scrape", stored, 40) == 1
+    assert wait_for("the first scrape", stored, deadline=40) == 1
     Path(server.config_path).write_text("route: [\nscrape_configs: [")
     assert reload(server) == 500
     file.update("scrape_configs: [{job_name: app, series_limit: 2}, {job_name: typo}]")
-    wait_for("the new limit", lambda: stored() == 2, 40)
+    wait_for("the new limit", lambda: stored() == 2, deadline=40)
     assert samples(server.port)["prometheus_config_last_reload_successful"] == 0
     assert server.stop() == 0
 
@@ -194,19 +197,25 @@ def test_change_reaches_both_processes_in_the_sandbox():
         env={"ASAN_OPTIONS": "detect_leaks=0"},  # The sandbox forbids the leak checker's ptrace().
     )
     file.update(STEP % "manager" + "scrape_configs: [{job_name: typo}]")
-    wait_for("the alert", lambda: 'undefined job "typo"' in problem(server), 40)
-    wait_for("the step", lambda: "manager" in active(server), 40)
+    wait_for("the alert", lambda: 'undefined job "typo"' in problem(server), deadline=40)
+    wait_for("the step", lambda: "manager" in active(server), deadline=40)
 
     # Both sides of a backtest have the step.
     rules = Path(scratch(), "rules.yml")
     rules.write_text("groups: [{name: g, rules: [{alert: Always, expr: vector(1)}]}]")
     for proposed in [], [f"--config.file={server.config_path}"]:
         command = ["backtest", "--since=10m", *proposed, str(rules)]
-        wait_for("the step is replayed", lambda c=command: "manager" in ctl(server, *c)[1], 20, 0.5)
+        wait_for(
+            "the step is replayed",
+            lambda c=command: "manager" in ctl(server, *c)[1],
+            deadline=20,
+            every=0.5,
+        )
 
 
 def test_replicas_compare_their_extensions():
-    main, gossip = MAIN % {"url": Sink().url}, f"127.0.0.1:{free_port()}"
+    main = MAIN % {"url": Sink().url}
+    gossip = f"127.0.0.1:{free_port()}"
     flags = ["--cluster.settle-timeout=1s", f"--cluster.peer={gossip}"]
     file = ConfigMap(STEP % "chat")
     first = Server(main, cluster=gossip, extra=[*flags, ConfigMap(STEP % "manager").flag])
@@ -215,10 +224,10 @@ def test_replicas_compare_their_extensions():
     def state():
         replicas = get_json(first.port, "/api/v2/tocsin/cluster")["replicas"]
         return (
-            any(r.get("alertSharing") == "different-configuration" for r in replicas),
-            any("has a different configuration" in r["problems"] for r in replicas),
+            any(replica.get("alertSharing") == "different-configuration" for replica in replicas),
+            any("has a different configuration" in replica["problems"] for replica in replicas),
         )
 
-    wait_for("the replicas differ", lambda: state() == (True, True), 40)
+    wait_for("the replicas differ", lambda: state() == (True, True), deadline=40)
     file.update("# Comments do not count.\n" + STEP % "manager")
-    wait_for("the replicas agree", lambda: state() == (False, False), 40)
+    wait_for("the replicas agree", lambda: state() == (False, False), deadline=40)

@@ -26,7 +26,8 @@ def start_server(**receivers):
 
 def count_requests(server, integration):
     """Returns the number of finished requests, and of those among them that failed."""
-    values, label = samples(server.port), f'{{integration="{integration}"}}'
+    values = samples(server.port)
+    label = f'{{integration="{integration}"}}'
     return (
         values["alertmanager_notification_requests_total" + label],
         values["alertmanager_notification_requests_failed_total" + label],

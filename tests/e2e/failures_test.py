@@ -20,7 +20,7 @@ receivers:
 
 
 def notified(sink):
-    return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
+    return sorted((body["status"], body["groupLabels"]["alertname"]) for body in sink.bodies())
 
 
 def test_group_wait_continues_after_kill_9():
@@ -31,7 +31,8 @@ def test_group_wait_continues_after_kill_9():
     time.sleep(4)  # The crash comes after two thirds of group_wait.
     server.kill()
     again = Server(GROUPED % ("6s", sink.url), storage=server.directory)
-    wait_for("the notification", lambda: sink.calls, 10)
+    wait_for("the notification", lambda: sink.calls, deadline=10)
+
     took = time.time() - fired
     assert 5.5 < took < 9.9, (
         f"notified after {took:.1f} s: due after 6, and after 10 if group_wait had restarted"
@@ -64,7 +65,7 @@ receivers:
     )
     post_alerts(server.port, alert("Lost", {"to": "nowhere"}))
     wait_for(
-        "it is tried again",
+        "a retry",
         lambda: (
             samples(server.port).get(
                 'alertmanager_notification_requests_failed_total{integration="webhook"}', 0
@@ -72,52 +73,65 @@ receivers:
             >= 2
         ),
     )
+
     post_alerts(server.port, alert("Heard"))
-    wait_for("the other receiver hears at once", lambda: sink.calls, 3)
+    wait_for("the other receiver's notification", lambda: sink.calls, deadline=3)
     server.kill()
 
 
 def test_lost_data_directory_is_restored_from_peers():
-    c = Cluster("tocsin", "tocsin", "tocsin")
-    ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(20)}
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
+    ids = {post_silence(cluster.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(20)}
     names = [f"before{i}" for i in range(20)]
-    c.fire(names)
-    c.expect_once(names, quiet=1)
-    c.nodes[0].kill()
-    shutil.rmtree(c.nodes[0].storage)
-    c.nodes[0].restart()
-    c.wait_whole()
-    wait_for("it has every silence", lambda: ids <= c.nodes[0].silences(), 10)
-    c.fire(names)
-    c.expect_once(names)
+    cluster.fire(names)
+    cluster.expect_once(names, quiet=1)
+
+    cluster.nodes[0].kill()
+    shutil.rmtree(cluster.nodes[0].storage)
+    cluster.nodes[0].restart()
+    cluster.wait_whole()
+    wait_for(
+        "the restarted node to have every silence",
+        lambda: ids <= cluster.nodes[0].silences(),
+        deadline=10,
+    )
+
+    cluster.fire(names)
+    cluster.expect_once(names)
 
 
 def test_rejoining_peer_receives_old_resolutions():
-    c = Cluster("tocsin", "tocsin")
-    away, other = c.nodes
+    cluster = Cluster("tocsin", "tocsin")
+    away, other = cluster.nodes
     began = time.time() - 600
-    for node in c.nodes:
+    for node in cluster.nodes:
         post_alerts(node.port, alert("Over", starts=began, ends=began + 7200))
     away.kill()
     post_alerts(other.port, alert("Over", starts=began, ends=began + 300))
     other.kill()  # This discards its pending broadcasts.
-    for node in c.nodes:
+    for node in cluster.nodes:
         node.restart()
-    wait_for("it has ended there, too", lambda: not get_json(away.port, "/api/v2/alerts"), 90, 0.1)
+    wait_for(
+        "the rejoined node to resolve the alert",
+        lambda: not get_json(away.port, "/api/v2/alerts"),
+        deadline=90,
+        every=0.1,
+    )
 
 
 def test_replicas_with_different_configs_each_notify():
-    c = Cluster("tocsin", "tocsin")
-    c.nodes[1].kill()
-    c.config = c.config.replace("receiver: hook", "receiver: other").replace(
+    cluster = Cluster("tocsin", "tocsin")
+    cluster.nodes[1].kill()
+    cluster.config = cluster.config.replace("receiver: hook", "receiver: other").replace(
         "name: hook", "name: other"
     )
-    c.nodes[1].restart()
-    c.wait_whole()
-    hashes = {samples(n.port)["alertmanager_config_hash"] for n in c.nodes}
+    cluster.nodes[1].restart()
+    cluster.wait_whole()
+    hashes = {samples(node.port)["alertmanager_config_hash"] for node in cluster.nodes}
     assert len(hashes) == 2, hashes
-    c.fire(["Twice"])
-    wait_for("each notifies", lambda: c.received()["Twice"] == 2)
+
+    cluster.fire(["Twice"])
+    wait_for("each notifies", lambda: cluster.received()["Twice"] == 2)
 
 
 def test_data_directory_is_locked_by_one_process():
@@ -132,6 +146,7 @@ def test_data_directory_is_locked_by_one_process():
         ]
     )
     assert code == 1 and f"is in use by process {server.pid} on " in err, (code, err)
+
     server.kill()
     assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.directory).stop() == 0
 
@@ -148,7 +163,7 @@ def test_storage_path_that_is_a_file_fails_start_with_one_line():
             "--cluster.listen-address=",
         ]
     )
-    errors = [l for l in err.splitlines() if "level=ERROR" in l]
+    errors = [line for line in err.splitlines() if "level=ERROR" in line]
     assert code == 1 and len(errors) == 1 and "cannot be written" in errors[0], (code, err)
 
 
@@ -210,6 +225,7 @@ def test_corrupt_snapshot_loses_only_corrupt_records():
     post_alerts(server.port, alert("ToNotify"))
     wait_for("the notification", lambda: sink.calls)
     assert server.stop() == 0
+
     for name in ("silences", "nflog"):
         with open(os.path.join(server.storage, name), "r+b") as f:
             whole = f.read()
@@ -220,17 +236,19 @@ def test_corrupt_snapshot_loses_only_corrupt_records():
     there = {s["id"] for s in get_json(again.port, "/api/v2/silences")}
     assert len(there) == 4 and there < kept, there
     assert again.output().count("Snapshot is corrupt") == 2, again.output()
+
     with open(os.path.join(server.storage, "nflog.damaged"), "rb") as f:
         assert f.read()[first] == 7
     assert again.stop() == 0
 
 
 def test_corrupt_snapshot_byte_is_repaired_by_peers():
-    c = Cluster("tocsin", "tocsin")
-    node = c.nodes[0]
+    cluster = Cluster("tocsin", "tocsin")
+    node = cluster.nodes[0]
     post_silence(node.port, silence({"tag": "quiet"}))
-    wait_for("the other has it", c.nodes[1].silences, 10)
+    wait_for("the peer to have the silence", cluster.nodes[1].silences, deadline=10)
     assert node.stop() == 0
+
     with open(os.path.join(node.storage, "silences"), "r+b") as f:
         before = os.stat(f.fileno())
         changed = f.read().replace(b"quiet", b"quieT")
@@ -238,12 +256,12 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
         # A fault of the disk does not change the modification time.
         os.utime(f.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
     node.restart()
-    c.wait_whole()
-    for n in c.nodes:
+    cluster.wait_whole()
+    for n in cluster.nodes:
         wait_for(
-            f"{n.name} has it as it was",
+            f"{n.name} to have the original matcher",
             lambda n=n: get_json(n.port, "/api/v2/silences")[0]["matchers"][0]["value"] == "quiet",
-            10,
+            deadline=10,
         )
     assert "Snapshot checksum does not match" in node.output()
 
@@ -266,24 +284,29 @@ def test_snapshot_of_another_program_loads_without_a_warning():
 
 
 def test_clock_skew_is_reported_and_not_corrected():
-    c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
-    node = c.nodes[2]
+    cluster, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
+    node = cluster.nodes[2]
     assert node.stop() == 0
+
     clock.skew(-40)
     node.restart(env=clock.env)
-    for n in c.nodes:
+    for n in cluster.nodes:
         wait_for(
             f"{n.name} reports the skew",
             lambda n=n: 35 < samples(n.port)["tocsin_peer_clock_skew_seconds"] < 45,
-            40,
-            0.1,
+            deadline=40,
+            every=0.1,
         )
 
     def replicas():
-        return get_json(c.nodes[0].port, "/api/v2/tocsin/cluster")["replicas"]
+        return get_json(cluster.nodes[0].port, "/api/v2/tocsin/cluster")["replicas"]
 
-    wait_for("all are active", lambda: [r.get("phase") for r in replicas()] == ["active"] * 3, 40)
-    assert 35 < -min(r["clockOffsetSeconds"] for r in replicas()) < 45
+    wait_for(
+        "all are active",
+        lambda: [replica.get("phase") for replica in replicas()] == ["active"] * 3,
+        deadline=40,
+    )
+    assert 35 < -min(replica["clockOffsetSeconds"] for replica in replicas()) < 45
 
     post_silence(node.port, silence({"tag": "quiet"}))
     written = get_json(node.port, "/api/v2/silences")[0]["updatedAt"]
@@ -311,12 +334,11 @@ def test_rules_api_on_full_disk_returns_500_and_keeps_rules():
         assert post("kept")[0] == 202
         disk.fill()
         status, _, body = post("refused")
-        assert (
-            status == 500 and b"the change was applied but not persisted on this replica" in body
-        ), (status, body)
+        assert status == 500, (status, body)
+        assert b"the change was applied but not persisted on this replica" in body, (status, body)
         assert server.stop() == 0
         server = start()
-        assert [g["name"] for g in get_json(server.port, "/api/v1/rules")["data"]["groups"]] == [
-            "kept"
-        ]
+        assert [
+            group["name"] for group in get_json(server.port, "/api/v1/rules")["data"]["groups"]
+        ] == ["kept"]
         assert server.stop() == 0

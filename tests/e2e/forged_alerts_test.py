@@ -12,7 +12,7 @@ import pytest
 from cluster_lib import certificates
 from harness import *
 from protobuf_lib import field, varint
-from security_test import Member, key_file, packed, unpacked, with_password
+from security_test import Member, key_file, msgpack_map, packet_payload, with_password
 
 PUSH_PULL, USER_MESSAGE = b"\x06", b"\x08"
 REPORTS_RECORD, RESOLVED_FLAG = b"\x08", 2
@@ -80,8 +80,8 @@ def delivery_hash():
     """Reads the hash from an open server with the same configuration, because it is no secret."""
     server = Member()
     with socket.create_connection(("127.0.0.1", server.gossip), timeout=30) as stream:
-        stream.sendall(PUSH_PULL + packed(Nodes=0, UserStateLen=0))
-        state = unpacked(stream.makefile("rb").read())
+        stream.sendall(PUSH_PULL + msgpack_map(Nodes=0, UserStateLen=0))
+        state = packet_payload(stream.makefile("rb").read())
     metadata = re.search(rb"tc\x01[^\n]*\n\x08.\x11(.{8})", state, re.DOTALL)
     return int.from_bytes(metadata[1], "little")
 
@@ -94,7 +94,8 @@ def send_over_udp(target, packet):
 def tls_sender(directory):
     """Returns a function like send_over_udp() that presents the directory's certificate, if any."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     if directory:
         context.load_cert_chain(f"{directory}/node.crt", f"{directory}/node.key")
 
@@ -115,14 +116,20 @@ class Victims:
     """Two replicas, of which `target` was sent the genuine alerts and gets the forged ones."""
 
     def __init__(self, delivery_hash, **options):
-        self.delivery_hash, self.target = delivery_hash, Member(**options)
+        self.delivery_hash = delivery_hash
+        self.target = Member(**options)
         self.peer = Member(self.target, **options)
-        wait_for("the join", lambda: self.target.members() == self.peer.members() == 2, 60, 0.1)
+        wait_for(
+            "the join",
+            lambda: self.target.members() == self.peer.members() == 2,
+            deadline=60,
+            every=0.1,
+        )
         alerts = [alert(name, annotations={"summary": text}) for name, text in GENUINE.items()]
-        assert self.target.send_request("POST", "/api/v2/alerts", alerts)[0] == 200
+        assert self.target.send_request("POST", "/api/v2/alerts", alerts).status == 200
 
     def summaries(self):
-        alerts = json.loads(self.target.send_request("GET", "/api/v2/alerts")[1])
+        alerts = json.loads(self.target.send_request("GET", "/api/v2/alerts").body)
         return {a["labels"]["alertname"]: a["annotations"]["summary"] for a in alerts}
 
     def expect_accepted(self, send):
@@ -130,15 +137,19 @@ class Victims:
             send(self.target, forged_packet(self.delivery_hash))
             return self.summaries() == FORGED
 
-        wait_for("the forged alerts", is_forged, 30, 0.2)
+        wait_for("the forged alerts", is_forged, deadline=30, every=0.2)
 
     def expect_rejected(self, send):
         """A later silence from the peer shows that the target has processed its gossip."""
         for _ in range(3):
             send(self.target, forged_packet(self.delivery_hash))
-            created = self.peer.send_request("POST", "/api/v2/silences", silence({"a": "b"}))[1]
+            created = self.peer.send_request("POST", "/api/v2/silences", silence({"a": "b"})).body
             path = "/api/v2/silence/" + json.loads(created)["silenceID"]
-            wait_for("the silence", lambda: self.target.send_request("GET", path)[0] == 200, 90)
+            wait_for(
+                "the silence",
+                lambda: self.target.send_request("GET", path).status == 200,
+                deadline=90,
+            )
             assert self.summaries() == GENUINE
 
 

@@ -48,7 +48,7 @@ def role(name, *more, preexec=None):
         preexec=preexec,
     )
     process.port, process.grpc = port, grpc
-    wait_for(name, lambda: call(port, "GET", "/-/ready")[0] == 200)
+    wait_for(name, lambda: call(port, "GET", "/-/ready").status == 200)
     return process
 
 
@@ -80,21 +80,24 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
         ]
         assert float(counted[0]["value"][1]) == 48, counted
         assert get_json(q.port, "/api/v1/label/server/values")["data"] == ["a", "b"]
+    # Published guides use the second name.
     assert all(
         sum(v for k, v in samples(store.port).items() if k.startswith(name))
         for name in (
             "thanos_objstore_bucket_operations_total",
             "thanos_store_bucket_operations_total",
         )
-    )  # Published guides use the second name.
+    )
     assert not [
         fd
         for fd in os.scandir(f"/proc/{store.pid}/fd")
         if os.path.realpath(fd).endswith(("/index", "/000001"))
     ]
+
     store.kill()
     wait_for("a warning", lambda: send_request(querier, "m", START).get("warnings"))
     assert get_json(above.port, "/api/v1/labels").get("warnings")
+
     status, _, body = call(
         querier.port, "GET", f"/api/v1/query?query=m&time={START}&partial_response=false"
     )
@@ -110,7 +113,9 @@ def test_lost_endpoint_warns_and_fails_strict_queries():
 
     def strict_status(querier, query="m"):
         parameters = {"query": query, "time": START, "partial_response": "false"}
-        return call(querier.port, "GET", "/api/v1/query?" + urllib.parse.urlencode(parameters))[0]
+        return call(
+            querier.port, "GET", "/api/v1/query?" + urllib.parse.urlencode(parameters)
+        ).status
 
     def errors(querier):
         stores = get_json(querier.port, "/api/v1/stores")["data"]["store"]
@@ -122,10 +127,20 @@ def test_lost_endpoint_warns_and_fails_strict_queries():
     timed_out = role("query", *flags, "--store.unhealthy-timeout=1s")
     replicated = role("query", *flags, "--query.replica-label=server")
     queriers = default, timed_out, replicated
-    wait_for("both stores", lambda: all(errors(q) == [False, False] for q in queriers), 40, 0.2)
+    wait_for(
+        "both stores",
+        lambda: all(errors(q) == [False, False] for q in queriers),
+        deadline=40,
+        every=0.2,
+    )
 
     lost.kill()
-    wait_for("the loss", lambda: all(errors(q) == [False, True] for q in queriers), 40, 0.2)
+    wait_for(
+        "the loss",
+        lambda: all(errors(q) == [False, True] for q in queriers),
+        deadline=40,
+        every=0.2,
+    )
     for querier in queriers:
         assert str(lost.grpc) in send_request(querier, "m", START)["warnings"][0]
     assert [strict_status(querier) for querier in queriers] == [422, 422, 200]
@@ -171,6 +186,7 @@ def test_querier_honors_feature_flags_and_disabled_cors():
         "--query.max-concurrent=0",
     )
     assert samples(querier.port)["prometheus_engine_queries_concurrent_max"] == 1024
+
     status, headers, body = call(
         querier.port,
         "GET",
@@ -187,6 +203,7 @@ def test_queriers_and_rulers_show_their_flags_without_secrets():
         ]
         == "1m30s"
     )
+
     ruler = role(
         "rule",
         f"--data-dir={scratch()}",
@@ -217,10 +234,11 @@ def test_store_gateway_rejects_zero_interval_or_empty_time_range():
 
 def test_tenant_sees_only_its_own_series():
     store = gateway()
+    # Test an external label and a series label.
     for label, own, other in (
         ("server", "a", "b"),
         ("n", "1", "2"),
-    ):  # Test an external label and a series label.
+    ):
         querier = querier_of(
             store,
             "--query.enforce-tenancy",
@@ -290,16 +308,15 @@ def certificate():
 
 def test_tls_store_api_serves_only_trusted_clients():
     directory = certificate()
-    cert, key = directory + "/public.crt", directory + "/private.key"
+    cert = directory + "/public.crt"
+    key = directory + "/private.key"
     store = gateway(
         f"--grpc-server-tls-cert={cert}",
         f"--grpc-server-tls-key={key}",
         f"--grpc-server-tls-client-ca={cert}",
     )
-    trusts, shows = (
-        [f"--grpc-client-tls-ca={cert}"],
-        [f"--grpc-client-tls-cert={cert}", f"--grpc-client-tls-key={key}"],
-    )
+    trusts = [f"--grpc-client-tls-ca={cert}"]
+    shows = [f"--grpc-client-tls-cert={cert}", f"--grpc-client-tls-key={key}"]
     for flags, series in ((trusts, 0), (shows, 0), (trusts + shows, 6)):
         response = send_request(querier_of(store, "--grpc-client-tls-secure", *flags), "m", START)
         assert len(response["data"]["result"]) == series, (flags, response)
@@ -371,7 +388,7 @@ def replica_with(name, points):
     body = write_request(
         [({"__name__": "m"}, [((START + t) * 1000, v) for t, v in points])], trace="t"
     )
-    wait_for("the write", lambda: call(port, "POST", "/api/v1/write", body)[0] == 204)
+    wait_for("the write", lambda: call(port, "POST", "/api/v1/write", body).status == 204)
     return f"--endpoint=127.0.0.1:{grpc}"
 
 
@@ -400,10 +417,8 @@ def test_ended_series_disappears_from_deduplicated_ha_pair():
         replica_with("a", [(10, 1), (20, marker)]),
         replica_with("b", [(12, 1), (22, marker)]),
     )
-    assert (
-        send_request(querier, "m", START + 15)["data"]["result"]
-        and not send_request(querier, "m", START + 50)["data"]["result"]
-    )
+    assert send_request(querier, "m", START + 15)["data"]["result"]
+    assert not send_request(querier, "m", START + 50)["data"]["result"]
 
 
 def test_store_api_regex_dot_matches_newline():
@@ -462,6 +477,7 @@ def test_exemplars_of_an_ha_pair_are_merged():
         == found(querier_of(querier), "m")
         == [({"__name__": "m"}, [10, 20, 30])]
     )
+
     tenant = role(
         "query",
         *pair,
@@ -539,7 +555,7 @@ def test_querier_finishes_running_queries_at_sigterm():
         querier.signal(signal.SIGTERM)
         wait_for(
             "the listener to close",
-            lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"])[0] == 7,
+            lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"]).returncode == 7,
         )
         running.sendall(form)
         response = running.makefile("rb").read()
@@ -547,11 +563,10 @@ def test_querier_finishes_running_queries_at_sigterm():
 
 
 def test_stopping_grpc_server_does_not_serve_freed_rules():
-    rules, grpc, slow = (
-        os.path.join(scratch(), "rules.yml"),
-        free_port(),
-        Sink(delay=2),
-    )  # This delays the shutdown.
+    # This delays the shutdown.
+    rules = os.path.join(scratch(), "rules.yml")
+    grpc = free_port()
+    slow = Sink(delay=2)
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: some, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]")
     process = server(
@@ -563,6 +578,7 @@ def test_stopping_grpc_server_does_not_serve_freed_rules():
     process.grpc = grpc
     wait_for("the alert", lambda: slow.calls)
     assert b"some" in grpc_call(process, "thanos.Rules/Rules", b"")
+
     process.signal(signal.SIGTERM)
     with contextlib.suppress(subprocess.CalledProcessError):
         while process.alive():
@@ -585,9 +601,8 @@ def test_querier_discovers_stores_from_files():
             for e in kind
         )
 
-    write(
-        "a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]'
-    )  # A name that fails to resolve does not delay the others.
+    # A name that fails to resolve does not delay the others.
+    write("a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]')
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:2', strict: true}]")
     querier = role(
         "query",
@@ -596,13 +611,16 @@ def test_querier_discovers_stores_from_files():
         "--endpoint=127.0.0.1:3",
     )
     assert ports() == [1, 2, 3]
+
     write("b.json", '[{"targets": ["127.0.0.1:4"]}]')
     write("endpoints.yml", "endpoints: [{address: '127.0.0.1:5', group: true}]")
     wait_for("the change", lambda: ports() == [1, 3, 4, 5])
+
     write("b.json", "[{")
     wait_for("the complaint", lambda: "b.json" in querier.output())
     assert ports() == [1, 3, 4, 5]
     assert querier.stop() == 0, querier.output()
+
     is_rejected(
         "missing.pem",
         "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {ca_file: missing.pem}}}]",
@@ -652,30 +670,32 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{web_por
 
 def test_query_shows_no_gap_for_restarted_replica():
     ports = [free_port() for _ in range(3)]
-    stays, goes = (
-        QueryingServer("a", "127.0.0.2", ports, "127.0.0.3"),
-        QueryingServer("b", "127.0.0.3", ports, "127.0.0.2"),
-    )
+    stays = QueryingServer("a", "127.0.0.2", ports, "127.0.0.3")
+    goes = QueryingServer("b", "127.0.0.3", ports, "127.0.0.2")
     wait_for("samples", lambda: len(stays.times()) > 3 and len(goes.times()) > 3)
+
     goes.kill()
     last = stays.times()[-1]
     wait_for("time to pass", lambda: stays.times()[-1] > last + 5)
+
     goes.restart()
     wait_for("new samples", lambda: goes.times() and goes.times()[-1] > last + 6)
     wait_for("the gap to close", lambda: goes.widest_gap() < 3, deadline=30)
     assert not goes.times('up{cluster="c"}[1m]')  # Local series do not carry the external labels.
     assert (
         "replica"
-        not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.web_host)[2])["data"]
+        not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.web_host).body)["data"]
     )
     assert [t for t in goes.times('up{cluster="own"}[1m]') if last + 1 < t < last + 5]
+
     goes.kill()
     goes.restart()  # The replica remembers its downtime.
     wait_for("the gap to close", lambda: goes.widest_gap() < 3, deadline=30)
+
     stays.kill()
     wait_for("the gap without the other one", lambda: goes.widest_gap() > 4)
     assert (
         b'"warnings":["receive from 127.0.0.2'
-        in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.web_host)[2]
+        in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.web_host).body
     )
     assert goes.stop() == 0, goes.output()

@@ -19,7 +19,8 @@ class Peer(Process):
 
     def __init__(self, port, *args, host="127.0.0.1", name="peer"):
         self.port, self.lines = port, []
-        self.argv, self.name = [PEER, "--listen", f"{host}:{port}", *args], name
+        self.argv = [PEER, "--listen", f"{host}:{port}", *args]
+        self.name = name
         self.log = os.path.join(scratch(), name + ".log")
         self.p = subprocess.Popen(
             self.argv,
@@ -31,7 +32,7 @@ class Peer(Process):
         self.pid = self.p.pid
         __import__("harness")._processes.append(self)
         threading.Thread(target=self._read, daemon=True).start()
-        self.node = wait_for("listening", lambda: self.find("listening"), 10).split()[1]
+        self.node = wait_for("listening", lambda: self.find("listening"), deadline=10).split()[1]
 
     def _read(self):
         for line in self.p.stdout:
@@ -91,7 +92,7 @@ class Alertmanager(Server):
         return {s["id"]: s for s in get_json(self.port, "/api/v2/silences")}
 
     def metric(self, name):
-        text = call(self.port, "GET", "/metrics")[2].decode()
+        text = call(self.port, "GET", "/metrics").body.decode()
         return sum(
             float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if line.startswith(name)
         )
@@ -137,76 +138,90 @@ def uuid(n):
 
 def agree(*nodes, count=None):
     def same():
-        views = [n.members() for n in nodes]
+        views = [node.members() for node in nodes]
         return all(v == views[0] for v in views) and len(views[0]) == (count or len(nodes))
 
     return same
 
 
 def test_tocsin_joins_alertmanager_cluster():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
     assert peer.find("started").strip() == "started"
     assert am.members()[peer.node] == f"127.0.0.1:{peer.port}"
 
 
 def test_alertmanager_joins_tocsin_cluster():
-    g = free_port()
+    gossip_port = free_port()
     peer = Peer(free_port())
-    am = Alertmanager(g, peers=[peer.port])
-    wait_for("agreement", agree(am, peer), 10)
-    wait_for("a member that is no tocsin", lambda: peer.find("member joined", "tocsin=0"), 5)
+    am = Alertmanager(gossip_port, peers=[peer.port])
+    wait_for("agreement", agree(am, peer), deadline=10)
+    wait_for(
+        "a member that is no tocsin", lambda: peer.find("member joined", "tocsin=0"), deadline=5
+    )
 
 
 def test_silences_replicate_in_both_directions():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
+
     id = am.silence()
-    wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
+    wait_for(
+        "tocsin to have the silence",
+        lambda: any(id.encode() in d for d in peer.delivered("sil")),
+        deadline=3,
+    )
+
     started = time.monotonic()
     peer.command("broadcast", "sil", silence_record(uuid(1)).hex())
-    wait_for("our silence there", lambda: uuid(1) in am.silences(), 3)
+    wait_for("Alertmanager to have our silence", lambda: uuid(1) in am.silences(), deadline=3)
+
     took = time.monotonic() - started
     assert took < 0.15, f"took {took:.3f} s: it waited for a tick"
     assert am.silences()[uuid(1)]["status"]["state"] == "active"
 
 
 def test_oversized_gossip_message_is_sent_over_tcp():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
+
     id = am.silence(comment="y" * 5000)
     wait_for(
-        "its long silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3
+        "tocsin to have the long silence",
+        lambda: any(id.encode() in d for d in peer.delivered("sil")),
+        deadline=3,
     )
+
     peer.command("broadcast", "sil", silence_record(uuid(2), comment="z" * 100000).hex())
-    wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
+    wait_for("Alertmanager to have our long silence", lambda: uuid(2) in am.silences(), deadline=3)
 
 
 def test_gossip_burst_arrives_completely_and_promptly():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
     started = time.monotonic()
     for i in range(3000):
         peer.command("broadcast", "sil", silence_record(uuid(1000 + i)).hex())
-    wait_for("3000 silences", lambda: len(am.silences()) >= 3000, 10, every=0.1)
+    wait_for("3000 silences", lambda: len(am.silences()) >= 3000, deadline=10, every=0.1)
     assert time.monotonic() - started < 8
 
 
 def test_joining_peer_receives_state_by_push_pull():
-    g = free_port()
-    am = Alertmanager(g)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
     for i in range(300):
         am.silence(value=f"v{i}")
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("its state", lambda: any(len(d) > 30000 for d in peer.delivered("sil")), 5)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("its state", lambda: any(len(d) > 30000 for d in peer.delivered("sil")), deadline=5)
+
     late = Alertmanager(free_port())
     holder = Peer(free_port())
     holder.command(
@@ -214,86 +229,96 @@ def test_joining_peer_receives_state_by_push_pull():
     )
     late.stop()
     late = Alertmanager(free_port(), peers=[holder.port])
-    wait_for("our state there", lambda: len(late.silences()) == 2000, 10)
+    wait_for(
+        "the late member to have our silences", lambda: len(late.silences()) == 2000, deadline=10
+    )
 
 
 def test_killed_alertmanager_is_detected_as_fast_as_upstream():
     a, b = free_port(), free_port()
     am, other = Alertmanager(a), Alertmanager(b, peers=[a])
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{a}")
-    wait_for("agreement", agree(am, other, peer, count=3), 10)
+    wait_for("agreement", agree(am, other, peer, count=3), deadline=10)
+
     name = other.status()["name"]
     killed = time.monotonic()
     other.kill()
-    wait_for("its death here", lambda: peer.find("member left", name), 12)
+    wait_for(
+        "tocsin to detect the dead member", lambda: peer.find("member left", name), deadline=12
+    )
+
     took = peer.when("member left", name) - killed
     assert 4.0 <= took <= 9.0, took
-    wait_for("its death there", lambda: name not in am.members(), 12)
+    wait_for(
+        "Alertmanager to remove the dead member", lambda: name not in am.members(), deadline=12
+    )
 
 
 def test_alertmanager_detects_killed_and_leaving_tocsin():
-    g = free_port()
-    am = Alertmanager(g)
-    third = Alertmanager(free_port(), peers=[g])
-    peer, leaver = (
-        Peer(free_port(), "--peer", f"127.0.0.1:{g}"),
-        Peer(free_port(), "--peer", f"127.0.0.1:{g}"),
-    )
-    wait_for("agreement", agree(am, third, peer, leaver, count=4), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    third = Alertmanager(free_port(), peers=[gossip_port])
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    leaver = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, third, peer, leaver, count=4), deadline=10)
+
     started = time.monotonic()
     leaver.command("leave")
     wait_for(
-        "our good-bye there",
+        "the others to remove the member that left",
         lambda: leaver.node not in am.members() and leaver.node not in third.members(),
-        3,
+        deadline=3,
     )
     assert time.monotonic() - started < 2, "it took as long as a death"
     assert leaver.p.wait(10) == 0 and leaver.find("left")
+
     killed = time.monotonic()
     peer.kill()
     # Four members are listed for a while, including the one that left. This lasts 24 s unless both
     # survivors suspect it.
     wait_for(
-        "our death there",
+        "the others to remove the dead member",
         lambda: peer.node not in am.members() and peer.node not in third.members(),
-        30,
+        deadline=30,
     )
     assert 4.0 <= time.monotonic() - killed <= 28
 
 
 def test_leaving_alertmanager_peer_is_not_counted_as_failed():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
     name = am.status()["name"]
     started = time.monotonic()
     am.stop()
-    wait_for("its good-bye", lambda: peer.find("member left", name), 3)
+    wait_for("its good-bye", lambda: peer.find("member left", name), deadline=3)
     assert peer.when("member left", name) - started < 2.5
 
 
 def test_restarted_alertmanager_rejoins():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
     am.kill()
-    wait_for("its death", lambda: len(peer.members()) == 1, 15)
-    am = Alertmanager(g)
-    wait_for("agreement again", agree(am, peer), 20)
+    wait_for("its death", lambda: len(peer.members()) == 1, deadline=15)
+    am = Alertmanager(gossip_port)
+    wait_for("agreement again", agree(am, peer), deadline=20)
 
 
 def test_alertmanager_has_no_queued_or_failed_gossip_messages():
-    g = free_port()
-    am = Alertmanager(g)
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port)
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
+    wait_for("agreement", agree(am, peer), deadline=10)
+
     peer.command("broadcast", "tocsin.sender", "00")
     peer.command("broadcast", "sil", silence_record(uuid(9)).hex())
     time.sleep(3)  # No probe may fail and no error may be logged in this time.
     assert am.metric("alertmanager_cluster_health_score") == 0
     assert am.metric("alertmanager_cluster_failed_peers") == 0
+
     log = am.output()
     assert "unknown" not in log.lower() and "level=error" not in log and "[ERR]" not in log, log[
         -2000:
@@ -375,25 +400,37 @@ def test_gossip_works_over_tls():
         "--tls-ca",
         f"{directory}/ca.crt",
     ]
-    g = free_port()
-    am = Alertmanager(g, extra=[f"--cluster.tls-config={tls}"])
-    peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}", *ours)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port, extra=[f"--cluster.tls-config={tls}"])
+    peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}", *ours)
     friend = Peer(free_port(), "--peer", f"127.0.0.1:{peer.port}", *ours)
-    wait_for("agreement", agree(am, peer, friend, count=3), 15)
+    wait_for("agreement", agree(am, peer, friend, count=3), deadline=15)
+
     id = am.silence()
-    wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 5)
+    wait_for(
+        "tocsin to have the silence",
+        lambda: any(id.encode() in d for d in peer.delivered("sil")),
+        deadline=5,
+    )
+
     peer.command("broadcast", "sil", silence_record(uuid(1)).hex())
     peer.command("broadcast", "sil", silence_record(uuid(2), comment="z" * 50000).hex())
-    wait_for("our silences there", lambda: {uuid(1), uuid(2)} <= set(am.silences()), 5)
+    wait_for(
+        "Alertmanager to have our silences",
+        lambda: {uuid(1), uuid(2)} <= set(am.silences()),
+        deadline=5,
+    )
+
     time.sleep(8)  # No probe may fail in this time.
     assert am.metric("alertmanager_cluster_health_score") == 0
     assert agree(am, peer, friend, count=3)(), "probes fail over TLS"
+
     killed = time.monotonic()
     friend.kill()
     wait_for(
         "its death",
         lambda: friend.node not in am.members() and friend.node not in peer.members(),
-        20,
+        deadline=20,
     )
     assert time.monotonic() - killed >= 4
 
@@ -401,24 +438,33 @@ def test_gossip_works_over_tls():
 def test_tocsin_only_gossip_messages_skip_alertmanager_peers():
     a = Peer(free_port())
     b = Peer(free_port(), "--peer", f"127.0.0.1:{a.port}")
-    g = free_port()
-    am = Alertmanager(g, peers=[a.port])
-    wait_for("agreement", agree(am, a, b, count=3), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port, peers=[a.port])
+    wait_for("agreement", agree(am, a, b, count=3), deadline=10)
     wait_for(
         "kinds",
         lambda: (
             a.find("member joined", b.node, "tocsin=1")
             and b.find("member joined", a.node, "tocsin=1")
         ),
-        5,
+        deadline=5,
     )
+
     a.command("broadcast", "tocsin.sender", "c0ffee")
-    wait_for("the message", lambda: b.delivered("tocsin.sender") == [bytes.fromhex("c0ffee")], 3)
+    wait_for(
+        "the message", lambda: b.delivered("tocsin.sender") == [bytes.fromhex("c0ffee")], deadline=3
+    )
+
     a.command("send", b.node, "tocsin.burst", "00" * 30000)
-    wait_for("the long one", lambda: any(len(d) == 30000 for d in b.delivered("tocsin.burst")), 3)
+    wait_for(
+        "the long message",
+        lambda: any(len(d) == 30000 for d in b.delivered("tocsin.burst")),
+        deadline=3,
+    )
+
     for i in range(500):
         a.command("broadcast", "tocsin.burst", f"{i:04x}" * 20)
-    wait_for("the burst", lambda: len(b.delivered("tocsin.burst")) == 501, 5)
+    wait_for("the burst", lambda: len(b.delivered("tocsin.burst")) == 501, deadline=5)
 
 
 def test_peer_with_wrong_cluster_label_or_key_cannot_join():
@@ -437,7 +483,8 @@ def test_peer_with_wrong_cluster_label_or_key_cannot_join():
         "--peer",
         f"127.0.0.1:{a.port}",
     )
-    wait_for("agreement", agree(a, b), 5)
+    wait_for("agreement", agree(a, b), deadline=5)
+
     untrusted_peers = [
         Peer(free_port(), "--label", "prod", "--peer", f"127.0.0.1:{a.port}"),
         Peer(
@@ -469,7 +516,8 @@ def test_peer_with_wrong_cluster_label_or_key_cannot_join():
         f"127.0.0.1:{a.port}",
     )
     a.command("broadcast", "sil", silence_record(uuid(1)).hex())
-    wait_for("delivery", lambda: b.delivered("sil"), 3)
+    wait_for("delivery", lambda: b.delivered("sil"), deadline=3)
+
     time.sleep(2)  # No untrusted peer may join in this time.
     assert set(a.members()) == {a.node, b.node}, a.members()
     assert all(len(s.members()) == 1 for s in untrusted_peers)
@@ -482,26 +530,31 @@ def test_cluster_join_works_over_ipv6_and_by_name():
         or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read()
     ):
         return
-    g = free_port()
-    am = Alertmanager(g, host="[::1]")
-    peer = Peer(free_port(), "--peer", f"[::1]:{g}", host="[::1]")
-    wait_for("agreement", agree(am, peer), 10)
+    gossip_port = free_port()
+    am = Alertmanager(gossip_port, host="[::1]")
+    peer = Peer(free_port(), "--peer", f"[::1]:{gossip_port}", host="[::1]")
+    wait_for("agreement", agree(am, peer), deadline=10)
     assert peer.members()[peer.node] == f"[::1]:{peer.port}"
+
     id = am.silence()
-    wait_for("its silence here", lambda: any(id.encode() in d for d in peer.delivered("sil")), 3)
-    named = Peer(
-        free_port(), "--peer", f"localhost:{peer.port}"
-    )  # The name also resolves to an IPv4 address without a listener, which is harmless.
-    assert wait_for("a start", lambda: named.find("started"), 10).strip() == "started"
+    wait_for(
+        "tocsin to have the silence",
+        lambda: any(id.encode() in d for d in peer.delivered("sil")),
+        deadline=3,
+    )
+
+    # The name also resolves to an IPv4 address without a listener, which is harmless.
+    named = Peer(free_port(), "--peer", f"localhost:{peer.port}")
+    assert wait_for("a start", lambda: named.find("started"), deadline=10).strip() == "started"
     second = Peer(free_port(), "--peer", f"localhost:{named.port}")
-    wait_for("agreement", agree(named, second), 10)
+    wait_for("agreement", agree(named, second), deadline=10)
 
 
 def test_gossip_port_in_use_is_reported_immediately():
     port = free_port()
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", port))
-        s.listen()
+    with socket.socket() as connection:
+        connection.bind(("127.0.0.1", port))
+        connection.listen()
         code, _, err = run([PEER, "--listen", f"127.0.0.1:{port}"], timeout=10)
     assert code == 1 and "address already in use" in err, (code, err)
     code, _, err = run([PEER, "--listen", "127.0.0.1:x"], timeout=10)

@@ -27,6 +27,7 @@ import tempfile
 import termios
 import threading
 import time
+import typing
 
 import pytest
 from http_lib import HttpHandler, HttpServer
@@ -81,7 +82,9 @@ def require_program(name):
 
 def require_kustomize():
     """Skips the test unless kubectl includes kustomize 5 or later, which the overlays need."""
-    version = run([require_program("kubectl"), "version", "--client"], env={"HOME": scratch()})[1]
+    version = run(
+        [require_program("kubectl"), "version", "--client"], env={"HOME": scratch()}
+    ).stdout
     if "Kustomize Version: v" not in version or "Kustomize Version: v4." in version:
         skip_missing("kubectl 1.27 or later")
 
@@ -243,8 +246,14 @@ def _clean():
 atexit.register(_clean)
 
 
+class HttpResult(typing.NamedTuple):
+    status: int
+    headers: dict  # The names are in lowercase.
+    body: bytes
+
+
 def call(port, method, path, body=None, headers=None, timeout=20, host="127.0.0.1"):
-    """Sends an HTTP request and returns (status, lowercase headers, body bytes)."""
+    """Sends an HTTP request and returns an HttpResult. A dict or list is sent as JSON."""
     connection = http.client.HTTPConnection(host, port, timeout=timeout)
     try:
         sent = dict(headers or {})
@@ -255,7 +264,8 @@ def call(port, method, path, body=None, headers=None, timeout=20, host="127.0.0.
             method, path, body=body.encode() if isinstance(body, str) else body, headers=sent
         )
         response = connection.getresponse()
-        return response.status, {k.lower(): v for k, v in response.getheaders()}, response.read()
+        received = {name.lower(): value for name, value in response.getheaders()}
+        return HttpResult(response.status, received, response.read())
     finally:
         connection.close()
 
@@ -326,9 +336,9 @@ class Server(Process):
         def ready():
             if not self.alive():
                 raise SystemExit(f"{self.name} ended: {self.output()[-2000:]}")
-            return call(self.port, "GET", "/-/ready", timeout=2, host=self.web_host)[0] == 200
+            return call(self.port, "GET", "/-/ready", timeout=2, host=self.web_host).status == 200
 
-        wait_for(f"{self.name} ready", ready, deadline)
+        wait_for(f"{self.name} ready", ready, deadline=deadline)
 
 
 class Sink:
@@ -371,7 +381,7 @@ class Sink:
                     if (a["labels"]["alertname"], a["status"]) == (alertname, "resolved")
                 ]
 
-        return wait_for("the resolution of " + alertname, delays, deadline, 0.1)[0]
+        return wait_for("the resolution of " + alertname, delays, deadline=deadline, every=0.1)[0]
 
     def close(self):
         self.server.shutdown()
@@ -380,7 +390,7 @@ class Sink:
 def samples(port):
     """Returns /metrics as {'name{labels}': value}."""
     out = {}
-    for line in call(port, "GET", "/metrics")[2].decode().splitlines():
+    for line in call(port, "GET", "/metrics").body.decode().splitlines():
         if line and not line.startswith("#"):
             name, _, value = line.rpartition(" ")
             out[name] = float(value)
@@ -425,7 +435,14 @@ def rfc3339(t):
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(t)) + ".%03dZ" % int((t % 1) * 1000)
 
 
+class CommandResult(typing.NamedTuple):
+    returncode: int
+    stdout: str
+    stderr: str
+
+
 def run(argv, stdin=None, timeout=60, env=None, cwd=None):
+    """Runs a program to its end and returns a CommandResult. `env` extends the environment."""
     full = dict(os.environ)
     full.update(env or {})
     done = subprocess.run(
@@ -438,7 +455,7 @@ def run(argv, stdin=None, timeout=60, env=None, cwd=None):
         env=full,
         cwd=cwd,
     )
-    return (
+    return CommandResult(
         done.returncode,
         done.stdout.decode("utf-8", "replace"),
         done.stderr.decode("utf-8", "replace"),

@@ -99,8 +99,8 @@ def test_helm_chart_is_valid_in_every_variant():
 def test_helm_mounts_and_selectors_resolve():
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
-        made = {(d["kind"], d["metadata"]["name"]) for d in documents}
-        sets = [d for d in documents if d["kind"] == "StatefulSet"]
+        made = {(document["kind"], document["metadata"]["name"]) for document in documents}
+        sets = [document for document in documents if document["kind"] == "StatefulSet"]
         assert len(sets) == STATEFUL_SETS.get(shape, 1)
         for one in sets:
             pod = one["spec"]["template"]
@@ -116,7 +116,7 @@ def test_helm_mounts_and_selectors_resolve():
             assert (
                 one["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
             )
-        for service in (d for d in documents if d["kind"] == "Service"):
+        for service in (document for document in documents if document["kind"] == "Service"):
             chosen = [
                 s
                 for s in sets
@@ -305,8 +305,8 @@ def start(container, files):
     web = ports[next(p["containerPort"] for p in container["ports"] if p["name"] == "web")]
     wait_for(
         f"{container['args'][0]} is ready",
-        lambda: call(web, "GET", "/-/ready", timeout=2)[0] == 200,
-        60,
+        lambda: call(web, "GET", "/-/ready", timeout=2).status == 200,
+        deadline=60,
     )
     return process, web
 
@@ -315,7 +315,7 @@ def start(container, files):
 def test_every_container_starts_with_its_arguments(shape):
     """The variant `roles` includes all containers of `sharded-bucket`."""
     documents = rendered(shape)
-    for one in (d for d in documents if d["kind"] == "StatefulSet"):
+    for one in (document for document in documents if document["kind"] == "StatefulSet"):
         pod = one["spec"]["template"]["spec"]
         files = mounted_files(documents, pod)
         process, port = start(pod["containers"][0], files)
@@ -324,17 +324,17 @@ def test_every_container_starts_with_its_arguments(shape):
         if shape == "roles":
             token = base64.b64decode(only(documents, "Secret", "t-tocsin-keys")["data"]["token"])
             headers["Authorization"] = "Bearer " + token.decode()
-            assert call(port, "GET", "/metrics")[0] == 401
-        assert call(port, "GET", "/metrics", headers=headers)[0] == 200
+            assert call(port, "GET", "/metrics").status == 401
+        assert call(port, "GET", "/metrics", headers=headers).status == 200
 
         if "/etc/tocsin/rules-kubernetes.yml" in files:
             wanted = (b"ScrapeFailing", b"TocsinClusterSplit")
             wait_for(
                 "the default rules",
                 lambda p=port, h=headers, w=wanted: all(
-                    name in call(p, "GET", "/api/v1/rules", headers=h)[2] for name in w
+                    name in call(p, "GET", "/api/v1/rules", headers=h).body for name in w
                 ),
-                60,
+                deadline=60,
             )
         assert process.stop() == 0, process.output()[-2000:]
 
@@ -442,7 +442,9 @@ def targets_after_relabeling(job, discovered):
     config = {"route": {"receiver": "r"}, "receivers": [{"name": "r"}], "scrape_configs": [job]}
     server = Server(json.dumps(config), extra=["--storage.tsdb.path=" + scratch()])
     return wait_for(
-        "targets", lambda: get_json(server.port, "/api/v1/targets")["data"]["activeTargets"], 30
+        "targets",
+        lambda: get_json(server.port, "/api/v1/targets")["data"]["activeTargets"],
+        deadline=30,
     )
 
 

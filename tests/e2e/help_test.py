@@ -41,7 +41,7 @@ def check_page(program, path, page, directory):
 
 
 def test_every_tocsinctl_command_has_valid_examples(tmp_path):
-    text = run([TOCSINCTL, "--help-long"], env={"HOME": str(tmp_path)})[1]
+    text = run([TOCSINCTL, "--help-long"], env={"HOME": str(tmp_path)}).stdout
     pages = re.split(r"^(?=usage: )", text, flags=re.M)[1:]
     assert len(pages) > 60
     for page in pages:
@@ -53,20 +53,22 @@ def test_every_tocsinctl_command_has_valid_examples(tmp_path):
     "path", [[], *([name] for name in COMPONENTS)], ids=["server", *COMPONENTS]
 )
 def test_server_help_has_topics_and_valid_examples(path, tmp_path):
-    page = run([TOCSIN, *path, "--help"])[1]
+    page = run([TOCSIN, *path, "--help"]).stdout
     check_page(TOCSIN, path, page, tmp_path)
     assert not sections(page, "Global flags"), "a flag precedes the first topic heading"
     assert sections(page, "HTTP server")
 
 
 def test_short_help_leaves_the_rare_flags_to_the_long_help():
-    short, long = (run([TOCSIN, flag])[1] for flag in ("--help", "--help-long"))
-    assert len(short.splitlines()) <= 100 and "\n  --cluster.peer=" in short
+    short, long = (run([TOCSIN, flag]).stdout for flag in ("--help", "--help-long"))
+    assert len(short.splitlines()) <= 100
+    assert "\n  --cluster.peer=" in short
     for flag in ("--query.timeout", "--auto-gomemlimit.ratio"):
         assert flag in long and flag not in short
 
 
 def test_alerting_commands_come_first():
-    names = [line.split()[0] for line in sections(run([TOCSINCTL, "--help"])[1], "Commands")]
-    assert names[:3] == ["alert", "silence", "check"] and "check-config" not in names
+    names = [line.split()[0] for line in sections(run([TOCSINCTL, "--help"]).stdout, "Commands")]
+    assert names[:3] == ["alert", "silence", "check"]
+    assert "check-config" not in names
     assert names.index("restore") < names.index("bucket")

@@ -163,13 +163,11 @@ class Canary:
         )
 
     def sings(self):
-        assert call(self.port, "GET", "/-/healthy")[0] == 200
+        assert call(self.port, "GET", "/-/healthy").status == 200
         found = get_json(self.port, "/api/v2/alerts?filter=alertname%3DCanary")
-        assert (
-            len(found) == 1
-            and found[0]["annotations"] == {"k": "v"}
-            and found[0]["labels"]["text"] == "a" * 3000 + "!"
-        ), found
+        assert len(found) == 1, found
+        assert found[0]["annotations"] == {"k": "v"}, found
+        assert found[0]["labels"]["text"] == "a" * 3000 + "!", found
         assert found[0]["status"] == {
             "state": "active",
             "silencedBy": [],
@@ -208,11 +206,13 @@ def test_check_config_and_reload_agree_on_broken_configs():
             name, _, rest = part.partition("'")
             verdicts[name] = rest.lstrip()
     assert len(verdicts) == CONFIGS
+
     failed = [n for n in names if verdicts[n].startswith("FAILED: ")]
     assert all(len(verdicts[n].partition("FAILED: ")[2].strip()) > 5 for n in failed), (
         "a failure without a text"
     )
     assert 0.3 * CONFIGS < len(failed) < CONFIGS, len(failed)
+
     server = Server(QUIET)
     canary = Canary(server.port)
     connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=30)
@@ -235,7 +235,8 @@ def test_check_config_and_reload_agree_on_broken_configs():
     connection.close()
     with open(server.config_path, "w", encoding="utf-8") as f:
         f.write(QUIET)
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
+
     canary.sings()
     assert server.stop() == 0
     no_sanitizer_spoke(server)
@@ -500,14 +501,15 @@ def test_mutated_api_requests_get_responses_and_change_nothing():
         )
         for seed in range(CONNECTIONS)
     ]
-    for t in threads:
-        t.start()
-    for t in threads:
-        t.join(300)
-        assert not t.is_alive(), "a request got no answer"
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(300)
+        assert not thread.is_alive(), "a request got no answer"
     assert server.alive(), server.output()[-3000:]
     assert not problems, f"{len(problems)}:\n" + "\n".join(problems[:20])
     assert figures.get(2, 0) > 500 and figures.get(4, 0) > 2000, figures
+
     canary.sings()
     assert server.stop() == 0, server.output()[-3000:]
     no_sanitizer_spoke(server)
@@ -549,12 +551,12 @@ SECONDS = 20
 
 
 def dial(port, window=None):
-    s = socket.socket()
+    connection = socket.socket()
     if window:
-        s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
-    s.settimeout(SECONDS + 5)
-    s.connect(("127.0.0.1", port))
-    return s
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, window)
+    connection.settimeout(SECONDS + 5)
+    connection.connect(("127.0.0.1", port))
+    return connection
 
 
 def seconds_until_end(s, began):
@@ -622,18 +624,19 @@ def test_misbehaving_http_clients_are_disconnected_within_20_s():
     deaf = [dial(server.port, 2048) for _ in range(10)]
     for s in deaf:
         s.sendall(b"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n\r\n" * 5)
-    for t in threads:
-        t.start()
+    for thread in threads:
+        thread.start()
     began = time.monotonic()
     slowest = 0.0
-    while any(t.is_alive() for t in threads):
+    while any(thread.is_alive() for thread in threads):
         requested = time.monotonic()
-        assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
+        assert call(server.port, "GET", "/-/healthy", timeout=10).status == 200
         slowest = max(slowest, time.monotonic() - requested)
         time.sleep(0.2)  # The pace of the health checks.
         assert time.monotonic() - began < SECONDS + 15
     late = {name: round(s, 1) for name, s in took.items() if s > SECONDS}
     assert not late and len(took) == len(jobs), late
+
     quick = {name: round(s, 1) for name, s in took.items() if "closes its side" in name and s > 5}
     assert not quick, f"a client that has closed its side is not waited for: {quick}"
     assert slowest < 1.5, f"/-/healthy took {slowest:.1f} s meanwhile"
@@ -642,11 +645,13 @@ def test_misbehaving_http_clients_are_disconnected_within_20_s():
     wait_for(
         "no descriptor is left over",
         lambda: descriptors() <= base + 4,
-        SECONDS + 10 - (time.monotonic() - began),
+        deadline=SECONDS + 10 - (time.monotonic() - began),
     )
+
     for s in deaf:
         s.close()
     assert resident_mb() - base_mb < 300, (base_mb, resident_mb())
+
     canary.sings()
     assert server.stop() == 0
     no_sanitizer_spoke(server)
@@ -659,15 +664,16 @@ def test_http_connection_resets_leak_nothing():
     rng = random.Random(5)
     whole = POST + b"Content-Length: 2\r\n\r\n[]"
     for _ in range(500):
-        s = dial(server.port)
-        s.sendall(whole[: rng.randrange(len(whole) + 1)])
-        s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        s.close()
+        connection = dial(server.port)
+        connection.sendall(whole[: rng.randrange(len(whole) + 1)])
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        connection.close()
     wait_for(
         "no descriptor is left over",
         lambda: len(os.listdir(f"/proc/{server.pid}/fd")) <= base + 2,
-        20,
+        deadline=20,
     )
+
     canary.sings()
     assert server.stop() == 0
     no_sanitizer_spoke(server)

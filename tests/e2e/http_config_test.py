@@ -33,7 +33,8 @@ class Fixture:
 
     def __init__(self):
         self.directory = scratch()
-        self.ca, self.client_ca = Authority("servers"), Authority("clients")
+        self.ca = Authority("servers")
+        self.client_ca = Authority("clients")
         self.pair = self.ca.issue("server")
         self.inside = self.ca.issue("inside", "DNS:hooks.inside.example")
         self.client = self.client_ca.issue("tocsin", "DNS:tocsin")
@@ -48,8 +49,13 @@ class Row:
     """
 
     def __init__(self, name, gate, fields, base=None, url=None, proxy=None, passes_without=False):
-        self.name, self.gate, self.fields, self.base = name, gate, fields, base or {}
-        self.url, self.proxy, self.passes_without = url or gate.url(), proxy, passes_without
+        self.name = name
+        self.gate = gate
+        self.fields = fields
+        self.base = base or {}
+        self.url = url or gate.url()
+        self.proxy = proxy
+        self.passes_without = passes_without
 
     def merged(self):
         out = dict(self.base)
@@ -99,7 +105,7 @@ def drive(make_rows, env=None):
         return all("with" in paths(row) for row in rows)
 
     try:
-        wait_for("all rows", all_there, 25)
+        wait_for("all rows", all_there, deadline=25)
     except AssertionError:
         missing = [
             f"{row.name} (refused: {row.gate.rejected[:3]}, proxy: {row.proxy and row.proxy.rejected[:3]})"
@@ -110,7 +116,7 @@ def drive(make_rows, env=None):
     wait_for(
         "rows that must pass without",
         lambda: all("without" in paths(row) for row in rows if row.passes_without),
-        10,
+        deadline=10,
     )
 
     def all_tried():
@@ -120,7 +126,7 @@ def drive(make_rows, env=None):
             v for k, v in found.items() if k.startswith("alertmanager_notification_requests_total")
         ) >= 2 * len(rows)
 
-    wait_for("every receiver tried", all_tried, 15)
+    wait_for("every receiver tried", all_tried, deadline=15)
     wrong = [row.name for row in rows if not row.passes_without and "without" in paths(row)]
     assert not wrong, f"passed without the field: {wrong}"
     server.stop()
@@ -128,11 +134,9 @@ def drive(make_rows, env=None):
 
 def test_each_http_config_credential_form_is_sent():
     def rows(w):
-        user, password, token = (
-            w.file("user", " alice\n"),
-            w.file("password", "se cret\n"),
-            w.file("token", "tok3n\n"),
-        )
+        user = w.file("user", " alice\n")
+        password = w.file("password", "se cret\n")
+        token = w.file("token", "tok3n\n")
         b = basic("alice", "se cret")
         extra = {
             "X-One": {"values": ["a", "b"]},
@@ -188,7 +192,8 @@ def test_each_http_config_credential_form_is_sent():
 
 def test_each_http_config_tls_setting_is_applied():
     def rows(w):
-        ca, pem = {"tls_config": {"ca_file": w.ca.crt}}, text_of(w.ca.crt)
+        ca = {"tls_config": {"ca_file": w.ca.crt}}
+        pem = text_of(w.ca.crt)
         crt, key = w.client
 
         def mutual():
@@ -254,30 +259,32 @@ def test_each_http_config_tls_setting_is_applied():
 
 
 def test_tls_min_version_rejects_older_servers():
-    w = Fixture()
-    gate = Gate(tls=server_tls(w.pair, max_version=ssl.TLSVersion.TLSv1_2))
+    fixture = Fixture()
+    gate = Gate(tls=server_tls(fixture.pair, max_version=ssl.TLSVersion.TLSv1_2))
     server = Server(
         configuration(
             [
                 receiver(
-                    "new", gate.url(), {"tls_config": {"ca_file": w.ca.crt, "min_version": "TLS13"}}
+                    "new",
+                    gate.url(),
+                    {"tls_config": {"ca_file": fixture.ca.crt, "min_version": "TLS13"}},
                 )
             ]
         )
     )
     post_alerts(server.port, alert("Old"))
-    wait_for("a refused handshake", lambda: gate.rejected, 15)
+    wait_for("a refused handshake", lambda: gate.rejected, deadline=15)
     assert not gate.passed
     server.stop()
 
 
 def test_http2_is_offered_unless_switched_off():
-    w = Fixture()
-    trusted = {"tls_config": {"ca_file": w.ca.crt}}
+    fixture = Fixture()
+    trusted = {"tls_config": {"ca_file": fixture.ca.crt}}
     off, on = (
         Gate(
             lambda r: f"alpn {r.alpn}" if r.alpn == "h2" else None,
-            tls=server_tls(w.pair, alpn=["h2", "http/1.1"]),
+            tls=server_tls(fixture.pair, alpn=["h2", "http/1.1"]),
         )
         for _ in range(2)
     )
@@ -290,9 +297,11 @@ def test_http2_is_offered_unless_switched_off():
         )
     )
     post_alerts(server.port, alert("Version"))
-    wait_for("HTTP/1.1", lambda: off.passed, 15)
+    wait_for("HTTP/1.1", lambda: off.passed, deadline=15)
     wait_for(
-        "what this server cannot read", lambda: on.rejected or "receiver=on" in server.output(), 15
+        "the request that this server cannot read",
+        lambda: on.rejected or "receiver=on" in server.output(),
+        deadline=15,
     )
     assert not on.passed and not off.rejected
     server.stop()
@@ -321,7 +330,8 @@ def test_http_requests_use_the_configured_proxy():
         p_tls = Proxy(header, tls=server_tls(w.pair))
         p_tls_tunnel = Proxy(secure[3], tls=server_tls(w.pair))
         # As in Go, the configured server name also applies to the proxy.
-        by_name, tunnel_by_name = Gate(), Gate(tls=server_tls(w.inside))
+        by_name = Gate()
+        tunnel_by_name = Gate(tls=server_tls(w.inside))
         p_by_name, p_tunnel_by_name = (
             Proxy(g, tls=server_tls(w.inside)) for g in (by_name, tunnel_by_name)
         )
@@ -431,22 +441,22 @@ def test_http_config_no_proxy_entry_with_other_port_does_not_match():
         )
     )
     post_alerts(server.port, alert("Ports"))
-    wait_for("it comes through the proxy", lambda: target.passed, 15)
+    wait_for("the request to pass the proxy", lambda: target.passed, deadline=15)
     server.stop()
 
 
 def test_http_config_proxy_with_wrong_server_name_is_rejected():
-    w = Fixture()
-    gate = Gate(tls=server_tls(w.inside))
-    proxy = Proxy(gate, tls=server_tls(w.pair))
-    tls = {"tls_config": {"ca_file": w.ca.crt, "server_name": "hooks.inside.example"}}
+    fixture = Fixture()
+    gate = Gate(tls=server_tls(fixture.inside))
+    proxy = Proxy(gate, tls=server_tls(fixture.pair))
+    tls = {"tls_config": {"ca_file": fixture.ca.crt, "server_name": "hooks.inside.example"}}
     server = Server(
         configuration(
             [receiver("p", "https://receiver.invalid/", {**tls, "proxy_url": proxy.url()})]
         )
     )
     post_alerts(server.port, alert("Name"))
-    wait_for("the failure", lambda: "failed to verify certificate" in server.output(), 15)
+    wait_for("the failure", lambda: "failed to verify certificate" in server.output(), deadline=15)
     assert not proxy.tunnels and not gate.passed
     server.stop()
 
@@ -519,7 +529,7 @@ def test_http_redirects_are_followed_unless_disabled():
     first = Gate(respond=lambda r: (307, {"Location": target.url()}, b""))
     server = Server(configuration([receiver("stay", first.url(), {"follow_redirects": False})]))
     post_alerts(server.port, alert("Redirect"))
-    wait_for("the redirect", lambda: first.passed, 15)
+    wait_for("the redirect", lambda: first.passed, deadline=15)
     wait_for(
         "the failure",
         lambda: any(
@@ -527,15 +537,15 @@ def test_http_redirects_are_followed_unless_disabled():
             for k, v in samples(server.port).items()
             if k.startswith("alertmanager_notification_requests_failed_total") and "webhook" in k
         ),
-        15,
+        deadline=15,
     )
     assert not target.passed
     server.stop()
 
 
 def test_http_credentials_are_not_sent_to_another_host():
-    w = Fixture()
-    secret = w.file("secret", "topsecret")
+    fixture = Fixture()
+    secret = fixture.file("secret", "topsecret")
     configs = {
         "basic": {"basic_auth": {"username": "u", "password": "p"}},
         "bearer": {"authorization": {"credentials": "abc"}},
@@ -556,7 +566,8 @@ def test_http_credentials_are_not_sent_to_another_host():
             receivers.append(receiver(f"{name} to {host}", first.url("127.0.0.1"), config))
     server = Server(configuration(receivers))
     post_alerts(server.port, alert("Cross"))
-    wait_for("all targets", lambda: all(t.passed for _, t in pairs.values()), 20)
+    wait_for("all targets", lambda: all(t.passed for _, t in pairs.values()), deadline=20)
+
     for (name, host), (first, target) in pairs.items():
         seen, sent = target.passed[0], first.passed[0]
         assert seen.method == "POST" and seen.body == sent.body, (name, host)
@@ -631,7 +642,8 @@ def verify_jwt(public, token, algorithm):
 def test_each_oauth2_grant_yields_a_bearer_token():
     def rows(w):
         secret = w.file("oauth", "s3cr&t\n")
-        rsa, public = os.path.join(w.directory, "rsa.key"), os.path.join(w.directory, "rsa.pub")
+        rsa = os.path.join(w.directory, "rsa.key")
+        public = os.path.join(w.directory, "rsa.pub")
         Authority.openssl("genrsa", "-out", rsa, "2048")
         Authority.openssl("rsa", "-in", rsa, "-pubout", "-out", public)
 
@@ -769,16 +781,16 @@ def test_each_oauth2_grant_yields_a_bearer_token():
 
 
 def test_changed_credential_files_are_used_by_the_next_notification():
-    w = Fixture()
+    fixture = Fixture()
     expected = {"password": "one", "token": "one", "header": "one"}
-    files = {k: w.file(k, v) for k, v in expected.items()}
+    files = {k: fixture.file(k, v) for k, v in expected.items()}
     ca_file, crt, key = (
-        os.path.join(w.directory, n) for n in ("ca.pem", "client.pem", "client.key")
+        os.path.join(fixture.directory, n) for n in ("ca.pem", "client.pem", "client.key")
     )
     (
-        write(ca_file, text_of(w.ca.crt)),
-        write(crt, text_of(w.client[0])),
-        write(key, text_of(w.client[1])),
+        write(ca_file, text_of(fixture.ca.crt)),
+        write(crt, text_of(fixture.client[0])),
+        write(key, text_of(fixture.client[1])),
     )
     tokens = TokenServer(
         lambda f, r: (
@@ -797,12 +809,12 @@ def test_changed_credential_files_are_used_by_the_next_notification():
                 else "token"
             )
         ),
-        "ca": Gate(tls=server_tls(w.pair)),
+        "ca": Gate(tls=server_tls(fixture.pair)),
         "client": Gate(
             lambda r: (
                 None if r.client.get("commonName") == client_name[0] else f"client {r.client}"
             ),
-            tls=server_tls(w.pair, client_ca=w.client_ca.crt),
+            tls=server_tls(fixture.pair, client_ca=fixture.client_ca.crt),
         ),
     }
     trusted = {"tls_config": {"ca_file": ca_file}}
@@ -828,11 +840,11 @@ def test_changed_credential_files_are_used_by_the_next_notification():
         assert not missing, missing
         return True
 
-    wait_for("the first round", lambda: passed(1), 20)
+    wait_for("the first round", lambda: passed(1), deadline=20)
     # Replace the secrets, the servers' CA and certificates, and the client certificate.
     new_ca = Authority("servers again")
     new_pair = new_ca.issue("server2")
-    other = w.client_ca.issue("renewed", "DNS:renewed")
+    other = fixture.client_ca.issue("renewed", "DNS:renewed")
     for k in expected:
         expected[k] = "two"
         write(files[k], "two")
@@ -843,18 +855,20 @@ def test_changed_credential_files_are_used_by_the_next_notification():
     )
     client_name[0] = "renewed"
     gates["ca"].tls = server_tls(new_pair)
-    gates["client"].tls = server_tls(new_pair, client_ca=w.client_ca.crt)
+    gates["client"].tls = server_tls(new_pair, client_ca=fixture.client_ca.crt)
     post_alerts(server.port, alert("After"))
-    wait_for("the second round", lambda: passed(2), 20)
+    wait_for("the second round", lambda: passed(2), deadline=20)
+
     # The old CA is no longer trusted.
-    old = Gate(tls=server_tls(w.pair))
+    old = Gate(tls=server_tls(fixture.pair))
     write(server.config_path, configuration([receiver("old", old.url(), trusted)]))
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
+
     post_alerts(server.port, alert("Old authority"))
     wait_for(
         "a refused server",
         lambda: "receiver=old" in server.output() and "unknown authority" in server.output(),
-        15,
+        deadline=15,
     )
     assert not old.passed
     server.stop()

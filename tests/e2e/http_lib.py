@@ -81,5 +81,7 @@ class ScrapeTarget(HttpServer):
             )
 
     def __init__(self, body, content_type=METRICS_TYPE, port=0):
-        self.status, self.content_type, self.body = 200, content_type, body
+        self.status = 200
+        self.content_type = content_type
+        self.body = body
         super().__init__(self.Handler, port=port)

@@ -197,7 +197,7 @@ def test_prometheus_cors_matches_upstream():
     ):
         got = call(
             server.port, method, "/api/v1/" + path, headers={"Origin": "http://other.example"}
-        )[1]
+        ).headers
         assert ("access-control-allow-origin" in got) == allowed, (method, path, got)
 
 
@@ -211,9 +211,9 @@ def test_unusual_request_headers_are_parsed_as_in_go():
         ("//\\other.example/%41", "", 307, "/%5Cother.example/%41"),
         ("/api/v2/status", "Accept: text/html\r\nAccept: */*\r\n", 200, None),
     ):
-        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as s:
-            s.sendall(f"GET {target} HTTP/1.1\r\nHost: h\r\n{more}\r\n".encode())
-            got = http.client.HTTPResponse(s)
+        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as connection:
+            connection.sendall(f"GET {target} HTTP/1.1\r\nHost: h\r\n{more}\r\n".encode())
+            got = http.client.HTTPResponse(connection)
             got.begin()
             assert (got.status, got.headers["Location"]) == (status, location), (
                 target,

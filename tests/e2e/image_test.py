@@ -37,7 +37,7 @@ def in_private_namespaces(test):
             return test()
         for program in ("podman", "podman-compose", "crun"):
             require_program(program)
-        if run([*APART, "true"])[0] != 0:
+        if run([*APART, "true"]).returncode != 0:
             pytest.skip("cgroup namespaces need root")
         code, out, err = run(
             [*APART, sys.executable, "-m", "pytest", f"{__file__}::{test.__name__}"],
@@ -65,7 +65,7 @@ def builder():
     for variable, text in SETTINGS.items():
         System("/run/").write(variable, text)
         os.environ[variable] = "/run/" + variable
-    if run(["podman", "image", "exists", BASE])[0] != 0:
+    if run(["podman", "image", "exists", BASE]).returncode != 0:
         with subprocess.Popen(["tar", "-C", debian.root, "-c", "."], stdout=subprocess.PIPE) as tar:
             podman(
                 "import",
@@ -114,16 +114,16 @@ def container(tag, port, *options):
         wait_for(
             "ready",
             lambda: execute("tocsinctl", "check", "ready", f"--url=localhost:{port}") is not None,
-            60,
-            0.5,
+            deadline=60,
+            every=0.5,
         )
         yield execute
         podman("stop", "--time=60", name)
         assert podman("inspect", "--format={{.State.ExitCode}}", name) == "0\n"
-        output = run(["podman", "logs", name])[2]
+        output = run(["podman", "logs", name]).stderr
         assert "landlock=true seccomp=true" in output, output
     except AssertionError:
-        print(run(["podman", "logs", name])[2][-2000:])
+        print(run(["podman", "logs", name]).stderr[-2000:])
         raise
     finally:
         podman("rm", "--force", "--volumes", name)
@@ -138,10 +138,8 @@ def test_dockerfile_builds_a_small_working_image():
     ):
         output = json.loads(podman("inspect", tag))[0]
         print(f"     {tag}: {output['Size'] / 1e6:.2f} MB")
-        assert (
-            output["Size"] < IMAGE_BYTES_MAX
-            and output["Labels"]["org.opencontainers.image.revision"] == "0123abc"
-        )
+        assert output["Size"] < IMAGE_BYTES_MAX
+        assert output["Labels"]["org.opencontainers.image.revision"] == "0123abc"
         for user in ([], ["--user=1000:2000"]):
             with container(tag, port, *user) as execute:
                 assert "0123abc" in execute(tool, "--version")
@@ -175,8 +173,8 @@ def test_documented_compose_file_notifies_and_keeps_silences():
             wait_for(
                 "healthy",
                 lambda: podman("healthcheck", "run", "page_alertmanager_1") == "",
-                60,
-                0.5,
+                deadline=60,
+                every=0.5,
             )
 
         try:
@@ -188,7 +186,7 @@ def test_documented_compose_file_notifies_and_keeps_silences():
                 "add",
                 "DiskFull",
             )
-            wait_for("a notification", sink.bodies, 120)
+            wait_for("a notification", sink.bodies, deadline=120)
             made = amtool("silence", "add", "DiskFull", "-c", "x")
             compose("down")
             up()
@@ -208,6 +206,7 @@ def test_shell_less_image_is_probed_and_debug_image_has_shell():
         "prometheus",
         "promtool",
     ]
+
     with container(image("tocsin:debug", "--build-arg=TOOLS=", "--target=debug"), 9093) as execute:
         # This works only for a process that can be inspected.
         execute("sh", "-c", "strings /proc/1/exe | grep -qF .debug_line")

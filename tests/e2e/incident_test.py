@@ -35,7 +35,7 @@ BOTH = {("primary/webhook[0]", "route"), ("second (eu)/webhook[0]", "escalation"
 def escalation_link(sink, size):
     """Returns the parameters of the link in the escalation of `size` alerts."""
     sent = lambda: [n for n in sink.bodies() if n["to"] != "primary" and n["size"] == f"n{size}"]
-    link = urllib.parse.urlsplit(wait_for("the escalation", sent, 40)[0]["link"])
+    link = urllib.parse.urlsplit(wait_for("the escalation", sent, deadline=40)[0]["link"])
     assert link.path == "/notification" and not link.fragment
     return dict(urllib.parse.parse_qsl(link.query))
 
@@ -47,7 +47,7 @@ def wait_incident(server, query, counts, notified=None):
         found = {state: count for state, count in incident["counts"].items() if count}
         return found == counts and notified in (None, sent) and incident
 
-    return wait_for(f"{counts} for {query}", fetch, 40, 0.05)
+    return wait_for(f"{counts} for {query}", fetch, deadline=40, every=0.05)
 
 
 def test_link_follows_its_alerts_on_every_replica():
@@ -62,17 +62,20 @@ def test_link_follows_its_alerts_on_every_replica():
         incident = wait_incident(node, query, {"active": 2}, BOTH)
         assert incident["common"] == {"alertname": "Down"}
         next_step = lambda n=node: wait_incident(n, query, {"active": 2})["escalation"]
-        wait_for("the second step", lambda f=next_step: f().get("receiver") == "manager", 40)
+        wait_for(
+            "the second step", lambda f=next_step: f().get("receiver") == "manager", deadline=40
+        )
         due = datetime.datetime.fromisoformat(next_step()["at"]).timestamp()
         assert started - 1 <= due - 3600 <= time.time()
 
     body = {"fingerprints": incident["unacknowledged"], "createdBy": "ann"}
-    assert call(nodes[1].port, "POST", "/api/v2/tocsin/acks", body)[0] == 200
+    assert call(nodes[1].port, "POST", "/api/v2/tocsin/acks", body).status == 200
     post_alerts(nodes[0].port, alert("Down", {"n": "1"}, ends=time.time()))
     for node in nodes:
         incident = wait_incident(node, query, {"acknowledged": 1, "resolved": 1}, BOTH)
         assert [(a["createdBy"], a["members"]) for a in incident["acks"].values()] == [("ann", 1)]
-        assert incident["escalation"] == {"state": "stopped"} and not incident["unacknowledged"]
+        assert incident["escalation"] == {"state": "stopped"}
+        assert not incident["unacknowledged"]
 
 
 def test_large_notification_is_found_after_its_alerts_left_the_store():
@@ -86,9 +89,9 @@ def test_large_notification_is_found_after_its_alerts_left_the_store():
 
     post_alerts(server.port, *storm(ends=time.time()))
     resolved = lambda: {n["to"] for n in sink.bodies() if n["size"] == "n0"}
-    wait_for("both resolutions", lambda: len(resolved()) == 2, 40)
+    wait_for("both resolutions", lambda: len(resolved()) == 2, deadline=40)
     members = lambda: wait_incident(server, query, {"resolved": 200}, BOTH)["members"]
-    wait_for("garbage collection", lambda: not any("alert" in m for m in members()), 40)
+    wait_for("garbage collection", lambda: not any("alert" in m for m in members()), deadline=40)
     for event in get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]:
         wait_incident(server, {"group": event["groupId"]}, {"resolved": 200}, BOTH)
 
@@ -113,12 +116,18 @@ def test_step_that_was_due_during_a_silence_is_shown_as_postponed():
     config = ROUTES.replace("group_interval: 1s", "group_interval: 1h")
     server = Server(config.replace("after: 1s", "after: 4s") % sink.url)
     post_alerts(server.port, alert("Down"))
-    wait_for("the page", sink.bodies, 40)
+    wait_for("the page", sink.bodies, deadline=40)
+
     silence_id = post_silence(server.port, silence({"alertname": "Down"}))
     why = lambda: str(get_json(server.port, "/api/v2/tocsin/why?filter=alertname=Down"))
-    wait_for("the step", lambda: "postponed until primary is notified again" in why(), 40, 0.1)
+    wait_for(
+        "the step",
+        lambda: "postponed until primary is notified again" in why(),
+        deadline=40,
+        every=0.1,
+    )
 
-    assert call(server.port, "DELETE", "/api/v2/silence/" + silence_id)[0] == 200
+    assert call(server.port, "DELETE", "/api/v2/silence/" + silence_id).status == 200
     incident = wait_incident(server, {"filter": "alertname=Down"}, {"active": 1})
     assert incident["escalation"] == {"state": "postponed"}
     assert "Its escalation is postponed" in why()

@@ -53,7 +53,7 @@ def values(store, query, at=None):
 
 def wait_for_values(store, query, expected, at=None):
     with contextlib.suppress(AssertionError):
-        wait_for(query, lambda: values(store, query, at) == expected, 30, every=0.1)
+        wait_for(query, lambda: values(store, query, at) == expected, deadline=30, every=0.1)
         return
     assert values(store, query, at) == expected
 
@@ -320,7 +320,8 @@ def test_custom_buckets_are_sent_as_classic_series(message):
         "write_relabel_configs": [{**rename, "target_label": "__name__"}],
         "queue_config": {"batch_send_deadline": "20ms", "min_shards": 2, "max_samples_per_send": 3},
     }
-    sender, now = start(remote_write=[endpoint]), int(time.time()) + 60
+    sender = start(remote_write=[endpoint])
+    now = int(time.time()) + 60
     exemplar = field(
         3, field(1, field(1, "id") + field(2, "a")) + double(2, 1) + field(3, now * 1000)
     )
@@ -359,7 +360,7 @@ def test_runtime_log_level_overrides_the_flag_until_removed():
     def reload(runtime):
         with open(store.config, "w", encoding="utf-8") as f:
             json.dump({"runtime": runtime}, f)
-        return call(store.port, "POST", "/-/reload")[0]
+        return call(store.port, "POST", "/-/reload").status
 
     # The flag is --log.level=warn. A reload logs its start at the previous configuration's level.
     store = start("--web.enable-lifecycle", runtime={"log_level": "INFO"})
@@ -393,6 +394,6 @@ def test_default_external_url_uses_https_with_tls():
             "--rules.alert.resend-delay=1s",
         ]
     )
-    wait_for("an alert", sink.bodies, 60)
+    wait_for("an alert", sink.bodies, deadline=60)
     assert sink.bodies()[0][0]["generatorURL"].startswith("https://")
     sink.close()

@@ -56,7 +56,7 @@ def test_http_server_passes_its_tests_on_debian_13():
     """Debian 13 has libmicrohttpd 1.0, whose request parser differs from that of Debian 12."""
     system = fresh("debian_13").copy()
     system.update()
-    tracked = run(["git", "-C", ROOT, "ls-files"])[1].splitlines()
+    tracked = run(["git", "-C", ROOT, "ls-files"]).stdout.splitlines()
     for name in tracked:
         os.makedirs(os.path.dirname(f"{system.root}/src/{name}"), exist_ok=True)
         shutil.copy(os.path.join(ROOT, name), f"{system.root}/src/{name}", follow_symlinks=False)
@@ -76,7 +76,7 @@ def test_http_server_passes_its_tests_on_debian_13():
 
 def test_host_with_only_public_ip_gets_cluster_flag_hints():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
-    if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
+    if run(["unshare", "--net", "sh", "-c", network, "sh", "true"]).returncode != 0:
         pytest.skip("no network namespaces here")
     argv = [
         "unshare",
@@ -96,7 +96,7 @@ def test_host_with_only_public_ip_gets_cluster_flag_hints():
     ):
         assert code == 1 and flag in output, output
         server = Process([*argv, flag + value])
-        wait_for("it listens", lambda: "Listening on" in server.output(), 60)
+        wait_for("the server to listen", lambda: "Listening on" in server.output(), deadline=60)
         server.kill()
 
 
@@ -114,17 +114,20 @@ def test_debian_package_installs_and_uninstalls(name):
         "tocsin", "--config.file=/etc/tocsin/tocsin.yml", "--config.check"
     )
     assert "SUCCESS" in system.must("tocsinctl", "check-config", "/etc/tocsin/tocsin.yml")
+
     loaded = system.must("env", "LD_TRACE_LOADED_OBJECTS=1", "tocsin").split()
     assert {os.path.dirname(word) for word in loaded if "/" in word} == {"/usr/lib/tocsin"}, loaded
     assert system.must("dpkg", "--verify", "tocsin") == ""
     assert "tocsin.service" not in system.must(
         "systemd-analyze", "verify", "--man=no", "tocsin.service"
     )
+
     system.write("/etc/tocsin/tocsin.yml", "# mine\n", "a")
     system.install("--reinstall", "/tocsin.deb")
     assert system.must("cat", "/etc/tocsin/tocsin.yml").endswith("# mine\n"), (
         "an upgrade keeps the operator's file"
     )
+
     system.must("apt-get", "purge", "-y", "-qq", "tocsin")
     left = system.must("find", "/", "-xdev", "-name", "*tocsin*", "-not", "-path", "/var/*")
     assert left == "/tocsin.deb\n", left
@@ -133,7 +136,8 @@ def test_debian_package_installs_and_uninstalls(name):
 @pytest.mark.long
 def test_notifications_work_with_debian_13_libcurl():
     """This imitates a build on Debian 13: that system's loader prefers its own libraries."""
-    root, directory = fresh("debian_13", "libcurl4t64").root, scratch()
+    root = fresh("debian_13", "libcurl4t64").root
+    directory = scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
     with open(directory + "/tocsin", "w", encoding="utf-8") as f:
         f.write(

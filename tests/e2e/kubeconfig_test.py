@@ -44,7 +44,9 @@ class Setup:
     """The files and flags of a server with one Kubernetes job and one static job."""
 
     def __init__(self, api_url, script):
-        self.api_url, self.directory, self.port = api_url, pathlib.Path(scratch()), free_port()
+        self.api_url = api_url
+        self.directory = pathlib.Path(scratch())
+        self.port = free_port()
         self.runs = self.directory / "runs"
         (self.directory / "plugin").write_text("#!/bin/sh\n" + script)
         (self.directory / "plugin").chmod(0o755)
@@ -79,7 +81,7 @@ class Setup:
             targets = get_json(self.port, "/api/v1/targets")["data"]["activeTargets"]
             return {target["scrapePool"] for target in targets}
 
-        wait_for(f"targets of {names}", lambda: jobs() == set(names), DEADLINE)
+        wait_for(f"targets of {names}", lambda: jobs() == set(names), deadline=DEADLINE)
 
 
 def test_plugin_runs_again_when_token_is_rejected(api_url):
@@ -93,9 +95,9 @@ def test_plugin_runs_again_when_token_is_rejected(api_url):
 def test_hanging_plugin_blocks_nothing_and_is_killed_at_exit(api_url):
     setup = Setup(api_url, 'sleep 200 & echo $! >"$RUNS"; wait')
     server = Process(setup.argv)
-    pid = wait_for("the plugin", lambda: int(setup.runs.read_text()), DEADLINE)
+    pid = wait_for("the plugin", lambda: int(setup.runs.read_text()), deadline=DEADLINE)
     setup.wait_for_jobs("static")
-    assert call(setup.port, "POST", "/-/reload")[0] == 200
+    assert call(setup.port, "POST", "/-/reload").status == 200
     assert server.stop() == 0
 
     # A zombie has no executable.
@@ -105,7 +107,9 @@ def test_hanging_plugin_blocks_nothing_and_is_killed_at_exit(api_url):
 def test_plugin_failure_is_logged(api_url):
     server = Process(Setup(api_url, "echo please log in >&2; exit 7").argv)
     wait_for(
-        "the error", lambda: "exited with status 7: please log in" in server.output(), DEADLINE
+        "the error",
+        lambda: "exited with status 7: please log in" in server.output(),
+        deadline=DEADLINE,
     )
 
 

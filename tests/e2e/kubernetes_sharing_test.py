@@ -59,14 +59,19 @@ def api():
     the resource version at which each watch starts.
     """
     with HttpServer(Handler) as server:
-        server.pods, server.lists, server.watches, server.closing = 1, [], [], threading.Event()
+        server.pods = 1
+        server.lists = []
+        server.watches = []
+        server.closing = threading.Event()
         yield server
         server.closing.set()
 
 
 class Scraper:
     def __init__(self, api, **jobs):
-        self.api, self.port, self.config = api, free_port(), pathlib.Path(scratch()) / "config.yml"
+        self.api = api
+        self.port = free_port()
+        self.config = pathlib.Path(scratch()) / "config.yml"
         self.write_config(jobs)
         self.process = Process(
             [
@@ -77,7 +82,9 @@ class Scraper:
                 "--web.enable-lifecycle",
             ]
         )
-        wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, DEADLINE)
+        wait_for(
+            "ready", lambda: call(self.port, "GET", "/-/ready").status == 200, deadline=DEADLINE
+        )
 
     def write_config(self, jobs):
         common = {"api_server": self.api.url, "role": "pod"}
@@ -89,7 +96,7 @@ class Scraper:
 
     def reload(self, **jobs):
         self.write_config(jobs)
-        assert call(self.port, "POST", "/-/reload")[0] == 200
+        assert call(self.port, "POST", "/-/reload").status == 200
 
     def wait_for_all_pods_in(self, *jobs):
         def found():
@@ -97,7 +104,7 @@ class Scraper:
             return {(t["scrapePool"], t["labels"]["instance"]) for t in targets}
 
         expected = {(job, f"127.0.0.{i + 1}:1") for job in jobs for i in range(self.api.pods)}
-        wait_for(f"the targets {expected}", lambda: found() == expected, DEADLINE)
+        wait_for(f"the targets {expected}", lambda: found() == expected, deadline=DEADLINE)
 
 
 def test_jobs_share_one_watch_across_reloads(api):
@@ -111,7 +118,7 @@ def test_jobs_share_one_watch_across_reloads(api):
     # The reload stops the provider that sends the requests, whichever it is.
     scraper.reload(d={"attach_metadata": {"job": True}}, e={"attach_metadata": {"cronjob": True}})
     scraper.wait_for_all_pods_in("d", "e")
-    wait_for("the watch to resume", lambda: len(api.watches) == 2, DEADLINE)
+    wait_for("the watch to resume", lambda: len(api.watches) == 2, deadline=DEADLINE)
     api.pods = 3
     scraper.wait_for_all_pods_in("d", "e")
     assert (api.lists, api.watches) == (["gzip"], [1, 2])

@@ -114,7 +114,8 @@ class Store:
     """A StoreAPI endpoint that returns one series, and `mebibytes` of unknown fields."""
 
     def __init__(self, mebibytes):
-        self.mebibytes, self.listener = mebibytes, socket.create_server(("127.0.0.1", 0))
+        self.mebibytes = mebibytes
+        self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.listen, daemon=True).start()
 

@@ -56,14 +56,17 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
         b"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n" % len(body)
     )
     assert b"100 Continue" in running.recv(4096)  # The server has begun the request.
+
     running.sendall(body[:5])
     idle = socket.create_connection(("127.0.0.1", server.port), timeout=20)
     idle.sendall(b"GET /-/healthy HTTP/1.1\r\nHost: x\r\n\r\n")
     assert b"200 OK" in idle.recv(4096)
+
     time.sleep(0.3)  # A client cannot see when the server marks the connection as idle.
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
+    wait_for("the listener closes", lambda: connection_refused(server.port), deadline=5)
     assert read_response(idle) == b"", "an idle connection ends"
+
     running.sendall(body[5:])
     response = read_response(running)
     assert response.startswith(b"HTTP/1.1 200 "), response[:200]
@@ -71,6 +74,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     assert server.p.wait(20) == 0, server.output()[-800:]
     for line in ("Shutting down gracefully", "Received shutdown signal, exiting gracefully..."):
         assert line in server.output(), f"no line {line!r}"
+
     files = {
         f: os.path.getsize(os.path.join(server.storage, f)) for f in os.listdir(server.storage)
     }
@@ -81,6 +85,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     assert not [
         f for f in files if "." in f and not f.startswith("journal.") and f != "tocsin.lock"
     ], f"left-over temporary files: {files}"
+
     again = Server(QUIET, storage=server.directory)
     assert [s["id"] for s in get_json(again.port, "/api/v2/silences")] == [kept]
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
@@ -92,12 +97,15 @@ def test_notification_in_flight_at_sigterm_completes_and_is_logged():
     post_alerts(server.port, alert("Slow"))
     wait_for("the attempt begins", lambda: sink.calls)
     assert server.stop() == 0, server.output()[-800:]
+
     again = Server(CONFIG % sink.url, storage=server.directory)
     post_alerts(again.port, alert("Slow"), alert("Marker"))
     wait_for(
-        "the marker", lambda: any(b["groupLabels"]["alertname"] == "Marker" for b in sink.bodies())
+        "the marker",
+        lambda: any(body["groupLabels"]["alertname"] == "Marker" for body in sink.bodies()),
     )
-    names = [b["groupLabels"]["alertname"] for b in sink.bodies()]
+
+    names = [body["groupLabels"]["alertname"] for body in sink.bodies()]
     assert names.count("Slow") == 1, names
 
 
@@ -113,13 +121,16 @@ def test_stalled_notification_delays_exit_by_at_most_5_s():
     )
     post_alerts(server.port, alert("Hangs"))
     wait_for("the attempt begins", lambda: sink.calls)
+
     began = time.monotonic()
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
+    wait_for("the listener closes", lambda: connection_refused(server.port), deadline=5)
+
     write(server.config_path, QUIET)  # This is too late, because rule evaluation has stopped.
     assert server.p.wait(15) == 0 and "Loading configuration file" not in server.output(), (
         server.output()[-800:]
     )
+
     took = time.monotonic() - began
     assert 4 < took < 9, f"{took:.1f} s"
 
@@ -129,8 +140,9 @@ def test_second_sigterm_exits_immediately():
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Hangs"))
     wait_for("the attempt begins", lambda: sink.calls)
+
     server.signal(signal.SIGTERM)
-    wait_for("the listener closes", lambda: connection_refused(server.port), 5)
+    wait_for("the listener closes", lambda: connection_refused(server.port), deadline=5)
     began = time.monotonic()
     server.signal(signal.SIGTERM)
     assert server.p.wait(3) == -signal.SIGTERM
@@ -158,12 +170,15 @@ def test_failed_reload_keeps_old_config_and_reports_error():
     server = Server(QUIET)
     before = samples(server.port)
     assert before["alertmanager_config_last_reload_successful"] == 1
+
     write(server.config_path, BAD)
     status, headers, body = call(server.port, "POST", "/-/reload")
     assert status == 500, status
+
     why = 'undefined receiver "nobody" used in route\n'
     assert body.decode() == f"failed to reload config: {server.config_path}:1: route: {why}", body
     assert headers["content-type"] == "text/plain; charset=utf-8", headers
+
     after = samples(server.port)
     assert after["alertmanager_config_last_reload_successful"] == 0
     for name in (
@@ -172,24 +187,31 @@ def test_failed_reload_keeps_old_config_and_reports_error():
     ):
         assert after[name] == before[name], name
     assert "receiver: none" in config_in_force(server)
-    lines = [l for l in server.output().splitlines() if "Loading configuration file failed" in l]
+
+    lines = [
+        line for line in server.output().splitlines() if "Loading configuration file failed" in line
+    ]
     assert len(lines) == 1 and "level=ERROR" in lines[0] and "nobody" in lines[0], lines
+
     post_alerts(server.port, alert("StillTaken"))
     write(server.config_path, "route: {receiver: none\n")
     server.signal(signal.SIGHUP)
     wait_for(
         "a second failure", lambda: server.output().count("Loading configuration file failed") == 2
     )
+
     os.unlink(server.config_path)
     status, _, body = call(server.port, "POST", "/-/reload")
     assert status == 500 and b"no such file or directory" in body, (status, body)
+
     write(server.config_path, OTHER)
     status, _, body = call(server.port, "POST", "/-/reload")
     assert (status, body) == (200, b""), (status, body)
+
     good = samples(server.port)
     assert good["alertmanager_config_last_reload_successful"] == 1
     assert good["alertmanager_config_hash"] != before["alertmanager_config_hash"]
-    assert call(server.port, "GET", "/-/reload")[0] == 405
+    assert call(server.port, "GET", "/-/reload").status == 405
 
 
 def test_reload_with_unusable_certificates_keeps_old_config():
@@ -216,7 +238,7 @@ def test_reload_with_unusable_certificates_keeps_old_config():
             assert code == 1 and "level=ERROR" in err, (shape % tls, code, err)
             assert "receiver: none" in config_in_force(server)
     write(server.config_path, hook % "{}")
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
 
 
 def test_reload_and_config_check_reject_what_would_fail_at_start():
@@ -224,10 +246,8 @@ def test_reload_and_config_check_reject_what_would_fail_at_start():
     endpoint.
     """
     directory = scratch()
-    data, log = (
-        [f"--storage.path={directory}/alerts", f"--storage.tsdb.path={directory}/metrics"],
-        f"{directory}/q.log",
-    )
+    data = [f"--storage.path={directory}/alerts", f"--storage.tsdb.path={directory}/metrics"]
+    log = f"{directory}/q.log"
     server = Server(
         QUIET + f"global: {{query_log_file: {log}}}\n", extra=["--web.enable-lifecycle", data[1]]
     )
@@ -261,6 +281,7 @@ def test_retention_percentage_limits_tsdb_size():
     )
     info = get_json(server.port, "/api/v1/status/runtimeinfo")["data"]
     assert info["storageRetention"] == "12.5%" and "." not in info["lastConfigTime"], info
+
     found = samples(server.port)
     assert (
         abs(
@@ -268,10 +289,8 @@ def test_retention_percentage_limits_tsdb_size():
         )
         < 1e-6
     ), found
-    assert (
-        found["prometheus_tsdb_retention_limit_seconds"] == 0
-        and found["prometheus_tsdb_retention_limit_percentage"] == 12.5
-    )
+    assert found["prometheus_tsdb_retention_limit_seconds"] == 0
+    assert found["prometheus_tsdb_retention_limit_percentage"] == 12.5
 
 
 def test_default_15_day_retention_applies_only_if_none_is_set():
@@ -334,14 +353,14 @@ def test_feature_flags_apply_and_unknown_ones_warn():
         "extra_scrape_metrics: true"
         in get_json(server.port, "/api/v1/status/config")["data"]["yaml"]
     )
-    assert "level=WARN" in server.output() and "option=one-of-next-year" in server.output(), (
-        server.output()
-    )
+    assert "level=WARN" in server.output(), server.output()
+    assert "option=one-of-next-year" in server.output(), server.output()
 
 
 def test_auto_reload_loads_a_changed_file():
     directory = scratch()
-    rules, template = os.path.join(directory, "rules.yml"), os.path.join(directory, "t.tmpl")
+    rules = os.path.join(directory, "rules.yml")
+    template = os.path.join(directory, "t.tmpl")
     group = "groups: [{name: %s, rules: [{record: a, expr: '1'}]}]\n"
     write(rules, group % "old")
     write(template, '{{ define "x" }}old{{ end }}')
@@ -352,16 +371,12 @@ def test_auto_reload_loads_a_changed_file():
             extra=[*flags, "--config.auto-reload-interval=1s", f"--storage.tsdb.path={scratch()}"],
         )
         loaded = lambda: server.output().count("Completed loading of configuration file")
-        assert (
-            loaded() == 1
-            and get_json(server.port, "/api/v1/features")["data"]["prometheus"][
-                "auto_reload_config"
-            ]
-        )
+        assert loaded() == 1
+        assert get_json(server.port, "/api/v1/features")["data"]["prometheus"]["auto_reload_config"]
         write(rules, group % flags[0][2:8])
         wait_for(
             "the rules",
-            lambda: flags[0][2:8] in call(server.port, "GET", "/api/v1/rules")[2].decode(),
+            lambda: flags[0][2:8] in call(server.port, "GET", "/api/v1/rules").body.decode(),
         )
         write(template, '{{ define "x" }}%s{{ end }}' % flags[0])
         wait_for("the template", lambda: loaded() == 3)
@@ -379,9 +394,10 @@ def test_retention_section_without_limit_keeps_everything():
     )
     days = lambda: samples(server.port)["prometheus_tsdb_retention_limit_seconds"] / 86400
     assert days() == 0
+
     for section, want in (("{}", 15), ("{retention: {}}", 0), ("{retention: {time: 3d}}", 3)):
         write(server.config_path, f"storage: {{tsdb: {section}}}\n")
-        assert call(server.port, "POST", "/-/reload")[0] == 200
+        assert call(server.port, "POST", "/-/reload").status == 200
         assert days() == want, section
 
 
@@ -407,7 +423,7 @@ def test_reload_does_not_wait_for_tsdb_maintenance():
         server.config_path,
         "storage: {tsdb: {out_of_order_time_window: 1h, retention: {time: 1d}}}\n",
     )
-    assert call(server.port, "POST", "/-/reload", timeout=10)[0] == 200
+    assert call(server.port, "POST", "/-/reload", timeout=10).status == 200
     assert samples(server.port)["prometheus_tsdb_retention_limit_seconds"] == 86400
     os.close(held)
 
@@ -434,6 +450,7 @@ def test_auto_reload_sees_changes_during_start_and_retries():
     os.write(held, b"{}\n")
     os.close(held)
     wait_for("a refusal", lambda: "Loading configuration file failed" in server.output())
+
     write(jobs, "scrape_configs: [{job_name: fixed}]\n")
     wait_for(
         "the job",
@@ -442,7 +459,9 @@ def test_auto_reload_sees_changes_during_start_and_retries():
 
 
 def test_inserted_alertmanager_section_leaks_no_credentials():
-    sink, silent, rules = Sink(), socket.create_server(("127.0.0.1", 0)), scratch() + "/rules.yml"
+    sink = Sink()
+    silent = socket.create_server(("127.0.0.1", 0))
+    rules = scratch() + "/rules.yml"
     write(rules, "groups: [{name: g, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]\n")
     config = f"rule_files: [{rules}]\nalerting: {{alertmanagers: [%s]}}\n"
     own = f"{{authorization: {{credentials: %s}}, static_configs: [{{targets: ['127.0.0.1:{sink.port}']}}]}}"
@@ -457,8 +476,9 @@ def test_inserted_alertmanager_section_leaks_no_credentials():
     )
     shown = lambda: [headers["Authorization"] for _, _, headers, _ in sink.calls]
     wait_for("an alert", shown)
+
     write(server.config_path, config % (other + ", " + own % "new"))
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
     wait_for("alerts by the new configuration", lambda: shown().count("Bearer new") > 2)
     assert "Bearer other" not in shown(), shown()
     assert server.stop() == 0, server.output()[-800:]
@@ -484,13 +504,13 @@ def test_client_disconnect_during_response_is_survived():
         server.port, *[alert(f"A{i}", annotations={"text": "x" * 2000}) for i in range(500)]
     )
     for i in range(40):
-        c = socket.create_connection(("127.0.0.1", server.port), timeout=10)
-        c.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
-        c.sendall(b"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n\r\n")
+        connection = socket.create_connection(("127.0.0.1", server.port), timeout=10)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        connection.sendall(b"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n\r\n")
         if i % 2:
-            c.recv(100)
-        c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        c.close()
+            connection.recv(100)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        connection.close()
     assert len(get_json(server.port, "/api/v2/alerts")) == 500
     assert server.stop() == 0
 
@@ -510,7 +530,8 @@ def test_systemd_is_notified_of_ready_and_stopping():
 def test_socket_activated_listeners_are_served():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
-    first, second = socket.create_server(("127.0.0.1", 0)), socket.create_server(("127.0.0.1", 0))
+    first = socket.create_server(("127.0.0.1", 0))
+    second = socket.create_server(("127.0.0.1", 0))
     # Popen cannot put the child's PID into its environment, so a small launcher does that.
     launcher = (
         "import os, sys; a = int(sys.argv[1]); b = int(sys.argv[2]); os.dup2(a, 30); os.dup2(b, 31); os.dup2(30, 3);"
@@ -537,7 +558,7 @@ def test_socket_activated_listeners_are_served():
     first.close()
     second.close()
     for port in ports:
-        wait_for("an answer", lambda: call(port, "GET", "/-/ready", timeout=5)[0] == 200)
+        wait_for("an answer", lambda: call(port, "GET", "/-/ready", timeout=5).status == 200)
         assert f"address=127.0.0.1:{port}" in process.output(), process.output()
     assert process.stop() == 0
 
@@ -581,23 +602,28 @@ def listening(addresses):
             else None
         )
 
-    return process, wait_for("the log says the addresses", logged)
+    return process, wait_for("the addresses in the log", logged)
 
 
 def test_port_0_is_logged_as_the_real_address():
     process, (address,) = listening(["127.0.0.1:0"])
     host, _, port = address.rpartition(":")
     assert host == "127.0.0.1" and 0 < int(port) < 65536, address
-    assert call(int(port), "GET", "/-/healthy")[2] == b"OK"
+    assert call(int(port), "GET", "/-/healthy").body == b"OK"
     assert 'msg="TLS is disabled."' in process.output()
 
 
 def need_ipv6():
     try:
-        with socket.socket(socket.AF_INET6) as s:
-            s.bind(("::1", 0))
+        with socket.socket(socket.AF_INET6) as connection:
+            connection.bind(("::1", 0))
     except OSError as e:
         pytest.skip(f"no IPv6 loopback ({e})")
+
+
+def port_of_new_server(listen_address):
+    _, (address,) = listening([listen_address])
+    return int(address.rpartition(":")[2])
 
 
 def test_web_server_listens_on_ipv6_and_on_both_ip_versions():
@@ -605,27 +631,32 @@ def test_web_server_listens_on_ipv6_and_on_both_ip_versions():
     _, (six, both) = listening(["[::1]:0", ":0"])
     host, _, port = six.rpartition(":")
     assert host == "[::1]", six
-    assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
+    assert call(int(port), "GET", "/-/healthy", host="::1").status == 200
+
     # Another process may hold that port on IPv4, so try several ports.
-    others = (int(listening(["[::1]:0"])[1][0].rpartition(":")[2]) for _ in range(3))
+    others = (port_of_new_server("[::1]:0") for _ in range(3))
     assert connection_refused(int(port)) or any(connection_refused(p) for p in others), (
         "the listener of ::1 answers on IPv4"
     )
+
     host, _, port = both.rpartition(":")
     assert host == "[::]", both
-    assert call(int(port), "GET", "/-/healthy", host="::1")[0] == 200
-    assert call(int(port), "GET", "/-/healthy", host="127.0.0.1")[0] == 200
-    for every in ("0.0.0.0:0", "[::]:0"):  # As in Go, either wildcard covers both families.
-        port = int(listening([every])[1][0].rpartition(":")[2])
+    assert call(int(port), "GET", "/-/healthy", host="::1").status == 200
+    assert call(int(port), "GET", "/-/healthy", host="127.0.0.1").status == 200
+
+    for wildcard in ("0.0.0.0:0", "[::]:0"):  # As in Go, either wildcard covers both families.
+        port = port_of_new_server(wildcard)
         for host in ("127.0.0.1", "::1"):
-            assert call(port, "GET", "/-/healthy", host=host)[0] == 200, (every, host)
+            assert call(port, "GET", "/-/healthy", host=host).status == 200, (wildcard, host)
 
 
 def test_gossip_is_reachable_over_ipv4_and_ipv6():
     need_ipv6()
-    for every in (":%d", "0.0.0.0:%d", "[::]:%d", "somename:%d"):
+    for address in (":%d", "0.0.0.0:%d", "[::]:%d", "somename:%d"):
         port = free_port()
-        Server(QUIET, cluster=every % port, extra=[f"--cluster.advertise-address=127.0.0.1:{port}"])
+        Server(
+            QUIET, cluster=address % port, extra=[f"--cluster.advertise-address=127.0.0.1:{port}"]
+        )
         for host in ("127.0.0.1", "::1"):
             socket.create_connection((host, port), timeout=5).close()
 
@@ -683,15 +714,18 @@ def test_upstream_metrics_exist_and_process_metrics_are_right():
             samples(server.port).get('alertmanager_notifications_total{integration="webhook"}') == 1
         ),
     )
+
     got = samples(server.port)
     families = {name.partition("{")[0] for name in got}
     missing = [n for n in NAMES if "alertmanager_" + n not in families]
     assert not missing, missing
+
     missing = [n for n in PROCESS if "process_" + n not in got]
     assert not missing, missing
     assert abs(got["process_start_time_seconds"] - time.time()) < 60, got[
         "process_start_time_seconds"
     ]
+
     processes = [server.pid, *child_processes(server.pid, "tocsin-sender")]
     fds = sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in processes)
     assert abs(got["process_open_fds"] - fds) <= 3, (got["process_open_fds"], fds)
@@ -700,13 +734,14 @@ def test_upstream_metrics_exist_and_process_metrics_are_right():
     ]
     assert got['alertmanager_alerts_received_total{status="firing",version="v2"}'] == 1
     assert got["alertmanager_cluster_enabled"] == 0
+
     # promtool validates the exposition format.
-    text = call(server.port, "GET", "/metrics")[2]
+    text = call(server.port, "GET", "/metrics").body
     code, out, err = run(["promtool", "check", "metrics"], stdin=text)
     broken = [
-        l
-        for l in (out + err).splitlines()
-        if "error while linting" in l or "text format parsing" in l
+        line
+        for line in (out + err).splitlines()
+        if "error while linting" in line or "text format parsing" in line
     ]
     assert code in (0, 3) and not broken, (code, out, err)
 
@@ -738,21 +773,23 @@ def test_route_prefix_and_external_url_are_consistent():
         return port
 
     port = start("--web.route-prefix=/alerts/")
-    wait_for("ready", lambda: call(port, "GET", "/alerts/-/ready")[0] == 200)
+    wait_for("ready", lambda: call(port, "GET", "/alerts/-/ready").status == 200)
     assert location(port, "/") == (302, "/alerts"), location(port, "/")
     assert location(port, "/alerts") == (301, "/alerts/")
-    assert call(port, "GET", "/-/ready")[0] == 404
-    assert call(port, "GET", "/alerts/api/v2/alerts")[0] == 200
-    port = start(
-        "--web.external-url=http://am.example:9999/path/", "--web.route-prefix="
-    )  # A Helm chart may pass an empty value.
-    wait_for("ready", lambda: call(port, "GET", "/path/-/ready")[0] == 200)
+    assert call(port, "GET", "/-/ready").status == 404
+    assert call(port, "GET", "/alerts/api/v2/alerts").status == 200
+
+    # A Helm chart may pass an empty value.
+    port = start("--web.external-url=http://am.example:9999/path/", "--web.route-prefix=")
+    wait_for("ready", lambda: call(port, "GET", "/path/-/ready").status == 200)
     assert location(port, "/") == (302, "/path")
+
     # Without alerting, a bare path is valid, as in Prometheus.
     write(config, "scrape_configs: []\n")
     port = start("--web.external-url=/prometheus/", f"--storage.tsdb.path={scratch()}")
-    wait_for("ready", lambda: call(port, "GET", "/prometheus/-/ready")[0] == 200)
+    wait_for("ready", lambda: call(port, "GET", "/prometheus/-/ready").status == 200)
     assert location(port, "/") == (302, "/prometheus")
+
     code, _, err = run(
         [
             TOCSIN,
@@ -763,9 +800,10 @@ def test_route_prefix_and_external_url_are_consistent():
         ]
     )
     assert code == 1 and "must not begin or end with quotes" in err, (code, err)
+
     write(config, QUIET)
     port = start("--web.external-url=http://am.example/path", "--web.route-prefix=/")
-    wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
+    wait_for("ready", lambda: call(port, "GET", "/-/ready").status == 200)
 
 
 def test_external_url_appears_in_notifications():
@@ -779,6 +817,7 @@ def test_external_url_appears_in_notifications():
     assert sink.bodies()[0]["externalURL"] == "http://am.example:9999/x", sink.bodies()[0][
         "externalURL"
     ]
+
     other = Server(CONFIG % sink.url)
     post_alerts(other.port, alert("B"))
     wait_for("a call", lambda: len(sink.calls) == 2)
@@ -800,12 +839,13 @@ def test_get_requests_over_the_limit_are_rejected_as_upstream():
                 stop.set()
 
     threads = [threading.Thread(target=send_request, daemon=True) for _ in range(8)]
-    for t in threads:
-        t.start()
-    wait_for("a refusal", lambda: rejections, 30)
+    for thread in threads:
+        thread.start()
+    wait_for("a refusal", lambda: rejections, deadline=30)
+
     stop.set()
-    for t in threads:
-        t.join(10)
+    for thread in threads:
+        thread.join(10)
     assert rejections[0] == (
         503,
         b"Limit of concurrent GET requests reached (1), try again later.\n\n",
@@ -814,7 +854,7 @@ def test_get_requests_over_the_limit_are_rejected_as_upstream():
         samples(server.port)['alertmanager_http_concurrency_limit_exceeded_total{method="get"}']
         >= 1
     )
-    assert call(server.port, "GET", "/-/healthy")[0] == 200
+    assert call(server.port, "GET", "/-/healthy").status == 200
 
 
 def test_half_closing_http_clients_all_get_responses():
@@ -832,11 +872,11 @@ def test_half_closing_http_clients_all_get_responses():
     responses = []
 
     def send_request(text):
-        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as s:
-            s.sendall(text.encode())
-            s.shutdown(socket.SHUT_WR)
+        with socket.create_connection(("127.0.0.1", server.port), timeout=20) as connection:
+            connection.sendall(text.encode())
+            connection.shutdown(socket.SHUT_WR)
             got = b""
-            while chunk := s.recv(65536):
+            while chunk := connection.recv(65536):
                 got += chunk
         responses.append(got[:15])
 
@@ -847,10 +887,10 @@ def test_half_closing_http_clients_all_get_responses():
     threads = [
         threading.Thread(target=send_many, args=(requests[i % 4],), daemon=True) for i in range(16)
     ]
-    for t in threads:
-        t.start()
-    for t in threads:
-        t.join(60)
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(60)
     assert len(responses) == 400 and set(responses) == {b"HTTP/1.1 200 OK"}, {
         a: responses.count(a) for a in set(responses)
     }
@@ -858,7 +898,7 @@ def test_half_closing_http_clients_all_get_responses():
 
 def test_url_paths_are_cleaned_as_upstream_does():
     server = Server(QUIET)
-    assert call(server.port, "GET", "/api/v2/alerts/")[0] == 200
+    assert call(server.port, "GET", "/api/v2/alerts/").status == 200
     for dirty, clean in (
         ("//metrics", "/metrics"),
         ("/api/v2/../v2/status?a=b", "/api/v2/status?a=b"),
@@ -875,13 +915,11 @@ def test_metrics_are_compressed_on_request():
         server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"}
     )
     text = gzip.decompress(body)
-    assert (
-        status == 200
-        and headers["content-encoding"] == "gzip"
-        and b"alertmanager_build_info{" in text
-    )
+    assert status == 200
+    assert headers["content-encoding"] == "gzip"
+    assert b"alertmanager_build_info{" in text
     assert len(body) * 3 < len(text), (len(body), len(text))
-    assert "content-encoding" not in call(server.port, "GET", "/metrics")[1]
+    assert "content-encoding" not in call(server.port, "GET", "/metrics").headers
 
 
 def test_query_log_has_ipv6_client_without_brackets():
@@ -891,7 +929,7 @@ def test_query_log_has_ipv6_client_without_brackets():
         QUIET + f"global: {{query_log_file: {log}}}\n",
         extra=[f"--storage.tsdb.path={scratch()}", f"--web.listen-address=[::1]:{port}"],
     )
-    assert call(port, "GET", "/api/v1/query?query=1", host="::1")[0] == 200
+    assert call(port, "GET", "/api/v1/query?query=1", host="::1").status == 200
     line = wait_for("the line", lambda: json.load(open(log, encoding="utf-8")))
     assert line["httpRequest"]["clientIP"] == "::1", line
 
@@ -924,7 +962,8 @@ def test_request_timeout_returns_503():
     took = time.monotonic() - began
     assert (status, body) == (503, b"Exceeded configured timeout of 300ms.\n"), (status, body)
     assert 0.25 < took < 5, took
-    assert call(server.port, "GET", "/-/healthy")[0] == 200
+    assert call(server.port, "GET", "/-/healthy").status == 200
+
     with open(server.config_path, "w", encoding="utf-8") as fifo:
         fifo.write(OTHER)
     wait_for("the reload ends", lambda: "receiver: other" in config_in_force(server))
@@ -1014,6 +1053,7 @@ def test_argument_files_are_parsed_as_in_kingpin():
     write(directory + "/ring", "@ring")
     code, out, err = run([os.path.abspath(TOCSIN), "@outer"], cwd=directory)
     assert code == 0 and "data: here\n" in out, out + err
+
     for words, text in (
         (["@ring"], "name itself"),
         (["@."], "failed to read"),
@@ -1025,20 +1065,23 @@ def test_argument_files_are_parsed_as_in_kingpin():
 
 def test_config_check_reports_what_would_run():
     directory = scratch()
-    good, bad = os.path.join(directory, "good.yml"), os.path.join(directory, "bad.yml")
+    good = os.path.join(directory, "good.yml")
+    bad = os.path.join(directory, "bad.yml")
     write(good, QUIET)
     write(bad, BAD)
     code, out, err = run(
         [TOCSIN, "--config.check", f"--config.file={good}", f"--storage.path={directory}/data"]
     )
-    assert (
-        code == 0 and "Alertmanager component: yes" in out and "Prometheus component: no" in out
-    ), (code, out, err)
+    assert code == 0, (code, out, err)
+    assert "Alertmanager component: yes" in out, (code, out, err)
+    assert "Prometheus component: no" in out, (code, out, err)
     assert not os.path.exists(f"{directory}/data"), "a check leaves nothing behind"
+
     code, _, err = run(
         [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={directory}/data"]
     )
     assert code == 1 and 'undefined receiver "nobody" used in route' in err, (code, err)
+
     for flag in ("--web.config.file", "--cluster.tls-config", "--cluster.secret-key-file"):
         for path in (bad, "/nowhere"):
             code, _, err = run([TOCSIN, "--dry-run", f"--config.file={good}", f"{flag}={path}"])
@@ -1046,7 +1089,8 @@ def test_config_check_reports_what_would_run():
 
 
 def test_config_check_reports_files_of_another_user():
-    directory, program = scratch(), os.path.join(scratch(), "tocsin")
+    directory = scratch()
+    program = os.path.join(scratch(), "tocsin")
     if os.getuid() != 0:
         return  # Only root can switch users.
     shutil.copy(TOCSIN, program)
@@ -1082,7 +1126,8 @@ def test_config_check_reports_files_of_another_user():
 def test_data_files_of_another_user_allow_silences_and_keep_the_lock():
     if os.getuid() != 0:
         return  # Only root can switch users.
-    first, program = Server(QUIET, preexec=lambda: os.umask(0o022)), shutil.copy(TOCSIN, scratch())
+    first = Server(QUIET, preexec=lambda: os.umask(0o022))
+    program = shutil.copy(TOCSIN, scratch())
     silence = {
         "matchers": [{"name": "a", "value": "b", "isRegex": False}],
         "startsAt": "2020-01-01T00:00:00Z",
@@ -1090,18 +1135,18 @@ def test_data_files_of_another_user_allow_silences_and_keep_the_lock():
         "createdBy": "a",
         "comment": "c",
     }
-    assert call(first.port, "POST", "/api/v2/silences", silence)[0] == 200
+    assert call(first.port, "POST", "/api/v2/silences", silence).status == 200
+
     for path in (first.directory, first.config_path, first.storage, os.path.dirname(program)):
         os.chmod(path, 0o777)
     nobody = {"storage": first.directory, "binary": program, "preexec": lambda: os.setuid(65534)}
     second = Server(QUIET, wait=False, **nobody)
     assert second.p.wait(20) == 1 and "is in use by" in second.output(), second.output()
+
     first.kill()
     third = Server(QUIET, **nobody)
-    assert (
-        call(third.port, "POST", "/api/v2/silences", silence)[0] == 200
-        and len(get_json(third.port, "/api/v2/silences")) == 2
-    )
+    assert call(third.port, "POST", "/api/v2/silences", silence).status == 200
+    assert len(get_json(third.port, "/api/v2/silences")) == 2
 
 
 def test_closed_stdio_and_stray_signals_are_harmless():
@@ -1153,6 +1198,7 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
         "scrape_configs[far].tls_config.ca_file",
         "scrape_configs[sd].http_sd_configs[0].basic_auth.password_file",
     ], server.output()
+
     code, _, err = run(
         [
             TOCSIN,
@@ -1195,12 +1241,10 @@ def test_invalid_setup_fails_start_and_config_check_with_one_line():
                 cwd=directory,
                 timeout=20,
             )
-            assert (
-                code == 1
-                and err.count("level=ERROR") == 1
-                and text in err
-                and "opening storage" not in err
-            ), (flags, mode, err)
+            assert code == 1, (flags, mode, err)
+            assert err.count("level=ERROR") == 1, (flags, mode, err)
+            assert text in err, (flags, mode, err)
+            assert "opening storage" not in err, (flags, mode, err)
 
 
 def test_thanos_components_check_data_directory_and_log_as_thanos():
@@ -1215,13 +1259,16 @@ def test_thanos_components_check_data_directory_and_log_as_thanos():
                 "--objstore.config={type: FILESYSTEM, config: {directory: %s}}" % directory,
             ]
         )
-        assert code == 1 and re.search(
-            r"^ts=\S+Z caller=\S+ level=error msg=.*cannot be written", err, re.M
-        ), (role, code, err)
+        assert code == 1, (role, code, err)
+        assert re.search(r"^ts=\S+Z caller=\S+ level=error msg=.*cannot be written", err, re.M), (
+            role,
+            code,
+            err,
+        )
 
 
 def test_build_info_metric_names_the_commit():
-    commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"])[1])[1]
+    commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"]).stdout)[1]
     assert any(
         name.startswith("tocsin_build_info") and f'revision="{commit}"' in name
         for name in samples(Server(QUIET).port)
@@ -1238,10 +1285,11 @@ def test_scraping_metrics_during_failed_start_is_safe():
             except (OSError, http.client.HTTPException):
                 time.sleep(0.001)  # The pace of requests while the port is closed.
 
+    # Each case makes one component fail. In combined mode, only alerting can fail the start.
     for alerting, storage, flags in 3 * [
         (QUIET, first.directory, []),
         ("", None, [f"--grpc-address=127.0.0.1:{first.port}"]),
-    ]:  # Each case makes one component fail. In combined mode, only alerting can fail the start.
+    ]:
         server = Server(
             alerting + "scrape_configs: []\n",
             storage=storage,
@@ -1293,6 +1341,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
     assert "http_headers.a.files" in check(
         "  webhook_configs: [{url: 'http://h', http_config: {http_headers: {a: {files: [x]}}}}]"
     )
+
     write(
         f"{directory}/tls.yml",
         "tls_server_config: {cert_file: lost.pem, key_file: lost.pem}\ntls_client_config: {}\n",
@@ -1306,6 +1355,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
         f"--cluster.tls-config={directory}/tls.yml",
     ):
         assert "level=ERROR" in check("", flag), flag
+
     code, _, err = run(
         [TOCSIN, "--config.check", f"--config.file={directory}/c.yml", f"--storage.path={TOCSIN}"]
     )
@@ -1315,7 +1365,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
 def test_reload_counts_receivers_and_names_removed_component():
     server = Server(QUIET)
     write(server.config_path, "route: {receiver: b}\nreceivers: [{name: a}, {name: b}]\n")
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
     assert samples(server.port)["alertmanager_receivers"] == 1
     write(server.config_path, "scrape_configs: []\n")
-    assert b"would remove the Alertmanager component" in call(server.port, "POST", "/-/reload")[2]
+    assert b"would remove the Alertmanager component" in call(server.port, "POST", "/-/reload").body

@@ -117,7 +117,9 @@ def server_tls(pair, client_ca=None, max_version=None, alpn=None):
 
 class Request:
     def __init__(self, handler, body):
-        self.method, self.path, self.body = handler.command, handler.path, body
+        self.method = handler.command
+        self.path = handler.path
+        self.body = body
         self.lines = handler.headers.items()
         self.headers = {k.lower(): v for k, v in self.lines}
         tls = isinstance(handler.connection, ssl.SSLSocket)
@@ -141,7 +143,9 @@ class Gate:
 
     def __init__(self, check=None, tls=None, respond=None):
         self.check, self.tls, self.respond = check, tls, respond
-        self.passed, self.rejected, self.lock = [], [], threading.Lock()
+        self.passed = []
+        self.rejected = []
+        self.lock = threading.Lock()
         gate = self
 
         class Handler(HttpHandler):
@@ -197,7 +201,9 @@ class Proxy(Gate):
 
     def __init__(self, to, check=None, connect_check=None, tls=None):
         super().__init__(check=check, tls=tls, respond=self.forward)
-        self.to, self.connect_check, self.tunnels = to, connect_check, []
+        self.to = to
+        self.connect_check = connect_check
+        self.tunnels = []
 
     def forward(self, request):
         connection = http.client.HTTPConnection("127.0.0.1", self.to.port, timeout=10)
@@ -229,10 +235,8 @@ class Proxy(Gate):
         handler.wfile.flush()
         import socket
 
-        near, endpoint = (
-            handler.connection,
-            socket.create_connection(("127.0.0.1", self.to.port), timeout=10),
-        )
+        near = handler.connection
+        endpoint = socket.create_connection(("127.0.0.1", self.to.port), timeout=10)
 
         def pump(source, target):
             try:

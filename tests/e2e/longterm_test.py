@@ -36,10 +36,8 @@ from tsdb_lib import write_request
 
 HOURS, KILLS = (7 * 24, 50) if LONG_RUN else (56, 8)
 STEP, SERIES, BLOCK = 300, 3, 2 * HOUR
-BUCKET, PORTS = (
-    "--objstore.config-file=/etc/thanos/objstore.yml",
-    "--http-address=0.0.0.0:10902 --grpc-address=0.0.0.0:10901",
-)
+BUCKET = "--objstore.config-file=/etc/thanos/objstore.yml"
+PORTS = "--http-address=0.0.0.0:10902 --grpc-address=0.0.0.0:10901"
 GUIDE = {
     "prometheus": "--config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus --storage.tsdb.retention.time=2h "
     "--storage.tsdb.min-block-duration=2h --storage.tsdb.max-block-duration=2h --web.enable-lifecycle",
@@ -103,7 +101,9 @@ class CompactorKillingS3(S3):
 
     def __init__(self):
         super().__init__()
-        self.chance, self.victim, self.kills = random.Random(None if LONG_RUN else 1), None, 0
+        self.chance = random.Random(None if LONG_RUN else 1)
+        self.victim = None
+        self.kills = 0
 
     def serve(self, request, body):
         at_work = request.command in ("PUT", "DELETE") or (
@@ -128,10 +128,8 @@ def points(n, start, end):
 
 class Fixture:
     def __init__(self):
-        self.s3, name_server = (
-            CompactorKillingS3(),
-            f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
-        )
+        self.s3 = CompactorKillingS3()
+        name_server = f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
         self.servers, self.stores, self.queriers = (
             [Pod(f"{kind}-{i}", self.s3, name_server) for i in range(2)]
             for kind in ("prometheus", "store", "query")
@@ -160,7 +158,7 @@ class Fixture:
             pod.start(container)
         self.wait(
             container,
-            lambda: all(call(pod.ports[port], "GET", "/-/ready")[0] == 200 for pod in pods),
+            lambda: all(call(pod.ports[port], "GET", "/-/ready").status == 200 for pod in pods),
         )
 
     def wait(self, what, condition):
@@ -184,7 +182,7 @@ class Fixture:
             ]
         )
         for pod in self.servers:
-            assert call(pod.ports[9090], "POST", "/api/v1/write", body)[0] == 204
+            assert call(pod.ports[9090], "POST", "/api/v1/write", body).status == 204
         self.now += seconds
 
     def send_request(self, querier, end, store=None):
@@ -228,57 +226,64 @@ class Fixture:
 
 def test_long_term_storage_loses_nothing_and_warns_if_partial():
     need_own_mounts()
-    w = Fixture()
-    w.pass_hours(12)
+    fixture = Fixture()
+    fixture.pass_hours(12)
 
-    w.servers[0].containers["sidecar"].kill()  # It stays down longer than the retention.
-    w.pass_hours(8)
-    w.deploy(w.servers[:1], "sidecar", 10902)
-    w.pass_hours(8)
+    fixture.servers[0].containers["sidecar"].kill()  # It stays down longer than the retention.
+    fixture.pass_hours(8)
+    fixture.deploy(fixture.servers[:1], "sidecar", 10902)
+    fixture.pass_hours(8)
 
-    w.s3.away = True
-    w.write(BLOCK)
-    for pod in w.stores:  # They have no cached state and cannot reach the bucket.
+    fixture.s3.away = True
+    fixture.write(BLOCK)
+    for pod in fixture.stores:  # They have no cached state and cannot reach the bucket.
         pod.start("store")
-    w.await_response("partial")
-    w.wait("requests to a bucket that is away", lambda: w.s3.rejected > 20)
-    w.s3.away = False
-    w.settle()
-    w.pass_hours(HOURS - 30)
+    fixture.await_response("partial")
+    fixture.wait("requests to a bucket that is away", lambda: fixture.s3.rejected > 20)
+    fixture.s3.away = False
+    fixture.settle()
+    fixture.pass_hours(HOURS - 30)
 
-    w.wait("the last kill", lambda: w.s3.kills == KILLS)
-    assert all(samples(pod.ports[10902])["thanos_sidecar_prometheus_up"] == 1 for pod in w.servers)
-    w.ends.set()
-    w.query_thread.join()
-    w.compactor.containers["compact"].kill()
+    fixture.wait("the last kill", lambda: fixture.s3.kills == KILLS)
+    assert all(
+        samples(pod.ports[10902])["thanos_sidecar_prometheus_up"] == 1 for pod in fixture.servers
+    )
+
+    fixture.ends.set()
+    fixture.query_thread.join()
+    fixture.compactor.containers["compact"].kill()
     code, out, err = run(
-        [arg for arg in w.compactor.command("compact") if arg != "--wait"], timeout=120
+        [arg for arg in fixture.compactor.command("compact") if arg != "--wait"], timeout=120
     )
     assert code == 0, out + err
+
     print(
-        f"     {HOURS} hours, {w.s3.kills} kills; answers:",
-        ", ".join(f"{w.responses.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")),
+        f"     {HOURS} hours, {fixture.s3.kills} kills; answers:",
+        ", ".join(
+            f"{fixture.responses.count(kind)} {kind}" for kind in ("whole", "partial", "wrong")
+        ),
     )
-    assert "wrong" not in w.responses
-    end = w.start + HOURS * HOUR
+    assert "wrong" not in fixture.responses
+
+    end = fixture.start + HOURS * HOUR
     assert (
-        set(dump(w.s3.bucket(), all_blocks=True))
-        == set(dump(w.s3.bucket()))
+        set(dump(fixture.s3.bucket(), all_blocks=True))
+        == set(dump(fixture.s3.bucket()))
         == {
             f'{{__name__="m", n="{n}"}} {v} {t}000'
             for n in range(SERIES)
-            for t, v in points(n, w.start, end)
+            for t, v in points(n, fixture.start, end)
         }
     )
 
-    coarse = [m for m, _ in metas(w.s3.bucket()) if m["thanos"]["downsample"]["resolution"]]
+    coarse = [m for m, _ in metas(fixture.s3.bucket()) if m["thanos"]["downsample"]["resolution"]]
     assert coarse or not LONG_RUN
-    w.deploy(w.stores, "store", 10902)
+    fixture.deploy(fixture.stores, "store", 10902)
     path = f"/api/v1/query?query=sum(sum_over_time(m[{HOURS}h]))&time={end - 0.001}&max_source_resolution=5m&partial_response=false&dedup=false"
     wait_for(
         "the same sum of downsampled blocks",
         lambda: (
-            get_json(w.queriers[0].ports[9090], path)
-            == get_json(w.queriers[0].ports[9090], path.replace("=5m", "=0"))
+            get_json(fixture.queriers[0].ports[9090], path)
+            == get_json(fixture.queriers[0].ports[9090], path.replace("=5m", "=0"))
         ),
     )

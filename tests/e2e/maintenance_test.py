@@ -59,8 +59,9 @@ def test_recurring_silence_mutes_only_in_a_known_open_window():
     assert "empty string" in add(server, "team=~.*", "--during=open", code=1)
 
     fire(server, "db", "web")
-    wait_for("a notification", notified, 60)
+    wait_for("a notification", notified, deadline=60)
     assert silenced(server) == {"db"}
+
     why = lambda team: json.dumps(get_json(server.port, f"/api/v2/tocsin/why?filter=team={team}"))
     assert f"during the time interval open until {OPEN_ENDS}" in why("db")
     assert "no silence" in why("web")
@@ -74,8 +75,8 @@ def test_recurring_silence_mutes_only_in_a_known_open_window():
     pathlib.Path(server.config_path).write_text(ROUTES % sink.url)
     diff = ctl(server, "config", "diff", server.config_path, code=1)
     assert f"{muting} would mute nothing" in diff
-    assert call(server.port, "POST", "/-/reload")[0] == 200
-    wait_for("the muted alert is notified", lambda: "db" in notified(), 60)
+    assert call(server.port, "POST", "/-/reload").status == 200
+    wait_for("the muted alert is notified", lambda: "db" in notified(), deadline=60)
     assert "not configured" in stored(server)[muting]["status"]["error"]
     wait_for("the metric", lambda: samples(server.port)["tocsin_silences_unknown_interval"] == 2)
 
@@ -84,7 +85,8 @@ def test_why_says_when_the_window_of_a_route_ends():
     routes = "[{mute_time_intervals: [open], continue: true}, {active_time_intervals: [closed]}]"
     server = Server(QUIET.replace("{receiver: r}", f"{{receiver: r, routes: {routes}}}"))
     why = json.dumps(get_json(server.port, "/api/v2/tocsin/why?filter=team=db"))
-    assert f"open (ends at {OPEN_ENDS})" in why and f"closed (begins at {CLOSED_BEGINS})" in why
+    assert f"open (ends at {OPEN_ENDS})" in why
+    assert f"closed (begins at {CLOSED_BEGINS})" in why
 
 
 def test_range_across_midnight_gets_a_hint():
@@ -102,7 +104,7 @@ def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
     ours, peer = Cluster("tocsin", "am", config=QUIET, extra=flags).nodes
     assert "does not support --during" in add(peer, "team=db", "--during=open", code=1)
     ids = {add(ours, "team=db", "--during=open"), add(ours, "team=web", "--during=closed")}
-    wait_for("the peer has the silences", lambda: peer.silences() == ids, 60)
+    wait_for("the peer has the silences", lambda: peer.silences() == ids, deadline=60)
 
     def comments(node):
         return [s["comment"] for s in stored(node).values() if s["status"]["state"] == "active"]
@@ -110,9 +112,9 @@ def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
     for edited in (ours, peer):
         url = f"--alertmanager.url=http://127.0.0.1:{edited.port}"
         update = ["amtool", url, "silence", "update", "-c", edited.name, *edited.silences()]
-        assert run(update)[0] == 0
+        assert run(update).returncode == 0
         for node in (ours, peer):
-            wait_for("the edit", lambda n=node, e=edited: comments(n) == [e.name] * 2, 60)
+            wait_for("the edit", lambda n=node, e=edited: comments(n) == [e.name] * 2, deadline=60)
             fire(node, "db", "web")
         assert (silenced(ours), silenced(peer)) == ({"db"}, set())
 
@@ -145,13 +147,16 @@ def test_sync_converges_and_leaves_other_silences_alone():
 
     def converge(entries, summary, muted):
         before = stored(server)
-        assert summary in sync(server, entries, "--dry-run") and stored(server) == before
-        assert summary in sync(server, entries) and silenced(server) == set(muted)
+        assert summary in sync(server, entries, "--dry-run")
+        assert stored(server) == before
+        assert summary in sync(server, entries)
+        assert silenced(server) == set(muted)
         after = stored(server)
         assert "0 created, 0 updated, 0 expired" in sync(server, entries)
         assert stored(server) == after and foreign.items() <= after.items()
 
-    later, past = f"{YEAR + 2}-01-01T00:00:00.1234+02:00", "2020-01-01T00:00:00Z"
+    later = f"{YEAR + 2}-01-01T00:00:00.1234+02:00"
+    past = "2020-01-01T00:00:00Z"
     entries = [entry("a", starts_at=past), entry("b", during="open"), entry("c", starts_at=later)]
     converge([*entries, entry("old", ends_at=past)], "3 created", "ab")
     entries = [entry("a", comment="new"), entry("b", during="closed"), entry("c")]

@@ -87,7 +87,7 @@ class Node:
 
     def start(self, *flags):
         self.launch(*flags)
-        wait_for("the query API", lambda: self.query("1")[0] == 200, PATIENCE)
+        wait_for("the query API", lambda: self.query("1")[0] == 200, deadline=PATIENCE)
 
     def query(self, text):
         return call(self.port, "GET", "/api/v1/query?query=" + text)
@@ -105,13 +105,15 @@ class Node:
 
     def rule_errors(self):
         groups = get_json(self.port, "/api/v1/rules")["data"]["groups"]
-        return {r["name"]: r.get("lastError", "") for g in groups for r in g["rules"]}
+        return {
+            rule["name"]: rule.get("lastError", "") for group in groups for rule in group["rules"]
+        }
 
     def wait_for_notification(self, name="Trouble"):
         wait_for(
             "the notification for " + name,
-            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
-            PATIENCE,
+            lambda: any(body["groupLabels"]["alertname"] == name for body in self.sink.bodies()),
+            deadline=PATIENCE,
         )
 
 
@@ -132,7 +134,7 @@ def test_large_reply_of_a_receiver_takes_little_memory():
     wait_for(
         "the notification",
         lambda: "sent to" in json.dumps(get_json(server.port, "/api/v2/tocsin/events")),
-        PATIENCE,
+        deadline=PATIENCE,
     )
 
     pids = [server.pid]
@@ -168,21 +170,23 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
     wait_for(
         "rejected series",
         lambda: "series were rejected" in node.target_errors().get("exploding", ""),
-        PATIENCE,
+        deadline=PATIENCE,
     )
-    wait_for("up == 0", lambda: node.values("up{job='exploding'}") == [0], PATIENCE)
+    wait_for("up == 0", lambda: node.values("up{job='exploding'}") == [0], deadline=PATIENCE)
     assert node.values("stable") == [1]
 
     targets.pages.update(bomb=lambda: bomb, metadata=lambda: help_texts)
     for job in "bomb", "metadata":
-        wait_for(job, lambda: "the response needs" in node.target_errors()[job], PATIENCE)
+        wait_for(job, lambda: "the response needs" in node.target_errors()[job], deadline=PATIENCE)
     wait_for(
-        "a failed rule", lambda: "TOCSIN_MEMORY_LIMIT" in node.rule_errors()["expensive"], PATIENCE
+        "a failed rule",
+        lambda: "TOCSIN_MEMORY_LIMIT" in node.rule_errors()["expensive"],
+        deadline=PATIENCE,
     )
     wait_for(
         "a growing rule",
         lambda: "no room for a new series" in node.rule_errors()["growing"],
-        PATIENCE,
+        deadline=PATIENCE,
     )
 
     status, _, body = node.query(EXPENSIVE)
@@ -212,7 +216,7 @@ def test_memory_overload_fails_only_the_offending_client_or_target():
 
     # A target recovers as soon as its response fits again.
     targets.pages["metadata"] = lambda: b"# HELP m x\nm 1\n"
-    wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], PATIENCE)
+    wait_for("recovery", lambda: node.values("up{job='metadata'}") == [1], deadline=PATIENCE)
     assert node.process.stop() == 0
 
 
@@ -221,7 +225,7 @@ def post_pods(port, name, batch, count=100, **labels):
     pods = [
         alert(name, {"pod": f"{batch}-{i}", **labels}, {"text": "x" * 2000}) for i in range(count)
     ]
-    return call(port, "POST", "/api/v2/alerts", pods, timeout=PATIENCE)[0]
+    return call(port, "POST", "/api/v2/alerts", pods, timeout=PATIENCE).status
 
 
 def flood_until_rejected(port, name, **labels):
@@ -256,10 +260,10 @@ def test_alerts_of_one_rule_are_rejected_in_the_order_of_their_importance(muted)
     assert post_pods(port, "PodDown", "first", 20, namespace="prod") == 200
     wait_for(
         "the page",
-        lambda: {"namespace": "prod"} in [b["groupLabels"] for b in sink.bodies()],
-        PATIENCE,
+        lambda: {"namespace": "prod"} in [body["groupLabels"] for body in sink.bodies()],
+        deadline=PATIENCE,
     )
-    assert all(b["status"] == "firing" for b in sink.bodies())
+    assert all(body["status"] == "firing" for body in sink.bodies())
 
 
 @pytest.fixture
@@ -269,7 +273,9 @@ def cgroup():
         line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines()
     )
     if "memory" in own:
-        parent, limit, events = "memory" + own["memory"], "limit_in_bytes", "oom_control"
+        parent = "memory" + own["memory"]
+        limit = "limit_in_bytes"
+        events = "oom_control"
     else:
         parent, limit, events = own[""], "max", "events"
     path = Path(f"/sys/fs/cgroup/{parent}/tocsin-test-{os.getpid()}")
@@ -319,11 +325,13 @@ def test_simultaneous_overloads_stay_within_a_kernel_enforced_limit(cgroup):
         clients = [pool.submit(flood), *(pool.submit(query, days) for days in (3, 15, 365))]
         try:
             for name in b"TocsinAlertsRejected", b"TocsinLoadShedding":
-                wait_for(name.decode(), lambda: notified(name), 2 * PATIENCE)
+                wait_for(name.decode(), lambda: notified(name), deadline=2 * PATIENCE)
             post_alerts(node.port, alert("Unrelated"))
             targets.pages["healthy"] = lambda: b"trouble 1\n"
             wait_for(
-                "both pages", lambda: notified(b"Unrelated") and notified(b"Trouble"), PATIENCE
+                "both pages",
+                lambda: notified(b"Unrelated") and notified(b"Trouble"),
+                deadline=PATIENCE,
             )
         finally:
             done.set()
@@ -352,7 +360,7 @@ def test_unfinished_http_requests_stay_within_the_memory_limit():
                     connection = socket.create_connection(("127.0.0.1", node.port), PATIENCE)
                     connections.enter_context(connection).sendall(request)
 
-    wait_for("the query API", lambda: node.query("1")[0] == 200, PATIENCE)
+    wait_for("the query API", lambda: node.query("1")[0] == 200, deadline=PATIENCE)
     status = Path(f"/proc/{node.process.p.pid}/status").read_text()
     assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 56 * 1024
     assert "The metrics process failed" not in node.process.output()
@@ -383,13 +391,14 @@ def test_server_with_alertmanager_starts_despite_bad_files():
     node.wait_for_notification("TocsinBlockQuarantined")
     node.wait_for_notification("TocsinConfigInvalid")
     assert list(node.rule_errors()) == ["Trouble"]
-    assert not block.exists() and (Path(f"{block}.1.quarantined") / "index").exists()
+    assert not block.exists()
+    assert (Path(f"{block}.1.quarantined") / "index").exists()
     metrics = samples(node.port)
     assert metrics["tocsin_tsdb_blocks_quarantined"] == metrics["tocsin_rule_files_skipped"] == 1
 
-    assert call(node.port, "POST", "/-/reload")[0] == 500
+    assert call(node.port, "POST", "/-/reload").status == 500
     node.add_rules("bad", {"record": "typo", "expr": "sum(up)"})
-    assert call(node.port, "POST", "/-/reload")[0] == 200
+    assert call(node.port, "POST", "/-/reload").status == 200
     assert samples(node.port)["tocsin_rule_files_skipped"] == 0
     assert node.process.stop() == 0
 
@@ -417,7 +426,8 @@ def test_prometheus_only_server_rejects_bad_files():
         node = Node(alerting=False)
         damage(node)
         node.launch()
-        assert node.process.p.wait(PATIENCE) == 1 and message in node.process.output()
+        assert node.process.p.wait(PATIENCE) == 1
+        assert message in node.process.output()
 
 
 def test_prometheus_mode_sends_builtin_alerts_to_its_alertmanagers_on_request():
@@ -429,7 +439,7 @@ def test_prometheus_mode_sends_builtin_alerts_to_its_alertmanagers_on_request():
     node.add_rules("bad", {"record": "expensive", "expr": EXPENSIVE})
     node.start("--memory.limit=56MB", "--alerts.builtin=on")
 
-    (sent,) = wait_for("an alert", node.sink.bodies, PATIENCE)[0]
+    (sent,) = wait_for("an alert", node.sink.bodies, deadline=PATIENCE)[0]
     assert sent["labels"] == {"alertname": "TocsinLoadShedding", "severity": "critical"}
     assert "rules" in sent["annotations"]["description"]
     assert node.process.stop() == 0

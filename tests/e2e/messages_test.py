@@ -46,7 +46,8 @@ class Services:
 
         class Handler(HttpHandler):
             def do_POST(self):
-                name, body = self.path.split("/")[1], self.read_body().decode()
+                name = self.path.split("/")[1]
+                body = self.read_body().decode()
                 code = status(name, body)
                 if code == 200:
                     latest[name] = body
@@ -71,7 +72,10 @@ class Services:
             bodies["email"] = json.dumps({**parts, **dict(mail.items())})
             return all(text in body for body in bodies.values()) and bodies
 
-        return {name: json.loads(body) for name, body in wait_for(text, arrived, 60, 0.1).items()}
+        return {
+            name: json.loads(body)
+            for name, body in wait_for(text, arrived, deadline=60, every=0.1).items()
+        }
 
 
 def start(config, *flags):
@@ -80,7 +84,7 @@ def start(config, *flags):
 
 def preview(server, receiver, **members):
     request = {"receiver": receiver, "annotations": ANNOTATIONS, **members}
-    body = call(server.port, "POST", "/api/v2/tocsin/receivers/test", request)[2]
+    body = call(server.port, "POST", "/api/v2/tocsin/receivers/test", request).body
     return {i["name"]: i["requests"][0]["body"] for i in json.loads(body)["integrations"]}
 
 
@@ -88,12 +92,14 @@ def check_acceptable(messages):
     [attachment], [embed] = messages["slack"]["attachments"], messages["discord"]["embeds"]
     for field in ("title", "text", "fallback"):
         assert not re.search("[<>]", re.sub(r"<http[^\s<>|]+(\|\w+)?>", "", attachment[field]))
-    assert len(embed["title"]) <= 256 and len(embed["description"]) <= 4096
+    assert len(embed["title"]) <= 256
+    assert len(embed["description"]) <= 4096
     assert all(len(json.dumps(messages[name])) < 28000 for name in ("msteams", "msteamsv2"))
     assert len(messages["opsgenie"]["message"]) <= 130
     assert len(messages["opsgenie"]["description"]) <= 15000
     assert 0 < len(messages["pagerduty"]["payload"]["summary"]) <= 1024
-    assert "Bcc" not in messages["email"] and "<!channel>" not in messages["email"]["html"]
+    assert "Bcc" not in messages["email"]
+    assert "<!channel>" not in messages["email"]["html"]
 
     for mode in ("html", "plain", "markdown", "markdownv2"):
         assert len(messages[mode]["text"].encode("utf-16-le")) <= 2 * 4096
@@ -102,7 +108,8 @@ def check_acceptable(messages):
     link = r"\[[^\s\[\]]+\]\(http[^\s()\\]+\)"
     assert not re.search(r"[_*`\[]", re.sub(rf"\\[_*`\[]|{link}", "", messages["markdown"]["text"]))
     unescaped = re.sub(rf"\\[ -~]|{link}", "", messages["markdownv2"]["text"])
-    assert not re.search(r"[\\_\[\]()~`>#+=|{}.!-]", unescaped) and unescaped.count("*") % 2 == 0
+    assert not re.search(r"[\\_\[\]()~`>#+=|{}.!-]", unescaped)
+    assert unescaped.count("*") % 2 == 0
 
 
 def hostile_alerts(count, text):
@@ -131,9 +138,8 @@ def test_every_service_gets_the_summary_and_the_links():
     assert RUNBOOK in messages["email"]["plain"]
 
     resolved = preview(server, "all", resolved=True)
-    assert "[RESOLVED] TestNotification: Disk is full" in resolved[
-        "slack[0]"
-    ] and "Acknowledge" not in str(resolved)
+    assert "[RESOLVED] TestNotification: Disk is full" in resolved["slack[0]"]
+    assert "Acknowledge" not in str(resolved)
 
     invalid = ["see wiki", "/a", "javascript:a", "http://", "http://a b/", "http://u:p@a/"]
     for url in [*invalid, RUNBOOK + "a" * 9000]:
@@ -158,9 +164,10 @@ def test_example_groups_have_distinct_titles_that_say_what_is_affected(group_by)
     wait_for(
         "all alerts but the inhibited one",
         lambda: len(notified()) == len(example.alerts()) - 1,
-        60,
-        0.1,
+        deadline=60,
+        every=0.1,
     )
+
     groups = {n["groupKey"]: n for n in sink.bodies()}.values()
     # A lock screen shows only the start of a title, and the status does not identify a group.
     titles = [n["tocsin"]["title"].split("] ", 1)[1][:80] for n in groups]
@@ -188,10 +195,12 @@ def test_message_leads_with_the_most_severe_alert_and_keeps_all_annotations():
     messages = services.wait("FIRING:14")
     for name in ("slack", "discord", "pagerduty", "opsgenie", "email"):
         assert "[FIRING:14] Disk on db8 (Error, +13 more): Level Error" in str(messages[name]), name
+
     check_acceptable(messages)
     for text in (messages["discord"]["embeds"][0]["description"], messages["email"]["html"]):
         assert " ".join(re.findall(r"hint: Try (\d+)", text)) == "13 12 11 0 1 2 3 4 5 6 7 8 9 10"
-        assert text.count("impact: No checkout") == 1 and "summary:" not in text
+        assert text.count("impact: No checkout") == 1
+        assert "summary:" not in text
 
     members = get_json(server.port, "/api/v2/tocsin/incident?limit=5")["members"]
     assert [member["labels"]["n"] for member in members] == ["13", "12", "11", "00", "01"]
@@ -212,7 +221,11 @@ def test_message_names_the_alert_that_joined_or_resolved():
     post_alerts(
         server.port, {**alert("Down", {"host": "app399"}), "endsAt": "2020-01-01T00:00:00Z"}
     )
-    wait_for("the resolution", lambda: "Resolved: Down on app399" in services.latest["discord"], 30)
+    wait_for(
+        "the resolution",
+        lambda: "Resolved: Down on app399" in services.latest["discord"],
+        deadline=30,
+    )
     assert server.stop() == 0
 
 
@@ -281,7 +294,7 @@ receivers:
 """
     server = start(STYLE + services.fill(config))
     post_alerts(server.port, alert("Disk", annotations=ANNOTATIONS))
-    wait_for("three messages", lambda: len(services.latest) == 3, 30)
+    wait_for("three messages", lambda: len(services.latest) == 3, deadline=30)
 
     chat, manager = (json.loads(services.latest[name])["tocsin"] for name in ("chat", "manager"))
     assert chat["fallback"] == {"from": "pager", "integration": "webhook", "cause": "access denied"}
@@ -303,8 +316,10 @@ receivers:
     server = start(f"{STYLE}{ROUTE}{receivers}templates: [{tmp_path}/own.tmpl]")
     bodies = {name: json.loads(body) for name, body in preview(server, "all").items()}
     [first], [second] = bodies["slack[0]"]["attachments"], bodies["slack[1]"]["attachments"]
-    assert first["title"] == "own subject" and "Disk is full" in first["text"]
-    assert second["text"].startswith("own text\n<") and bodies["webhook[0]"] == {"own": 1}
+    assert first["title"] == "own subject"
+    assert "Disk is full" in first["text"]
+    assert second["text"].startswith("own text\n<")
+    assert bodies["webhook[0]"] == {"own": 1}
 
 
 def test_own_templates_get_the_reason_and_the_links():
@@ -334,13 +349,15 @@ receivers:
     for name, body in bodies.items():
         for text in ("own text", "not acknowledged after 5m", "Acknowledge", "Runbook", "Silence"):
             assert text in body.replace("=\r\n", ""), (name, text)
+
     full = json.loads(preview(server, "full")["discord[0]"])
     assert full["embeds"][0]["description"] == "0" * 4090
 
 
 def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
     config = ROUTE + Services().fill(RECEIVERS)
-    extensions, proposed = tmp_path / "extensions.yml", tmp_path / "proposed.yml"
+    extensions = tmp_path / "extensions.yml"
+    proposed = tmp_path / "proposed.yml"
     extensions.write_text(STYLE)
     server = start(config, f"--config.extensions-file={extensions}")
     assert "Acknowledge" in preview(server, "all")["slack[0]"]
@@ -353,19 +370,25 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
         "diff",
         server.config_path,
     ]
-    assert run(diff)[0] == 0
+    assert run(diff).returncode == 0
+
     proposed.write_text(STYLE + "receivers: [{name: all, message_style: alertmanager}]")
     code, out, _ = run([*diff, f"--config.extensions-file={proposed}"])
-    assert code == 1 and "slack[0]: message_style removed (was actionable)" in out
+    assert code == 1
+    assert "slack[0]: message_style removed (was actionable)" in out
 
     proposed.replace(extensions)
     wait_for(
-        "the default style", lambda: "/notification?" not in str(preview(server, "all")), 30, 0.2
+        "the default style",
+        lambda: "/notification?" not in str(preview(server, "all")),
+        deadline=30,
+        every=0.2,
     )
 
     proposed.write_text(STYLE + config)
     code, out, err = run([TOCSINCTL, "check-config", "--rollback", proposed])
-    assert code == 1 and "global.message_style: Alertmanager rejects" in out + err
+    assert code == 1
+    assert "global.message_style: Alertmanager rejects" in out + err
 
 
 def test_style_of_a_shadow_is_no_difference():
@@ -379,7 +402,7 @@ def test_style_of_a_shadow_is_no_difference():
     def all_match():
         return counts(shadow)["matching"] == RECEIVERS.count("URL") + 1
 
-    wait_for("a match for each integration", all_match, 30, 0.1)
+    wait_for("a match for each integration", all_match, deadline=30, every=0.1)
     assert "Acknowledge" not in str(services.wait("Disk"))
     assert "Acknowledge" in preview(shadow, "all")["slack[0]"]
 
@@ -388,7 +411,7 @@ def test_ntfy_accepts_hostile_alerts_with_the_documented_receiver():
     port = free_port()
     limit = "--visitor-request-limit-exempt-hosts=127.0.0.1"
     Process([require_program("ntfy"), "serve", f"--listen-http=127.0.0.1:{port}", limit], "ntfy")
-    wait_for("ntfy", lambda: get_json(port, "/v1/health"), 30)
+    wait_for("ntfy", lambda: get_json(port, "/v1/health"), deadline=30)
     with open(os.path.join(ROOT, "docs", "guides", "messages.md"), encoding="utf-8") as guide:
         config = re.search(r"^(receivers:\n- name: phone.*?)^```", guide.read(), re.S | re.M)[1]
     config = re.sub(r" *http_config:.*\n", "", config).replace("2586", str(port))
@@ -400,9 +423,11 @@ def test_ntfy_accepts_hostile_alerts_with_the_documented_receiver():
     post_alerts(server.port, *groups[1], *groups[50])
 
     def pushed(count):
-        lines = call(port, "GET", "/alerts/json?poll=1")[2].splitlines()
+        lines = call(port, "GET", "/alerts/json?poll=1").body.splitlines()
         return [json.loads(line) for line in lines if b"[FIRING:%d]" % count in line]
 
     for count in groups:
-        actions = wait_for("a push", lambda count=count: pushed(count), 30, 0.1)[0]["actions"]
+        actions = wait_for("a push", lambda count=count: pushed(count), deadline=30, every=0.1)[0][
+            "actions"
+        ]
         assert [action["label"] for action in actions] == ["Acknowledge", "Runbook", "Silence"]

@@ -17,13 +17,16 @@ from shipping_test import make_data, server
 
 pytestmark = pytest.mark.long
 
-USER, PASSWORD, REGION = "tocsin", "a+secret/of=some-length", "eu-north-9"
+USER = "tocsin"
+PASSWORD = "a+secret/of=some-length"
+REGION = "eu-north-9"
 
 
 class Minio(Process):
     def __init__(self, tls):
         require_program("minio")
-        certs, address = certificate() if tls else scratch(), f"127.0.0.1:{free_port()}"
+        certs = certificate() if tls else scratch()
+        address = f"127.0.0.1:{free_port()}"
         self.url = f"http{'s' * tls}://{address}/metrics"
         self.config = {
             "bucket": "metrics",
@@ -92,7 +95,7 @@ def there_and_back(tls, **more):
     assert (
         sum(
             not b["marks"]
-            for b in json.loads(run([TOCSINCTL, "-o", "json", "bucket", "ls", bucket])[1])
+            for b in json.loads(run([TOCSINCTL, "-o", "json", "bucket", "ls", bucket]).stdout)
         )
         == 3
     )

@@ -36,7 +36,8 @@ class Target(HttpServer):
 
     class Handler(HttpHandler):
         def do_GET(self):
-            target, replica = self.server, int(self.path.rpartition("=")[2])
+            target = self.server
+            replica = int(self.path.rpartition("=")[2])
             target.scrapes[replica] += 1
             if target.fails(replica, target.scrapes[replica]):
                 self.respond(503)
@@ -53,7 +54,7 @@ class Target(HttpServer):
 
     def wait_for_scrapes(self, count):
         wanted = self.scrapes[0] + count
-        wait_for(f"{count} scrapes", lambda: self.scrapes[0] >= wanted, 60, 0.1)
+        wait_for(f"{count} scrapes", lambda: self.scrapes[0] >= wanted, deadline=60, every=0.1)
 
 
 class Deployment:
@@ -81,23 +82,39 @@ class Deployment:
         Cluster.wait_whole(self)
 
     def notified(self, name="DiskFull"):
-        return [b["status"] for b in self.sink.bodies() if b["groupLabels"]["alertname"] == name]
+        return [
+            body["status"]
+            for body in self.sink.bodies()
+            if body["groupLabels"]["alertname"] == name
+        ]
 
     def wait_for_notifications(self, *statuses, name="DiskFull"):
-        wait_for(f"{name}: {statuses}", lambda: len(self.notified(name)) >= len(statuses), 60, 0.1)
+        wait_for(
+            f"{name}: {statuses}",
+            lambda: len(self.notified(name)) >= len(statuses),
+            deadline=60,
+            every=0.1,
+        )
         assert self.notified(name) == list(statuses)
 
     def wait_for_rule_states(self, *states):
         def rule_states():
             return tuple(disk_rule(node)["state"] for node in self.nodes)
 
-        wait_for(f"the rule states {states}", lambda: rule_states() == states, 60, 0.1)
+        wait_for(
+            f"the rule states {states}", lambda: rule_states() == states, deadline=60, every=0.1
+        )
 
     def wait_for_cause(self, path):
         """Waits until the response of every replica names the target."""
         cause = f"because the scrape of {self.target.address} (job node) failed"
         for node in self.nodes:
-            wait_for(cause, lambda n=node: cause in json.dumps(get_json(n.port, path)), 30, 0.1)
+            wait_for(
+                cause,
+                lambda n=node: cause in json.dumps(get_json(n.port, path)),
+                deadline=30,
+                every=0.1,
+            )
 
 
 WHY = "/api/v2/tocsin/why?filter=alertname=DiskFull"
@@ -144,7 +161,8 @@ def test_failed_scrape_without_the_flag_resolves_and_is_explained():
         d.wait_for_cause(WHY)
         d.wait_for_cause(EVENTS)
         [missing] = disk_rule(d.nodes[0])["missingData"]
-        assert missing["labels"]["instance"] == d.target.address and "heldUntil" not in missing
+        assert missing["labels"]["instance"] == d.target.address
+        assert "heldUntil" not in missing
 
 
 def test_held_alert_is_stale_until_its_target_returns():
@@ -152,14 +170,24 @@ def test_held_alert_is_stale_until_its_target_returns():
         port = d.nodes[0].port
         d.wait_for_notifications("firing")
         d.target.fail_for(0)
-        wait_for("a stale alert", lambda: samples(port)["tocsin_alerts_stale"] == 1, 60, 0.2)
+        wait_for(
+            "a stale alert",
+            lambda: samples(port)["tocsin_alerts_stale"] == 1,
+            deadline=60,
+            every=0.2,
+        )
         [member] = get_json(port, "/api/v2/tocsin/incident?filter=alertname=DiskFull")["members"]
         assert member["staleUntil"] > rfc3339(time.time() + 3000)
         assert not get_json(port, "/api/v2/alerts?filter=alertname=DiskFull")
         d.target.wait_for_scrapes(3)
 
         d.target.fail_for()
-        wait_for("no stale alert", lambda: samples(port)["tocsin_alerts_stale"] == 0, 60, 0.2)
+        wait_for(
+            "no stale alert",
+            lambda: samples(port)["tocsin_alerts_stale"] == 0,
+            deadline=60,
+            every=0.2,
+        )
         d.target.wait_for_scrapes(3)
         assert d.notified() == ["firing"]
 

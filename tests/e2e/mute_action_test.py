@@ -21,7 +21,7 @@ def ctl(node, *arguments):
 
 
 def wait_explained(node, matcher, text):
-    wait_for(text, lambda: text in ctl(node, "alert", "why", matcher)[1], 30, 0.2)
+    wait_for(text, lambda: text in ctl(node, "alert", "why", matcher)[1], deadline=30, every=0.2)
 
 
 def test_cluster_resolves_silenced_alert_once_after_sender_dies():
@@ -30,10 +30,11 @@ def test_cluster_resolves_silenced_alert_once_after_sender_dies():
     sender, *others = sorted(cluster.nodes, key=lambda n: n.status()["name"])
     cluster.fire(["Before", "After"])
     cluster.expect_once(["Before", "After"], quiet=0)
+
     for name in "Before", "After", "Unnotified":
         post_silence(sender.port, silence({"alertname": name}))
     for node in others:
-        wait_for("the silences replicate", lambda n=node: len(n.silences()) == 3, 30)
+        wait_for("the silences replicate", lambda n=node: len(n.silences()) == 3, deadline=30)
         wait_explained(node, "After", "gets the resolution even while the alert is muted")
 
     cluster.fire(["Unnotified"])
@@ -47,7 +48,8 @@ def test_cluster_resolves_silenced_alert_once_after_sender_dies():
 
 def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
     sink = Sink()
-    extensions, proposed = tmp_path / "extensions.yml", tmp_path / "proposed.yml"
+    extensions = tmp_path / "extensions.yml"
+    proposed = tmp_path / "proposed.yml"
     extensions.write_text("receivers: [{name: pager, %s}]" % ACTION)
     server = Server(CONFIG % (sink.url, ""), extra=[f"--config.extensions-file={extensions}"])
     started = time.time()
@@ -58,9 +60,13 @@ def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
 
     proposed.write_text(CONFIG % (sink.url, "mute_action: ignore"))
     code, out, _ = ctl(server, "config", "diff", str(proposed))
-    assert code == 1 and "2 of 2 alerts would be routed differently" in out
-    assert "pager [changed]" in out and 'host="a"' in out and 'host="b"' in out
+    assert code == 1
+    assert "2 of 2 alerts would be routed differently" in out
+    assert "pager [changed]" in out
+    assert 'host="a"' in out
+    assert 'host="b"' in out
     assert "webhook[0]: mute_action removed (was send_resolved_when_muted)" in out
+
     proposed.write_text(CONFIG % (sink.url, ACTION))
     assert ctl(server, "config", "diff", str(proposed))[0] == 0
 
@@ -73,7 +79,7 @@ def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
     server.wait_ready()
 
     post_alerts(server.port, alert("Disk", {"host": "a"}, starts=started, ends=time.time()))
-    [body] = wait_for("the resolution", lambda: sink.bodies()[pages:], 30)
+    [body] = wait_for("the resolution", lambda: sink.bodies()[pages:], deadline=30)
     assert [a["status"] for a in body["alerts"]] == ["resolved", "resolved"]
 
 

@@ -28,7 +28,9 @@ class NetNode(Node):
         self.peers, self.resolv = peers, resolv
 
     def begin(self, wait=True, **kept):
-        peers = self.peers or [f"{n.host}:{PORT}" for n in self.cluster.nodes if n is not self]
+        peers = self.peers or [
+            f"{node.host}:{PORT}" for node in self.cluster.nodes if node is not self
+        ]
         flags = [
             "--cluster.settle-timeout=10s",
             f"--cluster.peer-timeout={self.cluster.peer_timeout}s",
@@ -82,7 +84,7 @@ class NetCluster(Cluster):
         for node in self.nodes:
             node.begin()
         for node in self.nodes:
-            wait_for(f"{node.name} answers", node.status, 15, 0.1)
+            wait_for(f"{node.name} answers", node.status, deadline=15, every=0.1)
         self.wait_whole()
 
     def fire(self, names, to=None, ends=None):

@@ -17,7 +17,11 @@ from harness import require_program, run, scratch
 
 NAMES = "/run/netns"
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
-MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_PRIVATE = 1, 32, 4096, 16384, 1 << 18
+MS_RDONLY = 1
+MS_REMOUNT = 32
+MS_BIND = 4096
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -47,13 +51,16 @@ class Network:
         if os.geteuid():
             pytest.skip("network namespaces need root")
         Network.made += 1
-        self.net, self.bridge, self.spaces = net, f"tcs{os.getpid() % 100000}x{Network.made}", []
+        self.net = net
+        self.bridge = f"tcs{os.getpid() % 100000}x{Network.made}"
+        self.spaces = []
         atexit.register(self.close)
         ip("link", "add", self.bridge, "type", "bridge")
         ip("addr", "add", f"{net}.1/24", "dev", self.bridge)
         ip("link", "set", self.bridge, "up")
         for i in range(count):
-            space, link = f"{self.bridge}n{i}", f"v{os.getpid() % 100000}x{Network.made}x{i}"
+            space = f"{self.bridge}n{i}"
+            link = f"v{os.getpid() % 100000}x{Network.made}x{i}"
             self.spaces.append(space)
             ip("netns", "add", space)
             ip("link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", space)
@@ -74,7 +81,7 @@ class Network:
         text = "flush ruleset\n"
         if rules:
             text += "table inet t {\n chain in {\n type filter hook input priority 0;\n"
-            text += "".join(f"{r} drop\n" for r in rules) + " }\n}\n"
+            text += "".join(f"{rule} drop\n" for rule in rules) + " }\n}\n"
         done = subprocess.run(
             ["nft", "-f", "-"],
             input=text,

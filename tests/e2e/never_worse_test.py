@@ -81,11 +81,13 @@ def status_field(pid, name):
 
 
 def statuses(sink, name):
-    return [b["status"] for b in sink.bodies() if b["groupLabels"]["alertname"] == name]
+    return [body["status"] for body in sink.bodies() if body["groupLabels"]["alertname"] == name]
 
 
 def wait_for_notification(sink, name, status="firing"):
-    wait_for(f"{name} is {status}", lambda: status in statuses(sink, name), PATIENCE, 0.1)
+    wait_for(
+        f"{name} is {status}", lambda: status in statuses(sink, name), deadline=PATIENCE, every=0.1
+    )
 
 
 def expect_page(sink, servers, name):
@@ -108,22 +110,32 @@ def test_metrics_overload_on_all_replicas_stays_within_the_memory_limit():
     series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 500) for i in range(10000))
     huge = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 240 * 1024, 1)
     targets.pages["exploding"] = lambda: series.replace(b"@", b"%d" % next(scrapes))
-    for r in replicas:
+    for replica in replicas:
         shedding = 'tocsin_load_shedding{work="series"}'
-        wait_for("rejected series", lambda: samples(r.port)[shedding], PATIENCE, 0.5)
+        wait_for(
+            "rejected series", lambda: samples(replica.port)[shedding], deadline=PATIENCE, every=0.5
+        )
     targets.pages["huge"] = lambda: huge
-    for r in replicas:
+    for replica in replicas:
         shedding = 'tocsin_load_shedding{work="scrapes"}'
-        wait_for("a rejected scrape", lambda: samples(r.port)[shedding], PATIENCE, 0.5)
-        assert call(r.port, "GET", "/api/v1/query?query=" + EXPENSIVE, timeout=PATIENCE)[0] == 422
+        wait_for(
+            "a rejected scrape",
+            lambda: samples(replica.port)[shedding],
+            deadline=PATIENCE,
+            every=0.5,
+        )
+        assert (
+            call(replica.port, "GET", "/api/v1/query?query=" + EXPENSIVE, timeout=PATIENCE).status
+            == 422
+        )
 
     targets.pages["healthy"] = lambda: b"trouble 1\n"
     wait_for_notification(sink, "Trouble")
     expect_page(sink, replicas, "External")
     wait_for_notification(sink, "TocsinLoadShedding")
     assert not statuses(sink, "TocsinMetricsProcessDown")
-    for r in replicas:
-        r.assert_within_limit()
+    for replica in replicas:
+        replica.assert_within_limit()
 
 
 @pytest.mark.long
@@ -137,7 +149,7 @@ def test_million_alerts_stay_within_the_memory_limit():
     for i in range(1000):
         body = batch.replace("@", str(i))
         headers = {"Content-Type": "application/json"}
-        assert call(server.port, "POST", "/api/v2/alerts", body, headers)[0] in (200, 429)
+        assert call(server.port, "POST", "/api/v2/alerts", body, headers).status in (200, 429)
         if i == 500:
             post_alerts(server.port, alert("External"))
             targets.pages["healthy"] = lambda: b"trouble 1\n"
@@ -172,7 +184,7 @@ def test_full_volume_in_combined_mode_is_reported_and_notifies_across_a_restart(
         disk.fill()
         wait_for_notification(sink, "TocsinDiskNearlyFull")
         expect_page(sink, [server], "BeforeRestart")
-        assert call(server.port, "GET", "/-/ready")[0] == 200
+        assert call(server.port, "GET", "/-/ready").status == 200
 
         server.kill()
         server = Server(text, storage=disk.path)
@@ -182,7 +194,8 @@ def test_full_volume_in_combined_mode_is_reported_and_notifies_across_a_restart(
 
 @pytest.mark.long
 def test_alert_resolved_during_a_restart_is_not_notified_again():
-    sink, addresses = Sink(), [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    sink = Sink()
+    addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     flags = [*(f"--cluster.peer={a}" for a in addresses), "--cluster.peer-timeout=1s"]
     first, *others = [Server(config(sink), cluster=a, extra=flags) for a in addresses]
     began = time.time()
@@ -206,7 +219,8 @@ def test_alert_resolved_during_a_restart_is_not_notified_again():
 
 @pytest.mark.long
 def test_dns_outage_for_many_targets_starts_a_bounded_pool():
-    sink, address = Sink(), f"127.58.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    sink = Sink()
+    address = f"127.58.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = Path(scratch(), "resolv.conf")
     resolv.write_text(f"nameserver {address}\nsearch a.test b.test c.test\noptions ndots:5\n")
     private_resolv = mounting(resolv, "/etc/resolv.conf")

@@ -44,12 +44,14 @@ def test_replicas_agree_after_downtime_and_disk_loss():
             return figures(node, "notifications", "firings", "flaps", "acks") == wanted
 
         for node in filter(Node.alive, cluster.nodes):
-            wait_for(f"{alerts} on {node.name}", lambda n=node: agrees(n), 90, 0.1)
+            wait_for(f"{alerts} on {node.name}", lambda n=node: agrees(n), deadline=90, every=0.1)
 
     def notify(name, status):
         before = len(sink.bodies())
         post_alerts(first.port, alert(name, ends=time.time() if status == "resolved" else None))
-        wait_for(status, lambda: any(b["status"] == status for b in sink.bodies()[before:]), 90)
+        wait_for(
+            status, lambda: any(b["status"] == status for b in sink.bodies()[before:]), deadline=90
+        )
 
     notify("Steady", "firing")
     expect({"Steady": [1, 0, 0]})
@@ -72,7 +74,8 @@ def test_replicas_agree_after_downtime_and_disk_loss():
     assert len({report(node)["total"]["medianAckMs"] for node in cluster.nodes}) == 1
 
     lines = ctl_alert(stopped, "top", "--since=30d", "--sort=flaps", "--limit=1")[0].splitlines()
-    assert lines[0].startswith("Period: from ") and "less than the requested 30d" in lines[1]
+    assert lines[0].startswith("Period: from ")
+    assert "less than the requested 30d" in lines[1]
     row = next(line.split() for line in lines if line.startswith("Flaky"))
     assert row[2:7] == ["0", "2", "1", "0", "-"]
     assert "Showing 1 of 2; raise --limit to list more." in lines
@@ -93,15 +96,18 @@ def test_full_history_is_reported_and_events_are_paged():
     config = "route: {receiver: r, group_wait: 1h}\nreceivers: [{name: r}]\n"
     server = Server(config, extra=["--history.max-size=1MiB"])
     post_alerts(server.port, *[alert("Small", {"n": str(n)}) for n in range(5100)])
-    wait_for("the events", lambda: report(server)["total"]["firings"] == 5100, 60)
+    wait_for("the events", lambda: report(server)["total"]["firings"] == 5100, deadline=60)
 
     out, err = ctl_alert(server, "history", "Small", "--limit=5100", "-o", "json")
     assert sorted(int(event["labels"]["n"]) for event in json.loads(out)) == list(range(5100))
-    assert "older events" not in err and "older events" in ctl_alert(server, "history")[1]
+    assert "older events" not in err
+    assert "older events" in ctl_alert(server, "history")[1]
     assert "the history is full" not in ctl_alert(server, "top")[0]
 
     post_storm(server, 3000)
-    wait_for("the notice", lambda: "the history is full" in ctl_alert(server, "top")[0], 60)
+    wait_for(
+        "the notice", lambda: "the history is full" in ctl_alert(server, "top")[0], deadline=60
+    )
 
     # These alerts still fire, although their events have been dropped.
     assert (
@@ -113,7 +119,11 @@ def test_filtered_report_says_that_it_may_lack_a_large_notification():
     server = Server(NOISE_CONFIG % Sink().url)
     others = [alert("Down", {"n": str(n), "team": "web"}) for n in range(200)]
     post_alerts(server.port, *others, alert("Down", {"n": "last", "team": "pay"}))
-    wait_for("the notification", lambda: report(server, "filter=team=pay")["partlyAttributed"], 60)
+    wait_for(
+        "the notification",
+        lambda: report(server, "filter=team=pay")["partlyAttributed"],
+        deadline=60,
+    )
     for flags in ([], ["--receiver=pager"]):
         assert "may be too low" in ctl_alert(server, "top", "team=pay", *flags)[0]
 
@@ -123,15 +133,16 @@ def test_storm_keeps_earlier_events_with_default_flags():
     sink = Sink()
     server = Server(NOISE_CONFIG % sink.url)
     post_alerts(server.port, alert("Before"))
-    wait_for("the first notification", sink.bodies, 60)
+    wait_for("the first notification", sink.bodies, deadline=60)
     post_storm(server, 20_000)
-    wait_for("the storm", lambda: len(sink.bodies()) > 2000, 300, 0.5)
+    wait_for("the storm", lambda: len(sink.bodies()) > 2000, deadline=300, every=0.5)
     post_storm(server, 20_000, ends=time.time())
-    wait_for("its end", lambda: len(sink.bodies()) > 4000, 300, 0.5)
+    wait_for("its end", lambda: len(sink.bodies()) > 4000, deadline=300, every=0.5)
 
     server.stop()
     server = Server(NOISE_CONFIG % sink.url, storage=server.directory)
     found = report(server, "sort=firing-time")
-    assert found["total"]["firings"] == 20_001 and found["alerts"]["count"] == 2001
+    assert found["total"]["firings"] == 20_001
+    assert found["alerts"]["count"] == 2001
     before = found["alerts"]["rows"][0]
     assert (before["name"], before["firings"], before["notifications"]) == ("Before", 1, 1)

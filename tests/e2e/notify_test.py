@@ -65,25 +65,28 @@ def test_webhook_gets_one_firing_and_one_resolved_notification():
     a["generatorURL"] = "http://prometheus.example/graph?g0.expr=up+%3D%3D+0"
     post_alerts(server.port, a, b)
     wait_for("the firing call", lambda: sink.calls)
+
     for x in (a, b):
         x["endsAt"] = rfc3339(time.time() - 1)
     post_alerts(server.port, a, b)
     wait_for("the resolved call", lambda: len(sink.calls) >= 2)
+
     # The second alert is notified two intervals later. Any further notification for the first alert
     # would have arrived by then.
     post_alerts(server.port, alert("Marker", {"to": "hook"}))
     wait_for(
         "the marker", lambda: any(x["groupLabels"]["alertname"] == "Marker" for x in sink.bodies())
     )
+
     time.sleep(1.5)  # Nothing more may be notified in the next group interval.
     notified = [(x["status"], x["groupLabels"]["alertname"]) for x in sink.bodies()]
     assert notified == [("firing", "Down"), ("resolved", "Down"), ("firing", "Marker")], notified
+
     _, path, headers, _ = sink.calls[0]
-    assert (
-        path == "/"
-        and headers["Content-Type"] == "application/json"
-        and headers["User-Agent"] == "Alertmanager/0.35.0"
-    ), headers
+    assert path == "/", headers
+    assert headers["Content-Type"] == "application/json", headers
+    assert headers["User-Agent"] == "Alertmanager/0.35.0", headers
+
     fired, resolved = sink.bodies()[:2]
     common = {"alertname": "Down", **labels}
     group_key = '{}/{to="hook"}:{alertname="Down"}'
@@ -101,6 +104,7 @@ def test_webhook_gets_one_firing_and_one_resolved_notification():
         "truncatedAlerts": 0,
     }, fired
     assert [x["labels"]["instance"] for x in fired["alerts"]] == ["a", "b"]
+
     first = fired["alerts"][0]
     assert set(first) == {
         "status",
@@ -111,26 +115,18 @@ def test_webhook_gets_one_firing_and_one_resolved_notification():
         "generatorURL",
         "fingerprint",
     }, first
-    assert (
-        first["status"] == "firing"
-        and first["labels"] == a["labels"]
-        and first["annotations"] == a["annotations"]
-    ), first
-    assert first["endsAt"] == "0001-01-01T00:00:00Z" and first["startsAt"].startswith(
-        a["startsAt"][:19]
-    ), first
-    assert first["generatorURL"] == a["generatorURL"] and re.fullmatch(
-        r"[0-9a-f]{16}", first["fingerprint"]
-    ), first
-    assert (
-        resolved["status"] == "resolved"
-        and resolved["notification_reason"] == "all alerts resolved"
-    ), resolved
+    assert first["status"] == "firing", first
+    assert first["labels"] == a["labels"], first
+    assert first["annotations"] == a["annotations"], first
+    assert first["endsAt"] == "0001-01-01T00:00:00Z", first
+    assert first["startsAt"].startswith(a["startsAt"][:19]), first
+    assert first["generatorURL"] == a["generatorURL"], first
+    assert re.fullmatch(r"[0-9a-f]{16}", first["fingerprint"]), first
+    assert resolved["status"] == "resolved", resolved
+    assert resolved["notification_reason"] == "all alerts resolved", resolved
     assert [x["status"] for x in resolved["alerts"]] == ["resolved"] * 2
-    assert (
-        resolved["alerts"][0]["endsAt"].startswith(a["endsAt"][:19])
-        and resolved["groupKey"] == group_key
-    )
+    assert resolved["alerts"][0]["endsAt"].startswith(a["endsAt"][:19])
+    assert resolved["groupKey"] == group_key
     assert [x["fingerprint"] for x in resolved["alerts"]] == [
         x["fingerprint"] for x in fired["alerts"]
     ]
@@ -140,20 +136,20 @@ def test_recovered_receiver_is_notified_once_per_group():
     sink = Sink(respond=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
-    wait_for("the notification", lambda: len(sink.calls) >= 4, 20)
+    wait_for("the notification", lambda: len(sink.calls) >= 4, deadline=20)
     wait_for("and counted", lambda: count(server, "notification_requests_total", "hook") == 4)
+
     time.sleep(2.5)  # Nothing more may be sent in two further group intervals.
     assert len(sink.calls) == 4, len(sink.calls)
     assert len({body for _, _, _, body in sink.calls}) == 1, "every attempt says the same"
     assert count(server, "notifications_total", "hook") == 1
     assert count(server, "notification_requests_failed_total", "hook") == 3
     assert count(server, "notifications_failed_total", "hook", "serverError") == 0
+
     waits = [b[0] - a[0] for a, b in zip(sink.calls, sink.calls[1:])]
     assert all(0.2 < w < 3 for w in waits), waits
-    assert (
-        "Notify success" in server.output()
-        and server.output().count("Notify attempt failed, will retry later") == 1
-    )
+    assert "Notify success" in server.output()
+    assert server.output().count("Notify attempt failed, will retry later") == 1
 
 
 def test_receiver_outage_ends_with_one_message_per_group():
@@ -162,7 +158,12 @@ def test_receiver_outage_ends_with_one_message_per_group():
     sink = Sink(respond=lambda n, path, body: 503 if down.is_set() else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, *[alert(f"G{i}", {"to": "hook"}) for i in range(50)])
-    wait_for("every group was tried", lambda: len({body for _, _, _, body in sink.calls}) >= 50, 20)
+    wait_for(
+        "every group was tried",
+        lambda: len({body for _, _, _, body in sink.calls}) >= 50,
+        deadline=20,
+    )
+
     post_alerts(
         server.port, *[alert(f"G{i}", {"to": "hook"}, ends=time.time() - 1) for i in range(10)]
     )
@@ -175,7 +176,7 @@ def test_receiver_outage_ends_with_one_message_per_group():
             names = [json.loads(c[3])["groupLabels"]["alertname"] for c in sink.calls[before:]]
         return {n for n in names} >= {f"G{i}" for i in range(10, 50)} and names
 
-    wait_for("the groups that still fire", delivered, 60)
+    wait_for("the groups that still fire", delivered, deadline=60)
     time.sleep(2.5)  # No duplicate may arrive in two further group intervals.
     with sink.lock:
         after = [json.loads(c[3]) for c in sink.calls[before:]]
@@ -327,17 +328,17 @@ def test_each_receiver_response_is_retried_and_counted_correctly():
     )
     base = resident_mb(server)
     post_alerts(server.port, *[alert(f"To-{name}", {"to": name}) for name, _ in receivers])
-    most, flushed = (
-        base,
-        time.monotonic() + 9.5,
-    )  # The next flush, which retries everything, comes later.
+    # The next flush, which retries everything, comes later.
+    most = base
+    flushed = time.monotonic() + 9.5
     end = flushed + 2
     while time.monotonic() < end:
         most = max(most, resident_mb(server))
         time.sleep(0.05)  # The sampling interval.
     got, problems = samples(server.port), []
     for path, _, retried, reason in OUTCOMES:
-        name, calls = receiver_of(path), sink.count("/" + path, flushed)
+        name = receiver_of(path)
+        calls = sink.count("/" + path, flushed)
         if (calls > 1) != retried or calls == 0:
             problems.append(f"{path}: {calls} calls, expected {'several' if retried else 'one'}")
         failed = {
@@ -368,10 +369,10 @@ def test_each_receiver_response_is_retried_and_counted_correctly():
             problems.append(f"redirect/{code}: landed as {[(c[1], len(c[2])) for c in landed]}")
     assert not problems, "\n".join(problems)
     assert most - base < 100, f"resident memory went from {base} to {most} MB"
+
     lines = server.output().splitlines()
-    assert any("<redacted>" in l for l in lines) and not any(sink.url in l for l in lines), (
-        "the URL is a secret"
-    )
+    assert any("<redacted>" in l for l in lines), "the URL is a secret"
+    assert not any(sink.url in l for l in lines), "the URL is a secret"
     assert max(len(l) for l in lines) < 10_000, "a log line contains a whole response"
     assert server.stop() == 0
 
@@ -395,29 +396,33 @@ class Blackhole:
 
 
 def test_dead_hosts_do_not_starve_other_receivers():
-    sink, holes = Sink(), [Blackhole(1024), Blackhole(0), Blackhole(1024)]
+    sink = Sink()
+    holes = [Blackhole(1024), Blackhole(0), Blackhole(1024)]
     # Two hosts absorb 300 groups. One stops accepting connections when its backlog is full.
     receivers = [(f"dead{i}", '{url: "%s"}' % hole.url) for i, hole in enumerate(holes)]
     receivers += [(f"live{i}", '{url: "%s%d"}' % (sink.url, i)) for i in range(50)]
     server = Server(routed(receivers))
     post_alerts(server.port, *[alert(f"D{i}", {"to": f"dead{i % 3}"}) for i in range(300)])
     wait_for("connections to all dead hosts", lambda: all(h.has_connection() for h in holes))
+
     began = time.time()
     post_alerts(
         server.port, *[alert(f"L{i}-{j}", {"to": f"live{i}"}) for i in range(50) for j in range(4)]
     )
-    wait_for("every living receiver", lambda: len(sink.calls) >= 200, 30)
+    wait_for("every healthy receiver", lambda: len(sink.calls) >= 200, deadline=30)
+
     took = max(c[0] for c in sink.calls) - began
     assert len(sink.calls) == 200 and took < 5, (len(sink.calls), took)
     post_alerts(
         server.port,
         *[alert(f"L{i}-0", {"to": f"live{i}"}, ends=time.time() - 1) for i in range(50)],
     )
-    wait_for("every resolution", lambda: len(sink.calls) >= 250, 30)
+    wait_for("every resolution", lambda: len(sink.calls) >= 250, deadline=30)
+
     began = time.monotonic()
-    assert (
-        call(server.port, "GET", "/api/v2/alerts/groups")[0] == 200 and time.monotonic() - began < 2
-    )
+    assert call(server.port, "GET", "/api/v2/alerts/groups").status == 200
+    assert time.monotonic() - began < 2
+
     began = time.monotonic()
     assert server.stop() == 0 and time.monotonic() - began < 9
 
@@ -426,7 +431,7 @@ def test_failing_alert_group_does_not_delay_others_of_its_receiver():
     sink = Sink(respond=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, alert("Bad", {"to": "hook"}))
-    wait_for("it is tried twice", lambda: len(sink.calls) >= 2)
+    wait_for("a retry", lambda: len(sink.calls) >= 2)
     began = time.time()
     post_alerts(server.port, *[alert(f"Good{i}", {"to": "hook"}) for i in range(20)])
 
@@ -450,8 +455,7 @@ def test_failed_notification_is_sent_at_the_next_group_interval():
     wait_for("the count", lambda: count(server, "notifications_total", "hook") == 2)
     assert count(server, "notifications_failed_total", "hook", "clientError") == 1
     assert 0.8 < sink.calls[1][0] - sink.calls[0][0] < 5
+
     line = next(l for l in server.output().splitlines() if "Notify for alerts failed" in l)
-    assert (
-        "level=ERROR" in line
-        and "unrecoverable error after 1 attempts: unexpected status code 404" in line
-    ), line
+    assert "level=ERROR" in line, line
+    assert "unrecoverable error after 1 attempts: unexpected status code 404" in line, line

@@ -89,7 +89,8 @@ def test_sdk_deltas_add_up_to_its_cumulative_values():
 
 def test_deltas_of_two_processes_are_each_added_once():
     flags = ["--web.enable-otlp-receiver", "--enable-feature=otlp-deltatocumulative"]
-    store, base = Store(TOCSIN, scratch(), extra=flags), int(time.time()) - 60
+    store = Store(TOCSIN, scratch(), extra=flags)
+    base = int(time.time()) - 60
 
     def export(pid, start, end, count):
         """Sends one delta and returns the total."""
@@ -103,7 +104,7 @@ def test_deltas_of_two_processes_are_each_added_once():
         metric = {"name": "sold", "sum": {"aggregationTemporality": 1, "dataPoints": [point]}}
         group = {"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [metric]}]}
         assert (
-            call(store.port, "POST", "/api/v1/otlp/v1/metrics", {"resourceMetrics": [group]})[0]
+            call(store.port, "POST", "/api/v1/otlp/v1/metrics", {"resourceMetrics": [group]}).status
             == 200
         )
         return current_values(store)[("__name__", "sold"), ("job", "shop")]

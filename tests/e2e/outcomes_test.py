@@ -56,14 +56,21 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     post(cluster.nodes, "Outage", "Delivered", starts=time.time())
     for replica in replicas:
         attempts = 'alertmanager_notification_requests_failed_total{integration="webhook"}'
-        wait_for("a failure", lambda r=replica: samples(r.port)[attempts] > 0, 60, 0.1)
-        wait_for("the delivery", lambda r=replica: counted(r, "pager", "notified") == 1, 60, 0.1)
+        wait_for(
+            "a failure", lambda r=replica: samples(r.port)[attempts] > 0, deadline=60, every=0.1
+        )
+        wait_for(
+            "the delivery",
+            lambda r=replica: counted(r, "pager", "notified") == 1,
+            deadline=60,
+            every=0.1,
+        )
     post(cluster.nodes, "Brief")
     post(cluster.nodes, "Brief", "Outage", "Delivered", ends=time.time())
 
     expected = [("Brief", "missed"), ("Outage", "missed")]
     for replica in replicas:
-        wait_for("both outcomes", lambda r=replica: missed(r) == expected, 120, 0.5)
+        wait_for("both outcomes", lambda r=replica: missed(r) == expected, deadline=120, every=0.5)
         assert counted(replica, "down", "missed") == counted(replica, "pager", "notified") == 1
         out = ctl(replica, "alert", "history", "--missed")
         assert "400" in out and "before the next flush" in out and "Delivered" not in out, out
@@ -73,7 +80,9 @@ def test_missed_incidents_are_listed_on_every_replica(first):
     replica = replicas[-1]
     replica.stop()
     replica.restart()
-    wait_for("the outcomes after a restart", lambda: missed(replica) == expected, 60, 0.5)
+    wait_for(
+        "the outcomes after a restart", lambda: missed(replica) == expected, deadline=60, every=0.5
+    )
 
 
 def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
@@ -84,7 +93,7 @@ def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
     post([server], "Outage", ends=time.time())
 
     warnings = lambda: [body for body in sink.bodies() if body["receiver"] == "pager"]
-    (warning,) = wait_for("the warning", warnings, 60, 0.1)[0]["alerts"]
+    (warning,) = wait_for("the warning", warnings, deadline=60, every=0.1)[0]["alerts"]
     assert warning["labels"] == {
         "alertname": "TocsinNotificationsFailing",
         "receiver": "down",
@@ -127,7 +136,12 @@ def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
     post(cluster.nodes, "DiskFull", starts=time.time())
     why = lambda node: get_json(node.port, "/api/v2/tocsin/why?filter=alertname=DiskFull")[0]
     for node in cluster.nodes:
-        wait_for("all results", lambda n=node: why(n)["summary"].count("[0] ") == 4, 60, 0.1)
+        wait_for(
+            "all results",
+            lambda n=node: why(n)["summary"].count("[0] ") == 4,
+            deadline=60,
+            every=0.1,
+        )
 
     post(cluster.nodes, "DiskFull", ends=time.time())
 
@@ -159,7 +173,7 @@ def test_reload_removes_only_the_series_of_removed_receivers():
     def reload(name):
         with open(server.config_path, "w", encoding="ascii") as f:
             f.write(config(name, webhooks=1))
-        assert call(server.port, "POST", "/-/reload")[0] == 200
+        assert call(server.port, "POST", "/-/reload").status == 200
 
     def values(name):
         return [n for series, n in samples(server.port).items() if f'receiver="{name}"' in series]

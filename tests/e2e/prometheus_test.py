@@ -55,19 +55,22 @@ def test_prometheus_alert_fires_and_resolves_once_each():
         ],
         name="prometheus",
     )
-    wait_for("the firing call", lambda: sink.bodies(), 60)
+    wait_for("the firing call", lambda: sink.bodies(), deadline=60)
 
     scraped = ScrapeTarget(b"up_really 1\n", port=target)
-    wait_for("the resolved call", lambda: len(sink.bodies()) >= 2, 60)
+    wait_for("the resolved call", lambda: len(sink.bodies()) >= 2, deadline=60)
     bodies = sink.bodies()
     assert [b["status"] for b in bodies] == ["firing", "resolved"], [b["status"] for b in bodies]
+
     fired = bodies[0]
     assert fired["version"] == "4" and fired["receiver"] == "hook", fired
     assert fired["groupKey"] == '{}:{alertname="TargetDown"}', fired["groupKey"]
     assert fired["groupLabels"] == {"alertname": "TargetDown"}
+
     alert = fired["alerts"][0]
     assert alert["labels"]["region"] == "test" and alert["labels"]["severity"] == "page", alert
     assert alert["annotations"]["summary"].endswith("is down")
-    assert alert["generatorURL"].startswith("http") and len(alert["fingerprint"]) == 16
+    assert alert["generatorURL"].startswith("http")
+    assert len(alert["fingerprint"]) == 16
     assert fired["notification_reason"] == "first notification"
     scraped.close()

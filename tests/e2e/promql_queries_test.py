@@ -60,7 +60,11 @@ class Store(Process):
             name="tocsin",
         )
         if wait:
-            wait_for("ready", lambda: call(self.port, "GET", "/-/ready", timeout=2)[0] == 200, 30)
+            wait_for(
+                "ready",
+                lambda: call(self.port, "GET", "/-/ready", timeout=2).status == 200,
+                deadline=30,
+            )
 
     def send_request(self, path, timeout=120, **params):
         status, _, body = call(
@@ -198,7 +202,7 @@ def test_hostile_queries_stay_within_limits():
     def heartbeat():
         while not stop.is_set():
             started = time.monotonic()
-            status = call(server.port, "GET", "/-/healthy", timeout=30)[0]
+            status = call(server.port, "GET", "/-/healthy", timeout=30).status
             lag.append((time.monotonic() - started, status))
             stop.wait(0.05)
 
@@ -219,14 +223,15 @@ def test_hostile_queries_stay_within_limits():
         beat.join()
     assert all(status == 200 for _, status in lag)
     assert max(t for t, _ in lag) < 5, max(t for t, _ in lag)
+
     peak = server.memory_mib("VmHWM")
     assert peak < 2048 + 1024, peak  # One query's limit, plus memory outside its arena.
-    wait_for("memory is given back", lambda: server.memory_mib() < before + 150, 10)
+    wait_for("memory is given back", lambda: server.memory_mib() < before + 150, deadline=10)
 
 
 def a_slow_query(server, **params):
     """Sends a query and leaves the connection open."""
-    s = socket.create_connection(("127.0.0.1", server.port))
+    connection = socket.create_connection(("127.0.0.1", server.port))
     body = urllib.parse.urlencode(
         {
             "query": "max_over_time(stddev_over_time(vector(time())[1h:1s])[60d:10s])",
@@ -234,11 +239,11 @@ def a_slow_query(server, **params):
             **params,
         }
     )
-    s.sendall(
+    connection.sendall(
         b"POST /api/v1/query HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
         b"Content-Length: %d\r\n\r\n%s" % (len(body), body.encode())
     )
-    return s
+    return connection
 
 
 def result_of(s, timeout=60):
@@ -267,11 +272,14 @@ def test_query_concurrency_limit_is_global():
     server = Store(few_series(), extra=["--query.max-concurrency=1", "--query.timeout=20s"])
     assert samples(server.port)["prometheus_engine_queries_concurrent_max"] == 1
     first = a_slow_query(server, timeout="3s")
-    wait_for("it runs", lambda: busy(server) == 1)
-    second, third = a_slow_query(server, timeout="1s"), a_slow_query(server)
-    wait_for("all are there", lambda: busy(server) == 3)
+    wait_for("the query to run", lambda: busy(server) == 1)
+
+    second = a_slow_query(server, timeout="1s")
+    third = a_slow_query(server)
+    wait_for("all three queries", lambda: busy(server) == 3)
+
     third.close()
-    wait_for("who has gone leaves the queue", lambda: busy(server) == 2, 2)
+    wait_for("the abandoned query to leave the queue", lambda: busy(server) == 2, deadline=2)
     started = time.monotonic()
     for s in (first, second):
         status, response = result_of(s)
@@ -289,6 +297,7 @@ def test_query_limits_come_from_the_flags():
     )
     status, response = server.send_request("query", query="x", time=BASE)
     assert status == 422 and "would load too many samples" in response["error"], response
+
     status, response = server.send_request("query", query='x{i="n1"}', time=BASE + 9)
     assert len(response["data"]["result"]) == 1, response
     assert (
@@ -300,7 +309,8 @@ def test_query_active_at_crash_is_logged_at_next_start():
     server = Store(few_series())
     slow = a_slow_query(server)
     path = os.path.join(server.data, "queries.active")
-    wait_for("it is in the file", lambda: b"max_over_time" in open(path, "rb").read())
+    wait_for("the query to be in the file", lambda: b"max_over_time" in open(path, "rb").read())
+
     server.kill()
     slow.close()
     again = Store(server.data)
@@ -340,13 +350,14 @@ def test_queries_are_logged_to_the_configured_file():
         "path": "/api/v1/query",
     }, lines[0]
     assert lines[0]["stats"]["samples"]["totalQueryableSamples"] == 1, lines[0]
-    assert (
-        lines[1]["params"]["step"] == 15 and lines[1]["params"]["end"] == "2023-11-14T22:14:20.000Z"
-    )
+    assert lines[1]["params"]["step"] == 15
+    assert lines[1]["params"]["end"] == "2023-11-14T22:14:20.000Z"
     assert "many-to-many" in lines[2]["error"], lines[2]
+
     with open(server.config, "w", encoding="utf-8") as f:
         f.write(prometheus_config())
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
+
     server.send_request("query", query="2")
     assert samples(server.port)["prometheus_engine_query_log_enabled"] == 0
     assert len(open(log, encoding="utf-8").readlines()) == 3
@@ -360,9 +371,9 @@ def test_header_overrides_the_start_timestamp_feature():
     for flag, default in ((features, 0), (features + ",use-start-timestamps", 1)):
         server = Store(few_series(), extra=[flag])
         for headers, series in (({}, default), ({header: "true"}, 1), ({header: "false"}, 0)):
-            body = call(server.port, "GET", path, headers=headers)[2]
+            body = call(server.port, "GET", path, headers=headers).body
             assert len(json.loads(body)["data"]["result"]) == series, (flag, headers)
-        assert call(server.port, "GET", path, headers={header: "maybe"})[0] == 400
+        assert call(server.port, "GET", path, headers={header: "maybe"}).status == 400
 
 
 def test_anchored_modifier_needs_no_feature_flag():

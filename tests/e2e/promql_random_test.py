@@ -311,7 +311,8 @@ class Generator:
         op = self.r.choice(["+", "-", "*"] if exact else ["+", "-", "*", "/", "%", "^"])
         if op in ("%", "^", "*"):
             exact = True  # This function would amplify an error in the last digit.
-        left, right = self.vector(depth - 1, exact, inside), self.vector(depth - 1, exact, inside)
+        left = self.vector(depth - 1, exact, inside)
+        right = self.vector(depth - 1, exact, inside)
         if kind == 2:
             right = self.scalar(depth - 1, exact, inside)
             return f"({left} {op} {right})"
@@ -349,7 +350,8 @@ class Generator:
         kind = self.r.randrange(9)
         if kind == 0:
             inner = self.vector(depth - 1, exact, inside)
-            low, high = self.pick("0", "-3", "5"), self.pick("100", "1000050", "2")
+            low = self.pick("0", "-3", "5")
+            high = self.pick("100", "1000050", "2")
             return self.pick(
                 f"clamp({inner}, {low}, {high})",
                 f"clamp_min({inner}, {low})",
@@ -492,6 +494,7 @@ def test_random_queries_match_prometheus():
         timeout=120,
     )
     assert code == 0, err
+
     config = os.path.join(directory, "prometheus.yml")
     with open(config, "w", encoding="utf-8") as f:
         f.write("scrape_configs: []\n")
@@ -509,7 +512,11 @@ def test_random_queries_match_prometheus():
             ],
             name=name,
         )
-        wait_for(f"{name} ready", lambda: call(port, "GET", "/-/ready", timeout=2)[0] == 200, 60)
+        wait_for(
+            f"{name} ready",
+            lambda: call(port, "GET", "/-/ready", timeout=2).status == 200,
+            deadline=60,
+        )
         connections.append(http.client.HTTPConnection("127.0.0.1", port, timeout=60))
     differ = errors = empty = 0
     for n in range(COUNT):

@@ -17,10 +17,11 @@ from tsdb_lib import write_request
 pytestmark = pytest.mark.release
 
 PATIENCE = 60
+# The leak checker needs ptrace.
 SANDBOX = {
     "TOCSIN_SANDBOX": "true",
     "ASAN_OPTIONS": "detect_leaks=0",
-}  # The leak checker needs ptrace.
+}
 
 
 class CombinedServer:
@@ -29,7 +30,10 @@ class CombinedServer:
     """
 
     def __init__(self, *flags):
-        self.sink, self.data, self.map, self.flags = Sink(), scratch(), Path(scratch()), flags
+        self.sink = Sink()
+        self.data = scratch()
+        self.map = Path(scratch())
+        self.flags = flags
         for name in ("config.yml", "rules.yml"):
             (self.map / name).symlink_to("..data/" + name)
         self.configure()
@@ -78,7 +82,11 @@ class CombinedServer:
             cwd=self.data,
             **how,
         )
-        wait_for("the server", lambda: call(self.port, "GET", "/-/ready")[0] == 200, PATIENCE)
+        wait_for(
+            "the server",
+            lambda: call(self.port, "GET", "/-/ready").status == 200,
+            deadline=PATIENCE,
+        )
         return self
 
     def stop_with(self, signal_number):
@@ -93,13 +101,13 @@ class CombinedServer:
         body = write_request(
             [({"__name__": name}, [(int(time.time() * 1000), v)]) for name, v in values.items()]
         )
-        return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})[0]
+        return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"}).status
 
     def wait_for_notification(self, name):
         wait_for(
             "a page for " + name,
-            lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
-            PATIENCE,
+            lambda: any(body["groupLabels"]["alertname"] == name for body in self.sink.bodies()),
+            deadline=PATIENCE,
         )
 
 
@@ -134,74 +142,75 @@ def test_crash_dumps_no_core():
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
 
-    s = CombinedServer()
+    server = CombinedServer()
     for wanted in (True, False):
-        pid = s.start(
+        pid = server.start(
             preexec=allow_cores, env={"TOCSIN_CORE_DUMPS": str(wanted).lower()}
         ).process.pid
         assert int(Path(f"/proc/{pid}/coredump_filter").read_text(), 16) == wanted * int(
             Path("/proc/self/coredump_filter").read_text(), 16
         )
-        s.stop_with(signal.SIGKILL if wanted else signal.SIGABRT)
-    assert s.process.p.returncode == -signal.SIGABRT and not glob.glob(s.data + "/core*")
+        server.stop_with(signal.SIGKILL if wanted else signal.SIGABRT)
+    assert server.process.p.returncode == -signal.SIGABRT
+    assert not glob.glob(server.data + "/core*")
 
 
 # ---- the sandbox ----
 
 
 def test_sandboxed_config_reload_may_name_new_files():
-    s, endpoint = (
-        CombinedServer("--enable-feature=event-recorder").start(env=SANDBOX),
-        Path(scratch()),
-    )
-    if "landlock=true seccomp=true" not in s.process.output():
-        assert "so the sandbox does not" in s.process.output()
+    server = CombinedServer("--enable-feature=event-recorder").start(env=SANDBOX)
+    endpoint = Path(scratch())
+    if "landlock=true seccomp=true" not in server.process.output():
+        assert "so the sandbox does not" in server.process.output()
         pytest.skip("the kernel has no Landlock or no seccomp")
-    (endpoint / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
-    s.configure(
+    (endpoint / "url").write_text(server.sink.url.replace("127.0.0.1", "localhost"))
+    server.configure(
         None,
         {"query_log_file": f"{endpoint}/queries", "scrape_failure_log_file": f"{endpoint}/scrapes"},
         scrape_configs=[RecordingEndpoint(lambda _: (500, {}, "")).job("j")],
     )
-    s.reload()
+    server.reload()
     for name in ("queries", "scrapes"):
-        wait_for("the log of " + name, (endpoint / name).read_text, PATIENCE)
-    s.configure(
+        wait_for("the log of " + name, (endpoint / name).read_text, deadline=PATIENCE)
+
+    server.configure(
         {"url_file": f"{endpoint}/url"},
         event_recorder={"file_outputs": [{"path": f"{endpoint}/events"}]},
     )
-    s.reload()
-    s.configure(not_a_section=1)  # The active configuration applies, not the file on disk.
-    assert s.write(trouble=1) == 204
-    s.wait_for_notification("Trouble")
-    wait_for("the log of events", (endpoint / "events").read_text, PATIENCE)
+    server.reload()
+    server.configure(not_a_section=1)  # The active configuration applies, not the file on disk.
+    assert server.write(trouble=1) == 204
+
+    server.wait_for_notification("Trouble")
+    wait_for("the log of events", (endpoint / "events").read_text, deadline=PATIENCE)
     (endpoint / "events").rename(endpoint / "events.1")
-    post_alerts(s.port, alert("AfterRotation"))
-    wait_for("a new log of events", (endpoint / "events").read_text, PATIENCE)
-    assert call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[0] == 200
-    shutil.rmtree(s.data + "/store/snapshots")
-    os.symlink(endpoint, s.data + "/store/snapshots")
-    assert b"permission denied" in call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[2]
-    assert s.process.stop() == 0
+    post_alerts(server.port, alert("AfterRotation"))
+    wait_for("a new log of events", (endpoint / "events").read_text, deadline=PATIENCE)
+    assert call(server.port, "POST", "/api/v1/admin/tsdb/snapshot").status == 200
+
+    shutil.rmtree(server.data + "/store/snapshots")
+    os.symlink(endpoint, server.data + "/store/snapshots")
+    assert b"permission denied" in call(server.port, "POST", "/api/v1/admin/tsdb/snapshot").body
+    assert server.process.stop() == 0
 
 
 def test_missing_landlock_is_reported_and_server_runs():
     def old_kernel():
         """Makes system call 444 (landlock_create_ruleset) fail with ENOSYS."""
         steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7FFF0000)]
-        code, prctl = (
-            ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps)),
-            ctypes.CDLL(None).prctl,
-        )
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+        prctl = ctypes.CDLL(None).prctl
         no_new_privileges, set_seccomp = 38, 22
         prctl(no_new_privileges, *map(ctypes.c_long, (1, 0, 0, 0)))
         prctl(set_seccomp, ctypes.c_long(2), struct.pack("HP", len(steps), ctypes.addressof(code)))
 
     if platform.machine() not in ("x86_64", "aarch64"):
         pytest.skip("no filter for this processor")
-    s = CombinedServer().start(env=SANDBOX, preexec=old_kernel)
-    assert "Landlock is unavailable" in s.process.output() and s.write(trouble=1) == 204
-    s.wait_for_notification("Trouble")
+    server = CombinedServer().start(env=SANDBOX, preexec=old_kernel)
+    assert "Landlock is unavailable" in server.process.output()
+    assert server.write(trouble=1) == 204
+    server.wait_for_notification("Trouble")
     assert "sandbox" not in CombinedServer("--no-sandbox").start(env=SANDBOX).process.output()
 
 
@@ -209,28 +218,31 @@ def test_missing_landlock_is_reported_and_server_runs():
 
 
 def test_alert_labels_affect_only_templated_webhook_urls():
-    s, inner = CombinedServer().start(), Sink()
+    server, inner = CombinedServer().start(), Sink()
     post_alerts(
-        s.port,
+        server.port,
         {
             **alert("Plain", {"url": inner.url}, {"runbook_url": inner.url}),
             "generatorURL": inner.url,
         },
     )
-    s.wait_for_notification("Plain")
+    server.wait_for_notification("Plain")
     assert not inner.calls
-    s.configure(
+
+    server.configure(
         {"url": "{{ .CommonLabels.to }}", "http_config": {"authorization": {"credentials": "hush"}}}
     )
-    s.reload()
-    post_alerts(s.port, alert("Steered", {"to": inner.url}))
+    server.reload()
+    post_alerts(server.port, alert("Steered", {"to": inner.url}))
     assert (
-        wait_for("the call", lambda: inner.calls, PATIENCE)[0][2]["Authorization"] == "Bearer hush"
+        wait_for("the call", lambda: inner.calls, deadline=PATIENCE)[0][2]["Authorization"]
+        == "Bearer hush"
     )
 
 
 def test_discovery_response_controls_the_targets():
-    s, inner = CombinedServer(), RecordingEndpoint(lambda _: (200, {}, ""))
+    server = CombinedServer()
+    inner = RecordingEndpoint(lambda _: (200, {}, ""))
     groups = [
         {"targets": [inner.address], "labels": {"__metrics_path__": path}}
         for path in ("/admin", "/forbidden")
@@ -238,7 +250,7 @@ def test_discovery_response_controls_the_targets():
     registry = RecordingEndpoint(
         lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups))
     )
-    s.configure(
+    server.configure(
         scrape_configs=[
             {
                 "job_name": "j",
@@ -250,26 +262,27 @@ def test_discovery_response_controls_the_targets():
             }
         ]
     )
-    s.start()
-    wait_for("two scrapes", lambda: len(inner.requested) > 1, PATIENCE)
+    server.start()
+    wait_for("two scrapes", lambda: len(inner.requested) > 1, deadline=PATIENCE)
     assert set(inner.requested) == {("/admin", "Bearer hush")}
 
 
 def test_http_redirect_may_reach_any_address_but_only_by_http():
-    s, inner = CombinedServer(), RecordingEndpoint(lambda _: (200, {}, "private page\n"))
+    server = CombinedServer()
+    inner = RecordingEndpoint(lambda _: (200, {}, "private page\n"))
     places = {
         "http": f"http://{inner.address}/",
         "file": "file:///etc/passwd",
         "gopher": f"gopher://{inner.address}/",
     }
     target = RecordingEndpoint(lambda path: (302, {"Location": places[path[1:]]}, ""))
-    s.configure(scrape_configs=[target.job(name) for name in places])
-    s.start()
+    server.configure(scrape_configs=[target.job(name) for name in places])
+    server.start()
 
     def errors():
         return {
             t["scrapePool"]: t["lastError"]
-            for t in get_json(s.port, "/api/v1/targets")["data"]["activeTargets"]
+            for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]
         }
 
     for job, text in (
@@ -277,4 +290,4 @@ def test_http_redirect_may_reach_any_address_but_only_by_http():
         ("file", "unsupported protocol scheme"),
         ("gopher", "unsupported protocol scheme"),
     ):
-        wait_for(f"{job}: {text}", lambda: text in errors()[job], PATIENCE, 0.1)
+        wait_for(f"{job}: {text}", lambda: text in errors()[job], deadline=PATIENCE, every=0.1)

@@ -20,11 +20,13 @@ def field(number, value):
 
 def unsnappy(packed):
     """Decompresses a snappy block."""
-    out, at = bytearray(), next(i for i, byte in enumerate(packed) if byte < 0x80) + 1
+    out = bytearray()
+    at = next(i for i, byte in enumerate(packed) if byte < 0x80) + 1
     while at < len(packed):
         kind, n = packed[at] & 3, packed[at] >> 2
         width = (max(n - 59, 0), 1, 2, 4)[kind]
-        number, at = int.from_bytes(packed[at + 1 : at + 1 + width], "little"), at + 1 + width
+        number = int.from_bytes(packed[at + 1 : at + 1 + width], "little")
+        at = at + 1 + width
         if kind == 0:
             n = (number if width else n) + 1
             out, at = out + packed[at : at + n], at + n

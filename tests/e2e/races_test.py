@@ -152,7 +152,8 @@ class Fixture(HttpHandler):
 
 def cluster(directory, flags):
     fixture = HttpServer(Fixture)
-    web, gossip = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    web = [free_port() for _ in range(3)]
+    gossip = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     return [
         Server(
             CONFIG.format(
@@ -174,9 +175,9 @@ def cluster(directory, flags):
 def one_turn(replicas, n):
     now, one = time.time(), replicas[n % 3]
     if n % 5 == 0:
-        for r in replicas:
+        for replica in replicas:
             post_alerts(
-                r.port,
+                replica.port,
                 *[
                     alert(f"Sent{a % 3}", {"pod": f"p{a // 3}"}, ends=now + 40)
                     for a in range(2 * n, 2 * n + ALERTS)
@@ -210,9 +211,9 @@ def test_server_under_concurrent_load_has_no_data_races():
     )
 
     def read(n):
-        assert call(replicas[n % 3].port, "GET", PAGES[n % len(PAGES)], timeout=120)[0] == 200, (
-            PAGES[n % len(PAGES)]
-        )
+        assert (
+            call(replicas[n % 3].port, "GET", PAGES[n % len(PAGES)], timeout=120).status == 200
+        ), PAGES[n % len(PAGES)]
 
     def operate(n):
         path = (
@@ -220,7 +221,7 @@ def test_server_under_concurrent_load_has_no_data_races():
             if n % 4
             else f'/api/v1/admin/tsdb/delete_series?match[]={{code="50{n % 10}"}}'
         )
-        assert call(replicas[n % 3].port, "POST", path, timeout=120)[0] in (200, 204), path
+        assert call(replicas[n % 3].port, "POST", path, timeout=120).status in (200, 204), path
 
     def repeat(work, pause):
         for n in itertools.count():
@@ -230,7 +231,9 @@ def test_server_under_concurrent_load_has_no_data_races():
 
     def seen_enough():
         return Fixture.notified and all(
-            samples(r.port).get(name, 0) >= n for r in replicas for name, n in ENOUGH.items()
+            samples(replica.port).get(name, 0) >= n
+            for replica in replicas
+            for name, n in ENOUGH.items()
         )
 
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -247,14 +250,16 @@ def test_server_under_concurrent_load_has_no_data_races():
             wait_for(
                 "compactions, retention, remote write and notifications",
                 lambda: any(c.done() for c in clients) or seen_enough(),
-                400,
-                1,
+                deadline=400,
+                every=1,
             )
         finally:
             over.set()
-    for r in replicas:
-        assert r.stop(120) == 0, (
-            r.output().partition("WARNING: ThreadSanitizer")[2][:6000] or r.output()[-2000:]
+    for replica in replicas:
+        assert replica.stop(120) == 0, (
+            replica.output().partition("WARNING: ThreadSanitizer")[2][:6000]
+            or replica.output()[-2000:]
         )
+
     for client in clients:
         client.result()

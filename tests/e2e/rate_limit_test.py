@@ -48,7 +48,7 @@ def test_hundred_groups_pass_a_rate_limit():
     cluster = Cluster("tocsin", "tocsin", "tocsin", sink=sink, config=config)
     names = [f"limited{i}" for i in range(100)]
     cluster.fire(names)
-    wait_for("all groups", lambda: len(cluster.received()) == len(names), 90)
+    wait_for("all groups", lambda: len(cluster.received()) == len(names), deadline=90)
 
     # A peer's first attempt keeps its ordinary turn, so it can coincide with a retry.
     time.sleep(2 * cluster.peer_timeout + 1)

@@ -455,10 +455,8 @@ def difference(a, b, path=""):
 
 def test_every_receiver_integration_matches_debian_alertmanager():
     pair = Authority("capture").issue("any")
-    own, peer = (
-        ServerWithReceivers(None, "tocsin", pair),
-        ServerWithReceivers(PEER, "alertmanager", pair),
-    )
+    own = ServerWithReceivers(None, "tocsin", pair)
+    peer = ServerWithReceivers(PEER, "alertmanager", pair)
     now = int(time.time())
 
     def one(i, ends):
@@ -492,7 +490,7 @@ def test_every_receiver_integration_matches_debian_alertmanager():
         wait_for(
             f"{phase}: the peer's requests",
             lambda: all(peer.counts()[k] > seen[k] for k in due),
-            20,
+            deadline=20,
         )
         received, since = None, 0
 
@@ -507,11 +505,12 @@ def test_every_receiver_integration_matches_debian_alertmanager():
             return now[0] == now[1] and time.monotonic() - since > 0.5
 
         try:
-            wait_for(f"{phase}: as many of tocsin", settled, 10)
+            wait_for(f"{phase}: as many of tocsin", settled, deadline=10)
         except AssertionError:
             pass  # The check below reports the failure by name.
         for key, (kind, *_) in INTEGRATIONS.items():
-            a, b = own.requests(key)[seen[key] :], peer.requests(key)[seen[key] :]
+            a = own.requests(key)[seen[key] :]
+            b = peer.requests(key)[seen[key] :]
             seen[key] += len(b)
             if len(a) != len(b):
                 problems.append(
@@ -524,6 +523,7 @@ def test_every_receiver_integration_matches_debian_alertmanager():
                     problems.append(f"{key}, {phase}: {found}")
     assert not problems, f"{len(problems)} differences:\n  " + "\n  ".join(problems)
     assert {k for k, n in seen.items() if n == 0} == set()
+
     own.server.stop()
     peer.server.stop()
 
@@ -646,14 +646,11 @@ def test_sns_receiver_finds_aws_credentials_of_the_host():
         )
         for n, one in enumerate(("First", "Second")):
             post_alerts(server.port, alert(one))
-            wait_for(f"{name}: {one}", lambda: len(sns.passed) > n, 15)
+            wait_for(f"{name}: {one}", lambda: len(sns.passed) > n, deadline=15)
         for r in sns.passed:
-            assert (
-                f"Credential={name}/" in r.headers["authorization"]
-                and r.headers["x-amz-security-token"] == f"token of {name}"
-            ), r.lines
+            assert f"Credential={name}/" in r.headers["authorization"], r.lines
+            assert r.headers["x-amz-security-token"] == f"token of {name}", r.lines
         server.stop()
-    assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"] and not instance.rejected, (
-        instance.rejected
-    )
+    assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"], instance.rejected
+    assert not instance.rejected, instance.rejected
     assert len(container.passed) == 1 and len(sts.passed) == 1, "credentials are remembered"

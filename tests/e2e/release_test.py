@@ -46,7 +46,7 @@ RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"
 def make(formats):
     if sanitized():
         pytest.skip("a build with sanitizers")
-    if run(["git", "-C", ROOT, "rev-parse"])[0] != 0:
+    if run(["git", "-C", ROOT, "rev-parse"]).returncode != 0:
         pytest.skip("needs git")
     if "web_ui='no'" in Path(BIN, "release.env").read_text("utf-8"):
         skip_missing("esbuild, which builds the web UI")
@@ -139,6 +139,7 @@ def test_debian_package_contains_the_expected_files():
         "usr/share/doc/tocsin/changelog.gz",
     ):
         assert os.path.isfile(os.path.join(root, name)), name
+
     for program in ("tocsin", "tocsinctl"):
         with gzip.open(
             os.path.join(root, f"usr/share/man/man1/{program}.1.gz"), "rt", encoding="utf-8"
@@ -146,6 +147,7 @@ def test_debian_package_contains_the_expected_files():
             assert page.readline().startswith(f".TH {program} 1")
     conffiles = Path(root, "DEBIAN/conffiles").read_text("utf-8")
     assert conffiles.split() == ["/etc/default/tocsin", "/etc/tocsin/tocsin.yml"]
+
     for script in ("postinst", "prerm"):
         output_of("sh", "-n", f"{root}/DEBIAN/{script}")
 
@@ -164,7 +166,8 @@ def test_release_archive_contains_every_library():
         files = [root + "/libexec/tocsin", *glob.glob(root + "/lib/tocsin/*.so*")]
         headers = output_of("readelf", "-dlW", *files)
         needed = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers))
-        assert "libc.so.6" in needed and needed <= set(os.listdir(root + "/lib/tocsin"))
+        assert "libc.so.6" in needed
+        assert needed <= set(os.listdir(root + "/lib/tocsin"))
         assert "INTERP" not in output_of("readelf", "-l", root + "/bin/tocsin")
         if architecture == "arm64":  # Some arm64 kernels use 64 KiB pages.
             assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
@@ -197,7 +200,8 @@ def test_debian_package_declares_bundled_sources():
 def test_rpm_declares_bundled_sources():
     query = [require_program("rpm"), "--query", "--provides", "--package"]
     provides = output_of(*query, *artifacts("rpm", f".{platform.machine()}.rpm"))
-    assert f"bundled(glibc) = {glibc_version()}\n" in provides and "bundled(openssl)" in provides
+    assert f"bundled(glibc) = {glibc_version()}\n" in provides
+    assert "bundled(openssl)" in provides
 
 
 def test_version_lists_bundled_packages_only_on_request():
@@ -229,7 +233,8 @@ def test_scanner_finds_every_debian_package_of_the_image():
         assert "binary" not in {p["type"] for p in report["artifacts"]}
         found = {p["name"]: p for p in report["artifacts"] if p["type"] == "deb"}
         assert {name: p["version"] for name, p in found.items()} == bundled
-        assert found["libc6"]["metadata"]["source"] == "glibc" and "busybox" in found
+        assert found["libc6"]["metadata"]["source"] == "glibc"
+        assert "busybox" in found
 
 
 def archive_command(architecture, path):
@@ -241,7 +246,7 @@ def archive_command(architecture, path):
     if architecture == NATIVE:
         return [path]
     qemu = "qemu-" + PROCESSORS[architecture]
-    trace = run([qemu, "-strace", path, "--version"])[2]
+    trace = run([qemu, "-strace", path, "--version"]).stderr
     execve = re.search(r"execve\((.*?)\}", trace)[1]
     loader, argv0, *arguments = re.findall(r'"(.*?)"', execve)
     return [qemu, "-0", argv0, loader, *arguments[:-1]]
@@ -267,12 +272,12 @@ def test_release_binary_notifies_and_keeps_silence_after_kill():
             f"--web.listen-address=127.0.0.1:{port}",
             "--cluster.listen-address=",
         ]
-        assert f"linux/{architecture}" in run([*ctl, "--version"])[1]
+        assert f"linux/{architecture}" in run([*ctl, "--version"]).stdout
         server = Process(argv, cwd=directory)
-        assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {
+        assert wait_for("a notification", sink.bodies, deadline=120)[0]["commonAnnotations"] == {
             "a": "GRÖßE"
         }
-        assert b"assets/main" in call(port, "GET", "/")[2]
+        assert b"assets/main" in call(port, "GET", "/").body
         assert Path(f"/proc/{server.pid}/comm").read_bytes() == b"alertmanager\n"
         if architecture == NATIVE:  # pidof compares the first word.
             assert Path(f"/proc/{server.pid}/cmdline").read_text("utf-8").split("\0")[0] == argv[0]
@@ -280,7 +285,9 @@ def test_release_binary_notifies_and_keeps_silence_after_kill():
         assert code == 0, err
         server.kill()
         server = Process(argv, cwd=directory)
-        wait_for("the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), 120)
+        wait_for(
+            "the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), deadline=120
+        )
         assert server.stop(120) == 0
 
 
@@ -352,7 +359,10 @@ def check_alerting(system, program, name_server, **environment):
     """Runs the sandboxed server in the system. It must scrape over TLS, evaluate a rule, notify a
     host by name, and use both libraries that are loaded on demand.
     """
-    authority, pager, kafka, port = Authority("host"), Sink(), Kafka("alerts"), free_port()
+    authority = Authority("host")
+    pager = Sink()
+    kafka = Kafka("alerts")
+    port = free_port()
     configure_host(system, name_server, authority)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*authority.issue("node", "DNS:node.example.test"))
@@ -384,9 +394,13 @@ def check_alerting(system, program, name_server, **environment):
             env={"SSL_CERT_FILE": "", "SSL_CERT_DIR": "", **environment},
             preexec=system.inside,
         )
-        wait_for("a notification", lambda: "Hot" in str(pager.bodies()) or not server.alive(), 180)
+        wait_for(
+            "a notification",
+            lambda: "Hot" in str(pager.bodies()) or not server.alive(),
+            deadline=180,
+        )
         assert server.alive() and "seccomp=true" in server.output()
-        wait_for("an event in Kafka", kafka.read, 120)
+        wait_for("an event in Kafka", kafka.read, deadline=120)
         zookeeper.settimeout(120)
         zookeeper.accept()[0].close()
 
@@ -426,7 +440,8 @@ def test_archive_works_if_the_runtime_forbids_clone3():
     def restrict():
         assert seccomp.seccomp_load(profile) == 0
 
-    program, port = unpacked()[NATIVE] + "/bin/tocsin", free_port()
+    program = unpacked()[NATIVE] + "/bin/tocsin"
+    port = free_port()
     argv = [
         program,
         f"--config.file={ROOT}/config/alertmanager.yml",
@@ -434,7 +449,8 @@ def test_archive_works_if_the_runtime_forbids_clone3():
         "--cluster.listen-address=",
     ]
     server = Process(argv, cwd=scratch(), preexec=restrict)
-    wait_for("readiness", lambda: call(port, "GET", "/-/ready")[0] == 200, 120)
+    wait_for("readiness", lambda: call(port, "GET", "/-/ready").status == 200, deadline=120)
+
     health_check = [program + "ctl", "check", "healthy", f"--url=localhost:{port}"]
     subprocess.run(health_check, preexec_fn=restrict, check=True, timeout=120)
     assert server.stop(120) == 0

@@ -76,7 +76,7 @@ def put(store, name, t=NOW):
 
 def reload(store, config):
     write_file(store.config, json.dumps(config))
-    assert call(store.port, "POST", "/-/reload")[0] == 200
+    assert call(store.port, "POST", "/-/reload").status == 200
 
 
 def ends_well(store):
@@ -96,7 +96,8 @@ def signer(request):
         r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)",
         request.headers["authorization"],
     ).groups()
-    url, secret = urllib.parse.urlsplit(request.path), b"AWS4sesame"
+    url = urllib.parse.urlsplit(request.path)
+    secret = b"AWS4sesame"
     lines = [
         "POST",
         url.path,
@@ -129,16 +130,14 @@ def test_remote_write_caches_aws_role_and_signs_every_request():
     put(sender, "m")
     sts.next((403, {}, b"<Message>Not you.</Message>"))
     requested = sts.next(KEYS)
-    assert (
-        signer(requested) == ("OWN", "r", "sts") and form(requested)["RoleArn"] == ROLE["role_arn"]
-    )
+    assert signer(requested) == ("OWN", "r", "sts")
+    assert form(requested)["RoleArn"] == ROLE["role_arn"]
+
     # Cover the general and keep-alive clients.
     for response in (503, {}, b""), (503, {}, b""), TAKEN:
         request = endpoint.next(response)
-        assert (
-            signer(request) == ("ROLE", "r", "aps")
-            and request.headers["x-amz-security-token"] == "session"
-        )
+        assert signer(request) == ("ROLE", "r", "aps")
+        assert request.headers["x-amz-security-token"] == "session"
     ends_well(sender)
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
@@ -160,6 +159,7 @@ def test_alerts_to_an_alertmanager_with_sigv4_are_signed(tmp_path):
     sts.next(KEYS)
     for _ in range(2):
         assert signer(endpoint.next(TAKEN)) == ("ROLE", "r", "aps")
+
     ends_well(sender)
     assert re.search("403.*Not you", sender.output()), sender.output()
 
@@ -202,6 +202,7 @@ def test_remote_write_authentication_errors_are_reported():
         "three complaints",
         lambda: sender.output().count("Failed to send remote write request") == 3,
     )
+
     ends_well(sender)
     assert all(why in sender.output() for why in ways) and not endpoint.passed, sender.output()
 
@@ -220,13 +221,15 @@ def test_remote_write_shards_share_one_oauth_token_request():
     sender = start(entra(endpoint, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
     write(sender.port, [({"__name__": f"m{i}"}, [(NOW, 1)]) for i in range(20)])
     assert login.next().path == "/tenant/oauth2/v2.0/token"
+
     reload(sender, entra(endpoint, queue_config=shards))
+    # The token expires too soon to be cached.
     assert (
         form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"
-    )  # The token expires too soon to be cached.
-    assert [endpoint.next(TAKEN).headers["authorization"] for _ in range(2)] == [
-        "Bearer t"
-    ] * 2 and len(login.passed) == 2
+    )
+    assert [endpoint.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2
+    assert len(login.passed) == 2
+
     put(sender, "late")
     login.next()
     ends_well(sender)
@@ -252,13 +255,12 @@ def test_google_token_is_retried_after_rejection_then_cached():
     put(sender, "m")
     login.next((400, TOKEN[1], b'{"error": "invalid_grant"}'))
     requested = login.next(TOKEN)
-    assert (
-        form(requested)["refresh_token"] == "r"
-        and requested.headers["content-type"] == "application/x-www-form-urlencoded"
-    )
+    assert form(requested)["refresh_token"] == "r"
+    assert requested.headers["content-type"] == "application/x-www-form-urlencoded"
     assert [
         endpoint.next(response).headers["authorization"] for response in ((503, {}, b""), TAKEN)
     ] == ["Bearer t"] * 2
+
     ends_well(sender)
     assert "invalid_grant" in sender.output()
 
@@ -281,10 +283,8 @@ def test_token_endpoint_gets_no_remote_write_http_config():
             NO_PROXY="",
         )
         put(sender, "m")
-        assert (
-            "x-key" not in login.next(response).headers
-            and endpoint.next(TAKEN).headers["x-key"] == "sesame"
-        )
+        assert "x-key" not in login.next(response).headers
+        assert endpoint.next(TAKEN).headers["x-key"] == "sesame"
 
 
 def test_error_for_duplicate_remote_write_url_omits_the_password():
@@ -300,11 +300,9 @@ def test_error_for_duplicate_remote_write_url_omits_the_password():
             "--web.listen-address=127.0.0.1:0",
         ]
     )
-    assert (
-        code != 0
-        and "found duplicate for URL: http://me:xxxxx@h/" in err
-        and "sesame" not in out + err
-    ), err
+    assert code != 0, err
+    assert "found duplicate for URL: http://me:xxxxx@h/" in err, err
+    assert "sesame" not in out + err, err
 
 
 # ---- versions and metadata ----
@@ -327,9 +325,8 @@ def test_remote_write_2_0_falls_back_to_1_0():
             )
         for name in "same", "next":
             request = endpoint.next(TAKEN)
-            assert version(request) == ("0.1.0", "application/x-protobuf") and field(
-                1, "__name__"
-            ) + field(2, name) in unsnappy(request.body)
+            assert version(request) == ("0.1.0", "application/x-protobuf")
+            assert field(1, "__name__") + field(2, name) in unsnappy(request.body)
             put(sender, "next")
         assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1  # m0
         ends_well(sender)
@@ -338,10 +335,8 @@ def test_remote_write_2_0_falls_back_to_1_0():
 
 def test_remote_write_metadata_is_batched_and_retried_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
-    endpoint, target = (
-        ManualEndpoint(),
-        Gate(respond=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page)),
-    )
+    endpoint = ManualEndpoint()
+    target = Gate(respond=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page))
     config = {
         "scrape_configs": [
             {
@@ -360,19 +355,24 @@ def test_remote_write_metadata_is_batched_and_retried_like_samples():
     held = endpoint.next()
     reload(sender, config)
     held.responses.put((503, {}, b""))
-    again, other = endpoint.next((400, {}, b"Never.")), endpoint.next(TAKEN)
-    assert again.body == held.body and again.headers["retry-attempt"] == "1"
+    again = endpoint.next((400, {}, b"Never."))
+    other = endpoint.next(TAKEN)
+    assert again.body == held.body
+    assert again.headers["retry-attempt"] == "1"
+
     notified = {unsnappy(r.body) for r in (again, other)}
     assert notified == {
         field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, ""))
         for kind, n in ((1, "a"), (2, "b"))
     }, notified
+
     endpoint.next()  # Shutdown interrupts this next round.
     counted = [
         metric(sender.port, f"prometheus_remote_storage_metadata_{name}total")
         for name in ("", "retried_", "failed_", "bytes_")
     ]
     assert counted == [3, 1, 1, len(other.body)], counted
+
     ends_well(sender)
     assert "Never." in sender.output()
 
@@ -400,11 +400,11 @@ def test_remote_read_covers_times_before_local_storage():
     both = '{__name__=~"ours|theirs"}'
     assert query(reader, both, old) == ({"ours": "1", "theirs": "1"}, [])
     assert query(reader, both) == ({}, [])
+
     reload(reader, {"remote_read": [{**entry, "read_recent": True}]})
     assert query(reader, both) == ({"theirs": "1"}, [])
-    assert reader.get("/api/v1/label/__name__/values") == ["ours"] and reader.get(
-        "/api/v1/labels"
-    ) == ["__name__"]
+    assert reader.get("/api/v1/label/__name__/values") == ["ours"]
+    assert reader.get("/api/v1/labels") == ["__name__"]
     ends_well(reader)
 
 
@@ -412,9 +412,8 @@ def test_remote_read_survives_config_removal_and_errors_only_warn():
     endpoint, got = ManualEndpoint(), queue.Queue()
     config = {"remote_read": [{"url": endpoint.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
-    samples = field(
-        1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])]))
-    )  # A QueryResult is encoded like a WriteRequest.
+    # A QueryResult is encoded like a WriteRequest.
+    samples = field(1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])])))
     packed = bytes([len(samples), len(samples) - 1 << 2]) + samples
     proto = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
     for response, found, warning in (
@@ -433,14 +432,15 @@ def test_remote_read_survives_config_removal_and_errors_only_warn():
         reload(reader, {})
         held.responses.put(response)
         series, warnings = got.get(timeout=20)
-        assert (
-            series == found and len(warnings) == bool(warning) and warning in "".join(warnings)
-        ), (series, warnings)
+        assert series == found, (series, warnings)
+        assert len(warnings) == bool(warning), (series, warnings)
+        assert warning in "".join(warnings), (series, warnings)
     ends_well(reader)
 
 
 def test_shutdown_cancels_rule_blocked_on_remote_read():
-    endpoint, rule = ManualEndpoint(), {"record": "missed", "expr": "absent(m)"}
+    endpoint = ManualEndpoint()
+    rule = {"record": "missed", "expr": "absent(m)"}
     rules = write_file(
         scratch() + "/rules.yml",
         json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}),

@@ -54,20 +54,23 @@ def test_remote_write_ha_failover_leaves_no_gaps_or_duplicates():
     def goes_on(seconds):
         since = time.time()
         wait_for(
-            "samples to go on", lambda: [t for t in times() if t > since + seconds], 40, every=0.2
+            "samples to go on",
+            lambda: [t for t in times() if t > since + seconds],
+            deadline=40,
+            every=0.2,
         )
 
     def push_is_rejected():
         before = metric(endpoint, "tocsin_ha_tracker_rejected_requests_total")
         wait_for(
-            "the other one to push",
+            "rejected requests of the other replica",
             lambda: metric(endpoint, "tocsin_ha_tracker_rejected_requests_total") > before + 3,
-            30,
+            deadline=30,
             every=0.2,
         )
 
     a = replica("a")
-    wait_for("the first one to be taken", times, 30)
+    wait_for("the first accepted samples", times, deadline=30)
     b = replica("b")
     push_is_rejected()
     a.kill()

@@ -70,10 +70,8 @@ def test_remote_write_receiver_drops_only_the_oversized_series():
 
 def test_remote_write_ignores_replica_label_on_only_some_series():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
-    lags, other = (
-        [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"],
-        {"__name__": "up", "cluster": "db"},
-    )
+    lags = [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"]
+    other = {"__name__": "up", "cluster": "db"}
     assert [push(store, [(lag, ONE), (other, ONE)])[0] for lag in lags] == [204, 204]
     assert stored(store) == [*lags, other], stored(store)
     assert [push(store, [(lag, ONE), ({**lag, **other}, ONE)])[0] for lag in lags] == [204, 202]
@@ -109,6 +107,7 @@ def test_metadata_api_and_federation_skip_remote_read():
     sink = Sink(respond=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
     assert [
-        call(store.port, "GET", path)[0] for path in ("/api/v1/metadata", "/federate?match[]=up")
+        call(store.port, "GET", path).status
+        for path in ("/api/v1/metadata", "/federate?match[]=up")
     ] == [200, 200]
     assert sink.calls == []

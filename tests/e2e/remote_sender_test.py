@@ -22,36 +22,31 @@ remote_write:
 """
 
 
-def scrapes_go_on(store, count):
+def wait_for_more_scrapes(store, count):
     since = time.time()
 
     def scraped():
-        return (
-            sum(
-                t > since
-                for ts in store.samples('up{job="node"}', time.time(), 60 + count).values()
-                for t in ts
-            )
-            >= count
-        )
+        series = store.samples('up{job="node"}', time.time(), 60 + count)
+        times = [scraped_at for points in series.values() for scraped_at in points]
+        return sum(scraped_at > since for scraped_at in times) >= count
 
-    wait_for(f"{count} more scrapes", scraped, 40 + count, every=count / 40)
+    wait_for(f"{count} more scrapes", scraped, deadline=40 + count, every=count / 40)
 
 
 def without_replica(found):
     return {
-        json.dumps({k: v for k, v in json.loads(ls).items() if k != "replica"}, sort_keys=True): xs
-        for ls, xs in found.items()
+        json.dumps(
+            {k: v for k, v in json.loads(labels).items() if k != "replica"}, sort_keys=True
+        ): points
+        for labels, points in found.items()
     }
 
 
 def test_remote_write_delivers_all_despite_outages_and_crashes():
-    exporter, endpoint, theirs, ours = (
-        free_port(),
-        free_port(),
-        scratch() + "/data",
-        scratch() + "/data",
-    )
+    exporter = free_port()
+    endpoint = free_port()
+    theirs = scratch() + "/data"
+    ours = scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "far": endpoint}
     Process(
         [
@@ -64,29 +59,30 @@ def test_remote_write_delivers_all_despite_outages_and_crashes():
         ],
         name="exporter",
     )
-    wait_for("the exporter", lambda: call(exporter, "GET", "/metrics")[0] == 200)
+    wait_for("the exporter", lambda: call(exporter, "GET", "/metrics").status == 200)
+
     receiver = Store("prometheus", theirs, port=endpoint)
     began = time.time()
     tocsin = Store(TOCSIN, ours, config)
-    scrapes_go_on(tocsin, 4)
+    wait_for_more_scrapes(tocsin, 4)
     for stop_endpoint, stop_own in ((Process.kill, Process.stop), (Process.stop, Process.kill)):
         stop_endpoint(receiver)
-        scrapes_go_on(tocsin, OUTAGE_SCRAPES)
+        wait_for_more_scrapes(tocsin, OUTAGE_SCRAPES)
         stop_own(tocsin)  # It still has unsent samples.
         # After a crash, the sender stays down for a while.
         time.sleep(OUTAGE_SCRAPES / 4 if stop_own is Process.kill else 0)
         tocsin = Store(TOCSIN, ours, config)
-        scrapes_go_on(tocsin, 4)
+        wait_for_more_scrapes(tocsin, 4)
         receiver = Store("prometheus", theirs, port=endpoint)
-        scrapes_go_on(tocsin, 4)
+        wait_for_more_scrapes(tocsin, 4)
 
     until = time.time() - 0.5
     seconds = int(until - began) + 5
     want = tocsin.samples('{job="node"}', until, seconds)
     wait_for(
-        "all of it to arrive",
+        "all samples to arrive",
         lambda: without_replica(receiver.samples('{job="node"}', until, seconds)) == want,
-        30,
+        deadline=30,
         every=0.2,
     )
     assert sum(map(len, want.values())) > 20 * len(want)
@@ -94,12 +90,10 @@ def test_remote_write_delivers_all_despite_outages_and_crashes():
 
 
 def test_prometheus_remote_write_and_read_survive_outages():
-    exporter, endpoint, theirs, ours = (
-        free_port(),
-        free_port(),
-        scratch() + "/data",
-        scratch() + "/data",
-    )
+    exporter = free_port()
+    endpoint = free_port()
+    theirs = scratch() + "/data"
+    ours = scratch() + "/data"
     Process(
         [
             "prometheus-node-exporter",
@@ -109,33 +103,35 @@ def test_prometheus_remote_write_and_read_survive_outages():
         ],
         name="exporter",
     )
-    began, tocsin = time.time(), Store(TOCSIN, ours, port=endpoint)
+    began = time.time()
+    tocsin = Store(TOCSIN, ours, port=endpoint)
     sender = Store("prometheus", theirs, CONFIG % {"exporter": exporter, "far": endpoint})
     reader = Store(
         "prometheus",
         scratch() + "/data",
         f"remote_read: [{{url: 'http://127.0.0.1:{endpoint}/api/v1/read', read_recent: true}}]",
     )
-    scrapes_go_on(tocsin, 4)
+    wait_for_more_scrapes(tocsin, 4)
     tocsin.kill()
-    scrapes_go_on(sender, OUTAGE_SCRAPES)
+    wait_for_more_scrapes(sender, OUTAGE_SCRAPES)
     tocsin = Store(TOCSIN, ours, port=endpoint)
     sender.signal(signal.SIGSTOP)  # A killed Prometheus would lose its unsent samples.
     time.sleep(OUTAGE_SCRAPES / 4)  # The sender is suspended for this time.
     sender.signal(signal.SIGCONT)
-    scrapes_go_on(sender, 8)
+    wait_for_more_scrapes(sender, 8)
     until = time.time() - 1
     requested = '{job="node"}', until, int(until - began) + 5
     wait_for(
-        "all of it to be read back",
+        "all samples to be read back",
         lambda: without_replica(reader.samples(*requested)) == sender.samples(*requested),
-        60,
+        deadline=60,
         every=0.2,
     )
 
 
 def test_remote_write_continues_after_the_wal_was_removed():
-    receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
+    receiver = Store(TOCSIN, scratch() + "/data")
+    data = scratch() + "/data"
     config = (
         "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]"
         % receiver.port
@@ -143,7 +139,9 @@ def test_remote_write_continues_after_the_wal_was_removed():
     for name in ("before", "after"):
         sender = Store(TOCSIN, data, config)
         write(sender.port, [({"__name__": name}, [(int(time.time() * 1000), 1)])])
-        wait_for(f"the sample {name} to arrive", lambda name=name: receiver.everything(name), 30)
+        wait_for(
+            f"the sample {name} to arrive", lambda name=name: receiver.everything(name), deadline=30
+        )
         sender.stop()
         shutil.rmtree(data + "/wal")
 
@@ -154,11 +152,9 @@ def test_remote_write_keeps_backlog_when_config_entry_is_renamed():
     """
     port = free_port()
     entry = f"url: 'http://127.0.0.1:{port}/api/v1/write', queue_config: {{batch_send_deadline: 50ms, max_backoff: 200ms}}"
-    idle, moved, named = (
-        f"{{{entry}, write_relabel_configs: [{{action: drop}}]}}",
-        f"{{{entry}}}",
-        f"{{{entry}, name: n}}",
-    )
+    idle = f"{{{entry}, write_relabel_configs: [{{action: drop}}]}}"
+    moved = f"{{{entry}}}"
+    named = f"{{{entry}, name: n}}"
     cases = {
         "moved": ([idle, moved], [moved]),
         "pushed": ([moved], [idle, moved]),
@@ -177,15 +173,16 @@ def test_remote_write_keeps_backlog_when_config_entry_is_renamed():
         wait_for("an attempt", lambda: "connection refused" in sender.output())
         with open(sender.config, "w", encoding="utf-8") as f:
             f.write(text(after))
-        assert call(sender.port, "POST", "/-/reload")[0] == 200
+        assert call(sender.port, "POST", "/-/reload").status == 200
         assert sender.stop() == 0
         Store(TOCSIN, data, text(after))
     receiver = Store(TOCSIN, scratch() + "/data", port=port)
-    wait_for("all samples", lambda: all(receiver.everything(name) for name in cases), 30)
+    wait_for("all samples", lambda: all(receiver.everything(name) for name in cases), deadline=30)
 
 
 def test_remote_write_shards_stay_in_step_through_hours_of_backlog():
-    receiver, now = Store(TOCSIN, scratch()), int(time.time() * 1000)
+    receiver = Store(TOCSIN, scratch())
+    now = int(time.time() * 1000)
     entry = {
         "url": f"http://127.0.0.1:{receiver.port}/api/v1/write",
         "queue_config": {"min_shards": 4, "batch_send_deadline": "1s"},
@@ -200,7 +197,10 @@ def test_remote_write_shards_stay_in_step_through_hours_of_backlog():
         ],
     )
     wait_for(
-        "all of it to arrive", lambda: receiver.everything() == sender.everything(), 30, every=0.2
+        "all samples to arrive",
+        lambda: receiver.everything() == sender.everything(),
+        deadline=30,
+        every=0.2,
     )
 
 
@@ -209,8 +209,10 @@ def test_remote_write_shard_count_is_capped_to_fit_progress_file():
         "url": f"http://127.0.0.1:{free_port()}/api/v1/write",
         "queue_config": {"min_shards": 10001, "max_shards": 20000},
     }
-    data, config = scratch(), json.dumps({"remote_write": [entry]})
+    data = scratch()
+    config = json.dumps({"remote_write": [entry]})
     assert Store(TOCSIN, data, config).stop() == 0
+
     sender = Store(TOCSIN, data, config)
     assert "Failed to read remote write progress" not in sender.output()
     assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
@@ -226,10 +228,8 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
-            body, response = (
-                self.rfile.read(int(self.headers["Content-Length"])),
-                script.pop(0) if script else "204 No Content",
-            )
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            response = script.pop(0) if script else "204 No Content"
             requested.append((self.client_address, self.path, frozenset(self.headers.items())))
             self.close_connection = "close" in response
             if response != "close":
@@ -266,15 +266,14 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
         "200 Stalls",
     ]
     for n, response in enumerate(x for fault in faults for x in ["204 No Content"] * 3 + [fault]):
-        script[:] = [response] * (
-            2 if response[0] == "3" else 1
-        )  # The general client repeats the request before it follows the redirect.
+        # The general client repeats the request before it follows the redirect.
+        script[:] = [response] * (2 if response[0] == "3" else 1)
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
-        wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
+        wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, deadline=30, every=0.005)
     script[:] = ["200 Stalls"]  # It also stalls the general client.
     for n in range(len(taken), len(taken) + 2):
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
-        wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, 30, every=0.005)
+        wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, deadline=30, every=0.005)
     assert len(set(taken)) == len(taken) == 4 * len(faults) + 2
     assert requested[0][0] != requested[1][0] == requested[2][0] == requested[3][0]
     assert [path for _, path, _ in requested if path != "/push?a=b"] == ["/other"]
@@ -305,7 +304,9 @@ def test_agent_mode_scrapes_and_sends_but_rejects_queries():
         name="exporter",
     )
     receiver = Store("prometheus", scratch() + "/data", port=endpoint)
-    path, port, directory = os.path.join(scratch(), "agent.yml"), free_port(), scratch()
+    path = os.path.join(scratch(), "agent.yml")
+    port = free_port()
+    directory = scratch()
     with open(path, "w", encoding="utf-8") as f:
         f.write(CONFIG % {"exporter": exporter, "far": endpoint})
     argv = [
@@ -319,19 +320,22 @@ def test_agent_mode_scrapes_and_sends_but_rejects_queries():
     wait_for(
         "samples to arrive",
         lambda: receiver.get("/api/v1/query", query='up{job="node",replica="a"}')["result"],
-        30,
+        deadline=30,
     )
+
     status, _, body = call(port, "GET", "/api/v1/query?query=up")
     assert status == 422 and b"unavailable with Prometheus Agent" in body, (status, body)
-    assert call(port, "GET", "/federate?match[]=up")[0] == 500
+    assert call(port, "GET", "/federate?match[]=up").status == 500
     assert [
-        call(port, "POST", "/api/v1/read", body)[0]
+        call(port, "POST", "/api/v1/read", body).status
         for body in (b"junk", b"\x04\x0c\x0a\x02\x10\x02")
     ] == [400, 500]
     assert get_json(port, "/api/v1/targets")["data"]["activeTargets"]
+
     agent.stop()
     code, _, err = run(argv + ["--storage.tsdb.path=x"])
     assert code == 3 and '["--storage.tsdb.path"]' in err, (code, err)
+
     with open(path, "a", encoding="utf-8") as f:
         f.write("rule_files: [x]\n")
     code, _, err = run(argv)

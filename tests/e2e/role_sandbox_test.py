@@ -31,7 +31,8 @@ class Role(Process):
     """A ready role. The variable enables its sandbox, as in the container image."""
 
     def __init__(self, name, *flags):
-        self.port, self.grpc = free_port(), f"127.0.0.1:{free_port()}"
+        self.port = free_port()
+        self.grpc = f"127.0.0.1:{free_port()}"
         addresses = [f"--http-address=127.0.0.1:{self.port}", f"--grpc-address={self.grpc}"]
         super().__init__(
             [TOCSIN, name, *addresses, *flags],

@@ -111,7 +111,7 @@ class Service(Process):
                 raise SystemExit(self.output())
             return any(self.status("GET", path, h) == 200 for h in (bearer("read"), basic("ann")))
 
-        wait_for(path, served, DEADLINE)
+        wait_for(path, served, deadline=DEADLINE)
 
     def request(self, method, path, headers=None, body=None):
         return call(self.port, method, self.prefix + path, body, headers)
@@ -131,7 +131,7 @@ class Service(Process):
             lines = [x for x in self.output().splitlines() if '"component":"audit"' in x]
             return len(lines) >= count and [[json.loads(line) for line in lines]]
 
-        return wait_for(f"{count} audit records", parse, DEADLINE)[0]
+        return wait_for(f"{count} audit records", parse, deadline=DEADLINE)[0]
 
 
 def combined(web, flags=(), **more):
@@ -177,6 +177,7 @@ def test_route_tables_give_every_write_a_role_that_read_lacks():
     """The generated test trusts the tables, so this one checks them against an independent list."""
     queries = r"/api/v1/(query\w*|\w+_query|labels|series|search/\w+|read)|/debug/\*path"
     assert len(routes()) > 120
+
     for route in routes():
         if route.pattern in ("/-/healthy", "/-/ready"):
             expected = "probe"
@@ -233,7 +234,9 @@ def test_every_route_with_every_role_on_every_listener(deployment):
             if r["auth"] != "none"
         )
 
-    wait_for("the records", lambda: authenticated_records().total() >= audited.total(), DEADLINE)
+    wait_for(
+        "the records", lambda: authenticated_records().total() >= audited.total(), deadline=DEADLINE
+    )
     assert authenticated_records() == audited
 
     assert service.alive()
@@ -339,7 +342,8 @@ def test_permitted_requests_take_effect():
 
     form = {"Content-Type": "application/x-www-form-urlencoded", **bearer("read")}
     status, _, body = service.request("POST", "/api/v1/query", form, "query=m")
-    assert status == 200 and json.loads(body)["data"]["result"][0]["value"][1] == "7"
+    assert status == 200
+    assert json.loads(body)["data"]["result"][0]["value"][1] == "7"
     assert len(service.get("/api/v2/alerts")) == 1
 
 
@@ -420,7 +424,8 @@ def test_proxy_headers_count_only_from_a_trusted_address():
             found = json.load(response)
             return found["user"], found["roles"]
 
-    read, admin = "Authorization: Bearer token-of-read", "Authorization: Bearer token-of-admin"
+    read = "Authorization: Bearer token-of-read"
+    admin = "Authorization: Bearer token-of-admin"
     for source, headers, expected in (
         ("127.0.0.2", ["X-User: ann"], ("ann", ["read"])),
         ("127.0.0.2", ["X-User: ann", "X-Groups: dev, sre"], ("ann", ["read", "silence"])),
@@ -466,7 +471,7 @@ def test_verified_client_certificate_has_the_roles_of_its_name():
             return json.load(response)["user"] if is_session else response.status
 
     ann = ca.issue("ann", "DNS:laptop,email:ann@example.com")
-    wait_for("the server", lambda: request(ann, "/-/ready") == 200, DEADLINE)
+    wait_for("the server", lambda: request(ann, "/-/ready") == 200, deadline=DEADLINE)
     assert request(ann) == "ann@example.com"
     assert request(ca.issue("prometheus", "URI:spiffe://example.com/prometheus")) == 403
     assert request(ca.issue("ann@example.com", "DNS:unlisted")) == 401
@@ -474,6 +479,7 @@ def test_verified_client_certificate_has_the_roles_of_its_name():
     assert request(None) == 401
     assert request(ann, headers=bearer("read")) == "read"
     assert request(ann, headers=bearer("unknown")) == 401
+
     forged = other_ca.issue("forged", "email:ann@example.com")
     with pytest.raises((OSError, http.client.HTTPException)):
         request(forged)
@@ -551,6 +557,7 @@ def test_identity_is_the_author_and_every_action_is_audited():
     assert service.status("POST", "/-/reload", basic("ann", "hunter2")) == 401
     assert service.status("POST", "/api/v2/silences", {**me, **CROSS_SITE}, body) == 403
     assert service.status("POST", "/api/v2/silences", me, {}) == 422
+
     oversized = {**me, "Content-Length": str(1 << 30)}
     assert service.status("POST", "/api/v2/silences", oversized) == 413
 
@@ -571,7 +578,8 @@ def test_identity_is_the_author_and_every_action_is_audited():
     for record, fields in zip(records, expected, strict=True):
         assert contains(record, **fields) and record["client"].startswith("127.0.0.1:"), record
     assert records[8]["reason"].startswith("Cross-site")
-    assert "token-of" not in service.output() and "hunter2" not in service.output()
+    assert "token-of" not in service.output()
+    assert "hunter2" not in service.output()
 
 
 def test_padding_does_not_hide_matchers_from_the_audit_log():
@@ -580,7 +588,9 @@ def test_padding_does_not_hide_matchers_from_the_audit_log():
     assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == 200
     assert service.status("POST", "/-/reload", bearer("read")) == 403
 
-    wait_for("the last record", lambda: service.records(1)[-1].get("status") == 403, DEADLINE)
+    wait_for(
+        "the last record", lambda: service.records(1)[-1].get("status") == 403, deadline=DEADLINE
+    )
     first, *rest, _ = service.records(3)
     assert first["truncated"] == "matchers,comment"
     for field, end in (("matchers", "ü" * 2000 + '",z="last"}'), ("comment", "\x01" * 5000)):
@@ -603,7 +613,11 @@ def test_huge_comments_do_not_displace_audit_records():
     for comment in "x" * 3_000_000, "last":
         body = silence({"a": "b"}, comment=comment)
         assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == 200
-    wait_for("the last record", lambda: service.records(1)[-1].get("comment") == "last", DEADLINE)
+    wait_for(
+        "the last record",
+        lambda: service.records(1)[-1].get("comment") == "last",
+        deadline=DEADLINE,
+    )
     assert len(service.output()) < 200_000
 
 
@@ -661,7 +675,9 @@ def test_allowed_origin_and_external_url_may_write():
 
 def test_cross_site_writes_are_rejected_without_a_web_configuration():
     server = Server(QUIET)
-    assert call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), CROSS_SITE)[0] == 403
+    assert (
+        call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), CROSS_SITE).status == 403
+    )
     assert get_json(server.port, "/api/v2/silences") == []
 
 
@@ -677,11 +693,11 @@ def test_tocsinctl_creates_a_token_that_the_server_accepts():
     assert sender["token"] != secret
     sender_secret = sender.pop("token")
     assert sender["sha256"] == hashlib.sha256(sender_secret.encode()).hexdigest()
-    assert run([TOCSINCTL, "token", "create", "x", "--role=root"])[0] == 1
+    assert run([TOCSINCTL, "token", "create", "x", "--role=root"]).returncode == 1
 
     others = "".join(f"  - {json.dumps(t)}\n" for t in (sender, token("read", "read")))
     service = Service(f"access_control:\n  tokens:\n{others}  {entry}")
-    assert run([TOCSINCTL, "check", "web-config", service.web])[0] == 0
+    assert run([TOCSINCTL, "check", "web-config", service.web]).returncode == 0
 
     def ctl(credentials, *words):
         client = replace_file(scratch() + "/c.yml", {"authorization": {"credentials": credentials}})
@@ -699,15 +715,14 @@ def test_tocsinctl_reports_mistakes_in_the_web_configuration():
     path = scratch() + "/web.yml"
     replace_file(path, "access_control:\n  users:\n  - {name: ann, roles: [write]}\n")
     code, _, error = run([TOCSINCTL, "check", "web-config", path])
-    assert (
-        code == 1
-        and path in error
-        and 'line 3: access_control.users[0].roles: unknown role "write"' in error
-    )
+    assert code == 1
+    assert path in error
+    assert 'line 3: access_control.users[0].roles: unknown role "write"' in error
 
     replace_file(path, "access_control:\n  users:\n  - {name: ann, roles: [read]}\n")
     code, _, error = run([TOCSINCTL, "check", "web-config", path])
-    assert code == 0 and 'line 3: access_control.users: "ann" has no password' in error
+    assert code == 0
+    assert 'line 3: access_control.users: "ann" has no password' in error
 
 
 # ---- Other ports ----
@@ -741,7 +756,7 @@ def test_replicas_with_roles_share_state_and_fill_each_others_gaps():
         ]
 
     def get(host, path):
-        return json.loads(call(port, "GET", path, headers=bearer("read"), host=host)[2])
+        return json.loads(call(port, "GET", path, headers=bearer("read"), host=host).body)
 
     def times(host):
         result = get(host, "/api/v1/query?query=" + urllib.parse.quote("up[5m]"))["data"]["result"]
@@ -749,23 +764,27 @@ def test_replicas_with_roles_share_state_and_fill_each_others_gaps():
 
     Process(command(first, second))
     restarted = Process(command(second, first))
-    wait_for("samples", lambda: times(first) and times(second), DEADLINE)
+    wait_for("samples", lambda: times(first) and times(second), deadline=DEADLINE)
     restarted.kill()
     stopped_at = time.time()
-    wait_for("time to pass", lambda: times(first)[-1] > stopped_at + 4, DEADLINE)
+    wait_for("time to pass", lambda: times(first)[-1] > stopped_at + 4, deadline=DEADLINE)
     started_at = time.time()
     Process(restarted.argv)
 
     wait_for(
         "samples of the downtime",
         lambda: [t for t in times(second) if stopped_at + 1 < t < started_at],
-        DEADLINE,
+        deadline=DEADLINE,
     )
     assert (
-        call(port, "POST", "/api/v2/alerts", [alert("Shared")], bearer("send"), host=first)[0]
+        call(port, "POST", "/api/v2/alerts", [alert("Shared")], bearer("send"), host=first).status
         == 200
     )
-    wait_for("the alert", lambda: get(second, "/api/v2/alerts?filter=alertname=Shared"), DEADLINE)
+    wait_for(
+        "the alert",
+        lambda: get(second, "/api/v2/alerts?filter=alertname=Shared"),
+        deadline=DEADLINE,
+    )
 
 
 @pytest.mark.parametrize("config", [QUIET, METRICS], ids=["alertmanager", "ha_tracker"])
@@ -802,7 +821,9 @@ def grpc_methods():
         package = re.search(r"^package (\S+);", text, re.M)[1]
         for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", text, re.M | re.S):
             methods += [f"/{package}.{service}/{name}" for name in re.findall(r"rpc (\w+)", body)]
-    assert len(methods) >= 14 and GRPC_HEALTH in methods and GRPC_INFO in methods
+    assert len(methods) >= 14
+    assert GRPC_HEALTH in methods
+    assert GRPC_INFO in methods
     return methods
 
 
@@ -823,7 +844,7 @@ def grpc_status(port, method, headers=None, options=(), scheme="http"):
 
 
 def wait_for_grpc(port):
-    wait_for("gRPC", lambda: grpc_status(port, GRPC_HEALTH) is not None, DEADLINE)
+    wait_for("gRPC", lambda: grpc_status(port, GRPC_HEALTH) is not None, deadline=DEADLINE)
 
 
 @pytest.mark.parametrize(
@@ -925,7 +946,7 @@ def test_access_file_works_without_a_web_configuration():
         unauthenticated_probes=True,
     )
     path = replace_file(scratch() + "/access.yml", content)
-    assert run([TOCSINCTL, "check", path])[0] == 0
+    assert run([TOCSINCTL, "check", path]).returncode == 0
     server = Server(QUIET, extra=["--web.access-file=" + path])
 
     for headers, label, expected in (
@@ -936,7 +957,7 @@ def test_access_file_works_without_a_web_configuration():
         (basic("ann"), "team", 200),
     ):
         body = silence({label: "x"})
-        assert call(server.port, "POST", "/api/v2/silences", body, headers)[0] == expected
+        assert call(server.port, "POST", "/api/v2/silences", body, headers).status == expected
 
 
 def test_access_file_combines_with_the_web_configuration():
@@ -969,11 +990,11 @@ def test_invalid_access_file_keeps_its_last_version_and_alerts():
 
     def notified(status):
         labels = {"alertname": "TocsinConfigInvalid"}
-        return [b for b in sink.bodies() if contains(b, status=status, groupLabels=labels)]
+        return [body for body in sink.bodies() if contains(body, status=status, groupLabels=labels)]
 
     # No request is needed to notice the fault. The alert does not quote the file.
     replace_file(path, {"access_control": {"tokens": [token("a", "misplaced-secret")]}})
-    text = json.dumps(wait_for("the alert", lambda: notified("firing"), DEADLINE))
+    text = json.dumps(wait_for("the alert", lambda: notified("firing"), deadline=DEADLINE))
     assert path in text and "misplaced-secret" not in text
     metrics = service.request("GET", "/metrics", bearer("read"))[2]
     assert b'tocsin_config_load_successful{component="access"} 0' in metrics
@@ -991,7 +1012,7 @@ def test_invalid_access_file_keeps_its_last_version_and_alerts():
     assert not notified("resolved")
 
     replace_file(path, {"access_control": {"tokens": [token("read", "silence")]}})
-    wait_for("the resolution", lambda: notified("resolved"), DEADLINE)
+    wait_for("the resolution", lambda: notified("resolved"), deadline=DEADLINE)
     assert [silence_status(service, bearer(name)) for name in ("read", "silence")] == [200, 401]
 
 
@@ -1015,7 +1036,7 @@ def test_invalid_access_file_prevents_the_start(content, web, error):
     path = scratch() + "/access.yml"
     if content:
         replace_file(path, content)
-    assert (run([TOCSINCTL, "check", path])[0] == 0) == bool(web)
+    assert (run([TOCSINCTL, "check", path]).returncode == 0) == bool(web)
 
     argv = [
         TOCSIN,

@@ -46,44 +46,51 @@ def directory_with_later_snapshot():
 
 
 def test_rollback_to_alertmanager_has_no_loss_or_duplicates():
-    c = Cluster(
+    cluster = Cluster(
         "tocsin",
         "tocsin",
         "tocsin",
         peer_timeout=5,
         directories={0: directory_with_later_snapshot()},
     )
-    ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {
-        ONLY_SETS
-    }
+    ids = {
+        post_silence(cluster.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)
+    } | {ONLY_SETS}
     names = [f"steady{i}" for i in range(100)]
-    c.fire(names)
-    c.expect_once(names, quiet=1)
+    cluster.fire(names)
+    cluster.expect_once(names, quiet=1)
     stop = threading.Event()
 
     def feed():
         while not stop.wait(2):
-            for node in c.nodes:
+            for node in cluster.nodes:
                 try:
-                    c.fire(names, to=[node])
+                    cluster.fire(names, to=[node])
                 except OSError:
                     pass  # The node is being replaced.
 
     thread = threading.Thread(target=feed, daemon=True)
     thread.start()
-    for node in c.nodes:
+    for node in cluster.nodes:
         assert node.stop() == 0
         node.kind = "am"
         node.restart()
-        c.wait_whole()
-        for other in c.nodes:
-            wait_for(f"{other.name} has every silence", lambda n=other: ids <= n.silences(), 15)
+        cluster.wait_whole()
+        for other in cluster.nodes:
+            wait_for(
+                f"{other.name} has every silence", lambda n=other: ids <= n.silences(), deadline=15
+            )
     stop.set()
     thread.join()
-    for node in c.nodes:
+    for node in cluster.nodes:
         kept = get_json(node.port, f"/api/v2/silence/{ONLY_SETS}")
         assert [(m["name"], m["value"]) for m in kept["matchers"]] == [("alertname", "quiet")], kept
-    c.fire(["quiet", "loud"])
-    wait_for("what is not silenced is heard", lambda: c.received()["loud"] == 1, 30, 0.1)
-    c.expect_once(names, quiet=12)
-    assert c.received()["quiet"] == 0
+    cluster.fire(["quiet", "loud"])
+    wait_for(
+        "the notification of the unsilenced alert",
+        lambda: cluster.received()["loud"] == 1,
+        deadline=30,
+        every=0.1,
+    )
+    cluster.expect_once(names, quiet=12)
+    assert cluster.received()["quiet"] == 0

@@ -98,11 +98,15 @@ class Ruler(Process):
         )
 
     def groups(self):
-        return {g["name"]: g for g in get_json(self.port, "/api/v1/rules")["data"]["groups"]}
+        return {
+            group["name"]: group for group in get_json(self.port, "/api/v1/rules")["data"]["groups"]
+        }
 
     def healthy(self):
         groups = self.groups()
-        return groups and all(r["health"] == "ok" for g in groups.values() for r in g["rules"])
+        return groups and all(
+            rule["health"] == "ok" for g in groups.values() for rule in g["rules"]
+        )
 
     def pending_since(self):
         return [
@@ -130,34 +134,33 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
     ruler = Ruler(directory, *flags)
     wait_for("the rules", ruler.healthy)
     wait_for("an alert", sink.bodies)
+
     alert = sink.bodies()[0][0]
     assert alert["labels"] == {"alertname": "Up", "job": "a", "severity": "page", "ruler": "r"}, (
         alert
     )
-    assert (
-        alert["annotations"] == {"text": "a"}
-        and alert["generatorURL"] == "http://q/graph?g0.expr=up&g0.tab=1"
-    ), alert
+    assert alert["annotations"] == {"text": "a"}, alert
+    assert alert["generatorURL"] == "http://q/graph?g0.expr=up&g0.tab=1", alert
     assert sink.calls[0][1] == "/am/api/v2/alerts"
     assert {
         (q["query"], q["partial_response"]) for q in querier.requested if "ALERTS" not in q["query"]
     } == {("up", "false"), ("up + 1", "true")}
+
     metrics = samples(ruler.port)
     notified = f'{{alertmanager="http://127.0.0.1:{sink.port}/am/api/v2/alerts"}}'
-    assert (
-        metrics["thanos_alert_sender_alerts_sent_total" + notified] > 0
-        and metrics["thanos_alert_queue_alerts_dropped_total"] == 0
-    )
+    assert metrics["thanos_alert_sender_alerts_sent_total" + notified] > 0
+    assert metrics["thanos_alert_queue_alerts_dropped_total"] == 0
     assert (
         metrics[
             f'thanos_rule_loaded_rules{{file="{directory}/rules.yml",group="all",strategy="abort"}}'
         ]
         == 3
     ), metrics
+
     groups = ruler.groups()
-    assert groups["some"]["partialResponseStrategy"] == "WARN" and [
-        r["name"] for r in groups["all"]["rules"]
-    ] == ["Later", "Up", "a:recorded"]
+    assert groups["some"]["partialResponseStrategy"] == "WARN"
+    assert [rule["name"] for rule in groups["all"]["rules"]] == ["Later", "Up", "a:recorded"]
+
     stored = get_json(ruler.port, "/api/v1/query?query=a:recorded")["data"]["result"]
     assert [s["metric"] for s in stored] == [
         {"__name__": "a:recorded", "job": "a", "replica": "q"}
@@ -166,12 +169,15 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
     write_rules(directory, RULES + "- {name: more, rules: [{record: m, expr: nothing}]}\n")
     ruler.signal(signal.SIGHUP)
     wait_for("the new group", lambda: "more" in ruler.groups())
+
     write_rules(directory, "groups: [{name: x, partial_response_strategy: perhaps}]")
     status, _, body = call(ruler.port, "POST", "/-/reload")
     assert status == 500 and "more" in ruler.groups(), body
     assert samples(ruler.port)["thanos_rule_config_last_reload_successful"] == 0
+
     write_rules(directory, RULES)
-    assert call(ruler.port, "POST", "/-/reload")[0] == 200 and "more" not in ruler.groups()
+    assert call(ruler.port, "POST", "/-/reload").status == 200
+    assert "more" not in ruler.groups()
 
     # The downtime is added to the restored start, so the alert must have been pending for longer.
     pending = "/api/v1/query?query=count_over_time(ALERTS_FOR_STATE[1m])>5"
@@ -180,7 +186,7 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     second = Ruler(directory, *flags)
     wait_for(
-        "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
+        "the restored pending alert", lambda: [t for t in second.pending_since() if t < stopped]
     )
     assert second.stop() == 0, second.output()
 
@@ -234,15 +240,14 @@ def test_querier_deduplicates_rules_of_two_replicas():
         ),
     )
     wait_for("the rules", lambda: all(r["health"] == "ok" for g in groups() for r in g["rules"]))
+
     seen = groups()
     assert [(g["name"], [r["name"] for r in g["rules"]]) for g in seen] == [
         ("all", ["Later", "Up", "a:recorded"]),
         ("some", ["a:partial"]),
     ], seen
-    assert (
-        seen[0]["rules"][1]["labels"] == {"ruler": "r", "severity": "page"}
-        and seen[0]["rules"][1]["state"] == "firing"
-    ), seen
+    assert seen[0]["rules"][1]["labels"] == {"ruler": "r", "severity": "page"}, seen
+    assert seen[0]["rules"][1]["state"] == "firing", seen
     assert [
         r["name"] for g in groups("type=alert", 'match[]={severity="page"}') for r in g["rules"]
     ] == ["Up"]
@@ -276,9 +281,11 @@ def test_ruler_queries_over_grpc():
         f"--grpc-query-endpoint=dns+127.0.0.1:{ports[1]}",
     )
     wait_for("the series", lambda: get_json(ruler.port, "/api/v1/query?query=a")["data"]["result"])
+
     found = get_json(ruler.port, "/api/v1/query?query=a")["data"]["result"][0]
     assert found["metric"] == {"__name__": "a", "x": "y"} and found["value"][1] == "3", found
-    assert ruler.healthy() and samples(ruler.port)["thanos_rule_query_apis_dns_lookups_total"] == 1
+    assert ruler.healthy()
+    assert samples(ruler.port)["thanos_rule_query_apis_dns_lookups_total"] == 1
     assert [p.stop() for p in (ruler, querier)] == [0, 0], ruler.output()
 
 
@@ -291,9 +298,8 @@ def test_ruler_uploads_its_blocks():
     store = (
         f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
     )
-    ruler = Ruler(
-        directory, f"--query={querier.address}", store, "--tsdb.retention=1h"
-    )  # All blocks are past retention from the start.
+    # All blocks are past retention from the start.
+    ruler = Ruler(directory, f"--query={querier.address}", store, "--tsdb.retention=1h")
     wait_for("the uploads", lambda: {m["ulid"] for m, _ in metas(bucket)} == blocks)
     assert len(blocks) == 3 and ruler.stop() == 0, ruler.output()
     assert {
@@ -307,6 +313,7 @@ def test_ruler_with_remote_write_is_not_a_store_api_source():
     write_rules(directory, RULES)
     endpoint = server(scratch(), port, "--web.enable-remote-write-receiver")
     wait_for("the remote write endpoint", ready(port))
+
     os.environ["FAR"] = f"127.0.0.1:{port}"
     flags = (
         f"--query={querier.address}",
@@ -317,19 +324,20 @@ def test_ruler_with_remote_write_is_not_a_store_api_source():
     wait_for(
         "the series", lambda: get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"]
     )
+
     found = get_json(port, "/api/v1/query?query=a:recorded")["data"]["result"][0]["metric"]
-    assert found == {"__name__": "a:recorded", "job": "a", "replica": "q", "ruler": "r"}, (
-        found
-    )  # The series' own labels take precedence.
+    # The series' own labels take precedence.
+    assert found == {"__name__": "a:recorded", "job": "a", "replica": "q", "ruler": "r"}, found
     wait_for(
         "series of the alert that waits",
         lambda: get_json(port, "/api/v1/query?query=ALERTS_FOR_STATE")["data"]["result"],
     )
     assert ruler.stop() == 0 and endpoint.stop() == 0, ruler.output()
+
     stopped = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     second = Ruler(directory, *flags)  # The remote write endpoint is down.
     wait_for(
-        "the pending alert as it was", lambda: [t for t in second.pending_since() if t < stopped]
+        "the restored pending alert", lambda: [t for t in second.pending_since() if t < stopped]
     )
     assert second.stop() == 0, second.output()
 

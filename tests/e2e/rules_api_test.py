@@ -66,9 +66,11 @@ def post(server, path, name, record, number):
 
 def test_replicas_have_the_same_rules():
     ports = [free_port(), free_port()]
-    a, b = start("a", ports[0], ports[1]), start("b", ports[1], ports[0])
+    a = start("a", ports[0], ports[1])
+    b = start("b", ports[1], ports[0])
     wait_for("the pair", lambda: len(get_json(a.port, "/api/v2/status")["cluster"]["peers"]) == 2)
     assert call(a.port, "GET", "/config/v1/rules")[::2] == (200, b"{}\n")
+
     post(a, "/prometheus/config/v1/rules/team%2Fone", "g1", "one", 1)
     post(b, "/config/v1/rules/team%2Fone", "g2", "two", 2)
     post(b, "/api/v1/rules/other", "g3", "three", 3)
@@ -81,13 +83,13 @@ def test_replicas_have_the_same_rules():
                 [value(s, n) for n in ("one", "two", "three", "file")] == ["1", "2", "3", "1"]
             ),
         )
+
     status, headers, body = call(b.port, "GET", "/config/v1/rules/team%2Fone/g1")
-    assert (
-        status == 200
-        and headers["content-type"] == "application/yaml"
-        and body.startswith(b"name: g1\n")
-    ), body
-    assert b'"team/one":\n- name: g1\n' in call(b.port, "GET", "/prometheus/config/v1/rules")[2]
+    assert status == 200, body
+    assert headers["content-type"] == "application/yaml", body
+    assert body.startswith(b"name: g1\n"), body
+    assert b'"team/one":\n- name: g1\n' in call(b.port, "GET", "/prometheus/config/v1/rules").body
+
     status, _, body = call(
         a.port, "POST", "/config/v1/rules/other", "name: bad\nrules: [{record: x, expr: sum(}]\n"
     )
@@ -96,23 +98,24 @@ def test_replicas_have_the_same_rules():
         404,
         b"group does not exist\n",
     )
-    assert call(a.port, "GET", "/config/v1/rules/..%2Fx")[0] == 400
+    assert call(a.port, "GET", "/config/v1/rules/..%2Fx").status == 400
     assert get_json(a.port, "/api/v1/status/buildinfo")["data"]["features"] == {
         "ruler_config_api": "true"
     }
 
-    assert call(a.port, "POST", "/-/reload")[0] == 200
+    assert call(a.port, "POST", "/-/reload").status == 200
     assert groups(a) == everything, groups(a)
 
     assert b.stop() == 0
-    assert call(a.port, "DELETE", "/config/v1/rules/other")[0] == 202
+    assert call(a.port, "DELETE", "/config/v1/rules/other").status == 202
     post(a, "/config/v1/rules/team%2Fone", "g1", "one", 11)
     b = start("b", ports[1], ports[0], storage=b.directory, port=b.port)
     wait_for(
-        "what it missed",
+        "the replica to get the missed changes",
         lambda: groups(b) == [g for g in everything if g[0] != "other"] and value(b, "one") == "11",
-        30,
+        deadline=30,
     )
+
     files = sorted(os.listdir(b.directory + "/ruler"))
     assert files == ["groups", "team%2Fone.yaml"], files
     assert Process([TOCSINCTL, "check", "rules", f"{b.directory}/ruler/{files[1]}"]).p.wait(20) == 0
@@ -123,7 +126,7 @@ def test_api_changes_and_reloads_preserve_each_other():
 
     def reload():
         for _ in range(20):
-            assert call(server.port, "POST", "/-/reload")[0] == 200
+            assert call(server.port, "POST", "/-/reload").status == 200
 
     thread = threading.Thread(target=reload)
     thread.start()
@@ -140,10 +143,12 @@ def test_deletion_is_persisted_by_retry_after_disk_error():
     kept = server.directory + "/ruler/groups"
     os.rename(kept, kept + ".aside")
     os.mkdir(kept)
-    assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 500
+    assert call(server.port, "DELETE", "/config/v1/rules/space/g").status == 500
+
     os.rmdir(kept)
     os.rename(kept + ".aside", kept)
-    assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 404
+    assert call(server.port, "DELETE", "/config/v1/rules/space/g").status == 404
+
     server.kill()
     assert groups(start("a", free_port(), free_port(), storage=server.directory)) == [
         ("rules.yml", "of a file")
@@ -171,9 +176,10 @@ def test_failed_rule_file_does_not_block_others_and_is_retried():
     os.mkdir(blocked)
     for space in ("blocked", "free"):
         group = GROUP % ("g", space, 1)
-        status = call(server.port, "POST", "/config/v1/rules/" + space, group)[0]
+        status = call(server.port, "POST", "/config/v1/rules/" + space, group).status
         assert status == 500
     assert os.path.isfile(server.directory + "/ruler/free.yaml")
+
     with open(server.directory + "/ruler/groups", "rb") as f:
         assert b"blocked" in f.read()
 

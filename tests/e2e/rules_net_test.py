@@ -56,7 +56,8 @@ class RuleNode(NetNode):
 @contextlib.contextmanager
 def cluster(*flags, pending="5s"):
     TargetHandler.event, TargetHandler.hidden_from = None, ()
-    c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
+    c = NetCluster(3, start=False)
+    rules = os.path.join(scratch(), "rules.yml")
     page = HttpServer(TargetHandler, f"{NET}.1")
     with open(rules, "w", encoding="ascii") as f:
         f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: %s}]}]" % pending)
@@ -90,25 +91,25 @@ def test_rule_alert_is_notified_once_under_each_cluster_fault():
             wait_for(
                 f"{event}: the first replica has the alert pending",
                 lambda: first.holds(event),
-                30,
-                0.1,
+                deadline=30,
+                every=0.1,
             )
             begin()
-            wait_for(f"{event}: the notification", lambda: notified(event), 60, 0.1)
+            wait_for(f"{event}: the notification", lambda: notified(event), deadline=60, every=0.1)
             end()
             c.wait_whole(deadline=60)
             wait_for(
                 f"{event}: the first replica has the alert, too",
                 lambda: first.send_request("GET", "/api/v2/alerts?filter=event=" + event),
-                60,
-                0.1,
+                deadline=60,
+                every=0.1,
             )
             TargetHandler.event = None
             wait_for(
                 f"{event}: the resolved notification",
                 lambda: "resolved" in notified(event),
-                60,
-                0.1,
+                deadline=60,
+                every=0.1,
             )
         time.sleep(3 * c.peer_timeout)  # The last replica's peer wait has ended by then.
         assert all(notified(event) == ["firing", "resolved"] for event in events), {
@@ -129,19 +130,27 @@ def test_suspended_replica_does_not_renotify_expired_alert():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        TargetHandler.event, TargetHandler.hidden_from = "sleep", [n.host for n in others]
-        wait_for("the notification", notified, 60, 0.1)
+        TargetHandler.event = "sleep"
+        TargetHandler.hidden_from = [n.host for n in others]
+        wait_for("the notification", notified, deadline=60, every=0.1)
         for _ in range(2):
-            wait_for("it is re-sent", lambda before=ends_at(): ends_at() > before, 30, 0.1)
+            wait_for(
+                "the alert to be sent again",
+                lambda before=ends_at(): ends_at() > before,
+                deadline=30,
+                every=0.1,
+            )
         sleeper.signal(signal.SIGSTOP)
         TargetHandler.event, TargetHandler.hidden_from = None, ()
-        wait_for("the resolved notification", lambda: "resolved" in notified(), 60, 0.1)
+        wait_for(
+            "the resolved notification", lambda: "resolved" in notified(), deadline=60, every=0.1
+        )
         sleeper.signal(signal.SIGCONT)
         wait_for(
-            "it has ended everywhere",
+            "the alert to resolve on all nodes",
             lambda: not any(n.send_request("GET", "/api/v2/alerts") for n in c.nodes),
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
         time.sleep(3 * c.peer_timeout)  # No replica may notify again within its peer wait.
         assert notified() == ["firing", "resolved"], notified()
@@ -158,8 +167,9 @@ def test_stored_alert_is_stale_while_restarted_rules_are_pending():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        TargetHandler.event, TargetHandler.hidden_from = "upgrade", ()
-        wait_for("the notification", notified, 60, 0.1)
+        TargetHandler.event = "upgrade"
+        TargetHandler.hidden_from = ()
+        wait_for("the notification", notified, deadline=60, every=0.1)
         with open(c.rules, "w", encoding="ascii") as f:
             f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 33s}]}]")
         for node in c.nodes:
@@ -167,26 +177,37 @@ def test_stored_alert_is_stale_while_restarted_rules_are_pending():
         for node in c.nodes:
             node.begin()
         for node in c.nodes:
-            wait_for(f"{node.name} has it pending", lambda n=node: n.holds("upgrade"), 30, 0.1)
+            wait_for(
+                f"{node.name} has it pending",
+                lambda n=node: n.holds("upgrade"),
+                deadline=30,
+                every=0.1,
+            )
         wait_for(
-            "it fires on all",
+            "the alert to fire on all nodes",
             lambda: all(
                 n.send_request("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing"
                 for n in c.nodes
             ),
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
         assert notified() == ["firing"], notified()
         TargetHandler.event = None
-        wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)
+        wait_for(
+            "the resolved notification",
+            lambda: notified() == ["firing", "resolved"],
+            deadline=60,
+            every=0.1,
+        )
 
 
 def test_alert_ending_while_pending_everywhere_resolves_promptly():
     """Otherwise the alert would inhibit others for four more minutes."""
     with cluster(pending="0s") as c:
-        TargetHandler.event, TargetHandler.hidden_from = "upgrade", ()
-        wait_for("the notification", c.sink.bodies, 60, 0.1)
+        TargetHandler.event = "upgrade"
+        TargetHandler.hidden_from = ()
+        wait_for("the notification", c.sink.bodies, deadline=60, every=0.1)
         with open(c.rules, "w", encoding="ascii") as f:
             f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5m}]}]")
         for node in c.nodes:
@@ -195,15 +216,15 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
             wait_for(
                 f"{node.name} has it pending",
                 lambda n=node: n.status() and n.holds("upgrade"),
-                30,
-                0.1,
+                deadline=30,
+                every=0.1,
             )
         TargetHandler.event = None
         wait_for(
             "the resolved notification",
             lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
 
 
@@ -215,25 +236,24 @@ def test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.stop):
         first = c.nodes[0]
         TargetHandler.event, TargetHandler.hidden_from = "blind", ()
         wait_for(
-            "it fires on all",
-            lambda: c.sink.bodies() and all(n.holds("blind") for n in c.nodes),
-            60,
-            0.1,
+            "the alert to fire on all nodes",
+            lambda: c.sink.bodies() and all(node.holds("blind") for node in c.nodes),
+            deadline=60,
+            every=0.1,
         )
         end(first)
         first.begin()
         wait_for(
-            "it has settled",
+            "the node to be ready with the alert",
             lambda: first.status()["status"] == "ready" and first.holds("blind"),
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
         TargetHandler.hidden_from = [first.host]
-        wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
+        wait_for("its rule has ended", lambda: not first.holds("blind"), deadline=30, every=0.1)
         time.sleep(2 * c.peer_timeout)  # Nothing may be notified in three group intervals.
-        assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.send_request(
-            "GET", "/api/v2/alerts"
-        ), c.sink.bodies()
+        assert [body["status"] for body in c.sink.bodies()] == ["firing"], c.sink.bodies()
+        assert first.send_request("GET", "/api/v2/alerts"), c.sink.bodies()
 
 
 def test_replica_learns_which_peers_fire_after_undetected_kill():
@@ -248,10 +268,10 @@ def test_killed_replica_stops_firing_alert_despite_quick_restart():
         last = c.nodes[-1]
         TargetHandler.event, TargetHandler.hidden_from = "ghost", ()
         wait_for(
-            "it fires on all",
-            lambda: c.sink.bodies() and all(n.holds("ghost") for n in c.nodes),
-            60,
-            0.1,
+            "the alert to fire on all nodes",
+            lambda: c.sink.bodies() and all(node.holds("ghost") for node in c.nodes),
+            deadline=60,
+            every=0.1,
         )
         last.kill()
         TargetHandler.event = None
@@ -259,8 +279,8 @@ def test_killed_replica_stops_firing_alert_despite_quick_restart():
         wait_for(
             "the resolved notification",
             lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
 
 
@@ -273,12 +293,13 @@ def test_rule_removed_by_reload_no_longer_keeps_alert_firing():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        TargetHandler.event, TargetHandler.hidden_from = "rollout", ()
+        TargetHandler.event = "rollout"
+        TargetHandler.hidden_from = ()
         wait_for(
-            "it fires on all",
+            "the alert to fire on all nodes",
             lambda: notified() and all(n.holds("rollout") for n in c.nodes),
-            60,
-            0.1,
+            deadline=60,
+            every=0.1,
         )
         for node, names in zip(c.nodes, (("other", "Trouble"), ("g", "Other"))):
             with open(c.rules, "w", encoding="ascii") as f:
@@ -292,11 +313,15 @@ def test_rule_removed_by_reload_no_longer_keeps_alert_firing():
                     [a["state"] for a in n.send_request("GET", "/api/v1/alerts")["data"]["alerts"]]
                     == ["pending"]
                 ),
-                30,
-                0.1,
+                deadline=30,
+                every=0.1,
             )
-        assert notified() == ["firing"] and all(
-            n.send_request("GET", "/api/v2/alerts") for n in c.nodes
-        ), notified()
+        assert notified() == ["firing"], notified()
+        assert all(n.send_request("GET", "/api/v2/alerts") for n in c.nodes), notified()
         TargetHandler.event = None
-        wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)
+        wait_for(
+            "the resolved notification",
+            lambda: notified() == ["firing", "resolved"],
+            deadline=60,
+            every=0.1,
+        )

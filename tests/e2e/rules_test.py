@@ -57,14 +57,15 @@ def start(name, sink, extra=(), cluster="", notifies=None, resend="2s"):
 
 
 def notified(sink):
-    return [b["status"] for b in sink.bodies()]
+    return [body["status"] for body in sink.bodies()]
 
 
 def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink, ["--alerts.builtin=off"])  # The failed reload would alert too.
     server.target.body = b"load 75\n"
-    wait_for("the notification", lambda: notified(sink) == ["firing"], 20)
+    wait_for("the notification", lambda: notified(sink) == ["firing"], deadline=20)
+
     alert = sink.bodies()[0]["alerts"][0]
     assert alert["labels"] == {
         "alertname": "Loaded",
@@ -74,14 +75,18 @@ def test_rule_fires_and_resolves_with_one_notification_each():
         "severity": "page",
     }, alert
     assert alert["annotations"] == {"summary": "150 on one"}, alert
+
     rule = get_json(server.port, "/api/v1/rules?type=alert")["data"]["groups"][0]["rules"][0]
     assert rule["state"] == "firing" and rule["health"] == "ok", rule
     with open(os.path.join(server.directory, "rules.yml"), "a", encoding="utf-8") as f:
         f.write('  - {record: "bad", expr: "sum("}\n')
-    assert call(server.port, "POST", "/-/reload")[0] == 500
+    assert call(server.port, "POST", "/-/reload").status == 500
     assert "could not parse expression" in server.output()
+
     server.target.body = b"load 1\n"
-    wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
+    wait_for(
+        "the resolved notification", lambda: notified(sink) == ["firing", "resolved"], deadline=20
+    )
 
 
 def test_replica_without_data_does_not_resolve_peers_alert():
@@ -106,23 +111,30 @@ def test_replica_without_data_does_not_resolve_peers_alert():
             "the pair",
             lambda s=server: len(get_json(s.port, "/api/v2/status")["cluster"]["peers"]) == 2,
         )
+
     for server in pair:
         server.target.body = b"load 75\n"
-    wait_for("the notification", lambda: notified(sink) == ["firing"], 30)
+    wait_for("the notification", lambda: notified(sink) == ["firing"], deadline=30)
+
     firing = lambda s: (
         [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
     )
-    wait_for("both see it", lambda: firing(pair[0]) and firing(pair[1]))
+    wait_for("the alert to fire on both replicas", lambda: firing(pair[0]) and firing(pair[1]))
+
     pair[1].target.body = b"load 1\n"
     wait_for(
-        "one does not see it any more",
+        "the alert to end on the second replica",
         lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [],
     )
+
     time.sleep(6)  # No notification may be sent in these three group intervals.
     assert notified(sink) == ["firing"], notified(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
+
     pair[0].target.body = b"load 1\n"
-    wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
+    wait_for(
+        "the resolved notification", lambda: notified(sink) == ["firing", "resolved"], deadline=20
+    )
 
 
 @pytest.mark.parametrize("posts", [False, True])
@@ -144,17 +156,21 @@ def test_departed_replica_delays_resolution_only_as_an_http_client(posts):
         lambda: (
             not posts or get_json(goes.port, "/api/v1/alertmanagers")["data"]["activeAlertmanagers"]
         ),
-        30,
+        deadline=30,
     )
+
     stays.target.body = goes.target.body = b"load 75\n"
     for server in stays, goes:
         wait_for(
-            "it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30
+            "the alert to fire",
+            lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts").body,
+            deadline=30,
         )
-    wait_for("the notification", lambda: notified(sink), 30)
+    wait_for("the notification", lambda: notified(sink), deadline=30)
+
     goes.stop()
     stays.target.body = b"load 1\n"
-    wait_for("the resolved notification", lambda: notified(sink)[-1] == "resolved", 30)
+    wait_for("the resolved notification", lambda: notified(sink)[-1] == "resolved", deadline=30)
 
 
 def test_dangling_symlink_is_an_unreadable_rule_file():

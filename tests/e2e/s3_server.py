@@ -17,7 +17,9 @@ class S3:
     page_size = 50  # The maximum number of keys in a listing.
 
     def __init__(self, host="127.0.0.1"):
-        self.directory, self.away, self.rejected = scratch(), False, 0
+        self.directory = scratch()
+        self.away = False
+        self.rejected = 0
         os.mkdir(self.directory + "/b")
         s3 = self
 

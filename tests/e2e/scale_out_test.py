@@ -29,7 +29,8 @@ QUERIER_PORT = 10902
 
 def start_component(program, name, *flags, port=None, grpc=True):
     """Starts a component of tocsin or Thanos, and sets its HTTP `port` and its `grpc` address."""
-    port, address = port or free_port(), f"127.0.0.1:{free_port()}"
+    port = port or free_port()
+    address = f"127.0.0.1:{free_port()}"
     listen = [f"--http-address=127.0.0.1:{port}", *([f"--grpc-address={address}"] if grpc else [])]
     process = Process([program, name, *listen, *flags], name=name, cwd=scratch())
     process.port, process.grpc = port, address
@@ -156,7 +157,8 @@ def test_shards_write_to_cortex_and_its_ruler_notifies_once(cortex):
     os.makedirs(f"{directory}/cortex/rules/main")
     shutil.copy(shards.path("global-rules.yml"), f"{directory}/cortex/rules/main")
     argv = [cortex, f"-config.file={shards.path('cortex.yml')}"]
-    backend, port = Process(argv, name="cortex", cwd=directory), shards.port(9009)
+    backend = Process(argv, name="cortex", cwd=directory)
+    port = shards.port(9009)
     wait_until_ready(backend, port, path="/ready")
     shards.start("with-remote-write.yml")
 
@@ -167,8 +169,10 @@ def test_shards_write_to_cortex_and_its_ruler_notifies_once(cortex):
         )
         return {e["cluster"]: e["replica"] for e in json.loads(response[2])["elected"]}
 
-    wait_for("an election for each shard", lambda: set(elected()) == {"main-0", "main-1"}, 60)
-    (victim,) = [r for r in shards.replicas if r.name == elected()["main-0"]]
+    wait_for(
+        "an election for each shard", lambda: set(elected()) == {"main-0", "main-1"}, deadline=60
+    )
+    (victim,) = [replica for replica in shards.replicas if replica.name == elected()["main-0"]]
     check_failures(shards, Reader(shards, port, "/prometheus"), backend, victim)
 
 
@@ -231,7 +235,7 @@ def start_seaweedfs(program, shards):
     create = ["curl", "-fsS", "-XPUT", "--aws-sigv4", "aws:amz:us-east-1:s3"]
     create += ["-u", ":".join(keys.values()), "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD"]
     url = f"http://127.0.0.1:{port}/samples"
-    wait_for("the bucket", lambda: run([*create, url])[0] == 0, deadline=120, every=0.5)
+    wait_for("the bucket", lambda: run([*create, url]).returncode == 0, deadline=120, every=0.5)
     return process
 
 
@@ -255,6 +259,7 @@ def test_shards_with_s3_are_queried_through_thanos_query_frontend(thanos, seawee
         make_data=lambda: make_data(12, start=start),
     )
     wait_for("the uploads", lambda: len(blocks()) == 4 * 6, deadline=120, every=1)
+
     compact = [TOCSIN, "compact", bucket, f"--data-dir={scratch()}", "--consistency-delay=0s"]
     code, _, log = run([*compact, "--http-address=127.0.0.1:0"], timeout=120)
     assert code == 0 and len(blocks()) == 4 * 3, log

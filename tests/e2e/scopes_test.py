@@ -67,8 +67,10 @@ def client(server, headers):
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_scoped_client_changes_only_its_own_alerts(kind):
     server = start()
-    admin, db = client(server, bearer("admin")), client(server, CLIENTS[kind])
+    admin = client(server, bearer("admin"))
+    db = client(server, CLIENTS[kind])
     assert db("GET", "/tocsin/session")["scopes"] == [{"team": "db"}]
+
     admin("POST", "/alerts", [alert("A", {"team": "db"}), alert("A", {"team": "web"}), alert("A")])
     fingerprints = {a["labels"].get("team"): a["fingerprint"] for a in db("GET", "/alerts")}
     ack = lambda *teams: {"fingerprints": [fingerprints[team] for team in teams]}

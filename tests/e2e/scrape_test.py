@@ -176,7 +176,7 @@ def test_hostile_scrape_targets_do_not_affect_others():
     wait_for(
         "all were asked",
         lambda: {n for _, n in exporter.requested} >= {"good", "many", *HOSTILE},
-        20,
+        deadline=20,
     )
     begin = time.time()
 
@@ -189,24 +189,21 @@ def test_hostile_scrape_targets_do_not_affect_others():
     # No scrape is skipped. Under the sanitizer, a huge response on the same thread delays one.
     assert times[4] - begin <= 6 and max(gaps) < 2, gaps
     wait_for("a result for every target", lambda: len(value(server, "up")) == len(HOSTILE) + 2)
+
     up = value(server, "up")
     assert up.pop(f"good127.0.0.1:{exporter.port}") == 1, up
     assert not any(up.values()) and len(up) == len(HOSTILE) + 1, up
+
     errors = {
         t["scrapePool"]: t["lastError"]
         for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]
     }
-    assert (
-        errors["bomb"] == errors["zstd_bomb"] == "body size limit exceeded"
-        and errors["many"] == "sample limit exceeded"
-    ), errors
-    assert (
-        errors["circle"].endswith(("stopped after 10 redirects", "deadline exceeded"))
-        and "deadline" in errors["drip"]
-    ), errors
-    assert resident(server) < 1500, resident(
-        server
-    )  # The sanitizer quarantines freed memory for a while.
+    assert errors["bomb"] == errors["zstd_bomb"] == "body size limit exceeded", errors
+    assert errors["many"] == "sample limit exceeded", errors
+    assert errors["circle"].endswith(("stopped after 10 redirects", "deadline exceeded")), errors
+    assert "deadline" in errors["drip"], errors
+    # The sanitizer quarantines freed memory for a while.
+    assert resident(server) < 1500, resident(server)
     exporter.socket.close()
 
 
@@ -236,9 +233,13 @@ def test_scrape_decompresses_large_body_and_rejects_endless_one():
     wait_for(
         "the limit",
         lambda: samples(server.port)["prometheus_target_scrapes_exceeded_sample_limit_total"],
-        60,
+        deadline=60,
     )
-    wait_for("the others", lambda: value(server, "sum by (job) (a)") == {"gzip": 1, "zstd": 2}, 60)
+    wait_for(
+        "the others",
+        lambda: value(server, "sum by (job) (a)") == {"gzip": 1, "zstd": 2},
+        deadline=60,
+    )
     exporter.socket.close()
 
 
@@ -252,20 +253,19 @@ def test_size_of_a_scrape_follows_the_memory_limit():
         Server(config, extra=["--storage.tsdb.path=" + scratch(), "--memory.limit=" + limit])
         for limit in ("256MB", "1GB")
     )
-    wait_for("the sample", lambda: value(large, "sum by (job) (a)") == {"large": 1}, 90)
+    wait_for("the sample", lambda: value(large, "sum by (job) (a)") == {"large": 1}, deadline=90)
 
     def error():
         return get_json(small.port, "/api/v1/targets")["data"]["activeTargets"][0]["lastError"]
 
-    wait_for("the rejection", lambda: "not enough memory" in error(), 90)
+    wait_for("the rejection", lambda: "not enough memory" in error(), deadline=90)
     exporter.socket.close()
 
 
 def test_dead_scrape_targets_do_not_delay_others():
     exporter = Exporter({"metrics": good})
-    silent = socket.create_server(
-        ("127.0.0.1", 0), backlog=1024
-    )  # It accepts connections but never responds.
+    # It accepts connections but never responds.
+    silent = socket.create_server(("127.0.0.1", 0), backlog=1024)
     dead = [
         f"127.0.0.{i % 250 + 1}:{silent.getsockname()[1] if i % 250 == 0 else free_port()}"
         for i in range(200)
@@ -273,7 +273,8 @@ def test_dead_scrape_targets_do_not_delay_others():
     alive = [f"127.0.0.1:{exporter.port}"]
     config = CONFIG % (job("dead", dead) + job("alive", alive))
     server = Server(config, extra=["--storage.tsdb.path=" + scratch()])
-    wait_for("it was asked", lambda: len(exporter.requested) > 2, 20)
+    wait_for("three scrapes", lambda: len(exporter.requested) > 2, deadline=20)
+
     begin = time.time()
     wait_for("four more scrapes", lambda: sum(t > begin for t, _ in exporter.requested) >= 4)
     times = [t for t, _ in exporter.requested if t > begin]
@@ -281,18 +282,17 @@ def test_dead_scrape_targets_do_not_delay_others():
     assert (
         get_json(server.port, "/api/v1/query?query=sum(up)")["data"]["result"][0]["value"][1] == "1"
     )
+
     silent.close()
     exporter.socket.close()
 
 
 def test_stalled_dns_and_fifo_do_not_delay_other_targets():
-    if run(["unshare", "--mount", "true"])[0] != 0:
+    if run(["unshare", "--mount", "true"]).returncode != 0:
         pytest.skip("no mount namespace")
-    exporter, directory, address = (
-        Exporter({"metrics": good}),
-        scratch(),
-        f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
-    )
+    exporter = Exporter({"metrics": good})
+    directory = scratch()
+    address = f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     with open(f"{directory}/resolv.conf", "w", encoding="ascii") as f:
         f.write(f"nameserver {address}\noptions timeout:30 attempts:5\n")
     os.mkfifo(f"{directory}/pipe.json")
@@ -309,7 +309,9 @@ def test_stalled_dns_and_fifo_do_not_delay_other_targets():
             preexec=lambda: (own_mounts(), bind(f"{directory}/resolv.conf", "/etc/resolv.conf")),
         )
         wait_for(
-            "it is asked after the others' time ran out", lambda: len(exporter.requested) > 4, 60
+            "scrapes after the other targets' timeout",
+            lambda: len(exporter.requested) > 4,
+            deadline=60,
         )
     exporter.socket.close()
 
@@ -340,27 +342,28 @@ def pages_though_scrapes_give_way(exporter, server, sink):
         if len(os.listdir(f"/proc/{server.pid}/fd")) > FEW_FILES * 7 // 8:
             raise RuntimeError("the descriptors are used up")
         return any(
-            "kept for alerts and notifications" in t["lastError"]
-            for t in targets_of(server, "dead")
+            "kept for alerts and notifications" in target["lastError"]
+            for target in targets_of(server, "dead")
         )
 
-    wait_for("a scrape finds no place", gave_way, 30, 0.1)
+    wait_for("a scrape without a free slot", gave_way, deadline=30, every=0.1)
     post_alerts(server.port, alert("Page"))
     wait_for("the page", lambda: sink.calls)
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
     wait_for(
-        "the sound target is asked turn after turn",
+        "repeated scrapes of the healthy target",
         lambda: gave_way() and len(exporter.requested) > 3,
-        30,
-        0.1,
+        deadline=30,
+        every=0.1,
     )
     wait_for(
-        "it is up", lambda: [t["health"] for t in targets_of(server, "alive")] == ["up"], 30, 0.1
+        "the target to be up",
+        lambda: [target["health"] for target in targets_of(server, "alive")] == ["up"],
+        deadline=30,
+        every=0.1,
     )
-    assert (
-        server.output().count("File descriptors are running out") == 1
-        and "Notify attempt failed" not in server.output()
-    ), server.output()
+    assert server.output().count("File descriptors are running out") == 1, server.output()
+    assert "Notify attempt failed" not in server.output(), server.output()
 
 
 def test_hanging_targets_leave_descriptors_for_notifications():
@@ -381,10 +384,8 @@ def test_hanging_targets_leave_descriptors_for_notifications():
 
 def test_stalled_dns_lookups_use_few_threads_and_descriptors():
     need_own_mounts()
-    exporter, address = (
-        Exporter({"metrics": good}),
-        f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
-    )
+    exporter = Exporter({"metrics": good})
+    address = f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = write(
         scratch() + "/resolv.conf", f"nameserver {address}\noptions timeout:3 attempts:1\n"
     )
@@ -398,14 +399,14 @@ def test_stalled_dns_lookups_use_few_threads_and_descriptors():
         )
         wait_for(
             "every target with a stalled lookup has failed",
-            lambda: [t["health"] for t in targets_of(server, "dead")] == ["down"] * 150,
-            30,
-            0.1,
+            lambda: [target["health"] for target in targets_of(server, "dead")] == ["down"] * 150,
+            deadline=30,
+            every=0.1,
         )
         assert len(os.listdir(f"/proc/{server.pid}/task")) < 75
         post_alerts(server.port, alert("Page"))
         wait_for("the page", lambda: sink.calls)
-        wait_for("the healthy target is scraped", lambda: len(exporter.requested) > 3, 30)
+        wait_for("the healthy target is scraped", lambda: len(exporter.requested) > 3, deadline=30)
         assert "File descriptors are running out" not in server.output(), server.output()
 
 
@@ -420,9 +421,9 @@ def test_more_healthy_targets_than_descriptors_are_all_up():
     )
     wait_for(
         "all are up",
-        lambda: [t["health"] for t in targets_of(server, "j")] == ["up"] * len(groups),
-        30,
-        0.5,
+        lambda: [target["health"] for target in targets_of(server, "j")] == ["up"] * len(groups),
+        deadline=30,
+        every=0.5,
     )
 
 
@@ -458,7 +459,9 @@ def test_dns_servers_are_tried_in_order_in_any_notation():
                     + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
                 )
                 connection.sendall(bytes([0, len(reply)]) + (reply if responses else reply[:-1]))
-    wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
+    wait_for(
+        "the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets").body
+    )
     assert server.stop() == 0, server.output()
 
 
@@ -479,9 +482,12 @@ def test_target_over_series_limit_loses_only_new_series():
         CONFIG % job("j", [f"127.0.0.1:{exporter.port}"], "series_limit: 10\n  "),
         extra=["--storage.tsdb.path=" + scratch()],
     )
-    wait_for("it exploded", lambda: len(exporter.requested) > 4, 20)
+    wait_for("five scrapes", lambda: len(exporter.requested) > 4, deadline=20)
     assert sum(value(server, 'count({job="j",__name__=~"a|b|c"})').values()) == 10
-    assert value(server, "a") and value(server, "b") and set(value(server, "up").values()) == {1.0}
+    assert value(server, "a")
+    assert value(server, "b")
+    assert set(value(server, "up").values()) == {1.0}
+
     status = get_json(server.port, "/api/v1/status/tsdb")["data"]
     assert status["seriesDroppedByScrapePool"] == [{"name": "j", "value": 992}], status
     exporter.socket.close()
@@ -494,14 +500,13 @@ def test_failures_are_written_to_the_scrape_failure_log():
     )
     server = Server(config, extra=["--storage.tsdb.path=" + directory])
     path = os.path.join(server.directory, "failed.log")
-    wait_for("a line", lambda: os.path.exists(path) and os.path.getsize(path) > 0, 20)
+    wait_for("a line", lambda: os.path.exists(path) and os.path.getsize(path) > 0, deadline=20)
+
     with open(path, encoding="utf-8") as f:
         line = json.loads(f.readline())
-    assert (
-        line["job_name"] == "dead"
-        and line["level"] == "ERROR"
-        and "connection refused" in line["msg"]
-    ), line
+    assert line["job_name"] == "dead", line
+    assert line["level"] == "ERROR", line
+    assert "connection refused" in line["msg"], line
     assert line["target"].startswith("http://127.0.0.1:"), line
 
 
@@ -537,12 +542,12 @@ def expect_errors(cases):
     output = {}
 
     def all_have_spoken():
-        for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]:
-            if t["health"] != "unknown" and "deadline" not in t["lastError"]:
-                output[int(t["scrapePool"])] = t["lastError"]
+        for target in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]:
+            if target["health"] != "unknown" and "deadline" not in target["lastError"]:
+                output[int(target["scrapePool"])] = target["lastError"]
         return len(output) == len(cases)
 
-    wait_for("every target", all_have_spoken, 60)
+    wait_for("every target", all_have_spoken, deadline=60)
     wrong = {
         i: output[i]
         for i, case in enumerate(cases)
@@ -553,7 +558,8 @@ def expect_errors(cases):
 
 def test_scrape_certificates_are_verified_as_in_go():
     ca = Authority("exporters")
-    plain, wild = ca.issue("plain"), server_tls(ca.issue("wild", "DNS:*.monitoring"))
+    plain = ca.issue("plain")
+    wild = server_tls(ca.issue("wild", "DNS:*.monitoring"))
     unnamed = server_tls(ca.issue("localhost", None))
     cannot_sign = ca.issue("kubernetes", usage="keyEncipherment,dataEncipherment,keyAgreement")
     broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
@@ -600,10 +606,8 @@ def test_scrape_certificates_are_verified_as_in_go():
 
 
 def test_scrape_responses_are_accepted_and_reported_as_in_go():
-    tls, unchecked = (
-        server_tls(Authority("exporters").issue("plain")),
-        {"tls_config": {"insecure_skip_verify": True}},
-    )
+    tls = server_tls(Authority("exporters").issue("plain"))
+    unchecked = {"tls_config": {"insecure_skip_verify": True}}
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n"
     responses = [
         (head + b"\r\na 1\n", ""),
@@ -639,13 +643,13 @@ def test_replica_marks_series_stale_that_ended_during_downtime():
     def has(server, query):
         return bool(
             json.loads(
-                call(server.port, "GET", "/api/v1/query?query=" + urllib.parse.quote(query))[2]
+                call(server.port, "GET", "/api/v1/query?query=" + urllib.parse.quote(query)).body
             )["data"]["result"]
         )
 
     ways = [(scratch(), "--cluster.peer=127.0.0.1:1"), (scratch(),)]
     for server in [start(*way) for way in ways]:
-        wait_for("the first page is stored", lambda: has(server, "goes"), 20)
+        wait_for("the first page is stored", lambda: has(server, "goes"), deadline=20)
         server.stop()
     body[0] = b"stays 2\n"
     replica, single = servers = [start(*way) for way in ways]
@@ -653,7 +657,7 @@ def test_replica_marks_series_stale_that_ended_during_downtime():
         wait_for(
             "a scrape after the first is stored",
             lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"),
-            20,
+            deadline=20,
         )
     assert not has(replica, "goes") and has(replica, "stays")
     assert has(single, "goes")  # as in Prometheus

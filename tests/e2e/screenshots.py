@@ -62,7 +62,8 @@ def record_past_day(directory, sink):
     for hours_ago in range(PAST_HOURS, 1, -1):
         names = rng.sample(recent, rng.randint(1, 3)) + ["KubePodCrashLooping"] * (hours_ago % 2)
         alerts = [a for a in example.alerts() if a["labels"]["alertname"] in names]
-        start, seconds = time.time() - 3600 * hours_ago, rng.randint(300, 1700)
+        start = time.time() - 3600 * hours_ago
+        seconds = rng.randint(300, 1700)
         for elapsed in (0, seconds):
             clock.skew(elapsed - 3600 * hours_ago)
             times = {"startsAt": rfc3339(start), "endsAt": rfc3339(start + (elapsed or 3000))}
@@ -101,7 +102,7 @@ def start_cluster(smtp):
     for server in servers:
         write_samples(server.port)
         post_alerts(server.port, *example.alerts())
-    wait_for("the emails", lambda: len(smtp.mails) >= 4, 60)
+    wait_for("the emails", lambda: len(smtp.mails) >= 4, deadline=60)
     call(
         port,
         "POST",
@@ -114,7 +115,7 @@ def start_cluster(smtp):
 class Camera(Browser):
     def capture(self, width, height, theme="light"):
         self.resize(width, height, theme)
-        wait_for("the page", lambda: not self.texts("[aria-busy=true]"), 30, 0.1)
+        wait_for("the page", lambda: not self.texts("[aria-busy=true]"), deadline=30, every=0.1)
         time.sleep(0.5)  # Charts are drawn again for the new size.
         return Image.open(io.BytesIO(self.driver.get_screenshot_as_png())).convert("RGB")
 
@@ -136,7 +137,8 @@ class Camera(Browser):
 
 def side_by_side(images, gap=24):
     width = sum(image.width + gap for image in images) - gap
-    result, left = Image.new("RGB", (width, images[0].height), "white"), 0
+    result = Image.new("RGB", (width, images[0].height), "white")
+    left = 0
     for image in images:
         result.paste(image, (left, 0))
         left += image.width + gap
@@ -187,7 +189,7 @@ def shoot_metrics(camera, port):
     webdriver.ActionChains(camera.driver, 0).move_to_element(camera.find(".u-over")).perform()
     camera.save("query")
 
-    wait_for("the rule", lambda: get_json(port, "/api/v1/alerts")["data"]["alerts"], 30)
+    wait_for("the rule", lambda: get_json(port, "/api/v1/alerts")["data"]["alerts"], deadline=30)
     camera.load(port, "rules?search=memory")
     camera.press("button.name", "NodeMemoryHigh")
     camera.find(".rule-alerts")

@@ -28,6 +28,9 @@ SECRET = (
 OTHER = "$2b$04$Lno8oHMj.1TE1OvO1SbNp.RfZqZmnLQgRVKvXlIwUfPTHhIa3oAdS"  # another password
 ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:secret").decode()}
 
+# One of these fits the limit on the regular expressions of a request, but four do not.
+LARGE_REGEX = "".join(letter + "{0,1000}" for letter in "abcdefgh")
+
 
 def with_password(hashed=SECRET):
     path = os.path.join(scratch(), "web.yml")
@@ -45,7 +48,8 @@ def key_file():
 
 class Member(Server):
     def __init__(self, *others, extra=(), web=None, config=QUIET):
-        self.gossip, self.headers = free_port(), ADMIN if web else {}
+        self.gossip = free_port()
+        self.headers = ADMIN if web else {}
         flags = [
             "--cluster.settle-timeout=1s",
             *[f"--cluster.peer=127.0.0.1:{o.gossip}" for o in others],
@@ -57,75 +61,80 @@ class Member(Server):
             extra=flags + ([f"--web.config.file={web}"] if web else []),
             wait=False,
         )
-        wait_for("ready", lambda: self.send_request("GET", "/-/ready")[0] == 200)
+        wait_for("ready", lambda: self.send_request("GET", "/-/ready").status == 200)
 
     def send_request(self, method, path, body=None):
-        status, _, response = call(self.port, method, path, body, headers=self.headers, timeout=5)
-        return status, response
+        return call(self.port, method, path, body, headers=self.headers, timeout=5)
 
-    def names(self, what="alerts"):
-        found = json.loads(self.send_request("GET", "/api/v2/" + what)[1])
-        return (
-            {a["labels"]["alertname"] for a in found}
-            if what == "alerts"
-            else {s["comment"] for s in found}
-        )
+    def alert_names(self):
+        alerts = json.loads(self.send_request("GET", "/api/v2/alerts").body)
+        return {found["labels"]["alertname"] for found in alerts}
+
+    def silence_comments(self):
+        silences = json.loads(self.send_request("GET", "/api/v2/silences").body)
+        return {found["comment"] for found in silences}
 
     def members(self):
-        return len(json.loads(self.send_request("GET", "/api/v2/status")[1])["cluster"]["peers"])
+        return len(json.loads(self.send_request("GET", "/api/v2/status").body)["cluster"]["peers"])
 
-    def send_alert(self, name):
-        assert self.send_request("POST", "/api/v2/alerts", [alert(name)])[0] == 200
+    def post_alert_and_silence(self, name):
+        assert self.send_request("POST", "/api/v2/alerts", [alert(name)]).status == 200
         assert (
-            self.send_request("POST", "/api/v2/silences", silence({"a": "b"}, comment=name))[0]
+            self.send_request("POST", "/api/v2/silences", silence({"a": "b"}, comment=name)).status
             == 200
         )
 
 
-def exchange(a, b):
-    """Checks what each node receives from the other: always silences, and alerts only if expected."""
+def post_to_both(a, b):
+    """Posts an alert and a silence to each node, and waits until both have both silences."""
     wait_for("both are members", lambda: a.members() == b.members() == 2)
-    a.send_alert("FromA")
-    b.send_alert("FromB")
+    a.post_alert_and_silence("FromA")
+    b.post_alert_and_silence("FromB")
     for member in (a, b):
         wait_for(
-            "silences cross", lambda member=member: {"FromA", "FromB"} <= member.names("silences")
+            "the silences to replicate",
+            lambda member=member: {"FromA", "FromB"} <= member.silence_comments(),
         )
 
 
 def test_web_password_disables_alert_gossip_without_key():
     a = Member(web=with_password())
     b = Member(a)
-    assert "The cluster has no secret" in a.output() and "level=WARN" in a.output()
+    assert "The cluster has no secret" in a.output()
+    assert "level=WARN" in a.output()
     assert "alerts are not shared" in a.output()
-    exchange(a, b)
+    post_to_both(a, b)
     time.sleep(0.5)  # An alert travels as fast as the silence, which has arrived.
-    assert a.names() == {"FromA"} and b.names() == {"FromB"}
+    assert a.alert_names() == {"FromA"} and b.alert_names() == {"FromB"}
 
 
 def test_alert_gossip_can_be_disabled_without_a_password():
     a = Member(extra=["--cluster.require-secret"])
-    exchange(a, b := Member(a))
+    post_to_both(a, b := Member(a))
     time.sleep(0.5)  # No alert may cross in this time.
-    assert a.names() == {"FromA"} and b.names() == {"FromB"}
+    assert a.alert_names() == {"FromA"} and b.alert_names() == {"FromB"}
 
 
 def test_peers_with_shared_key_gossip_alerts_despite_passwords():
-    web, key = with_password(), "--cluster.secret-key-file=" + key_file()
+    web = with_password()
+    key = "--cluster.secret-key-file=" + key_file()
     a = Member(web=web, extra=[key])
     b = Member(a, web=web, extra=[key])
-    exchange(a, b)
+    post_to_both(a, b)
     for member in (a, b):
-        wait_for("alerts cross", lambda member=member: member.names() == {"FromA", "FromB"})
+        wait_for(
+            "the alerts to replicate",
+            lambda member=member: member.alert_names() == {"FromA", "FromB"},
+        )
     assert "no secret" not in a.output()
 
 
 def test_peer_without_key_cannot_join():
     a = Member(extra=["--cluster.secret-key-file=" + key_file()])
     b = Member(a, extra=["--cluster.secret-key-file=" + key_file()])
-    a.send_alert("FromA")
+    a.post_alert_and_silence("FromA")
     time.sleep(2)  # The peer must not join in this time.
-    assert a.members() == b.members() == 1 and not b.names("silences")
+    assert a.members() == b.members() == 1 and not b.silence_comments()
 
 
 def test_connection_flood_does_not_block_notifications():
@@ -133,29 +142,29 @@ def test_connection_flood_does_not_block_notifications():
     for _ in range(2):
         held = []
         for _ in range(900):
-            c = socket.socket()
-            c.setblocking(False)
-            c.connect_ex(("127.0.0.1", server.port))
-            held.append(c)
+            connection = socket.socket()
+            connection.setblocking(False)
+            connection.connect_ex(("127.0.0.1", server.port))
+            held.append(connection)
         wait_for(
-            "healthy while they are there",
-            lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200,
-            5,
+            "a health check during the flood",
+            lambda: call(server.port, "GET", "/-/healthy", timeout=3).status == 200,
+            deadline=5,
         )
-        for c in held:
-            c.close()
+        for connection in held:
+            connection.close()
         wait_for(
-            "healthy after them",
-            lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200,
-            5,
+            "a health check after the flood",
+            lambda: call(server.port, "GET", "/-/healthy", timeout=3).status == 200,
+            deadline=5,
         )
     wait_for(
-        "they are counted",
+        "the evictions to be counted",
         lambda: (
             b"\ntocsin_http_server_connections_evicted_total "
-            in call(server.port, "GET", "/metrics")[2]
+            in call(server.port, "GET", "/metrics").body
         ),
-        5,
+        deadline=5,
     )
     assert server.stop() == 0
 
@@ -163,7 +172,11 @@ def test_connection_flood_does_not_block_notifications():
 def test_changed_password_applies_regardless_of_mtime():
     web = with_password(OTHER)
     server = Server(QUIET, extra=[f"--web.config.file={web}"], wait=False)
-    wait_for("it answers", lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 401)
+    wait_for(
+        "the password to be rejected",
+        lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN).status == 401,
+    )
+
     before = os.stat(web)
     with open(web, encoding="utf-8") as f:
         text = f.read()
@@ -171,9 +184,9 @@ def test_changed_password_applies_regardless_of_mtime():
         f.write(text.replace(OTHER, SECRET))
     os.utime(web, ns=(before.st_atime_ns, before.st_mtime_ns))
     wait_for(
-        "the new one counts",
-        lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 200,
-        5,
+        "the new password to be accepted",
+        lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN).status == 200,
+        deadline=5,
     )
 
 
@@ -185,16 +198,17 @@ def test_group_with_huge_label_notifies_once_and_restarts():
     )
     server = Server(config)
     post_alerts(server.port, alert("\x7f" * 1100000))  # Each takes four bytes in the group key.
-    wait_for("the notification", sink.bodies, 60)
+    wait_for("the notification", sink.bodies, deadline=60)
+
     post_alerts(server.port, alert("Small"))
-    wait_for("so is the next", lambda: len(sink.bodies()) == 2, 60)
+    wait_for("the next notification", lambda: len(sink.bodies()) == 2, deadline=60)
     assert server.stop() == 0 and len(sink.bodies()) == 2
     Server(config, storage=server.directory)
 
 
 def test_regexes_of_a_request_share_one_limit():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
-    one = 'a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"'
+    one = 'a=~"' + LARGE_REGEX + '"'
     for path, name, values in [
         ("/api/v2/alerts", "filter", lambda n: [one] * n),
         ("/api/v1/query", "query", lambda n: [" + ".join([f"m{{{one}}}"] * n)]),
@@ -204,8 +218,10 @@ def test_regexes_of_a_request_share_one_limit():
         for n, status in (1, 200), (4, 400):
             assert (
                 call(
-                    server.port, "GET", path + "?" + urllib.parse.urlencode({name: values(n)}, True)
-                )[0]
+                    server.port,
+                    "GET",
+                    path + "?" + urllib.parse.urlencode({name: values(n)}, doseq=True),
+                ).status
                 == status
             ), (path, n)
 
@@ -231,9 +247,9 @@ def test_passwords_in_urls_are_not_shown():
         extra=["--storage.tsdb.path=" + scratch()],
     )
     for path in "/api/v2/status", "/api/v1/status/config":
-        shown = call(server.port, "GET", path)[2]
+        shown = call(server.port, "GET", path).body
         assert b"//u:xxxxx@127.0.0.1:" in shown and b"hidden" not in shown, shown
-    wait_for("the answer is no JSON", lambda: "discovery=kuma" in server.output())
+    wait_for("the discovery error", lambda: "discovery=kuma" in server.output())
     assert "hidden" not in server.output()
 
 
@@ -259,7 +275,7 @@ def test_errors_show_no_short_password_or_secret_subdomain():
         return json.dumps(get_json(server.port, "/api/v2/tocsin/events"))
 
     for error in "u:xxxx is no password of xxxxxx.pager.example", "lookup xxxxxx.pager.invalid":
-        wait_for(error, lambda error=error: error in history(), 60, 0.2)
+        wait_for(error, lambda error=error: error in history(), deadline=60, every=0.2)
     assert "hidden" not in history() + server.output()
 
 
@@ -284,10 +300,8 @@ def test_error_response_quoting_secret_url_is_redacted():
             f"Cannot POST {x}." in server.output() for x in ("xxxxxxx?xxxxxxxxxx", "x" * 13)
         ),
     )
-    assert (
-        "hidden" not in server.output()
-        and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
-    )
+    assert "hidden" not in server.output()
+    assert b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events").body
 
 
 def test_error_response_quoting_credentials_is_redacted():
@@ -305,7 +319,8 @@ def test_error_response_quoting_credentials_is_redacted():
             )
 
     endpoint = HttpServer(Quoting)
-    url, file = f"{endpoint.url}/", os.path.join(scratch(), "key")
+    url = f"{endpoint.url}/"
+    file = os.path.join(scratch(), "key")
     with open(file, "w") as f:
         f.write("hidden-in-a-file\n")
     cases = {
@@ -333,9 +348,8 @@ def test_error_response_quoting_credentials_is_redacted():
     }
     receivers = []
     for name, (kind, config, how) in cases.items():
-        how.setdefault("http_headers", {})["X-Case"] = {
-            "values": [name]
-        }  # These are not in the token request.
+        # These are not in the token request.
+        how.setdefault("http_headers", {})["X-Case"] = {"values": [name]}
         receivers.append({"name": name, kind + "_configs": [{**config, "http_config": how}]})
     routes = [{"receiver": name, "continue": True} for name in cases]
     server = Server(
@@ -348,8 +362,9 @@ def test_error_response_quoting_credentials_is_redacted():
     )
     post_alerts(server.port, alert("A"))
     wait_for("the refusals", lambda: all(f"{name} refused" in server.output() for name in cases))
+
     shown = server.output() + "".join(
-        call(server.port, "GET", "/api/v2/tocsin/" + p)[2].decode()
+        call(server.port, "GET", "/api/v2/tocsin/" + p).body.decode()
         for p in ("events", "why?filter=alertname=A")
     )
     assert not [
@@ -376,56 +391,63 @@ def test_error_response_quoting_escaped_secrets_is_redacted():
     post_alerts(server.port, alert("A"))
     wait_for("both errors", lambda: server.output().count("refused") >= 2)
     assert "hidden" not in server.output()
-    assert b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
+    assert b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events").body
 
 
 def test_user_name_may_contain_any_bytes():
     server = Server(QUIET, extra=["--web.user-header=X-User", "--web.trusted-proxies=127.0.0.1"])
     assert (
-        call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[
-            0
-        ]
+        call(
+            server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"}
+        ).status
         == 200
     )
     assert get_json(server.port, "/api/v2/silences")[0]["createdBy"] == "Ren\ufffd"
 
 
-def packed(**fields):
+def msgpack_map(**fields):
     """Encodes a msgpack map as memberlist does."""
 
-    def one(v):
-        return (
-            b"\xce" + v.to_bytes(4, "big")
-            if isinstance(v, int)
-            else b"\xda" + len(v).to_bytes(2, "big") + v
-        )
+    def encode(value):
+        if isinstance(value, int):
+            return b"\xce" + value.to_bytes(4, "big")  # uint 32
+        return b"\xda" + len(value).to_bytes(2, "big") + value  # str 16
 
-    return bytes([0x80 | len(fields)]) + b"".join(
-        one(k.encode()) + one(v) for k, v in fields.items()
-    )
+    entries = [encode(name.encode()) + encode(value) for name, value in fields.items()]
+    return bytes([0x80 | len(entries)]) + b"".join(entries)
 
 
-def unpacked(packet):
-    """Returns a packet's payload, decompressed if necessary. The packets here are too short to fill
-    the LZW table.
-    """
-    packet = packet[5:] if packet[0] == 12 else packet
-    if packet[0] != 9:
-        return packet
-    data = packet[packet.index(b"Buf") + 3 :]
-    bits, width, table, out = (
-        int.from_bytes(data[3 if data[0] == 0xDA else 1 :], "little"),
-        9,
-        [bytes([i % 256]) for i in range(258)],
-        [],
-    )
-    while (code := bits & (1 << width) - 1) != 257:
+def lzw_decompress(data):
+    """Decodes LZW with the least significant bit first. The data must not fill the table."""
+    clear_code, end_code = 256, 257
+    table = [bytes([i % 256]) for i in range(end_code + 1)]
+    bits = int.from_bytes(data, "little")
+    width = 9
+    strings = []
+    while (code := bits % (1 << width)) != end_code:
         bits >>= width
-        if code != 256:
-            out.append(table[code] if code < len(table) else out[-1] + out[-1][:1])
-            table += [out[-2] + out[-1][:1]] if len(out) > 1 else []
-            width += len(table) == 1 << width
-    return b"".join(out)
+        if code == clear_code:
+            continue
+        strings.append(table[code] if code < len(table) else strings[-1] + strings[-1][:1])
+        if len(strings) > 1:
+            table.append(strings[-2] + strings[-1][:1])
+        if len(table) == 1 << width:
+            width += 1
+    return b"".join(strings)
+
+
+def packet_payload(packet):
+    """Returns the payload of a memberlist packet, decompressed if necessary."""
+    checksum_type, compressed_type = 12, 9
+    if packet[0] == checksum_type:
+        packet = packet[5:]
+    if packet[0] != compressed_type:
+        return packet
+
+    # The data is the msgpack string after the key "Buf".
+    string = packet.partition(b"Buf")[2]
+    header_bytes = 3 if string[0] == 0xDA else 1
+    return lzw_decompress(string[header_bytes:])
 
 
 def test_rules_are_not_gossiped_without_a_secret():
@@ -437,7 +459,7 @@ def test_rules_are_not_gossiped_without_a_secret():
     with socket.socket(type=socket.SOCK_DGRAM) as untrusted:
         untrusted.bind(("127.0.0.1", 0))
         untrusted.settimeout(15)
-        alive = packed(
+        alive = msgpack_map(
             Incarnation=1,
             Node=b"s",
             Addr=b"\x7f\0\0\1",
@@ -450,46 +472,47 @@ def test_rules_are_not_gossiped_without_a_secret():
         assert (
             a.send_request(
                 "POST", "/config/v1/rules/n", "{name: Hidden, rules: [{record: r, expr: up}]}"
-            )[0]
+            ).status
             == 202
         )
-        a.send_alert("Later")
+        a.post_alert_and_silence("Later")
         received = b""
         while received.count(b"Later") < 2:
-            received += unpacked(untrusted.recv(65536))
+            received += packet_payload(untrusted.recv(65536))
     assert b"Hidden" not in received
 
 
-def gossip_silences(to, values, kind=0):
-    """Sends one packet with a silence for each ID in `values`."""
+def gossip_silences(to, values, is_regex=False):
+    """Sends one packet of silences. `values` maps each ID to the value that label "a" must match.
+    The field numbers are those of Alertmanager's MeshSilence message.
+    """
     now = int(time.time())
-    times = b"".join(
-        field(number, field(1, now + later)) for number, later in ((3, -5), (4, 600), (5, -5))
-    )
-    records = [
-        field(
-            1,
-            field(1, name)
-            + field(2, field(1, kind) + field(2, "a") + field(3, value))
-            + times
-            + field(9, name),
-        )
-        + field(2, field(1, now + 900))
-        for name, value in values.items()
-    ]
+    starts_at = field(3, field(1, now - 5))
+    ends_at = field(4, field(1, now + 600))
+    updated_at = field(5, field(1, now - 5))
+    expires_at = field(2, field(1, now + 900))
+
+    records = b""
+    for silence_id, value in values.items():
+        matcher = field(2, field(1, int(is_regex)) + field(2, "a") + field(3, value))
+        comment = field(9, silence_id)
+        content = field(1, silence_id) + matcher + starts_at + ends_at + updated_at + comment
+        record = field(1, content) + expires_at
+        records += varint(len(record)) + record
+
+    user_message = b"\x08" + field(1, "sil") + field(2, records)
     with socket.socket(type=socket.SOCK_DGRAM) as peer:
-        peer.sendto(
-            b"\x08" + field(1, "sil") + field(2, b"".join(varint(len(r)) + r for r in records)),
-            ("127.0.0.1", to.gossip),
-        )
+        peer.sendto(user_message, ("127.0.0.1", to.gossip))
 
 
 def test_costly_gossiped_silences_do_not_block_other_work():
     a = Member()
     gossip_silences(
-        a, {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)}, kind=1
+        a,
+        {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)},
+        is_regex=True,
     )
-    assert len(wait_for("the first are there", lambda: a.names("silences"))) < 200
+    assert len(wait_for("the first silences", lambda: a.silence_comments())) < 200
     a.kill()
 
 
@@ -498,11 +521,13 @@ def test_too_costly_peer_silence_is_reported_and_mutes_nothing():
     pattern = "([ -z]*){1000}" * 60 + "!"
     post_alerts(a.port, alert("A", {"a": "matching!"}))
     matchers = [{"name": "a", "value": pattern, "isRegex": True}]
-    status, text = a.send_request("POST", "/api/v2/silences", {**silence({}), "matchers": matchers})
+    status, _, text = a.send_request(
+        "POST", "/api/v2/silences", {**silence({}), "matchers": matchers}
+    )
     assert status == 400 and b"too costly" in text
 
-    gossip_silences(a, {"costly": pattern}, kind=1)
-    wait_for("the silence", lambda: a.names("silences"))
+    gossip_silences(a, {"costly": pattern}, is_regex=True)
+    wait_for("the silence", lambda: a.silence_comments())
     assert a.stop() == 0 and "Silence is too costly" in a.output()
 
     b = Server(QUIET, storage=a.directory)
@@ -510,22 +535,22 @@ def test_too_costly_peer_silence_is_reported_and_mutes_nothing():
     assert get_json(b.port, "/api/v2/alerts")[0]["status"]["silencedBy"] == []
     assert samples(b.port)["tocsin_silences_too_costly"] == 1
     url = f"--alertmanager.url=http://127.0.0.1:{b.port}"
-    assert "too costly" in run([TOCSINCTL, "silence", "query", url])[2]
-    assert call(b.port, "DELETE", "/api/v2/silence/costly")[0] == 200
+    assert "too costly" in run([TOCSINCTL, "silence", "query", url]).stderr
+    assert call(b.port, "DELETE", "/api/v2/silence/costly").status == 200
     assert samples(b.port)["tocsin_silences_too_costly"] == 0
 
 
 def test_peer_silence_with_any_id_can_be_expired():
     gossip_silences(a := Member(), {"no/uuid": "b"})
-    wait_for("it is taken", lambda: a.names("silences"))
-    assert a.send_request("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
+    wait_for("the silence", lambda: a.silence_comments())
+    assert a.send_request("DELETE", "/api/v2/silence/no%2Fuuid").status == 200
     assert (
-        json.loads(a.send_request("GET", "/api/v2/silence/no%2Fuuid")[1])["status"]["state"]
+        json.loads(a.send_request("GET", "/api/v2/silence/no%2Fuuid").body)["status"]["state"]
         == "expired"
     )
     assert (
-        a.send_request("DELETE", "/api/v2/silence/other")[0]
-        == a.send_request("GET", "/api/v2/silence/other")[0]
+        a.send_request("DELETE", "/api/v2/silence/other").status
+        == a.send_request("GET", "/api/v2/silence/other").status
         == 422
     )
 
@@ -539,6 +564,7 @@ def test_unusual_rule_alerts_do_not_block_gossip_of_others():
         + "alerting: {alert_relabel_configs: [{source_labels: [alertname], regex: Bare, target_label: alertname, replacement: ''}]}\n",
     )
     wait_for("both are members", lambda: a.members() == b.members() == 2)
+
     rules = [
         {"alert": name, "expr": "vector(1)", "annotations": {"a": text}}
         for name, text in (("Bare", ""), ("Cut", '{{ slice "n\u00e9" 0 2 }}'), ("Whole", ""))
@@ -546,11 +572,11 @@ def test_unusual_rule_alerts_do_not_block_gossip_of_others():
     assert (
         a.send_request(
             "POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules}
-        )[0]
+        ).status
         == 202
     )
-    wait_for("they cross", lambda: b.names() == {"Cut", "Whole"})
-    assert a.names() == {"Cut", "Whole"}
+    wait_for("the peer to have the alerts", lambda: b.alert_names() == {"Cut", "Whole"})
+    assert a.alert_names() == {"Cut", "Whole"}
 
 
 def test_cross_site_request_cannot_set_rules():
@@ -569,7 +595,7 @@ def test_cross_site_request_cannot_set_rules():
             path,
             "{name: g, rules: [{record: r, expr: up}]}",
             {"Content-Type": "text/plain", **headers},
-        )[0]
+        ).status
         assert got == status, (path, headers, got)
 
 
@@ -583,13 +609,14 @@ def test_selectors_of_a_querier_request_share_one_limit():
             f"--grpc-address=127.0.0.1:{free_port()}",
         ]
     )
-    wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
-    one = '{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
+    wait_for("ready", lambda: call(port, "GET", "/-/ready").status == 200)
+
+    one = '{a=~"' + LARGE_REGEX + '"}'
     for path, name in ("/api/v1/labels", "storeMatch[]"), ("/api/v1/rules", "match[]"):
         for n in 1, 4:
             response = call(
-                port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, True)
-            )[2]
+                port, "GET", path + "?" + urllib.parse.urlencode({name: [one] * n}, doseq=True)
+            ).body
             assert (b"too large in total" in response) == (n == 4), (path, n, response)
     querier.stop()
 
@@ -602,25 +629,24 @@ def test_client_cert_config_on_plain_port_denies_access():
             f"tls_server_config: {{cert_file: {crt}, key_file: {key}, client_ca_file: {ca.crt}, client_auth_type: RequireAndVerifyClientCert}}"
         )
     os.rename(web + ".new", web)
-    assert call(a.port, "GET", "/api/v2/alerts")[0] == 500
+    assert call(a.port, "GET", "/api/v2/alerts").status == 500
 
 
 def test_password_cache_reveals_nothing_to_guessing_client():
     server = Member(web=with_password())
 
     def send(credentials, source):
-        c = socket.create_connection(("127.0.0.1", server.port), 30, (source, 0))
-        c.sendall(
+        connection = socket.create_connection(("127.0.0.1", server.port), 30, (source, 0))
+        connection.sendall(
             b"GET /-/ready HTTP/1.0\r\nAuthorization: Basic "
             + base64.b64encode(credentials)
             + b"\r\n\r\n"
         )
-        return c
+        return connection
 
     guesses = [send(b"unknown:%d" % i, "127.0.0.2") for i in range(60)]
-    assert b" 503 " in select.select(guesses[-20:], [], [], 30)[0][0].recv(
-        100
-    )  # This address has used all its password check slots.
+    # This address has used all its password check slots.
+    assert b" 503 " in select.select(guesses[-20:], [], [], 30)[0][0].recv(100)
     assert b" 200 " in send(b"admin:secret", "127.0.0.1").recv(100)
     response = send(b"admin:secret", "127.0.0.2").recv(100)
     assert b" 503 " in response or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
@@ -638,7 +664,8 @@ def test_grpc_port_leaves_descriptors_for_other_listeners():
     )
     held = [socket.create_connection(("127.0.0.1", port), 15) for _ in range(600)]
     held[-1].sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
-    assert held[-1].recv(1) and call(server.port, "GET", "/-/healthy")[0] == 200
+    assert held[-1].recv(1)
+    assert call(server.port, "GET", "/-/healthy").status == 200
 
 
 # Expensive work that an HTTP client can request
@@ -669,8 +696,10 @@ def test_costly_regex_is_not_run_on_a_huge_label():
         return {a["labels"]["alertname"]: set(a["status"]["silencedBy"]) for a in found}
 
     hosts = "|".join(f"host-{i}.example.org" for i in range(2800))
-    mute(COSTLY, True)
-    others, everyday, long_list = mute(COSTLY, False), mute(".*a.*b.*", True), mute(hosts, True)
+    mute(COSTLY, equal=True)
+    others = mute(COSTLY, equal=False)
+    everyday = mute(".*a.*b.*", equal=True)
+    long_list = mute(hosts, equal=True)
     post_alerts(
         server.port, alert("Later", {"x": huge}), alert("Host", {"x": "host-2799.example.org"})
     )
@@ -699,13 +728,13 @@ def test_costly_filter_yields_to_other_requests():
     )
     path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": f'x=~"{COSTLY}"'})
     for packing in "identity", "gzip":
-        with socket.create_connection(("127.0.0.1", server.port), 30) as c:
-            c.sendall(
+        with socket.create_connection(("127.0.0.1", server.port), 30) as connection:
+            connection.sendall(
                 f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode()
             )
-            assert call(server.port, "GET", "/api/v2/status", timeout=30)[0] == 200
-            c.shutdown(socket.SHUT_WR)
-            assert b" 503 " in c.recv(100), "the whole would take minutes"
+            assert call(server.port, "GET", "/api/v2/status", timeout=30).status == 200
+            connection.shutdown(socket.SHUT_WR)
+            assert b" 503 " in connection.recv(100), "the whole would take minutes"
     cheap = "c" + COSTLY  # This is equally large, but finishes immediately.
     post_alerts(server.port, alert("One"))
     found = get_json(
@@ -715,7 +744,7 @@ def test_costly_filter_yields_to_other_requests():
     assert server.stop() == 0
 
 
-def with_a_store(*extra, config=QUIET):
+def start_with_tsdb(*extra, config=QUIET):
     return Server(
         config, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch(), *extra]
     )
@@ -729,7 +758,7 @@ def push(server, labels, headers=None):
         "/api/v1/write",
         body,
         {"Content-Encoding": "snappy", **(headers or {})},
-    )[0]
+    ).status
 
 
 def query(server, text):
@@ -744,37 +773,42 @@ def query(server, text):
 
 
 def test_selector_matchers_are_limited():
-    server = with_a_store("--web.enable-remote-write-receiver")
+    server = start_with_tsdb("--web.enable-remote-write-receiver")
     assert push(server, {"a": "b"}) == 204
-    for matcher, most, rejection in (
-        ('a!="%d"', 4095, "more than 4096 matchers"),
-        ('a!~"%d.*"', 4095, "more than 4096 matchers"),
-    ):
-        for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, rejection):
-            got = query(server, "m{" + ",".join(matcher % i for i in range(n)) + "}")
-            assert got[0] == status and text in got[1], (matcher, n, got)
+
+    for pattern in 'a!="%d"', 'a!~"%d.*"':
+        matchers = [pattern % i for i in range(4096)]  # The metric name is one more matcher.
+
+        status, body = query(server, "m{" + ",".join(matchers[:-1]) + "}")
+        assert status == 200 and '"a":"b"' in body, (pattern, body)
+
+        status, body = query(server, "m{" + ",".join(matchers) + "}")
+        assert status == 422 and "more than 4096 matchers" in body, (pattern, body)
 
 
 def test_hundreds_of_costly_requests_leave_the_workers_free():
     server = Server(QUIET)
     path = "/api/v2/alerts?" + urllib.parse.urlencode(
-        {"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, True
+        {"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, doseq=True
     )
-    assert call(server.port, "GET", path, timeout=60)[0] == 400
+    assert call(server.port, "GET", path, timeout=60).status == 400
+
     held = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(300)]
-    for c in held:
-        c.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
-    assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
+    for connection in held:
+        connection.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
+    assert call(server.port, "GET", "/-/healthy", timeout=10).status == 200
+
+    # A client at another address does not wait behind those requests.
     with socket.create_connection(
-        ("127.0.0.1", server.port), 30, ("127.0.0.2", 0)
-    ) as other:  # This client is served next.
+        ("127.0.0.1", server.port), timeout=30, source_address=("127.0.0.2", 0)
+    ) as other:
         other.sendall(b"GET /api/v2/status HTTP/1.1\r\nHost: h\r\n\r\n")
         assert other.recv(12) == b"HTTP/1.1 200"
     server.kill()
 
 
 def test_a_deep_query_is_formatted_in_one_pass():
-    server = with_a_store()
+    server = start_with_tsdb()
     wide = "label_join(m" + ',"a"' * 1000 + ")"
     for text, status in (
         ("abs(" * 990 + 'm{a="' + "\x01" * 300000 + '"}' + ")" * 990, 200),
@@ -789,18 +823,22 @@ def test_a_deep_query_is_formatted_in_one_pass():
             {"Content-Type": "application/x-www-form-urlencoded"},
             timeout=10,
         )
-        assert got[0] == status and (status == 200 or b"the formatted query exceeds" in got[2]), (
-            got[0],
-            got[2][:200],
+        assert got.status == status and (
+            status == 200 or b"the formatted query exceeds" in got.body
+        ), (
+            got.status,
+            got.body[:200],
         )
 
 
 def test_label_replace_is_bounded_like_a_selector():
-    server = with_a_store()
-    one = "".join(c + "{0,1000}" for c in "abcdefgh")
+    server = start_with_tsdb()
     for n, status in (1, 200), (4, 400):
         assert (
-            query(server, "label_replace(" * n + "vector(1)" + f', "a", "b", "c", "{one}")' * n)[0]
+            query(
+                server,
+                "label_replace(" * n + "vector(1)" + f', "a", "b", "c", "{LARGE_REGEX}")' * n,
+            )[0]
             == status
         ), n
     assert (
@@ -810,6 +848,7 @@ def test_label_replace_is_bounded_like_a_selector():
         )[0]
         == 200
     )
+
     long = 'label_replace(vector(1), "x", "' + "ab" * 50000 + '", "", "")'
     assert query(server, f'label_replace({long}, "x", "$1", "x", "(a.).*")')[0] == 200
     assert (
@@ -826,8 +865,8 @@ def test_regexes_of_a_posted_rule_group_share_one_limit():
             "rules": [{"record": f"r{i}", "expr": expr} for i in range(n)],
         }
 
-    costly = 'm{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
-    server = with_a_store(
+    costly = 'm{a=~"' + LARGE_REGEX + '"}'
+    server = start_with_tsdb(
         config=QUIET
         + f"rule_files: [{write(scratch() + '/rules.yml', json.dumps({'groups': [group(4, costly)]}))}]\n"
     )
@@ -847,7 +886,7 @@ def test_regexes_of_a_posted_rule_group_share_one_limit():
 
 def test_endless_templates_block_neither_changes_nor_shutdown():
     log = scratch() + "/queries"
-    server = with_a_store(
+    server = start_with_tsdb(
         "--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n"
     )
 
@@ -859,7 +898,7 @@ def test_endless_templates_block_neither_changes_nor_shutdown():
                 "POST",
                 "/config/v1/rules/n",
                 {"name": "g", "interval": "1s", "rules": rules},
-            )[0]
+            ).status
             == 202
         )
 
@@ -869,15 +908,17 @@ def test_endless_templates_block_neither_changes_nor_shutdown():
             '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(%d)[7d:1s])" }}{{ end }}'
             % mark,
         )
-        wait_for("it is at work", lambda: f"vector({mark})" in text_of(log))
+        wait_for("the template to run", lambda: f"vector({mark})" in text_of(log))
 
     post_endless(7)
     post("Next")
     names = wait_for(
-        "the next form of the group",
+        "the alert of the changed group",
         lambda: [a["labels"]["alertname"] for a in get_json(server.port, "/api/v2/alerts")],
     )
-    assert names == ["Next"] and call(server.port, "POST", "/-/reload")[0] == 200
+    assert names == ["Next"]
+    assert call(server.port, "POST", "/-/reload").status == 200
+
     post_endless(8)
     assert server.stop() == 0
 
@@ -889,9 +930,10 @@ def test_open_port_serves_everything_not_gated_by_a_flag():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     post_alerts(server.port, alert("A"))
     post_silence(server.port, silence({"a": "b"}))
-    assert get_json(server.port, "/api/v2/alerts") and get_json(server.port, "/api/v2/silences")
+    assert get_json(server.port, "/api/v2/alerts")
+    assert get_json(server.port, "/api/v2/silences")
     assert "receiver: none" in get_json(server.port, "/api/v2/status")["config"]["original"]
-    assert query(server, "1")[0] == call(Server(QUIET).port, "POST", "/-/reload")[0] == 200
+    assert query(server, "1")[0] == call(Server(QUIET).port, "POST", "/-/reload").status == 200
     for path, status in (
         ("/-/reload", 403),
         ("/-/quit", 403),
@@ -899,7 +941,7 @@ def test_open_port_serves_everything_not_gated_by_a_flag():
         ("/api/v1/write", 404),
         ("/config/v1/rules/n", 404),
     ):
-        assert call(server.port, "POST", path)[0] == status, path
+        assert call(server.port, "POST", path).status == status, path
 
 
 def test_password_without_roles_grants_full_access_except_cross_site():
@@ -919,7 +961,9 @@ def test_password_without_roles_grants_full_access_except_cross_site():
         ("/api/v1/admin/tsdb/clean_tombstones", 204),
         ("/-/quit", 200),
     ):
-        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser, ADMIN)] == [
+        assert [
+            call(server.port, "POST", path, headers=h).status for h in ({}, browser, ADMIN)
+        ] == [
             401,
             403,
             status,
@@ -937,8 +981,8 @@ def test_role_port_is_secured_by_own_flag():
             "--http.config=" + with_password(),
         ]
     )
-    wait_for("ready", lambda: call(port, "GET", "/-/ready", headers=ADMIN)[0] == 200)
-    assert call(port, "GET", "/api/v1/labels")[0] == 401
+    wait_for("ready", lambda: call(port, "GET", "/-/ready", headers=ADMIN).status == 200)
+    assert call(port, "GET", "/api/v1/labels").status == 401
 
 
 def test_grpc_port_requires_no_password():
@@ -953,6 +997,7 @@ def test_grpc_port_requires_no_password():
         ],
     )
     assert push(server, {"shown": "all"}, ADMIN) == 204
+
     Process(
         [
             TOCSIN,
@@ -964,7 +1009,7 @@ def test_grpc_port_requires_no_password():
     )
     wait_for(
         "an unauthenticated querier to return the series",
-        lambda: b'"shown":"all"' in call(port, "GET", "/api/v1/query?query=m")[2],
+        lambda: b'"shown":"all"' in call(port, "GET", "/api/v1/query?query=m").body,
     )
 
 
@@ -996,12 +1041,17 @@ def test_gossip_is_secured_by_client_certs_not_by_tls_alone():
         + "\ntls_client_config: {ca_file: ca.crt}\n",
     )
     untrusted = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
-    wait_for("it is turned away", lambda: "failed to join" in untrusted.output().lower())
+    wait_for("the join to fail", lambda: "failed to join" in untrusted.output().lower())
+
     gossip_silences(a, {"by a packet": "b"})  # No packet is accepted, so none can be replayed.
-    exchange(a, b)
-    wait_for("alerts cross", lambda: a.names() == b.names() == {"FromA", "FromB"})
-    assert a.names("silences") == {"FromA", "FromB"} and untrusted.members() == 1
-    assert "no secret" not in a.output() and "no secret" in untrusted.output()
+    post_to_both(a, b)
+    wait_for(
+        "the alerts to replicate", lambda: a.alert_names() == b.alert_names() == {"FromA", "FromB"}
+    )
+    assert a.silence_comments() == {"FromA", "FromB"}
+    assert untrusted.members() == 1
+    assert "no secret" not in a.output()
+    assert "no secret" in untrusted.output()
 
 
 def test_keys_are_rotated_by_reloads():
@@ -1010,18 +1060,19 @@ def test_keys_are_rotated_by_reloads():
     a = Member(extra=["--cluster.secret-key-file=" + files[0]])
     b = Member(a, extra=["--cluster.secret-key-file=" + files[1]])
     wait_for("both are members", lambda: a.members() == b.members() == 2)
+
     for i, keys in enumerate((old + new, new + old, new)):
         for member, path in zip((a, b), files):
             write(path, keys)
-            assert member.send_request("POST", "/-/reload")[0] == 200
-            member.send_alert(name := f"Round{i}At{member.port}")
-            wait_for(name, lambda: name in a.names() & b.names())
+            assert member.send_request("POST", "/-/reload").status == 200
+            member.post_alert_and_silence(name := f"Round{i}At{member.port}")
+            wait_for(name, lambda: name in a.alert_names() & b.alert_names())
     write(files[0], "no key\n")
-    assert (
-        a.send_request("POST", "/-/reload")[0] == 200 and "keeping the current keys" in a.output()
-    )
+    assert a.send_request("POST", "/-/reload").status == 200
+    assert "keeping the current keys" in a.output()
+
     Member(a, extra=["--cluster.secret-key-file=" + write(scratch() + "/keys", new)])
-    wait_for("the new key alone lets in", lambda: a.members() == 3)
+    wait_for("a node with only the new key to join", lambda: a.members() == 3)
 
 
 def test_ha_elections_are_not_gossiped_without_a_secret():
@@ -1047,21 +1098,17 @@ def test_ha_elections_are_not_gossiped_without_a_secret():
 
     for config in QUIET, "scrape_configs: []\n":
         a = node(config)
-        b, guarded, wary = (
-            node(config, a),
-            node(config, a, web=with_password()),
-            node(config, a, extra=["--cluster.require-secret"]),
-        )
+        b = node(config, a)
+        guarded = node(config, a, web=with_password())
+        wary = node(config, a, extra=["--cluster.require-secret"])
         wait_for("all are members", lambda: samples(a.port)["alertmanager_cluster_members"] == 4)
         assert push(a, {"cluster": "Forged", "replica": "x"}) == 204
-        wait_for("an open node hears", lambda: b"Forged" in b.elections())
+        wait_for("the unprotected node to have the election", lambda: b"Forged" in b.elections())
         for member in guarded, wary:
             assert push(member, {"cluster": "Own", "replica": "x"}, member.headers) == 204
             wait_for("its own election", lambda: b"Own" in member.elections())
-            assert (
-                b"Forged" not in member.elections()
-                and "The cluster has no secret" in member.output()
-            )
+            assert b"Forged" not in member.elections()
+            assert "The cluster has no secret" in member.output()
         assert b"Own" not in wait_for("the saved elections", a.elections)
 
 
@@ -1069,14 +1116,18 @@ def test_web_config_change_applies_to_gossip_immediately():
     web = write(scratch() + "/web.yml", "")
     a = Member(web=web)
     b = Member(a)
-    exchange(a, b)
-    wait_for("alerts cross", lambda: "FromB" in a.names())
-    assert call(a.port, "GET", "/api/v2/alerts")[0] == 200, "an empty one lets everybody in"
+    post_to_both(a, b)
+    wait_for("the alert to replicate", lambda: "FromB" in a.alert_names())
+    assert call(a.port, "GET", "/api/v2/alerts").status == 200, "an empty one lets everybody in"
+
     os.rename(with_password(), web)
-    wait_for("the password counts", lambda: call(a.port, "GET", "/api/v2/alerts")[0] == 401)
-    b.send_alert("Later")
-    wait_for("silences still cross", lambda: "Later" in a.names("silences"))
-    assert "Later" not in a.names()
+    wait_for(
+        "the password to be required", lambda: call(a.port, "GET", "/api/v2/alerts").status == 401
+    )
+
+    b.post_alert_and_silence("Later")
+    wait_for("the later silence to replicate", lambda: "Later" in a.silence_comments())
+    assert "Later" not in a.alert_names()
 
 
 def test_secrets_are_hidden_and_other_values_are_shown():
@@ -1090,7 +1141,7 @@ def test_secrets_are_hidden_and_other_values_are_shown():
         f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}hidden'}}]}}\n"
         "scrape_configs: [{job_name: j, consul_sd_configs: [{server: 'u:shown6@127.0.0.1:1'}]}]\n"
     )
-    server = with_a_store(
+    server = start_with_tsdb(
         "--enable-feature=event-recorder",
         "--log.level=debug",
         "--web.external-url=http://u:shown7@h",
@@ -1099,17 +1150,19 @@ def test_secrets_are_hidden_and_other_values_are_shown():
     )
     post_alerts(server.port, alert("A"))
     wait_for("an event", lambda: sink.calls)
+
     changed = write(scratch() + "/new.yml", config.replace("hidden", "hidden2").replace("1h", "2h"))
     _, out, err = run(
         [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "config", "diff", changed]
     )
     assert "wait 2h" in out, out + err
+
     seen = (
         out
         + err
         + server.output()
         + "".join(
-            call(server.port, "GET", path)[2].decode()
+            call(server.port, "GET", path).body.decode()
             for path in (
                 "/api/v2/status",
                 "/api/v2/alerts",
@@ -1122,13 +1175,15 @@ def test_secrets_are_hidden_and_other_values_are_shown():
     assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("123467"), set(
         re.findall(r"shown\d|.{40}hidden", seen)
     )
+
     write(server.config_path, QUIET + "pasword_quoted: x\n")
-    assert b"pasword_quoted" in call(server.port, "POST", "/-/reload")[2]
+    assert b"pasword_quoted" in call(server.port, "POST", "/-/reload").body
 
 
 def test_data_directory_follows_umask_and_symlinks():
     directory, outside = scratch(), scratch()
-    kept, through = write(outside + "/kept", "x"), write(outside + "/through", "")
+    kept = write(outside + "/kept", "x")
+    through = write(outside + "/through", "")
     os.makedirs(directory + "/data")
     os.makedirs(directory + "/tsdb")
     os.symlink(through, directory + "/data/history")
@@ -1144,6 +1199,7 @@ def test_data_directory_follows_umask_and_symlinks():
     post_silence(server.port, silence({"a": "InTheClear"}))
     assert server.stop() == 0
     assert not os.path.lexists(leftover) and text_of(kept) == "x"
+
     for path in through, directory + "/data/alerts", directory + "/data/silences":
         with open(path, "rb") as f:
             assert b"InTheClear" in f.read(), path

@@ -64,7 +64,8 @@ def test_selection_that_needs_too_many_silences_reports_the_other_alerts():
     post_alerts(server.port, *[alert(f"A{i}", {"host": str(i + 1)}) for i in range(200)])
     proposal = propose(server, "alerts=" + ",".join(selected))
     muted = set(muted_by(server, proposal))
-    assert muted > set(selected) and proposal["others"] == len(muted) - len(selected)
+    assert muted > set(selected)
+    assert proposal["others"] == len(muted) - len(selected)
 
 
 def test_proposal_satisfies_the_silence_policy(tmp_path):
@@ -81,7 +82,7 @@ def test_edited_silences_count_each_alert_once():
     edited = propose(server, query + "&size=1")
     assert (edited["count"], edited["others"]) == (2, 1)
     for sizes in ("", "&size=2", "&size=0", "&size=x"):
-        assert call(server.port, "GET", f"/api/v2/tocsin/incident?{query}{sizes}")[0] == 400
+        assert call(server.port, "GET", f"/api/v2/tocsin/incident?{query}{sizes}").status == 400
 
 
 @pytest.mark.parametrize("binary", [TOCSIN, "prometheus-alertmanager"], ids=["tocsin", "upstream"])

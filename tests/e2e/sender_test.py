@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.release, pytest.mark.slow]
 def library():
     path = scratch() + "/planted_fault.so"
     source = ROOT + "/tests/e2e/preload/planted_fault.c"
-    assert run(["cc", "-shared", "-fPIC", "-o", path, source])[0] == 0
+    assert run(["cc", "-shared", "-fPIC", "-o", path, source]).returncode == 0
     return path
 
 
@@ -57,7 +57,8 @@ class Setup:
     """A server with the receivers "pager" and "chat", which the label `to` selects."""
 
     def __init__(self, library, *flags):
-        self.receivers, self.directory = Receivers(), Path(scratch())
+        self.receivers = Receivers()
+        self.directory = Path(scratch())
         self.set_token("first")
         authorization = {"credentials_file": str(self.directory / "token")}
         url = self.receivers.url.replace("127.0.0.1", "localhost")
@@ -87,7 +88,9 @@ class Setup:
 
     def wait_for_failures(self, reason, count=1):
         series = f'tocsin_sender_failures_total{{reason="{reason}"}}'
-        wait_for(f"{series} >= {count}", lambda: self.metric(series) >= count, 30, every=0.1)
+        wait_for(
+            f"{series} >= {count}", lambda: self.metric(series) >= count, deadline=30, every=0.1
+        )
 
     def children(self, name):
         return wait_for(name, lambda: child_processes(self.server.pid, name))
@@ -146,7 +149,7 @@ def test_endless_loop_does_not_stop_other_pages(library):
     setup.page("DiskFull")
 
     setup.wait_for_failures("hang")
-    assert call(setup.server.port, "GET", "/-/healthy")[0] == 200
+    assert call(setup.server.port, "GET", "/-/healthy").status == 200
 
 
 def test_slow_work_completes_in_isolation(library):
@@ -154,7 +157,7 @@ def test_slow_work_completes_in_isolation(library):
 
     setup.page("slow")
 
-    wait_for("a success", lambda: "Notify success" in setup.server.output(), 30, every=0.2)
+    wait_for("a success", lambda: "Notify success" in setup.server.output(), deadline=30, every=0.2)
 
 
 def test_repeated_leak_spares_the_shared_sender(library):
@@ -175,7 +178,7 @@ def test_crash_in_receiver_test_spares_real_pages(library):
     (shared,) = setup.children("tocsin-sender")
 
     request = {"receiver": "pager", "send": True, "labels": {"alertname": "crash"}}
-    response = call(setup.server.port, "POST", "/api/v2/tocsin/receivers/test", request)[2]
+    response = call(setup.server.port, "POST", "/api/v2/tocsin/receivers/test", request).body
 
     assert "killed by SIGSEGV" in json.loads(response)["integrations"][0]["error"]
     assert shared in setup.children("tocsin-sender")
@@ -184,7 +187,7 @@ def test_crash_in_receiver_test_spares_real_pages(library):
 def test_new_sender_uses_accepted_configuration(library):
     setup = Setup(library)
     Path(setup.server.config_path).write_text("not: valid")
-    assert call(setup.server.port, "POST", "/-/reload")[0] == 500
+    assert call(setup.server.port, "POST", "/-/reload").status == 500
 
     os.kill(setup.children("tocsin-sender")[0], signal.SIGKILL)
 
@@ -295,7 +298,7 @@ def test_large_groups_are_rendered_within_the_memory_limit():
         names = (f"A{i}" for i in range(first, first + 100))
         post_alerts(server.port, *(alert(name, {}, {"text": "x" * 5000}) for name in names))
 
-    wait_for("all notifications", lambda: len(sink.calls) >= 40, 60)
+    wait_for("all notifications", lambda: len(sink.calls) >= 40, deadline=60)
 
     assert "Sender process failed" not in server.output()
 
@@ -311,7 +314,7 @@ def test_integrations_share_the_alerts_of_a_large_group():
     server = Server(json.dumps(config))
     post_alerts(server.port, *(alert(f"A{i}", {"text": "x" * 5000}) for i in range(1000)))
 
-    wait_for("all notifications", lambda: len(sink.calls) == 40, 60)
+    wait_for("all notifications", lambda: len(sink.calls) == 40, deadline=60)
 
     # One copy for each integration would take 200 MB.
     status = Path(f"/proc/{server.pid}/status").read_text()

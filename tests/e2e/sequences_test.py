@@ -55,8 +55,12 @@ class Side:
     """
 
     def __init__(self, program, replicas):
-        self.step, self.silences, self.rejected, self.failing_once = 0, {}, set(), set()
-        self.changes, self.firing = collections.defaultdict(list), collections.defaultdict(set)
+        self.step = 0
+        self.silences = {}
+        self.rejected = set()
+        self.failing_once = set()
+        self.changes = collections.defaultdict(list)
+        self.firing = collections.defaultdict(set)
         self.sink = Sink(respond=lambda n, path, body: self.receive(json.loads(body)))
         config = SEQUENCES_CONFIG % self.sink.url
         if replicas == 1:
@@ -101,7 +105,9 @@ class Side:
         elif event == "f":
             self.rejected ^= {sequence}
         elif event == "s" and sequence in self.silences:
-            assert call(port, "DELETE", "/api/v2/silence/" + self.silences.pop(sequence))[0] == 200
+            assert (
+                call(port, "DELETE", "/api/v2/silence/" + self.silences.pop(sequence)).status == 200
+            )
         elif event == "s":
             body = silence({"sequence": sequence, "alertname": "A"})
             self.silences[sequence] = post_silence(port, body)
@@ -118,14 +124,16 @@ class Pair:
 
     def advance(self, step):
         event, now = self.event(step), time.time()
-        name, started = event.upper(), {"starts": now, "annotations": {"step": str(step)}}
+        name = event.upper()
+        started = {"starts": now, "annotations": {"step": str(step)}}
         if event in "abi" and name in self.firing:
             self.resolved[name] = {**self.firing.pop(name), "ends": now}
         elif event in "abi":
             self.firing[name] = started
             self.resolved.pop(name, None)
         elif event == "p":
-            self.firing, self.resolved = dict.fromkeys(self.firing, started), {}
+            self.firing = dict.fromkeys(self.firing, started)
+            self.resolved = {}
         elif event == "x":
             self.firing.pop("A", None)
 
@@ -194,7 +202,8 @@ def compare(reference, events, depth, replicas=1, operation=None):
     if selected := os.environ.get("TOCSIN_SEQUENCES"):
         sequences = [sequence.ljust(depth, ".") for sequence in selected.split(",")]
 
-    ours, theirs = collections.defaultdict(set), collections.defaultdict(set)
+    ours = collections.defaultdict(set)
+    theirs = collections.defaultdict(set)
     for _ in range(PASSES_MAX):
         played = play(reference, sequences, replicas, operation)
         for results, changes in zip((ours, theirs), played):
@@ -239,7 +248,7 @@ def test_retries_notify_like_alertmanager(reference):
 def test_reloaded_server_notifies_like_alertmanager(reference):
     def reload(ours, theirs):
         for server in ours.servers + theirs.servers:
-            assert call(server.port, "POST", "/-/reload")[0] == 200
+            assert call(server.port, "POST", "/-/reload").status == 200
 
     compare(reference, EVENTS, depth=3, operation=reload)
 

@@ -37,7 +37,7 @@ def wait_until_ready(process, port, host="127.0.0.1", path="/-/ready"):
     def is_ready():
         if not process.alive():
             raise RuntimeError(f"{process.name} has exited: {process.output()[-2000:]}")
-        return call(port, "GET", path, host=host, timeout=5)[0] == 200
+        return call(port, "GET", path, host=host, timeout=5).status == 200
 
     wait_for(f"{process.name} to become ready", is_ready, deadline=120, every=0.2)
 
@@ -83,7 +83,9 @@ class Shards:
     HOSTS = ("127.0.0.10", "127.0.0.11", "127.0.0.20", "127.0.0.21")
 
     def __init__(self):
-        self.directory, self.sink, self.targets = scratch(), Sink(), start_targets()
+        self.directory = scratch()
+        self.sink = Sink()
+        self.targets = start_targets()
         self.ports = {5001: self.sink.port}
         self.replicas = []
 
@@ -164,7 +166,9 @@ class Shards:
 
     def notifications(self, alertname):
         """Returns the bodies of the notifications for an alert name, oldest first."""
-        return [b for b in self.sink.bodies() if b["groupLabels"]["alertname"] == alertname]
+        return [
+            body for body in self.sink.bodies() if body["groupLabels"]["alertname"] == alertname
+        ]
 
     def statuses(self, alertname):
         return [body["status"] for body in self.notifications(alertname)]
@@ -181,7 +185,8 @@ class Shards:
 
     def expect_no_notification(self, alertname, seconds=QUIET_S):
         """Fails if a further notification arrives within the given time."""
-        before, end = self.statuses(alertname), time.monotonic() + seconds
+        before = self.statuses(alertname)
+        end = time.monotonic() + seconds
         while time.monotonic() < end:
             time.sleep(0.2)
             assert self.statuses(alertname) == before, self.notifications(alertname)

@@ -37,13 +37,13 @@ def test_shards_with_different_files_are_consistent_until_a_replica_differs():
         return cluster["consistent"] and all("rules" in r for r in cluster["replicas"])
 
     for replica in shards.replicas:
-        wait_for("a consistent cluster", lambda: has_compared_all(replica), 30, every=0.2)
+        wait_for("a consistent cluster", lambda: has_compared_all(replica), deadline=30, every=0.2)
     listed = shards.cluster(shards.replicas[0])["replicas"]
     assert [r.get("shard", 0) for r in listed] == [0, 0, 1, 1]
     assert len({r["configuration"] for r in listed}) == 2
 
     shards.edit("other-rules.yml", "up == 0", "up < 1")
-    assert call(shards.port(9090), "POST", "/-/reload", host=shards.replicas[3].host)[0] == 200
+    assert call(shards.port(9090), "POST", "/-/reload", host=shards.replicas[3].host).status == 200
     wait_for(
         "the difference within shard 1",
         lambda: problems(shards, shards.replicas[2]) == {"shard-1-b": ["has different rules"]},
@@ -73,7 +73,7 @@ def test_external_label_that_duplicates_alerts_is_reported_until_dropped():
     drop = "{source_labels: [alertname], regex: Down, target_label: host, replacement: ''}"
     shards.edit("shard-0.yml", "alert_relabel_configs:", f"alert_relabel_configs:\n  - {drop}")
     for replica in shards.replicas[:2]:
-        assert call(shards.port(9090), "POST", "/-/reload", host=replica.host)[0] == 200
+        assert call(shards.port(9090), "POST", "/-/reload", host=replica.host).status == 200
     wait_for("the end of the warning", lambda: not reported(), deadline=30)
 
 
@@ -117,7 +117,9 @@ def test_each_shard_scrapes_its_own_targets_and_fills_gaps_only_from_its_own_rep
 
     for replica in shards.replicas:
         expected = sorted(target.address for target in shards.targets[replica.shard])
-        wait_for(f"the targets of {replica.name}", lambda: scraped(replica) == expected, 30)
+        wait_for(
+            f"the targets of {replica.name}", lambda: scraped(replica) == expected, deadline=30
+        )
 
 
 @pytest.mark.parametrize("shard", ["-1", "65536"])

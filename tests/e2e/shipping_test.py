@@ -42,7 +42,7 @@ def server(data, port, *more, labels="{cluster: c}", sections=""):
 def ready(port):
     def responses():
         try:
-            return call(port, "GET", "/-/ready")[0] == 200
+            return call(port, "GET", "/-/ready").status == 200
         except OSError:
             return False
 
@@ -64,23 +64,27 @@ def test_server_keeps_blocks_until_uploaded_and_reads_them_back():
     store = (
         f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
     )
+    # All but two blocks are past retention from the start.
     flags = (
         store,
         "--storage.tsdb.retention.time=4h",
-    )  # All but two blocks are past retention from the start.
+    )
     first = server(data, port, *flags)
     wait_for("the server", ready(port))
     wait_for("the uploads", lambda: set(uploaded(bucket)) == blocks)
     assert get_json(port, "/api/v1/status/flags")["data"]["objstore.config"] == "<secret>"
     assert len(blocks) == 6 and first.stop() == 0, first.output()
+
     with open(data + "/thanos.shipper.json", encoding="utf-8") as f:
         assert set(json.load(f)["uploaded"]) == blocks
     second = server(data, port, *flags)
     wait_for("the server", ready(port))
+
     left = {m for m in os.listdir(data) if m in blocks}
     assert len(left) == 2, left
     old = START + HOUR
-    wait_for("what only the bucket has", lambda: value_at(port, old) == old % 9973)
+    wait_for("a sample that only the bucket has", lambda: value_at(port, old) == old % 9973)
+
     new = START + 11 * HOUR
     assert value_at(port, new) == new % 9973
     assert value_at(port, START + 12 * HOUR - 300, "count_over_time(m{n=%220%22}[12h])") == 12 * 12
@@ -95,8 +99,9 @@ def test_server_keeps_blocks_until_uploaded_and_reads_them_back():
                 f"--storage.tsdb.path={data}",
                 store,
             ]
-        )[1]
+        ).stdout
     )
+
     third = server(data, port, store, labels="{}")
     assert third.p.wait(20) != 0 and "external_labels" in third.output(), third.output()
 
@@ -116,7 +121,7 @@ def test_compaction_waits_for_external_uploader():
         )
         wait_for("the server", ready(port))
         wait_for(
-            "the first look at the blocks",
+            "the first block synchronization",
             lambda: samples(port)["prometheus_tsdb_reloads_total"] >= 2,
         )
         assert (blocks <= set(os.listdir(data))) == kept, (done, os.listdir(data))
@@ -124,7 +129,10 @@ def test_compaction_waits_for_external_uploader():
 
 
 def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
-    data, bucket, port, own = make_data(4), scratch(), free_port(), free_port()
+    data = make_data(4)
+    bucket = scratch()
+    port = free_port()
+    own = free_port()
     prometheus = server(
         data,
         port,
@@ -133,6 +141,7 @@ def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
         "--web.enable-lifecycle",
     )
     wait_for("the server", ready(port))
+
     template = os.path.join(scratch(), "template.yml")
     with open(template, "w", encoding="utf-8") as f:
         f.write("global: {external_labels: {cluster: c, replica: $(SHIP_REPLICA)}}\n")
@@ -161,6 +170,7 @@ def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
     )
     wait_for("the uploads", lambda: len(list(metas(bucket))) == 2)
     assert samples(own)["thanos_sidecar_prometheus_up"] == 1
+
     os.rename(template, template + ".good")
     with open(template + ".bad", "w", encoding="utf-8") as f:
         f.write("wrong: 1\n")
@@ -174,7 +184,7 @@ def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
     wait_for(
         "the loss to be reported",
         lambda: (
-            call(own, "GET", "/-/ready")[0] == 503
+            call(own, "GET", "/-/ready").status == 503
             and samples(own)["thanos_sidecar_prometheus_up"] == 0
         ),
     )
@@ -186,6 +196,7 @@ def test_sidecar_fails_if_grpc_port_is_in_use():
     port = free_port()
     server(scratch(), port)
     wait_for("the server", ready(port))
+
     code, _, err = run(
         [
             TOCSIN,
@@ -205,7 +216,9 @@ class ListingDeniedS3(S3):
 
 
 def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
-    data, s3, port = make_data(12), ListingDeniedS3(), free_port()
+    data = make_data(12)
+    s3 = ListingDeniedS3()
+    port = free_port()
     process = server(
         data,
         port,
@@ -217,6 +230,7 @@ def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
         "the uploads",
         lambda: len(uploaded(s3.bucket())) == 6 and "Failed to list blocks" in process.output(),
     )
+
     time.sleep(0.5)  # Retention runs several times, and must delete nothing.
     assert value_at(port, START + HOUR) == (START + HOUR) % 9973
 
@@ -253,10 +267,11 @@ def test_downsampled_long_step_queries_match_raw_samples():
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
-        json.dump(
-            {**meta, "maxTime": (START + 14 * 24 * HOUR) * 1000}, f
-        )  # The range is wide enough for all resolutions.
-    assert run(command(bucket))[0] == 0 and len(list(metas(bucket))) == 3
+        # The range is wide enough for all resolutions.
+        json.dump({**meta, "maxTime": (START + 14 * 24 * HOUR) * 1000}, f)
+    assert run(command(bucket)).returncode == 0
+    assert len(list(metas(bucket))) == 3
+
     port, t = reader_of(bucket, scratch()), START + HOUR + 1800
     for query in ("m", "max_over_time(m[10m])", "count_over_time(m[3h])==91"):
         assert (
@@ -267,6 +282,7 @@ def test_downsampled_long_step_queries_match_raw_samples():
             )
             == 3
         ), query
+
     shutil.rmtree(f"{bucket}/{meta['ulid']}")
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 

@@ -62,7 +62,7 @@ def assert_live_groups_notified(server, sink):
     for turn in range(5):
         began, before = time.time(), len(sink.calls)
         post_alerts(server.port, *[alert(f"L{turn}-{i}", {"to": "live"}) for i in range(20)])
-        wait_for("the live ones", lambda: len(sink.calls) == before + 20, 20)
+        wait_for("the live ones", lambda: len(sink.calls) == before + 20, deadline=20)
         took.append(max(c[0] for c in sink.calls[before:]) - began - 0.1)
     assert min(took) < 0.5 and max(took) < 3, took
 
@@ -74,7 +74,9 @@ def nothing_failed(server):
         if k.startswith("alertmanager_notifications_failed_total") and v
     }
     assert not failed, f"who waits has not failed: {failed}"
-    assert not [l for l in server.output().splitlines() if "too many open files" in l.lower()]
+    assert not [
+        line for line in server.output().splitlines() if "too many open files" in line.lower()
+    ]
 
 
 def test_five_thousand_slow_receivers_do_not_delay_others():
@@ -83,12 +85,13 @@ def test_five_thousand_slow_receivers_do_not_delay_others():
     server = Server(CONFIG % (silent.port, sink.url))
     post_slow(server, lambda n: (1 + n // 250, n % 250))
     wait_for(
-        "every slow one is being called",
+        "a request to every slow receiver",
         lambda: samples(server.port)["tocsin_http_client_requests_in_flight"] == SLOW,
-        60,
+        deadline=60,
     )
     assert samples(server.port)["tocsin_http_client_requests_queued"] == 0
     assert_live_groups_notified(server, sink)
+
     nothing_failed(server)
     server.kill()
 
@@ -105,9 +108,10 @@ def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
     assert limit == [str(files), str(files)], (
         f"the soft limit is not raised to the hard one: {limit}"
     )
+
     post_slow(server, lambda n: (0, 0))
     wait_for(
-        "what has no socket is counted",
+        "queued requests to be counted",
         lambda: (
             sum(
                 samples(server.port)[f"tocsin_http_client_requests_{k}"]
@@ -115,15 +119,15 @@ def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
             )
             == SLOW
         ),
-        30,
+        deadline=30,
     )
     assert_live_groups_notified(server, sink)
+
     now = samples(server.port)
-    assert (
-        now["tocsin_http_client_requests_in_flight"] <= files / 2
-        and now["tocsin_http_client_requests_queued"] >= SLOW - files / 2
-    ), now
+    assert now["tocsin_http_client_requests_in_flight"] <= files / 2, now
+    assert now["tocsin_http_client_requests_queued"] >= SLOW - files / 2, now
     assert len(os.listdir(f"/proc/{server.pid}/fd")) < files / 2 + 100
+
     nothing_failed(server)
     began = time.monotonic()
     assert server.stop() == 0 and time.monotonic() - began < 9
@@ -136,10 +140,11 @@ def test_dead_receiver_hosts_leave_a_quarter_of_the_sockets_free():
         preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1024)),
     )
     post_alerts(server.port, alert("First", {"to": "live"}))
-    wait_for("the live one is known", lambda: len(sink.calls) == 1)
+    wait_for("the healthy receiver's notification", lambda: len(sink.calls) == 1)
+
     post_slow(server, lambda n: (1 + n // 250, n % 250))
     wait_for(
-        "what has no socket is counted",
+        "queued requests to be counted",
         lambda: (
             sum(
                 samples(server.port)[f"tocsin_http_client_requests_{k}"]
@@ -147,8 +152,9 @@ def test_dead_receiver_hosts_leave_a_quarter_of_the_sockets_free():
             )
             == SLOW
         ),
-        30,
+        deadline=30,
     )
     assert_live_groups_notified(server, sink)
+
     nothing_failed(server)
     server.kill()

@@ -53,7 +53,7 @@ def await_evaluations(server, group):
         times.add(rules_of(server, group)[-1]["lastEvaluation"])
         return len(times) > 3
 
-    wait_for(f"evaluations of {group}", has_run, 40, every=0.2)
+    wait_for(f"evaluations of {group}", has_run, deadline=40, every=0.2)
 
 
 def remote_rules(count):
@@ -73,7 +73,9 @@ class StallingS3(S3):
     def __init__(self, stalls_at):
         super().__init__()
         os.rename(make_bucket(4), self.bucket())
-        self.stalls_at, self.recovered, self.offsets = stalls_at, threading.Event(), []
+        self.stalls_at = stalls_at
+        self.recovered = threading.Event()
+        self.offsets = []
 
     def get(self, request, path):
         if request.command == "GET" and path.endswith("/index"):
@@ -97,7 +99,7 @@ def test_hanging_bucket_times_out_queries_and_does_not_delay_rules():
     assert "Rule reads past the local retention" in server.output()
 
     # This query opens both blocks, on separate threads.
-    assert call(server.port, "GET", "/api/v1/query?query=m[50y]&timeout=1")[0] == 503
+    assert call(server.port, "GET", "/api/v1/query?query=m[50y]&timeout=1").status == 503
     assert server.stop() == 0, server.output()
 
 
@@ -109,7 +111,9 @@ def test_interrupted_index_download_is_continued():
             f.seek(17 * MIB)
             f.write(table_of_contents)
     server = s3.start_reader({})
-    wait_for("the second range", lambda: assert_times_out(server) or 16 * MIB in s3.offsets, 60)
+    wait_for(
+        "the second range", lambda: assert_times_out(server) or 16 * MIB in s3.offsets, deadline=60
+    )
 
     s3.offsets.clear()
     s3.recovered.set()
@@ -165,6 +169,6 @@ def test_blocked_group_fires_a_builtin_alert():
         receivers=[{"name": "none"}],
     )
     path = "/api/v2/alerts?filter=alertname%3DTocsinRuleGroupBehind"
-    (alert,) = wait_for("the alert", lambda: get_json(server.port, path), 90, every=1)
+    (alert,) = wait_for("the alert", lambda: get_json(server.port, path), deadline=90, every=1)
     assert '"blocked"' in alert["annotations"]["description"]
     assert server.stop() == 0, server.output()

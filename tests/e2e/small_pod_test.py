@@ -26,7 +26,7 @@ class Pod(Server):
         super().__init__(config, extra=["--memory.limit=100MiB", "--alerts.builtin=on"])
 
     def post(self, path, body):
-        return call(self.port, "POST", "/api/v2/" + path, body, timeout=PATIENCE)[0]
+        return call(self.port, "POST", "/api/v2/" + path, body, timeout=PATIENCE).status
 
     def start_post(self, body_bytes):
         connection = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
@@ -39,13 +39,16 @@ class Pod(Server):
     def check_page(self, *others):
         """Checks that an alert is notified, and that the memory has stayed within the limit."""
         self.post("alerts", [*others, alert("Page", {"team": "pager"})])
-        wait_for("the page", lambda: any(b"pager" in c[-1] for c in self.sink.calls), PATIENCE)
+        wait_for(
+            "the page", lambda: any(b"pager" in c[-1] for c in self.sink.calls), deadline=PATIENCE
+        )
         status = Path(f"/proc/{self.pid}/status").read_text()
         assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 100 * 1024
 
 
 def test_alerts_with_a_long_common_url_are_accepted():
-    pod, url = Pod(), {"generatorURL": "http://prometheus/graph?g0.expr=" + "q" * 1500}
+    pod = Pod()
+    url = {"generatorURL": "http://prometheus/graph?g0.expr=" + "q" * 1500}
     for team in range(60):
         alerts = [alert("A", {"team": str(team), "pod": str(i)}) | url for i in range(250)]
         assert pod.post("alerts", alerts) == 200
@@ -81,8 +84,8 @@ def test_attempts_to_a_stalled_receiver_yield_to_alerts():
     assert samples(pod.port)["tocsin_sender_shed_attempts_total"] > 0
 
     recovered.set()
-    wait_for("all groups", lambda: len(delivered) == 450, PATIENCE)
-    wait_for("the repeated attempts", lambda: len(pod.sink.calls) > 450, PATIENCE)
+    wait_for("all groups", lambda: len(delivered) == 450, deadline=PATIENCE)
+    wait_for("the repeated attempts", lambda: len(pod.sink.calls) > 450, deadline=PATIENCE)
     assert "Sender process failed" not in pod.output()
 
 
@@ -99,12 +102,12 @@ def test_rejected_posts_are_counted_logged_and_alerted():
     with contextlib.ExitStack() as connections, contextlib.suppress(ConnectionError):
         for _ in range(3):
             connections.enter_context(pod.start_post(32 << 20)).sendall(bytes(31 << 20))
-    wait_for("an unfinished post to be shed", lambda: rejected() > 2, PATIENCE)
-    wait_for("the log", lambda: "Rejected alerts" in pod.output(), PATIENCE)
+    wait_for("an unfinished post to be shed", lambda: rejected() > 2, deadline=PATIENCE)
+    wait_for("the log", lambda: "Rejected alerts" in pod.output(), deadline=PATIENCE)
     wait_for(
         "the built-in alert",
         lambda: get_json(pod.port, "/api/v2/alerts?filter=alertname=TocsinAlertsRejected"),
-        PATIENCE,
+        deadline=PATIENCE,
     )
 
 
@@ -112,7 +115,7 @@ def test_150_senders_can_post_at_once():
     pod, body = Pod(), json.dumps([alert("A")]).encode()
     with contextlib.ExitStack() as stack:
         senders = [stack.enter_context(pod.start_post(len(body))) for _ in range(150)]
-        assert call(pod.port, "GET", "/-/healthy")[0] == 200  # All have been accepted by now.
+        assert call(pod.port, "GET", "/-/healthy").status == 200  # All have been accepted by now.
         for sender in senders:
             sender.sendall(body)
         assert {sender.recv(12) for sender in senders} == {b"HTTP/1.1 200"}
@@ -133,7 +136,7 @@ def test_silence_is_rejected_before_it_takes_the_memory():
 
 def test_filter_is_rejected_before_it_takes_the_memory():
     pod, path = Pod(), "/api/v2/alerts?filter=pod=~"
-    assert call(pod.port, "GET", path + "aa." * 34_000)[0] == 503
+    assert call(pod.port, "GET", path + "aa." * 34_000).status == 503
     assert get_json(pod.port, path + "|".join(f"web-{i}-.*" for i in range(2000))) == []
 
 

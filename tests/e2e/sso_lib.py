@@ -115,4 +115,4 @@ def start_oauth2_proxy(provider, port, upstream_port, *flags):
             "OAUTH2_PROXY_COOKIE_SECRET": openssl("rand", "-hex", "16").decode().strip(),
         },
     )
-    wait_for("oauth2-proxy", lambda: call(port, "GET", "/ping")[0] == 200, 60)
+    wait_for("oauth2-proxy", lambda: call(port, "GET", "/ping").status == 200, deadline=60)

@@ -87,13 +87,13 @@ def test_scrape_and_otlp_start_times_become_zero_samples():
             "/api/v1/otlp/v1/metrics",
             body,
             headers={"Content-Type": "application/json"},
-        )[0]
+        ).status
         == 200
     )
     wait_for(
         "two scrapes of each job",
         lambda: len(found("sum_over_time(up[5m]) >= 2", time.time())) == 3,
-        60,
+        deadline=60,
         every=0.2,
     )
     assert names('{__name__!=""}', START + 0.4) == []

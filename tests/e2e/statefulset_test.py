@@ -46,9 +46,10 @@ class Workload:
     probe: str = "/-/ready"
 
 
-def of_the_manifests():
+def workload_from_manifests():
     documents = rendered("base")
-    stateful, container = only(documents, "StatefulSet"), container_of(documents)
+    stateful = only(documents, "StatefulSet")
+    container = container_of(documents)
     mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
     return Workload(
         ["/bin/alertmanager", *container["args"]],
@@ -79,14 +80,14 @@ class Pod:
     """One replica, as the StatefulSet controller and the kubelet manage it."""
 
     def __init__(self, kube, ordinal):
-        self.kube, self.workload, self.name = kube, kube.workload, f"{kube.workload.name}-{ordinal}"
-        self.ordinal, self.address, self.process, self.volume, self.place = (
-            ordinal,
-            None,
-            None,
-            scratch(),
-            scratch(),
-        )
+        self.kube = kube
+        self.workload = kube.workload
+        self.name = f"{kube.workload.name}-{ordinal}"
+        self.ordinal = ordinal
+        self.address = None
+        self.process = None
+        self.volume = scratch()
+        self.place = scratch()
         self.host = ".".join(filter(None, [self.name, self.workload.service, DOMAIN]))
         directory = os.stat(kube.image + self.workload.volume)
         mode, *owner = (
@@ -144,7 +145,9 @@ class Pod:
     def ready(self):
         assert self.process.alive(), self.process.output()[-2000:]
         return (
-            call(self.workload.port, "GET", self.workload.probe, host=self.address, timeout=2)[0]
+            call(
+                self.workload.port, "GET", self.workload.probe, host=self.address, timeout=2
+            ).status
             == 200
         )
 
@@ -168,7 +171,9 @@ class Kube:
         os.umask(0o022)  # The pods' user must be able to read these files.
         self.workload, self.image = workload, scratch() + "/image"
         subprocess.run(["cp", "-al", image(), self.image], check=True)
-        self.net, self.addresses, self.records = Network(net, workload.replicas), 0, {}
+        self.net = Network(net, workload.replicas)
+        self.addresses = 0
+        self.records = {}
         self.resolver = Resolver(f"{net}.1", self.find)
         self.sink = Sink(host=f"{net}.1")
         self.config = CONFIG.format(url=self.sink.url)
@@ -186,7 +191,7 @@ class Kube:
             for pod in self.pods:  # podManagementPolicy: Parallel
                 pod.start()
             for pod in self.pods:
-                wait_for(f"{pod.name} is ready", pod.ready, 60)
+                wait_for(f"{pod.name} is ready", pod.ready, deadline=60)
         except AssertionError:
             self.end()
             raise
@@ -210,11 +215,13 @@ class Kube:
                     f"{p.address}:9094" for p in self.pods
                 }
 
-            wait_for(f"{pod.name} sees every pod at its address", sees_all, 150, 0.1)
+            wait_for(f"{pod.name} sees every pod at its address", sees_all, deadline=150, every=0.1)
 
     def received(self):
         return Counter(
-            b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == "firing"
+            body["groupLabels"]["alertname"]
+            for body in self.sink.bodies()
+            if body["status"] == "firing"
         )
 
     def end(self):
@@ -231,7 +238,9 @@ class AlertSender:
     """
 
     def __init__(self, kube):
-        self.kube, self.names, self.stopped = kube, [], threading.Event()
+        self.kube = kube
+        self.names = []
+        self.stopped = threading.Event()
         self.thread = threading.Thread(target=self.work, daemon=True)
         self.thread.start()
 
@@ -263,7 +272,7 @@ class AlertSender:
 
 
 def test_statefulset_replicas_join_by_dns_and_notify_once():
-    kube = Kube(of_the_manifests())
+    kube = Kube(workload_from_manifests())
     try:
         kube.whole()
         first = kube.pods[0].send_request("POST", "/api/v2/silences", silence({"quiet": "yes"}))[
@@ -273,12 +282,14 @@ def test_statefulset_replicas_join_by_dns_and_notify_once():
             wait_for(
                 "the silence is everywhere",
                 lambda pod=pod: pod.send_request("GET", f"/api/v2/silence/{first}"),
-                10,
+                deadline=10,
             )
         names = [f"once{i}" for i in range(20)]
         for pod in kube.pods:
             pod.send_request("POST", "/api/v2/alerts", [alert(n) for n in names])
-        wait_for("each is said", lambda: set(names) <= set(kube.received()), 30)
+        wait_for(
+            "a notification for each alert", lambda: set(names) <= set(kube.received()), deadline=30
+        )
         assert max(kube.received().values()) == 1, kube.received()
     finally:
         kube.end()
@@ -288,26 +299,30 @@ def test_statefulset_restart_loses_and_duplicates_no_notification():
     """As the controller does, restart from the highest ordinal to the lowest, and wait for each pod
     to be ready.
     """
-    kube = Kube(of_the_manifests())
+    kube = Kube(workload_from_manifests())
     try:
         kube.whole()
         kept = kube.pods[0].send_request(
             "POST", "/api/v2/silences", silence({"kept": "over the restart"})
         )["silenceID"]
         flow = AlertSender(kube)
-        wait_for("the flow is heard", lambda: len(kube.received()) >= 4, 30)
+        wait_for("four notifications", lambda: len(kube.received()) >= 4, deadline=30)
         for pod in reversed(kube.pods):
             before = len(flow.names)
             pod.stop()
             pod.start()
-            wait_for(f"{pod.name} is ready", pod.ready, 60)
+            wait_for(f"{pod.name} is ready", pod.ready, deadline=60)
             wait_for(
-                "alerts went on meanwhile", lambda before=before: len(flow.names) >= before + 4, 30
+                "alerts went on meanwhile",
+                lambda before=before: len(flow.names) >= before + 4,
+                deadline=30,
             )
         kube.whole()
-        wait_for("more after it", lambda n=len(flow.names): len(flow.names) >= n + 10, 30)
+        wait_for(
+            "ten more alerts", lambda n=len(flow.names): len(flow.names) >= n + 10, deadline=30
+        )
         flow.stop()
-        wait_for("nothing is lost", lambda: set(flow.names) <= set(kube.received()), 60)
+        wait_for("nothing is lost", lambda: set(flow.names) <= set(kube.received()), deadline=60)
         time.sleep(2 * 15 + 2)  # No duplicate may arrive within the last position's peer wait.
         twice = {n: c for n, c in kube.received().items() if c > 1}
         assert not twice, f"of {len(flow.names)} twice: {twice}"

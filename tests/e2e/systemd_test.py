@@ -63,7 +63,7 @@ class Machine(System):
             assert status == 200, (status, response[:200])
             return response or b"null"
 
-        return json.loads(wait_for(path, responded, 120, 0.2))
+        return json.loads(wait_for(path, responded, deadline=120, every=0.2))
 
     def show(self, unit, what):
         return self.must("systemctl", "show", "--value", "--property=" + what, unit).strip()
@@ -75,8 +75,8 @@ class Machine(System):
                 self.must("readlink", f"/proc/{self.show(unit, 'MainPID')}/exe")
                 == f"/usr/bin/{program}\n"
             ),
-            60,
-            0.2,
+            deadline=60,
+            every=0.2,
         )
 
     def received(self):
@@ -86,7 +86,11 @@ class Machine(System):
         self.send_request(
             "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names]
         )
-        wait_for(f"{names} are heard", lambda: set(names) <= set(self.received()), 120)
+        wait_for(
+            f"the notifications of {names}",
+            lambda: set(names) <= set(self.received()),
+            deadline=120,
+        )
 
     def silence(self, comment):
         self.send_request("/api/v2/silences", silence({"a": comment}, comment))
@@ -101,7 +105,7 @@ class Machine(System):
 @contextlib.contextmanager
 def cgroup():
     """Creates a child of the current cgroup for systemd to manage."""
-    mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"])[1].strip()
+    mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"]).stdout.strip()
     if not os.access(mounted, os.W_OK):
         pytest.skip("no cgroups of one's own here")
     directory = tempfile.mkdtemp(
@@ -114,7 +118,7 @@ def cgroup():
         wait_for(
             "its processes have ended",
             lambda: "populated 0" in text_of(directory + "/cgroup.events"),
-            60,
+            deadline=60,
         )
         for below, _, _ in os.walk(directory, topdown=False):
             os.rmdir(below)
@@ -153,8 +157,8 @@ def booted(name):
             wait_for(
                 "the boot",
                 lambda: machine.must("systemctl", "is-active", "multi-user.target"),
-                120,
-                0.5,
+                deadline=120,
+                every=0.5,
             )
             machine.install("/tocsin.deb")
             yield machine
@@ -173,8 +177,8 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
         wait_for(
             "all of the sandbox",
             lambda: "landlock=true seccomp=true" in m.must("journalctl", "-u", "tocsin"),
-            60,
-            0.2,
+            deadline=60,
+            every=0.2,
         )
 
         m.write("/etc/tocsin/tocsin.yml", "route: {receiver: nobody}\n")
@@ -182,8 +186,8 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
         wait_for(
             "the error is among the warnings",
             lambda: "nobody" in m.type("journalctl -u tocsin -p warning"),
-            60,
-            0.2,
+            deadline=60,
+            every=0.2,
         )
         assert "Listening" not in m.type("journalctl -u tocsin -p warning")
 
@@ -196,18 +200,18 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
         m.install("--reinstall", "/tocsin.deb")  # restarts it
         m.fire("first")
         assert m.sink.calls[0][2]["Authorization"] == "Bearer secret"
-        wait_for("a scrape", lambda: m.query("up==1", 9093), 60, 0.2)
+        wait_for("a scrape", lambda: m.query("up==1", 9093), deadline=60, every=0.2)
         fed = m.show("tocsin", "WatchdogTimestampMonotonic")
         wait_for(
-            "the watchdog is fed",
+            "a watchdog notification",
             lambda: m.show("tocsin", "WatchdogTimestampMonotonic") != fed,
-            60,
-            0.5,
+            deadline=60,
+            every=0.5,
         )
         assert m.show("tocsin", "NRestarts") == "0"
 
         m.must("kill", "-KILL", m.show("tocsin", "MainPID"))
-        wait_for("a restart", lambda: m.show("tocsin", "NRestarts") == "1", 60, 0.5)
+        wait_for("a restart", lambda: m.show("tocsin", "NRestarts") == "1", deadline=60, every=0.5)
         assert m.silences() == ["kept"]
         m.must("systemctl", "stop", "tocsin")
         assert m.show("tocsin", "Result") == "success"
@@ -228,7 +232,8 @@ def test_systemd_unit_accepts_old_arguments_and_data_directory(name):
         m.silence("meanwhile")
         m.must("apt-get", "remove", "-y", "-qq", "tocsin")
         m.must("systemctl", "start", OLD)
-        assert m.show("tocsin", "MainPID") == "0" and m.silences() == ["before", "meanwhile"]
+        assert m.show("tocsin", "MainPID") == "0"
+        assert m.silences() == ["before", "meanwhile"]
 
 
 @each_system
@@ -242,14 +247,18 @@ def test_replacing_the_alertmanager_service_can_be_reverted(name):
         m.write("/etc/prometheus/alertmanager.yml", CONFIG.format(url=m.sink.url, http="{}"))
         m.must("systemctl", "reload", OLD)
         wait_for(
-            "the reload", lambda: m.send_request("/api/v2/receivers")[0]["name"] == "hook", 60, 0.2
+            "the reload",
+            lambda: m.send_request("/api/v2/receivers")[0]["name"] == "hook",
+            deadline=60,
+            every=0.2,
         )
         m.fire("first")
         m.type("tocsin-takeover --back prometheus-alertmanager")
         m.runs(OLD, OLD)
         m.fire("first", "second")
         m.fire("third")
-        assert m.silences() == ["before", "meanwhile"] and m.received() == [
+        assert m.silences() == ["before", "meanwhile"], m.received()
+        assert m.received() == [
             "first",
             "second",
             "third",
@@ -272,9 +281,9 @@ def test_prometheus_service_is_replaced_until_package_is_removed(name):
         def scraped():
             """Waits for a new sample and returns its time."""
             since = time.time()
-            return wait_for("a scrape", lambda: m.query(f"timestamp(up)>{since}", 9090), 120, 0.3)[
-                0
-            ]["value"][1]
+            return wait_for(
+                "a scrape", lambda: m.query(f"timestamp(up)>{since}", 9090), deadline=120, every=0.3
+            )[0]["value"][1]
 
         def has(moment):
             return m.query(f"timestamp(up)&time={moment}", 9090)[0]["value"][1] == moment

@@ -81,9 +81,8 @@ class Machine:
             bind(os.path.join(self.root, "etc"), "/etc")
             bind(os.path.join(self.root, "data"), "/var/lib")
 
-        with open(
-            os.path.join(self.root, "said"), "w+", encoding="utf-8"
-        ) as output:  # The started service would keep a pipe open.
+        # The started service would keep a pipe open.
+        with open(os.path.join(self.root, "said"), "w+", encoding="utf-8") as output:
             code = subprocess.run(
                 argv,
                 preexec_fn=inside,
@@ -100,13 +99,13 @@ class Machine:
         self.until_ready()
 
     def until_ready(self):
-        wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, 60)
+        wait_for("ready", lambda: call(self.port, "GET", "/-/ready").status == 200, deadline=60)
 
     def takeover(self, *argv):
         return self.run("tocsin-takeover", *argv)
 
     def version(self):
-        return json.loads(call(self.port, "GET", "/api/v2/status")[2])["versionInfo"]["version"]
+        return json.loads(call(self.port, "GET", "/api/v2/status").body)["versionInfo"]["version"]
 
     def silence(self, comment):
         body = {
@@ -123,13 +122,13 @@ class Machine:
                 "/api/v2/silences",
                 json.dumps(body),
                 {"Content-Type": "application/json"},
-            )[0]
+            ).status
             == 200
         )
 
     def silences(self):
         return sorted(
-            s["comment"] for s in json.loads(call(self.port, "GET", "/api/v2/silences")[2])
+            s["comment"] for s in json.loads(call(self.port, "GET", "/api/v2/silences").body)
         )
 
     def stop(self):
@@ -138,59 +137,67 @@ class Machine:
 
 
 def test_silences_survive_replacing_alertmanager_and_reverting():
-    m = Machine()
-    m.start()
+    machine = Machine()
+    machine.start()
     try:
-        old = m.version()
-        m.silence("before")
-        code, output = m.takeover("prometheus-alertmanager")
+        old = machine.version()
+        machine.silence("before")
+        code, output = machine.takeover("prometheus-alertmanager")
         assert code == 0, output
-        m.until_ready()
-        assert m.version() != old and m.silences() == ["before"], (m.version(), m.silences())
-        m.silence("meanwhile")
-        code, output = m.takeover("--back", "prometheus-alertmanager")
-        assert code == 0, output
-        m.until_ready()
-        assert m.version() == old and m.silences() == ["before", "meanwhile"], (
-            m.version(),
-            m.silences(),
+        machine.until_ready()
+        assert machine.version() != old and machine.silences() == ["before"], (
+            machine.version(),
+            machine.silences(),
         )
-        assert os.listdir(os.path.join(m.root, "etc/systemd/system")) == []
+        machine.silence("meanwhile")
+        code, output = machine.takeover("--back", "prometheus-alertmanager")
+        assert code == 0, output
+        machine.until_ready()
+        assert machine.version() == old and machine.silences() == ["before", "meanwhile"], (
+            machine.version(),
+            machine.silences(),
+        )
+        assert os.listdir(os.path.join(machine.root, "etc/systemd/system")) == []
     finally:
-        m.stop()
+        machine.stop()
 
 
 def test_failing_alertmanager_service_replacement_changes_nothing():
-    m = Machine()
-    m.start()
+    machine = Machine()
+    machine.start()
     try:
-        old = m.version()
-        m.write("etc/prometheus/alertmanager.yml", "route: {receiver: nobody}\nreceivers: []\n")
-        code, output = m.takeover("prometheus-alertmanager")
+        old = machine.version()
+        machine.write(
+            "etc/prometheus/alertmanager.yml", "route: {receiver: nobody}\nreceivers: []\n"
+        )
+        code, output = machine.takeover("prometheus-alertmanager")
         assert code == 1 and "nobody" in output and "runs on as it was" in output, output
-        assert m.version() == old and os.listdir(os.path.join(m.root, "etc/systemd/system")) == []
+        assert machine.version() == old
+        assert os.listdir(os.path.join(machine.root, "etc/systemd/system")) == []
     finally:
-        m.stop()
+        machine.stop()
 
 
 def test_replaced_service_keeps_edited_flags_and_removal_reverts():
-    m = Machine()
+    machine = Machine()
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
-    os.mkdir(os.path.join(m.root, dropins))
-    m.write("etc/prometheus/mine.yml", "route: {receiver: mine}\nreceivers: [{name: mine}]\n")
-    m.write(
+    os.mkdir(os.path.join(machine.root, dropins))
+    machine.write("etc/prometheus/mine.yml", "route: {receiver: mine}\nreceivers: [{name: mine}]\n")
+    machine.write(
         dropins + "/user.conf",
         f"[Service]\nExecStart=\nExecStart={PEER} --config.file=/etc/prometheus/mine.yml $ARGS\n",
     )
-    m.start()
+    machine.start()
     try:
-        old = m.version()
-        code, output = m.takeover("prometheus-alertmanager")
+        old = machine.version()
+        code, output = machine.takeover("prometheus-alertmanager")
         assert code == 0, output
-        m.until_ready()
-        assert m.version() != old and get_json(m.port, "/api/v2/receivers")[0]["name"] == "mine"
-        assert m.run("sh", os.path.join(ROOT, "deploy/debian/prerm"), "remove")[0] == 0
-        m.until_ready()
-        assert m.version() == old and os.listdir(os.path.join(m.root, dropins)) == ["user.conf"]
+        machine.until_ready()
+        assert machine.version() != old
+        assert get_json(machine.port, "/api/v2/receivers")[0]["name"] == "mine"
+        assert machine.run("sh", os.path.join(ROOT, "deploy/debian/prerm"), "remove")[0] == 0
+        machine.until_ready()
+        assert machine.version() == old
+        assert os.listdir(os.path.join(machine.root, dropins)) == ["user.conf"]
     finally:
-        m.stop()
+        machine.stop()

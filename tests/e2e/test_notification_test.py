@@ -101,7 +101,8 @@ def test_preview_sends_nothing_and_send_delivers_the_reported_body():
 def test_sending_without_roles_needs_a_flag():
     server, received = start(flags=[])
     status, _, text = call(server.port, "POST", PATH, {"receiver": "hook", "send": True})
-    assert (status, received) == (403, []) and b"TOCSIN_WEB_ENABLE_ADMIN_API=true" in text
+    assert (status, received) == (403, [])
+    assert b"TOCSIN_WEB_ENABLE_ADMIN_API=true" in text
     assert report(server, "hook")[0]["result"] == "rendered"
 
 
@@ -144,10 +145,12 @@ def test_preview_of_each_integration_uses_placeholders():
 
 def test_reports_contain_no_secret():
     server, received = start()
-    previews, sent = report(server, "all"), report(server, "all", send=True)
+    previews = report(server, "all")
+    sent = report(server, "all", send=True)
     assert {i["result"] for i in previews} == {"rendered"}
     assert [i["name"] for i in sent if i["result"] != "sent"] == ["pushover[0]"]
-    assert "SECRET-templated" in str(received) and "SECRET-fetched" in str(received)
+    assert "SECRET-templated" in str(received)
+    assert "SECRET-fetched" in str(received)
 
     text = json.dumps([previews, sent, report(server, "denied", send=True), report(server, "mail")])
     assert "SECRET" not in text, text[text.find("SECRET") - 300 :][:600]
@@ -160,7 +163,8 @@ def test_partial_and_escaped_quotes_of_secrets_are_redacted(status):
     class Handler(HttpHandler):
         def do_POST(self):
             self.read_body()
-            token, proxy = self.headers["Authorization"], self.headers["Proxy-Authorization"]
+            token = self.headers["Authorization"]
+            proxy = self.headers["Proxy-Authorization"]
             quotes = [
                 self.path.split("/")[-1].split("?")[0],
                 self.path.split("=")[-1],
@@ -207,7 +211,8 @@ def test_failures_are_reported_without_a_retry():
     assert "absent" in report(server, "typo")[0]["templateError"]
 
     [mail] = report(server, "mail", send=True)
-    assert "refused" in mail["error"] and "To: a@example.org" in mail["requests"][0]["body"]
+    assert "refused" in mail["error"]
+    assert "To: a@example.org" in mail["requests"][0]["body"]
 
 
 def test_invalid_requests_name_the_member():
@@ -233,9 +238,12 @@ def test_command_prints_the_report_and_exits_with_the_result():
     assert received == []
 
     code, out, _ = run([*ctl, "denied", "--send"])
-    assert code == 1 and "Response status: 403" in out and "SECRET" not in out
+    assert code == 1
+    assert "Response status: 403" in out
+    assert "SECRET" not in out
     code, out, _ = run([*ctl, "hook", "--send", "-o", "json"])
-    assert code == 0 and json.loads(out)["integrations"][0]["result"] == "sent"
+    assert code == 0
+    assert json.loads(out)["integrations"][0]["result"] == "sent"
 
 
 def test_command_tests_a_file_without_a_server():
@@ -245,12 +253,14 @@ def test_command_tests_a_file_without_a_server():
     received.clear()
     command = [TOCSINCTL, "receiver", "test", f"--config.file={server.config_path}"]
 
-    assert (run([*command, "hook"])[0], received) == (0, [])
-    assert run([*command, "unused", "--send", "--web.external-url=https://a.example"])[0] == 0
+    assert (run([*command, "hook"]).returncode, received) == (0, [])
+    assert (
+        run([*command, "unused", "--send", "--web.external-url=https://a.example"]).returncode == 0
+    )
     [(path, body)] = received
     assert (path, json.loads(body)["externalURL"]) == ("/unused", "https://a.example")
 
-    out = run([*command, "all", "--send", "-o", "json"])[1]
+    out = run([*command, "all", "--send", "-o", "json"]).stdout
     assert [(i["name"], i["result"]) for i in json.loads(out)["integrations"]] == expected
     assert "SECRET" not in out
     for name, message in (("denied", "403"), ("mail", "refused"), ("hok", 'Did you mean "hook"')):

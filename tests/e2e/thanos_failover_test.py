@@ -53,12 +53,17 @@ def wait_for_recovery(querier, ruler, expression, at=""):
     """Waits until a query and then a rule evaluation succeed, within one deadline."""
     end = time.monotonic() + RECOVERY_S
     response = wait_for(
-        "a query to succeed", lambda: strict_query(querier, expression, at), RECOVERY_S, every=0.2
+        "a query to succeed",
+        lambda: strict_query(querier, expression, at),
+        deadline=RECOVERY_S,
+        every=0.2,
     )
     assert response["data"]["result"] and "warnings" not in response, response
 
     last = rule_of(ruler)["lastEvaluation"]
-    wait_for("the rule to succeed", lambda: fires_after(ruler, last), end - time.monotonic())
+    wait_for(
+        "the rule to succeed", lambda: fires_after(ruler, last), deadline=end - time.monotonic()
+    )
 
 
 def stores_of_one_bucket(*addresses):
@@ -151,7 +156,11 @@ def test_suspended_store_does_not_hold_query_slots():
     assert strict_query(querier, "m", START)["data"]["result"]
 
     stores[0].signal(signal.SIGCONT)
-    wait_for("the store to return", lambda: "warnings" not in send_request(querier, "m", START), 60)
+    wait_for(
+        "the store to return",
+        lambda: "warnings" not in send_request(querier, "m", START),
+        deadline=60,
+    )
     assert querier.stop() == 0, querier.output()
 
 
@@ -186,7 +195,9 @@ def test_slow_store_passes_keepalives_and_health_checks():
         try:
             for _ in range(4):  # Four checks take longer than a failed keepalive.
                 last = status()["lastCheck"]
-                wait_for("a health check", lambda: status()["lastCheck"] != last, 60, every=0.2)
+                wait_for(
+                    "a health check", lambda: status()["lastCheck"] != last, deadline=60, every=0.2
+                )
                 assert status()["lastError"] is None
         finally:
             prometheus.signal(signal.SIGCONT)
@@ -195,11 +206,13 @@ def test_slow_store_passes_keepalives_and_health_checks():
 
 @pytest.mark.parametrize("flag", ["--endpoint-group=stores.test", "--endpoint=dns:///stores.test"])
 def test_endpoint_group_balances_and_survives_a_stopped_member(flag):
-    if run(["unshare", "--mount", "true"])[0] != 0:
+    if run(["unshare", "--mount", "true"]).returncode != 0:
         pytest.skip("no mount namespace")
 
     # The members serve different labels, which shows which of them has responded.
-    grpc, port, hosts = free_port(), free_port(), os.path.join(scratch(), "hosts")
+    grpc = free_port()
+    port = free_port()
+    hosts = os.path.join(scratch(), "hosts")
     stores = []
     for host, label in (("127.0.0.2", "a"), ("127.0.0.3", "b")):
         bucket = {"type": "FILESYSTEM", "config": {"directory": make_bucket(2, servers=(label,))}}
@@ -263,11 +276,10 @@ def test_server_name_is_sent_as_authority():
 
 def test_each_endpoint_uses_its_own_tls_settings():
     directory = certificate()
-    cert, key = directory + "/public.crt", directory + "/private.key"
-    plain, secure = (
-        gateway(),
-        gateway(f"--grpc-server-tls-cert={cert}", f"--grpc-server-tls-key={key}"),
-    )
+    cert = directory + "/public.crt"
+    key = directory + "/private.key"
+    plain = gateway()
+    secure = gateway(f"--grpc-server-tls-cert={cert}", f"--grpc-server-tls-key={key}")
     config = {
         "default_client_config": {"tls_config": {"ca_file": cert}, "compression": "snappy"},
         "endpoints": [

@@ -71,6 +71,7 @@ def test_partial_response_flags_apply_to_their_own_apis():
     source = server(scratch(), port, f"--grpc-address=127.0.0.1:{grpc}")
     source.grpc = grpc
     wait_for("the server", ready(port))
+
     paths = {
         "rule": "rules",
         "target": "targets",
@@ -87,7 +88,9 @@ def test_partial_response_flags_apply_to_their_own_apis():
     source.kill()
     for flag, querier in queriers.items():
         failed = [
-            f for f, path in paths.items() if call(querier.port, "GET", "/api/v1/" + path)[0] != 200
+            f
+            for f, path in paths.items()
+            if call(querier.port, "GET", "/api/v1/" + path).status != 200
         ]
         assert failed == [flag]
 
@@ -101,7 +104,8 @@ def test_older_endpoint_flags_add_endpoints():
 def test_x_functions_need_their_flag():
     endpoint = replica_with("a", [(0, 10), (600, 15), (660, 17)])
     assert (
-        call(role("query", endpoint).port, "GET", "/api/v1/query?query=xincrease(m[2m])")[0] == 400
+        call(role("query", endpoint).port, "GET", "/api/v1/query?query=xincrease(m[2m])").status
+        == 400
     )
 
     querier = role("query", endpoint, "--query.enable-x-functions")
@@ -117,7 +121,8 @@ def test_x_functions_need_their_flag():
 def test_ruler_restores_alert_state_without_ignored_labels():
     directory, querier = scratch(), Querier()
     write_rules(directory, RULES)
-    querier.since, querier.added_labels = int(time.time()) - 1800, {"tenant_id": "t"}
+    querier.since = int(time.time()) - 1800
+    querier.added_labels = {"tenant_id": "t"}
     ruler = Ruler(directory, f"--query={querier.address}", "--restore-ignored-label=tenant_id")
     since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(querier.since))
     wait_for("the restored alert", lambda: ruler.pending_since() == [since])

@@ -83,7 +83,7 @@ def test_querier_counts_dns_lookups():
 
 def test_ruler_exports_its_failure_counters_before_any_failure():
     ruler = Ruler(scratch(), "--query=127.0.0.1:1")
-    wait_for("the ruler", lambda: call(ruler.port, "GET", "/-/ready")[0] == 200)
+    wait_for("the ruler", lambda: call(ruler.port, "GET", "/-/ready").status == 200)
     assert total(ruler, "thanos_rule_evaluation_with_warnings_total", strategy="abort") == 0
     assert total(ruler, "thanos_rule_alertmanagers_dns_lookups_total") == 0
     assert total(ruler, "thanos_rule_alertmanagers_dns_failures_total") == 0

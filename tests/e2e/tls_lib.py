@@ -61,7 +61,9 @@ class Factory:
     """Issues certificates into a directory. A key is named "algorithm" or "algorithm/label"."""
 
     def __init__(self, directory):
-        self.directory, self.keys, self.numbers = directory, {}, itertools.count(1)
+        self.directory = directory
+        self.keys = {}
+        self.numbers = itertools.count(1)
 
     def path(self):
         return os.path.join(self.directory, f"{next(self.numbers)}.pem")
@@ -142,7 +144,8 @@ def hierarchies(factory, purpose):
     def with_leaf(name, accepted, *extensions, since_go=0, **more):
         case(name, accepted, [root], [leaf(root, *extensions, **more)], since_go=since_go)
 
-    root, unrelated = issue("root", None, CA), issue("unrelated", None, CA)
+    root = issue("root", None, CA)
+    unrelated = issue("unrelated", None, CA)
     middle = issue("middle", root, CA)
     lower = issue("lower", middle, CA)
     deep = leaf(lower)
@@ -164,7 +167,8 @@ def hierarchies(factory, purpose):
 
     # The old and the new CA have the same name.
     for ids, label in (((), "with key IDs"), (NO_KEY_IDS, "without key IDs")):
-        old, new = issue("root", None, CA, *ids), issue("root", None, CA, *ids, key="p256/new")
+        old = issue("root", None, CA, *ids)
+        new = issue("root", None, CA, *ids, key="p256/new")
         bridge = issue("root", old, CA, *ids, key="p256/new")
         back = issue("root", new, CA, *ids)
         of_old, of_new = leaf(old, *ids), leaf(new, *ids)
@@ -366,5 +370,5 @@ class Probe:
                 self.error, self.finished = error, False
 
     def outcome(self):
-        wait_for(f"a handshake on {self.address}", lambda: self.finished is not None, 90)
+        wait_for(f"a handshake on {self.address}", lambda: self.finished is not None, deadline=90)
         return self.finished

@@ -17,7 +17,8 @@ from tls_lib import *
 
 pytestmark = [pytest.mark.busy, pytest.mark.slow]
 
-ALERTMANAGER, PROMETHEUS = "prometheus-alertmanager", "prometheus"
+ALERTMANAGER = "prometheus-alertmanager"
+PROMETHEUS = "prometheus"
 
 
 @pytest.fixture(scope="module")
@@ -274,7 +275,7 @@ def test_listener_accepts_the_same_clients_as_go(factory, identity, program):
             except (ssl.SSLError, ConnectionError):
                 return False
 
-    wait_for("the listener", lambda: accepts(identity), 60)
+    wait_for("the listener", lambda: accepts(identity), deadline=60)
     assert wrong_outcomes({name: accepts(case) for name, case in cases.items()}, cases) == {}
 
 
@@ -317,7 +318,8 @@ def key_files(factory):
         return re.sub(r"(BEGIN|END) [A-Z ]+", rf"\1 {label}", text)
 
     for kind in ("p256", "rsa"):
-        cert, key = text_of(pairs[kind].path), text_of(pairs[kind].key)
+        cert = text_of(pairs[kind].path)
+        key = text_of(pairs[kind].key)
         convert = ["pkey", "-in", pairs[kind].key]
         traditional = openssl(*convert, "-traditional")
         cases[f"traditional {kind}"] = (True, cert, traditional)
@@ -328,8 +330,10 @@ def key_files(factory):
             encrypted = openssl(*convert, *form, "-aes128", "-passout", "pass:secret")
             cases[f"encrypted {kind} {form}"] = (False, cert, encrypted)
 
-    cert, key = text_of(pairs["p256"].path), text_of(pairs["p256"].key)
-    other_cert, other_key = text_of(pairs["rsa"].path), text_of(pairs["rsa"].key)
+    cert = text_of(pairs["p256"].path)
+    key = text_of(pairs["p256"].key)
+    other_cert = text_of(pairs["rsa"].path)
+    other_key = text_of(pairs["rsa"].key)
     begin, *digits, end = key.splitlines()
     damaged = f"{begin}\n!!!\n{end}\n"
     junk = f"{begin}\n{base64.b64encode(b'junk').decode()}\n{end}\n"
@@ -359,7 +363,7 @@ def test_listener_accepts_the_same_key_files_as_go(factory):
         files = {"cert_file": factory.file(cert), "key_file": factory.file(key)}
         web = factory.file(json.dumps({"tls_server_config": files}))
         for program in ("promtool", TOCSINCTL):
-            if (run([program, "check", "web-config", web])[0] == 0) != accepted:
+            if (run([program, "check", "web-config", web]).returncode == 0) != accepted:
                 wrong.append((name, program))
     assert wrong == []
 
@@ -404,7 +408,9 @@ def test_proxy_and_server_are_each_verified_for_their_own_name(factory):
     notify({"webhook_configs": hooks}, None)
 
     (_, right), (_, wrong_server), (wrong_proxy, _) = servers
-    wait_for("all", lambda: right.passed and wrong_server.rejected and wrong_proxy.rejected, 60)
+    wait_for(
+        "all", lambda: right.passed and wrong_server.rejected and wrong_proxy.rejected, deadline=60
+    )
     assert not wrong_server.passed and not wrong_proxy.tunnels
 
 
@@ -443,12 +449,14 @@ def test_session_is_resumed_only_with_the_same_settings(factory, identity, versi
     server = Server(json.dumps(config))
     for count, name in enumerate(["insecure", "trusting", "trusting", "trusting"], 1):
         post_alerts(server.port, alert(f"Number{count}", {"to": name}))
-        wait_for("the notification", lambda count=count: len(gate.passed) == count, 30)
-        wait_for("its response", lambda count=count: requests_finished(server) == count, 30)
+        wait_for("the notification", lambda count=count: len(gate.passed) == count, deadline=30)
+        wait_for(
+            "its response", lambda count=count: requests_finished(server) == count, deadline=30
+        )
     assert gate.resumed() == [False, False, True, True]
 
     post_alerts(server.port, alert("Last", {"to": "distrusting"}))
-    wait_for("the rejection", lambda: "unknown authority" in server.output(), 30)
+    wait_for("the rejection", lambda: "unknown authority" in server.output(), deadline=30)
     assert len(gate.passed) == 4
 
 
@@ -467,7 +475,7 @@ def test_programs_define_no_function_of_their_libraries():
         return {name.split("@")[0] for _, kind, name in rows if kind in "Ti"}
 
     for program in (TOCSIN, TOCSINCTL):
-        libraries = re.findall(r"=> (/\S+)", run(["ldd", program])[1])
+        libraries = re.findall(r"=> (/\S+)", run(["ldd", program]).stdout)
         assert any("libcurl" in library for library in libraries)
         # The compiler links these hidden functions statically, the last for __builtin_cpu_supports.
         own = functions(program) - {"_init", "_fini", "__cpu_indicator_init"}

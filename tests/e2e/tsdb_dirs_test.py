@@ -15,9 +15,8 @@ pytestmark = pytest.mark.slow
 HOUR = 3600 * 1000
 STEP = 60 * 1000
 LATE = "storage: {tsdb: {out_of_order_time_window: 30m}}\n"
-START = (
-    (int(time.time()) - 12 * 3600) // 7200 * 7200 * 1000
-)  # Samples more than an hour older than the newest are rejected.
+# Samples more than an hour older than the newest are rejected.
+START = (int(time.time()) - 12 * 3600) // 7200 * 7200 * 1000
 
 
 def labels(i, name="requests_total"):
@@ -130,9 +129,11 @@ def test_prometheus_reads_tsdb_directory_written_by_tocsin():
         == 204
     )
     assert count(compare("out of order")) == first + 12 * 3
+
     send_hours(store, 2, 9)
-    wait_for("blocks of the head", lambda: len(blocks(data)) >= 3, 150, every=0.5)
+    wait_for("blocks of the head", lambda: len(blocks(data)) >= 3, deadline=150, every=0.5)
     assert count(compare("compaction")) == 16 * 540
+
     gone = f'requests_total{{instance="host-3:9100"}}'
     for low, high in ((0.5, 1), (8, 8.5)):  # in a block, and in the head
         status = call(
@@ -146,19 +147,21 @@ def test_prometheus_reads_tsdb_directory_written_by_tocsin():
                     "end": START / 1000 + high * 3600,
                 }
             ),
-        )[0]
+        ).status
         assert status == 204, status
     left = count(compare("deletion"))
     assert left == 16 * 540 - 2 * 31, left
-    assert call(store.port, "POST", "/api/v1/admin/tsdb/clean_tombstones", timeout=60)[0] == 204
+    assert call(store.port, "POST", "/api/v1/admin/tsdb/clean_tombstones", timeout=60).status == 204
     assert count(compare("cleaning")) == left
-    name = json.loads(call(store.port, "POST", "/api/v1/admin/tsdb/snapshot", timeout=60)[2])[
+
+    name = json.loads(call(store.port, "POST", "/api/v1/admin/tsdb/snapshot", timeout=60).body)[
         "data"
     ]["name"]
     want = contents(store)
     peer = Store("prometheus", os.path.join(data, "snapshots", name))
     same(want, contents(peer), "snapshot")
     assert store.stop() == 0
+
     peer = Store("prometheus", data, LATE)
     same(want, contents(peer), "clean stop")
 
@@ -176,7 +179,8 @@ def test_prometheus_tsdb_directory_round_trips_through_tocsin():
         write(store.port, [(labels(i), [(START + 8 * HOUR - 90 * 1000, 4.5)]) for i in range(12)])
         == 204
     )
-    wait_for("blocks of the head", lambda: len(blocks(data)) >= 2, 150, every=0.5)
+    wait_for("blocks of the head", lambda: len(blocks(data)) >= 2, deadline=150, every=0.5)
+
     want = contents(store)
     assert count(want) == 16 * 480 + 12, count(want)
     store.kill()
@@ -188,6 +192,7 @@ def test_prometheus_tsdb_directory_round_trips_through_tocsin():
     store = Store(TOCSIN, data, LATE)
     same(want, contents(store), "taken over again")
     assert store.stop() == 0
+
     peer = Store("prometheus", data, LATE)
     same(want, contents(peer), "given back after a clean stop")
 
@@ -246,6 +251,7 @@ def test_ingestion_continues_while_the_disk_is_full():
     )
     inside = f"/proc/{disk.pid}/root{data}"
     wait_for("the small disk", lambda: os.path.exists(inside + "/mounted"))
+
     within = ["nsenter", "-t", str(disk.pid), "-m"]
     store = Store(TOCSIN, data + "/data", prefix=within, extra=["--web.enable-lifecycle"])
     send_hours(store, 0, 1)
@@ -258,19 +264,27 @@ def test_ingestion_continues_while_the_disk_is_full():
     send_hours(store, 1, 4, status=500)
     want = contents(store)
     assert count(want) == 16 * 120, count(want)  # This includes the request that hit the full disk.
+
     with open(store.config, "w", encoding="utf-8") as f:
         f.write(
             f"scrape_configs: [{{job_name: j, scrape_interval: 1s, static_configs: [{{targets: ['127.0.0.1:{store.port}']}}]}}]"
         )
-    assert call(store.port, "POST", "/-/reload")[0] == 200
+    assert call(store.port, "POST", "/-/reload").status == 200
+
     scraped = lambda: {t for values, _ in store.everything("up").values() for t, _ in values}
-    wait_for("scrapes", lambda: len(scraped()) > 2, 60, every=0.5)
+    wait_for("scrapes", lambda: len(scraped()) > 2, deadline=60, every=0.5)
     in_between = scraped()
     assert metric(store.port, "tocsin_tsdb_stalled") == 1
-    wait_for("the log line", lambda: "Disk writes are failing" in store.output(), 90, every=0.5)
+    wait_for(
+        "the log line", lambda: "Disk writes are failing" in store.output(), deadline=90, every=0.5
+    )
+
     os.remove(inside + "/ballast")
     assert write(store.port, [({"__name__": "again"}, [(int(time.time() * 1000), 1.0)])]) == 204
-    wait_for("recovery", lambda: metric(store.port, "tocsin_tsdb_stalled") == 0, 90, every=0.5)
+    wait_for(
+        "recovery", lambda: metric(store.port, "tocsin_tsdb_stalled") == 0, deadline=90, every=0.5
+    )
+
     same(want, contents(store), "after the disk had room")
     store.kill()
     store = Store(TOCSIN, data + "/data", prefix=within)

@@ -41,11 +41,11 @@ class Store(Process):
             ],
             name=os.path.basename(binary),
         )
-        wait_for(f"{self.name} to be ready", self.ready, deadline)
+        wait_for(f"{self.name} to be ready", self.ready, deadline=deadline)
 
     def ready(self):
         assert self.alive(), self.output()[-2000:]
-        return call(self.port, "GET", "/-/ready")[0] == 200
+        return call(self.port, "GET", "/-/ready").status == 200
 
     def get(self, path, **params):
         return get_json(
@@ -82,7 +82,7 @@ def dump(data):
 
 
 def metric(port, name):
-    for line in call(port, "GET", "/metrics")[2].decode().splitlines():
+    for line in call(port, "GET", "/metrics").body.decode().splitlines():
         if line.startswith(name + " ") or line.startswith(name + "{"):
             return float(line.rsplit(" ", 1)[1])
     raise KeyError(name)

@@ -32,16 +32,14 @@ def scrapes_go_on(prometheus, count=8):
         ]
         return sum(t > since for t in times) >= count
 
-    wait_for(f"{count} more scrapes", scraped, 40, every=0.1)
+    wait_for(f"{count} more scrapes", scraped, deadline=40, every=0.1)
 
 
 def test_tsdb_matches_prometheus_after_kills_and_restarts():
-    exporter, port, theirs, ours = (
-        free_port(),
-        free_port(),
-        scratch() + "/data",
-        scratch() + "/data",
-    )
+    exporter = free_port()
+    port = free_port()
+    theirs = scratch() + "/data"
+    ours = scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "port": port}
     Process(
         [
@@ -56,7 +54,8 @@ def test_tsdb_matches_prometheus_after_kills_and_restarts():
         ],
         name="exporter",
     )
-    wait_for("the exporter", lambda: call(exporter, "GET", "/metrics")[0] == 200)
+    wait_for("the exporter", lambda: call(exporter, "GET", "/metrics").status == 200)
+
     tocsin = Store(TOCSIN, ours, port=port)
     prometheus = Store("prometheus", theirs, config)
     began = time.time()
@@ -70,19 +69,20 @@ def test_tsdb_matches_prometheus_after_kills_and_restarts():
         wait_for(
             "the receiver to catch up",
             lambda: newest(tocsin) >= newest(prometheus) - 1.5,
-            60,
+            deadline=60,
             every=0.2,
         )
 
     blind = []
+    # Stop the sender. It does not resend samples that it scraped before the restart.
     for stop in (
         Process.kill,
         Process.stop,
-    ):  # Stop the sender. It does not resend samples that it scraped before the restart.
+    ):
         wait_for(
             "most of what was scraped to be sent",
             lambda: newest(tocsin) >= newest(prometheus) - 0.6,
-            30,
+            deadline=30,
             every=0.1,
         )
         sent = newest(tocsin) - 0.1
@@ -92,7 +92,9 @@ def test_tsdb_matches_prometheus_after_kills_and_restarts():
         scrapes_go_on(prometheus)
 
     until = newest(prometheus) - 0.1
-    wait_for("the receiver to have it all", lambda: newest(tocsin) > until, 60, every=0.1)
+    wait_for(
+        "the receiver to have all samples", lambda: newest(tocsin) > until, deadline=60, every=0.1
+    )
     compare(prometheus, tocsin, until, int(until - began) + 5, blind)
 
 

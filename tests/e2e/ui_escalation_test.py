@@ -21,56 +21,58 @@ heartbeats: [{name: backup, timeout: 1h}, {name: lost, timeout: 1s}]
 def test_ui_acknowledgement_link_and_heartbeats():
     sink = Sink()
     server = Server(ESCALATING % sink.url)
-    if b'id="app"' not in call(server.port, "GET", "/")[2]:
+    if b'id="app"' not in call(server.port, "GET", "/").body:
         skip_missing("esbuild, which builds the web UI")
-    b = Browser()
+    browser = Browser()
     acknowledged = lambda: samples(server.port)["tocsin_alerts_acknowledged"]
 
     def check_layout(name):
-        assert b.violations() == []
-        assert b.driver.execute_script("return document.documentElement.scrollWidth <= innerWidth")
-        b.shot(name)
+        assert browser.violations() == []
+        assert browser.driver.execute_script(
+            "return document.documentElement.scrollWidth <= innerWidth"
+        )
+        browser.shot(name)
 
     for earlier, size in enumerate(("desktop", "phone")):
-        b.phone(size == "phone")
+        browser.phone(size == "phone")
         team = {"team": f"{size} & {HOSTILE}"}
         post_alerts(server.port, alert("DiskFull", team, {"summary": "The disk is full."}))
         [link] = wait_for(
             "the link", lambda s=size: [n["link"] for n in sink.bodies() if s in str(n["team"])]
         )
 
-        b.load(server.port, link[link.index("notification") :])
-        b.see("1 firing", "DiskFull", "Step 1 to manager in", "pager by webhook at")
+        browser.load(server.port, link[link.index("notification") :])
+        browser.see("1 firing", "DiskFull", "Step 1 to manager in", "pager by webhook at")
         check_layout(f"ack link {size}")
         assert acknowledged() == earlier
 
         # Without a login, the page asks for a name only the first time.
         if not earlier:
-            b.find("[name=author]").send_keys("ann")
-        b.press("button", "Ack")
-        b.see("Acknowledged by ann", "Stopped")
+            browser.find("[name=author]").send_keys("ann")
+        browser.press("button", "Ack")
+        browser.see("Acknowledged by ann", "Stopped")
         assert acknowledged() == earlier + 1
 
-        assert call(server.port, "POST", "/api/v2/tocsin/heartbeats/backup")[0] == 200
+        assert call(server.port, "POST", "/api/v2/tocsin/heartbeats/backup").status == 200
         wait_for(
             "a missed heartbeat",
             lambda: samples(server.port)['tocsin_heartbeat_missed{heartbeat="lost"}'],
         )
-        b.load(server.port, "status")
-        assert "ok" in b.find(".heartbeats tr", "backup").text
-        assert "missed" in b.find(".heartbeats tr", "never").text
+        browser.load(server.port, "status")
+        assert "ok" in browser.find(".heartbeats tr", "backup").text
+        assert "missed" in browser.find(".heartbeats tr", "never").text
         check_layout(f"heartbeats {size}")
-    assert b.errors() == []
+    assert browser.errors() == []
 
 
 @pytest.mark.parametrize("first_resolves", [False, True], ids=["spreading", "moving"])
 def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves):
     sink = Sink()
     server = Server(ESCALATING.replace("[team]", "[alertname]").split("heartbeats")[0] % sink.url)
-    if b'id="app"' not in call(server.port, "GET", "/")[2]:
+    if b'id="app"' not in call(server.port, "GET", "/").body:
         skip_missing("esbuild, which builds the web UI")
-    b = Browser()
-    b.driver.execute_cdp_cmd(
+    browser = Browser()
+    browser.driver.execute_cdp_cmd(
         "Emulation.setDeviceMetricsOverride",
         {"width": 390, "height": 664, "deviceScaleFactor": 1, "mobile": True},
     )
@@ -85,26 +87,28 @@ def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves)
         post_alerts(server.port, node("a", ends=time.time()))
     firing = 2 if first_resolves else 3
 
-    b.load(server.port, link[link.index("notification") :])
+    browser.load(server.port, link[link.index("notification") :])
     for css, text in (
         (".incident b", f"{firing} firing"),
         (".incident h1", "NodeDown on b" if first_resolves else "NodeDown on a"),
         (".incident p", "2 more alerts of this group are firing"),
         (".incident button.primary", f"Ack {firing} alerts"),
     ):
-        b.assert_on_first_screen(css, text)
-    assert "OtherGroup" not in b.text() and "Stopped" not in b.text() and b.violations() == []
-    b.shot(f"joined {firing}")
+        browser.assert_on_first_screen(css, text)
+    assert "OtherGroup" not in browser.text()
+    assert "Stopped" not in browser.text()
+    assert browser.violations() == []
+    browser.shot(f"joined {firing}")
 
-    b.find("[name=author]").send_keys("ann\n")
-    b.see(f"{firing} acknowledged", "Stopped")
+    browser.find("[name=author]").send_keys("ann\n")
+    browser.see(f"{firing} acknowledged", "Stopped")
     post_alerts(server.port, node("d"))
-    b.refresh()
-    b.see("1 firing", "Node d is down")
-    assert "Stopped" not in b.text()
+    browser.refresh()
+    browser.see("1 firing", "Node d is down")
+    assert "Stopped" not in browser.text()
 
-    b.press(".incident button", "Silence")
-    b.press("dialog button.primary", "Silence")
-    b.assert_on_first_screen(".taken-by", "Silenced by ann until")
-    assert not b.texts(".incident button.primary")
-    b.shot(f"silenced {firing}")
+    browser.press(".incident button", "Silence")
+    browser.press("dialog button.primary", "Silence")
+    browser.assert_on_first_screen(".taken-by", "Silenced by ann until")
+    assert not browser.texts(".incident button.primary")
+    browser.shot(f"silenced {firing}")

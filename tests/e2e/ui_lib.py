@@ -68,7 +68,9 @@ class UiServer(Server):
     shared = True
 
     def __init__(self, sink, peer=None, extra=()):
-        directory, self.port, self.gossip = scratch(), free_port(), free_port()
+        directory = scratch()
+        self.port = free_port()
+        self.gossip = free_port()
         with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(RULES)
         config = CONFIG % {"sink": sink.url, "port": peer.port if peer else self.port}
@@ -216,7 +218,7 @@ class Browser:
             return all(t in text for t in texts)
 
         try:
-            wait_for(f"{texts}", all_there, deadline, 0.05)
+            wait_for(f"{texts}", all_there, deadline=deadline, every=0.05)
         except AssertionError as e:
             self.shot("failed")
             raise AssertionError(
@@ -230,7 +232,9 @@ class Browser:
             css,
             text,
         )
-        return wait_for(f"{css} with {text!r} on {self.driver.current_url}", visible, 20, 0.05)[0]
+        return wait_for(
+            f"{css} with {text!r} on {self.driver.current_url}", visible, deadline=20, every=0.05
+        )[0]
 
     def click(self, css, text=""):
         """Clicks an element. If it is behind a fixed bar, the page is scrolled as a user would."""
@@ -246,7 +250,7 @@ class Browser:
                 pass  # A refresh has replaced the element.
             return False
 
-        wait_for(f"a click on {css} with {text!r}", attempt, 20, 0.05)
+        wait_for(f"a click on {css} with {text!r}", attempt, deadline=20, every=0.05)
 
     def assert_on_first_screen(self, css, text):
         """Checks that an element can be seen without scrolling, and that no bar covers it."""
@@ -262,7 +266,9 @@ class Browser:
 
     def agree(self):
         """Responds to the page's confirmation dialog and returns its text."""
-        prompt = wait_for("a question", lambda: alert_is_present()(self.driver), 20, 0.05)
+        prompt = wait_for(
+            "a question", lambda: alert_is_present()(self.driver), deadline=20, every=0.05
+        )
         text = prompt.text
         prompt.accept()
         return text

@@ -7,7 +7,7 @@ from ui_lib import Browser
 
 def test_only_an_admin_can_cancel_a_query_on_the_queries_page():
     server = start_server()
-    if b'id="app"' not in call(server.port, "GET", "/", None, READER)[2]:
+    if b'id="app"' not in call(server.port, "GET", "/", None, READER).body:
         skip_missing("esbuild, which builds the web UI")
     browser = Browser()
     browser.driver.execute_cdp_cmd("Network.enable", {})

@@ -71,13 +71,15 @@ class Site:
         return response
 
     def links(self, to):
-        return wait_for(to, lambda: [n for n in self.sink.bodies() if n.get("to") == to], 30)[0]
+        return wait_for(
+            to, lambda: [n for n in self.sink.bodies() if n.get("to") == to], deadline=30
+        )[0]
 
     def authors(self):
         return [s["createdBy"] for s in json.loads(self.request("GET", "/api/v2/silences"))]
 
 
-@pytest.fixture(name="b", scope="module")
+@pytest.fixture(name="browser", scope="module")
 def phone_browser():
     """The viewport is what a browser's toolbars leave of a phone's screen of 390 by 844 pixels."""
     browser = Browser()
@@ -88,25 +90,25 @@ def phone_browser():
     return browser
 
 
-def log_out(b):
-    b.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+def log_out(browser):
+    browser.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
 
 
-def leave_by(b, button):
+def leave_by(browser, button):
     """Presses a button that leads to another site, and waits for the browser to arrive."""
-    host = lambda: b.driver.current_url.split("/")[2]
+    host = lambda: browser.driver.current_url.split("/")[2]
     before = host()
-    b.click("button", button)
-    wait_for("the next site", lambda: host() != before, 30)
+    browser.click("button", button)
+    wait_for("the next site", lambda: host() != before, deadline=30)
 
 
-def follow(b, link, user="ann"):
-    log_out(b)
-    b.driver.get(link)
-    leave_by(b, "I am " + user)
+def follow(browser, link, user="ann"):
+    log_out(browser)
+    browser.driver.get(link)
+    leave_by(browser, "I am " + user)
 
 
-def test_links_survive_the_login_and_one_tap_acknowledges(b):
+def test_links_survive_the_login_and_one_tap_acknowledges(browser):
     site = Site()
     cases = (
         ("primary First", "default", "primary by webhook at", "Step 1 to manager in"),
@@ -114,9 +116,9 @@ def test_links_survive_the_login_and_one_tap_acknowledges(b):
         ("spare Rejected", "ack", "spare (fallback)", "Step 1 to manager in"),
     )
     for earlier, (to, kind, notified, next_step) in enumerate(cases):
-        follow(b, site.links(to)[kind])
-        b.see("1 firing", to.split()[1] + " on db-1", notified)
-        b.shot("link to " + to)
+        follow(browser, site.links(to)[kind])
+        browser.see("1 firing", to.split()[1] + " on db-1", notified)
+        browser.shot("link to " + to)
         for css, text in (
             (".incident p", ANNOTATIONS["summary"]),
             ("dd", notified),
@@ -125,56 +127,58 @@ def test_links_survive_the_login_and_one_tap_acknowledges(b):
             ("main button", "Ack"),
             ("main button", "Silence"),
         ):
-            b.assert_on_first_screen(css, text)
+            browser.assert_on_first_screen(css, text)
         assert len(site.authors()) == earlier
 
-        b.click("main button", "Ack")
-        b.assert_on_first_screen(".taken-by", "Acknowledged by ann@example.com")
-        b.see("1 acknowledged", "Stopped")
-        assert "Ack" not in b.texts("button") and "1 firing" not in b.text()
+        browser.click("main button", "Ack")
+        browser.assert_on_first_screen(".taken-by", "Acknowledged by ann@example.com")
+        browser.see("1 acknowledged", "Stopped")
+        assert "Ack" not in browser.texts("button")
+        assert "1 firing" not in browser.text()
         assert site.authors() == ["ann@example.com"] * (earlier + 1)
-    b.see("broken by webhook failed")
-    assert b.violations() == []
+    browser.see("broken by webhook failed")
+    assert browser.violations() == []
 
     link = site.links("primary First")["silence"]
-    follow(b, link, "guest")
-    b.see("Acknowledged by ann@example.com")
-    assert b.texts("main button") == []
+    follow(browser, link, "guest")
+    browser.see("Acknowledged by ann@example.com")
+    assert browser.texts("main button") == []
 
-    follow(b, link)
-    b.see("Mutes now: 1 alert")
+    follow(browser, link)
+    browser.see("Mutes now: 1 alert")
     assert len(site.authors()) == 3
-    b.find("dialog label.wide input").send_keys("failing over")
-    b.press("dialog button.primary", "Silence")
-    b.see("1 silenced")
+    browser.find("dialog label.wide input").send_keys("failing over")
+    browser.press("dialog button.primary", "Silence")
+    browser.see("1 silenced")
 
 
-def test_expired_session_offers_a_login_that_returns_to_the_page(b):
+def test_expired_session_offers_a_login_that_returns_to_the_page(browser):
     site = Site()
-    follow(b, site.links("primary First")["ack"])
-    b.press(".member h3 a", "")
-    b.see("Show group")
-    b.assert_on_first_screen(".incident p", ANNOTATIONS["summary"])
-    fragment = b.driver.current_url.split("#")[1]
+    follow(browser, site.links("primary First")["ack"])
+    browser.press(".member h3 a", "")
+    browser.see("Show group")
+    browser.assert_on_first_screen(".incident p", ANNOTATIONS["summary"])
+    fragment = browser.driver.current_url.split("#")[1]
 
-    log_out(b)
-    b.refresh()
-    b.see("session has expired")
-    b.find("header button", "Log in")
-    assert "unreachable" not in b.text()
-    b.shot("session expired")
-    leave_by(b, "Log in")
-    leave_by(b, "I am ann")
-    b.see("First on db-1")
-    assert b.driver.current_url.split("#")[1] == fragment
+    log_out(browser)
+    browser.refresh()
+    browser.see("session has expired")
+    browser.find("header button", "Log in")
+    assert "unreachable" not in browser.text()
+
+    browser.shot("session expired")
+    leave_by(browser, "Log in")
+    leave_by(browser, "I am ann")
+    browser.see("First on db-1")
+    assert browser.driver.current_url.split("#")[1] == fragment
 
 
-def test_sign_in_page_keeps_the_default_link_of_alertmanager(b):
+def test_sign_in_page_keeps_the_default_link_of_alertmanager(browser):
     site = Site("--skip-provider-button=false")
     site.links("primary First")
-    log_out(b)
-    b.load(site.port, "#/alerts?receiver=primary")
-    leave_by(b, "Sign in")
-    leave_by(b, "I am ann")
-    b.see("2 firing", "First", "Escalated")
-    assert "Rejected" not in b.text()
+    log_out(browser)
+    browser.load(site.port, "#/alerts?receiver=primary")
+    leave_by(browser, "Sign in")
+    leave_by(browser, "I am ann")
+    browser.see("2 firing", "First", "Escalated")
+    assert "Rejected" not in browser.text()

@@ -69,12 +69,12 @@ def start_replicas(*second_flags):
         for address, own in zip(addresses, own_flags)
     ]
     peers = lambda server: get_json(server.port, "/api/v2/status")["cluster"]["peers"]
-    wait_for("the cluster", lambda: all(len(peers(server)) == 2 for server in servers), 60)
+    wait_for("the cluster", lambda: all(len(peers(server)) == 2 for server in servers), deadline=60)
 
     names = "DatabaseDown", "QueueStuck", "Recent"
     post_alerts(servers[0].port, *[storm_alert(name, "shop", 1, "critical") for name in names])
     for server in servers:
-        wait_for("both", lambda s=server: len(all_groups(s, "receiver=manager")) == 2, 60)
+        wait_for("both", lambda s=server: len(all_groups(s, "receiver=manager")) == 2, deadline=60)
     return servers
 
 
@@ -84,7 +84,7 @@ def browser():
 
 
 def open_page(browser, server, address):
-    if b'id="app"' not in call(server.port, "GET", "/")[2]:
+    if b'id="app"' not in call(server.port, "GET", "/").body:
         skip_missing("esbuild, which builds the web UI")
     browser.load(server.port, address)
 
@@ -113,14 +113,15 @@ def check_storm(browser, count):
         return {group["id"] for group in groups if group["deliveries"][0]["result"] == "sent"}
 
     for server in servers:
-        wait_for("all results", lambda s=server: len(notified(s)) == count, 180, 0.5)
+        wait_for("all results", lambda s=server: len(notified(s)) == count, deadline=180, every=0.5)
 
     browser.phone(False)
     open_page(browser, second, "#/alerts")
     browser.see(f"{len(alerts) + 3} firing", f"of {count + 3}", "Escalated, step 1: ✓ manager")
     browser.find("svg.day")
     cards = browser.texts(".groups > .row")
-    assert all("✓" in card for card in cards) and all("critical" in card for card in cards[:3])
+    assert all("✓" in card for card in cards)
+    assert all("critical" in card for card in cards[:3])
     assert_refresh_is_small(browser)
     browser.press(".pager a", "Next")
     browser.see(f"Groups {len(cards) + 1}–")
@@ -165,6 +166,7 @@ def test_huge_group_shows_its_most_severe_alert_and_its_size(browser):
     browser.find(".members svg.day")
     assert "Worst" in browser.texts(".members tbody tr")[0]
     assert_refresh_is_small(browser)
+
     browser.press("button.name", "Alerts for r")
     browser.see("more alert names")
     assert browser.texts(".about .cell")[0] == "Worst"

@@ -37,7 +37,7 @@ PAGES = (
 )
 BY_NAME = "route: {receiver: x, group_by: [alertname, cluster]}\nreceivers: [{name: x}]\n"
 quote = urllib.parse.quote
-W = None  # The shared fixture, which the first test creates.
+shared_fixture = None  # The shared fixture, which the first test creates.
 
 
 class Fixture:
@@ -57,7 +57,7 @@ class Fixture:
         for node in (self.a, self.b):
             node.wait_ready(40)
         self.port = self.a.port
-        if b'id="app"' not in call(self.port, "GET", "/")[2]:
+        if b'id="app"' not in call(self.port, "GET", "/").body:
             skip_missing("esbuild, which builds the web UI")
         disks = [
             {
@@ -126,153 +126,168 @@ class Fixture:
 
 def in_browser(test):
     def run():
-        global W
-        W = W or Fixture()
-        W.browser.phone(False)
-        for node in (W.a, W.b):
+        global shared_fixture
+        shared_fixture = shared_fixture or Fixture()
+        shared_fixture.browser.phone(False)
+        for node in (shared_fixture.a, shared_fixture.b):
             assert node.alive(), node.output()[-2000:]
-        test(W, W.browser)
+        test(shared_fixture, shared_fixture.browser)
 
     run.__name__ = test.__name__
     return run
 
 
 @in_browser
-def test_ui_notification_link_opens_the_group_for_acknowledgement(w, b):
+def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, browser):
     notified = wait_for(
-        "the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"]
+        "the notification", lambda: [x for x in fixture.sink.bodies() if x["receiver"] == "oncall"]
     )[0]
     assert (
-        notified["externalURL"] == f"http://127.0.0.1:{w.port}"
-        or notified["externalURL"] == f"http://127.0.0.1:{w.b.port}"
+        notified["externalURL"] == f"http://127.0.0.1:{fixture.port}"
+        or notified["externalURL"] == f"http://127.0.0.1:{fixture.b.port}"
     ), notified
-    b.open(
-        w.port, "#/alerts?receiver=" + quote(notified["receiver"])
-    )  # the default template's link
-    b.see("DiskFull", "db0", "db4", HOSTILE, "✓ oncall (webhook), ")
-    b.find(".chart canvas")
-    b.shot("1 from the pager")
-    b.press(".row.open > .actions button", "Ack")
-    b.see("Acknowledge 5 alerts")
-    b.find("dialog [name=author]").send_keys("ann" + Keys.ENTER)
-    b.see("acknowledged by ann")
-    b.shot("2 acknowledged")
+
+    # the default template's link
+    browser.open(fixture.port, "#/alerts?receiver=" + quote(notified["receiver"]))
+    browser.see("DiskFull", "db0", "db4", HOSTILE, "✓ oncall (webhook), ")
+    browser.find(".chart canvas")
+    browser.shot("1 from the pager")
+    browser.press(".row.open > .actions button", "Ack")
+    browser.see("Acknowledge 5 alerts")
+    browser.find("dialog [name=author]").send_keys("ann" + Keys.ENTER)
+    browser.see("acknowledged by ann")
+    browser.shot("2 acknowledged")
     wait_for(
-        "the other replica to know",
-        lambda: [a["createdBy"] for a in w.groups(w.b, "DiskFull")["acks"].values()] == ["ann"],
-        20,
+        "the other replica to have the acknowledgement",
+        lambda: (
+            [a["createdBy"] for a in fixture.groups(fixture.b, "DiskFull")["acks"].values()]
+            == ["ann"]
+        ),
+        deadline=20,
     )
-    b.phone(True)
-    b.open(w.port, "#/alerts?receiver=oncall")
-    b.see("acknowledged by ann")
-    b.shot("3 acknowledged on a phone")
-    b.press(".row.open > .actions button", "Unacknowledge")
-    b.find(".row.open > .actions button", "Ack")
+
+    browser.phone(True)
+    browser.open(fixture.port, "#/alerts?receiver=oncall")
+    browser.see("acknowledged by ann")
+    browser.shot("3 acknowledged on a phone")
+    browser.press(".row.open > .actions button", "Unacknowledge")
+    browser.find(".row.open > .actions button", "Ack")
 
 
 @in_browser
-def test_ui_group_silence_is_previewed_edited_and_expired(w, b):
-    b.open(w.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
-    b.press(".row > .actions button", "Silence")
-    b.see("Mutes now: 1 alert")
-    b.find("dialog label.wide input").send_keys("being replaced")
-    b.shot("silence")
-    b.click("dialog button.primary", "Silence")
+def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
+    browser.open(fixture.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
+    browser.press(".row > .actions button", "Silence")
+    browser.see("Mutes now: 1 alert")
+    browser.find("dialog label.wide input").send_keys("being replaced")
+    browser.shot("silence")
+    browser.click("dialog button.primary", "Silence")
     made = wait_for(
         "the silence",
         lambda: [
-            s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "being replaced"
+            s
+            for s in get_json(fixture.port, "/api/v2/silences")
+            if s["comment"] == "being replaced"
         ],
     )[0]
     _, out, _ = run(
         [
             TOCSINCTL,
-            f"--alertmanager.url=http://127.0.0.1:{w.b.port}",
+            f"--alertmanager.url=http://127.0.0.1:{fixture.b.port}",
             "silence",
             "query",
             'alertname="ToNotify"',
         ]
     )
     assert made["id"] in out, out
-    b.open(w.port, "#/silences")
-    b.see("being replaced", "ann", 'alertname="ToNotify"')
-    b.shot("silences")
-    b.open(w.port, f"#/silences/{made['id']}/edit")
-    b.click("fieldset button", "1w")
-    b.click("button.primary", "Save")
-    b.see("in 6d23h")
-    b.click("button", "Expire")
-    assert b.agree() == "1 alert may notify again."
-    b.see("expired")
+
+    browser.open(fixture.port, "#/silences")
+    browser.see("being replaced", "ann", 'alertname="ToNotify"')
+    browser.shot("silences")
+    browser.open(fixture.port, f"#/silences/{made['id']}/edit")
+    browser.click("fieldset button", "1w")
+    browser.click("button.primary", "Save")
+    browser.see("in 6d23h")
+    browser.click("button", "Expire")
+    assert browser.agree() == "1 alert may notify again."
+    browser.see("expired")
 
 
 @in_browser
-def test_ui_group_silence_leaves_other_critical_alerts_paging(w, b):
+def test_ui_group_silence_leaves_other_critical_alerts_paging(fixture, browser):
     server, sink = start_example(group_interval="1s")
     names = ["KubeAPIErrorBudgetBurn", "KubeControllerManagerDown", "KubeSchedulerDown"]
     pages = lambda text: [n for n in sink.bodies() if n["receiver"] == "on-call" and text in str(n)]
-    link = wait_for("the page", lambda: pages(names[0]), 30)[0]["tocsin"]["silenceURL"]
+    link = wait_for("the page", lambda: pages(names[0]), deadline=30)[0]["tocsin"]["silenceURL"]
     exact = "alertname =~ " + "|".join(names), "namespace = not set", "No other alert matches"
 
     # The alerts of this group have no namespace, and share little more than their severity.
-    b.load(server.port, "#/alerts")
-    b.press_in_card(names[0], "Silence")
-    b.see("Mutes now: 3 alerts", *exact)
-    assert "No matcher limits" not in b.text()
+    browser.load(server.port, "#/alerts")
+    browser.press_in_card(names[0], "Silence")
+    browser.see("Mutes now: 3 alerts", *exact)
+    assert "No matcher limits" not in browser.text()
     for label in ("alertname", "namespace"):
-        b.press(".matcher", label)
-    b.see("Includes 5 alerts that you did not select", "No matcher limits the alert name")
+        browser.press(".matcher", label)
+    browser.see("Includes 5 alerts that you did not select", "No matcher limits the alert name")
 
-    b.load(server.port, link.split("/", 3)[3])
-    b.see(*exact)
-    b.press("dialog button.primary", "Silence")
-    b.see("3 silenced")
+    browser.load(server.port, link.split("/", 3)[3])
+    browser.see(*exact)
+    browser.press("dialog button.primary", "Silence")
+    browser.see("3 silenced")
     muted = silenced_labels(server)
     assert sorted(labels["alertname"] for labels in muted) == names
+
     post_alerts(
         server.port,
         {"labels": muted[0] | {"alertname": "KubeAPIDown"}},
         {"labels": muted[0] | {"namespace": "payments"}},
     )
-    wait_for("both pages", lambda: pages("KubeAPIDown") and pages("payments"), 30)
+    wait_for("both pages", lambda: pages("KubeAPIDown") and pages("payments"), deadline=30)
 
     # One silence for A on host 1 and B on host 2 would also mute A on host 2. The hosts look like the
     # ID of a silence, as the uid of a pod does.
     hosts = [f"{n:08}-0000-4000-8000-000000000000" for n in (1, 2)]
     chosen = [alert(name, {"host": host}, {"note": "chosen"}) for name, host in zip("AB", hosts)]
     post_alerts(server.port, *chosen, alert("A", {"host": hosts[1]}))
-    b.load(server.port, "#/alerts?search=chosen")
-    b.press(".row > .actions button", "Silence")
-    b.see("Silence 2 of 2", "No other alert matches")
-    b.shot("two silences")
-    b.press("dialog button.primary", "Silence")
-    b.see("Not shown: 2 silenced")
+    browser.load(server.port, "#/alerts?search=chosen")
+    browser.press(".row > .actions button", "Silence")
+    browser.see("Silence 2 of 2", "No other alert matches")
+    browser.shot("two silences")
+    browser.press("dialog button.primary", "Silence")
+    browser.see("Not shown: 2 silenced")
     assert len(silenced_labels(server)) == 5
-    b.open(server.port, "#/history")
-    b.see(f'host="{hosts[0]}"', "A on " + hosts[0])
-    assert hosts[0][:8] not in b.texts(".events a")
+
+    browser.open(server.port, "#/history")
+    browser.see(f'host="{hosts[0]}"', "A on " + hosts[0])
+    assert hosts[0][:8] not in browser.texts(".events a")
 
 
 @in_browser
-def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(w, b):
+def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(fixture, browser):
     wanted = [("path", 'a"b\\c+d', False), ("größe", "1+1", False), ("host", "web.+[0-9]", True)]
     text = ", ".join(f'"{n}"{"=~" if r else "="}{json.dumps(v)}' for n, v, r in wanted)
-    b.open(w.port, "#/silences/new?author=ann&comment=strange&filter=" + quote("{" + text + "}"))
-    b.click("button.primary", "Silence")
-    b.see("strange", "active")
-    made = [s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "strange"][0]
+    browser.open(
+        fixture.port, "#/silences/new?author=ann&comment=strange&filter=" + quote("{" + text + "}")
+    )
+    browser.click("button.primary", "Silence")
+    browser.see("strange", "active")
+    made = [s for s in get_json(fixture.port, "/api/v2/silences") if s["comment"] == "strange"][0]
     assert {(m["name"], m["value"], m["isRegex"]) for m in made["matchers"]} == set(wanted), made
-    b.open(w.port, "#/silences/new?filter=instance%3Ddb1")
-    b.find(".add input").send_keys("instance=db2" + Keys.ENTER)
-    b.see('instance=~"db1|db2"', "Mutes now: 2 alerts")
-    b.open(w.port, "#/silences/new?author=ann&comment=broken&filter=" + quote('{a="b", nonsense}'))
-    b.click("button.primary", "Silence")
-    b.see("nonsense", "not added yet")
-    assert not [s for s in get_json(w.port, "/api/v2/silences") if s["comment"] == "broken"]
+
+    browser.open(fixture.port, "#/silences/new?filter=instance%3Ddb1")
+    browser.find(".add input").send_keys("instance=db2" + Keys.ENTER)
+    browser.see('instance=~"db1|db2"', "Mutes now: 2 alerts")
+    browser.open(
+        fixture.port,
+        "#/silences/new?author=ann&comment=broken&filter=" + quote('{a="b", nonsense}'),
+    )
+    browser.click("button.primary", "Silence")
+    browser.see("nonsense", "not added yet")
+    assert not [s for s in get_json(fixture.port, "/api/v2/silences") if s["comment"] == "broken"]
 
 
 @in_browser
-def test_ui_alert_explanation_is_correct_on_both_replicas(w, b):
+def test_ui_alert_explanation_is_correct_on_both_replicas(fixture, browser):
     for name, words in (
         ("Source", "pager (webhook) was notified"),
         ("Quiet", "being fixed"),
@@ -281,19 +296,19 @@ def test_ui_alert_explanation_is_correct_on_both_replicas(w, b):
         ("Nowhere", "has no integration"),
         ("Slow", "401"),
     ):
-        for port in (w.port, w.b.port):
-            b.open(port, f"#/why?filter=alertname%3D%22{name}%22")
-            b.see(words)
-        b.shot("why " + name)
-    b.press("a", "in the configuration")
-    b.find(".meant")
-    lines = " ".join(e.text for e in b.driver.find_elements(By.CSS_SELECTOR, ".meant"))
+        for port in (fixture.port, fixture.b.port):
+            browser.open(port, f"#/why?filter=alertname%3D%22{name}%22")
+            browser.see(words)
+        browser.shot("why " + name)
+    browser.press("a", "in the configuration")
+    browser.find(".meant")
+    lines = " ".join(e.text for e in browser.driver.find_elements(By.CSS_SELECTOR, ".meant"))
     assert re.findall(r"receiver: (\w+)", lines) == ["chat"] and "warning" in lines, lines
-    b.shot("a route in the configuration")
+    browser.shot("a route in the configuration")
 
 
 @in_browser
-def test_ui_upstream_link_formats_open_the_right_page(w, b):
+def test_ui_upstream_link_formats_open_the_right_page(fixture, browser):
     for address, seen in (
         (
             "#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'),
@@ -338,50 +353,53 @@ def test_ui_upstream_link_formats_open_the_right_page(w, b):
         ("tsdb-status", ["Series by metric"]),
         ("service-discovery", ["active"]),
     ):
-        b.open(w.port, address)
-        b.see(*seen)
+        browser.open(fixture.port, address)
+        browser.see(*seen)
 
 
-def silences_of(w, name):
+def silences_of(fixture, name):
     return [
         s
-        for s in get_json(w.port, f"/api/v2/silences?filter=alertname%3D{name}")
+        for s in get_json(fixture.port, f"/api/v2/silences?filter=alertname%3D{name}")
         if s["status"]["state"] != "expired"
     ]
 
 
 @in_browser
-def test_ui_acknowledges_only_the_alert_group_of_the_link(w, b):
-    post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
+def test_ui_acknowledges_only_the_alert_group_of_the_link(fixture, browser):
+    post_alerts(fixture.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
     link = wait_for(
         "the notification",
-        lambda: [x["link"] for x in w.sink.bodies() if x.get("name") == "Shared"],
-        30,
+        lambda: [x["link"] for x in fixture.sink.bodies() if x.get("name") == "Shared"],
+        deadline=30,
     )[0].split("/", 3)[3]
-    b.load(w.port, link)
-    b.driver.execute_script("localStorage.defaultCreator = 'ann'")
-    b.load(w.port, link)
-    b.press(".incident button", "Ack")
-    b.see("acknowledged by ann")
-    assert w.groups(w.a, "Shared")["totals"]["active"] == 1
-    b.press(".member a", "acknowledged by ann")
-    b.see("Acknowledgement", "created for 1 alert")
-    post_alerts(w.port, alert("Shared", {"team": "db"}, ends=time.time()))
-    b.load(w.port, link)
-    b.see("1 resolved", "db+(eu) by webhook at")
-    b.shot("late to the link")
-    post_alerts(w.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
-    b.load(
-        w.port,
+    browser.load(fixture.port, link)
+    browser.driver.execute_script("localStorage.defaultCreator = 'ann'")
+    browser.load(fixture.port, link)
+    browser.press(".incident button", "Ack")
+    browser.see("acknowledged by ann")
+    assert fixture.groups(fixture.a, "Shared")["totals"]["active"] == 1
+
+    browser.press(".member a", "acknowledged by ann")
+    browser.see("Acknowledgement", "created for 1 alert")
+    post_alerts(fixture.port, alert("Shared", {"team": "db"}, ends=time.time()))
+    browser.load(fixture.port, link)
+    browser.see("1 resolved", "db+(eu) by webhook at")
+    browser.shot("late to the link")
+    post_alerts(fixture.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
+    browser.load(
+        fixture.port,
         "#/alert/"
-        + [g for g in w.groups(w.a, "Mixed")["groups"] if len(g["labels"]) == 1][0]["examples"][0][
-            "fingerprint"
-        ],
+        + [
+            group
+            for group in fixture.groups(fixture.a, "Mixed")["groups"]
+            if len(group["labels"]) == 1
+        ][0]["examples"][0]["fingerprint"],
     )
-    b.press("button", "Ack")
-    b.press("dialog button:enabled", "Acknowledge")
-    b.see("acknowledged by ann")
-    assert w.groups(w.a, "Mixed")["totals"]["active"] == 1
+    browser.press("button", "Ack")
+    browser.press("dialog button:enabled", "Acknowledge")
+    browser.see("acknowledged by ann")
+    assert fixture.groups(fixture.a, "Mixed")["totals"]["active"] == 1
 
 
 BY_NAMESPACE = """
@@ -429,114 +447,118 @@ def server_with_mixed_group():
 
 
 @in_browser
-def test_ui_group_of_different_alerts_shows_shared_annotations(w, b):
+def test_ui_group_of_different_alerts_shows_shared_annotations(fixture, browser):
     server = server_with_mixed_group()
     for phone in False, True:
-        b.phone(phone)
-        b.load(server.port, "#/alerts")
-        b.see(
+        browser.phone(phone)
+        browser.load(server.port, "#/alerts")
+        browser.see(
             "VolumeFillingUp",
             "persistentvolumeclaim=data-0",
             "pod=cart-1",
             "pod=cart-2",
             "Options",
         )
-        assert b.texts(".about .cell") == [
+        assert browser.texts(".about .cell") == [
             "ErrorBudgetBurn",
             "PodCrashLooping",
             "VolumeFillingUp",
         ]
-        assert b.texts(".names .count") == ["1", "2", "1"]
-        assert b.texts(".row > .summary")[0] == "dashboard↗"
-        assert b.texts(".about .summary") == [
-            f"Summary of {name}. runbook↗" for name in b.texts(".about .cell")
+        assert browser.texts(".names .count") == ["1", "2", "1"]
+        assert browser.texts(".row > .summary")[0] == "dashboard↗"
+        assert browser.texts(".about .summary") == [
+            f"Summary of {name}. runbook↗" for name in browser.texts(".about .cell")
         ]
-        b.shot(f"mixed group phone {phone}")
+        browser.shot(f"mixed group phone {phone}")
 
-        b.press("button.name", "shop")
-        b.see("Summary of ErrorBudgetBurn.", "PodCrashLooping affects cart-2.")
-        assert "critical" in b.texts(".members tbody tr")[0]
-        assert "uid" not in b.text()
-        assert b.driver.execute_script(
+        browser.press("button.name", "shop")
+        browser.see("Summary of ErrorBudgetBurn.", "PodCrashLooping affects cart-2.")
+        assert "critical" in browser.texts(".members tbody tr")[0]
+        assert "uid" not in browser.text()
+        assert browser.driver.execute_script(
             "return document.documentElement.scrollWidth <= document.documentElement.clientWidth"
         )
-        assert not b.violations()
-        b.shot(f"mixed group expanded phone {phone}")
+        assert not browser.violations()
+        browser.shot(f"mixed group expanded phone {phone}")
 
 
 @in_browser
-def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(w, b):
+def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
     server = server_with_mixed_group()
-    b.load(server.port, "#/alerts?filter=namespace%3Dshop")
-    b.press(".members button", "Ack")
-    b.see("Acknowledge 1 alert", "ErrorBudgetBurn × 1")
-    assert not b.violations()
-    b.find("dialog [name=author]").send_keys("ann")
-    b.find("dialog [name=comment]").send_keys("rolling back" + Keys.ENTER)
-    b.see("1 acknowledged by ann", "acknowledged by ann: rolling back", "3 firing")
+    browser.load(server.port, "#/alerts?filter=namespace%3Dshop")
+    browser.press(".members button", "Ack")
+    browser.see("Acknowledge 1 alert", "ErrorBudgetBurn × 1")
+    assert not browser.violations()
+    browser.find("dialog [name=author]").send_keys("ann")
+    browser.find("dialog [name=comment]").send_keys("rolling back" + Keys.ENTER)
+    browser.see("1 acknowledged by ann", "acknowledged by ann: rolling back", "3 firing")
 
-    b.press(".row > .actions button", "Ack")
-    b.see("Acknowledge 3 alerts")
+    browser.press(".row > .actions button", "Ack")
+    browser.see("Acknowledge 3 alerts")
     post_alerts(server.port, kubernetes_alert("Late", "critical", {}))
-    b.press("dialog button:enabled", "Acknowledge")
-    b.see("4 acknowledged by ann", "1 firing")
+    browser.press("dialog button:enabled", "Acknowledge")
+    browser.see("4 acknowledged by ann", "1 firing")
 
-    b.open(server.port, "#/silences")
-    b.see("No active silences")
+    browser.open(server.port, "#/silences")
+    browser.see("No active silences")
 
 
 @in_browser
-def test_ui_history_marks_notifications_with_several_alert_names(w, b):
+def test_ui_history_marks_notifications_with_several_alert_names(fixture, browser):
     sink = Sink()
     config = BY_NAMESPACE.replace("group_wait: 0s", "group_wait: 0s, group_interval: 1s")
     server = Server(config % sink.url)
     post_alerts(server.port, *[kubernetes_alert(f"Name{n}", "warning", {}) for n in range(14)])
     sent = lambda: get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]
-    assert "14 alerts" in wait_for("the notification", sent, 30)[0]["text"]
+    assert "14 alerts" in wait_for("the notification", sent, deadline=30)[0]["text"]
 
-    b.load(server.port, "#/history")
-    b.see("Showing 12 of 14 alert names")
-    b.press("button", "Show all")
+    browser.load(server.port, "#/history")
+    browser.see("Showing 12 of 14 alert names")
+    browser.press("button", "Show all")
     wait_for(
         "a mark in each lane",
-        lambda: len(b.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14,
+        lambda: (
+            len(browser.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14
+        ),
     )
 
     # Later events push the notification off the first page, but not off the timeline.
     post_alerts(server.port, *[alert("Storm", {"n": str(n)}) for n in range(1100)])
     wait_for("the whole storm", lambda: any(len(m["alerts"]) == 1100 for m in sink.bodies()))
-    b.load(server.port, "#/history")
-    b.see("firing at the peak", "Showing events 1 to 50. Older events exist.")
-    b.find(".lanes tr:has(rect.sent)", "Name")
-    b.press("a", "Older")
-    b.see("Showing events 51 to 100.")
+    browser.load(server.port, "#/history")
+    browser.see("firing at the peak", "Showing events 1 to 50. Older events exist.")
+    browser.find(".lanes tr:has(rect.sent)", "Name")
+    browser.press("a", "Older")
+    browser.see("Showing events 51 to 100.")
 
-    b.press("a", "Noise report")
-    b.see("The history has no older events", "Notifications per", "1,114")
-    b.press("button", "Firings")
-    b.find(".noise-ranking tbody tr:first-child", "Storm")
-    b.press("a", "Name3")
-    b.see("sent to", "firing Name3 on")
-    wait_for("only the lane of that name", lambda: b.texts(".lanes th") == ["Name3"])
+    browser.press("a", "Noise report")
+    browser.see("The history has no older events", "Notifications per", "1,114")
+    browser.press("button", "Firings")
+    browser.find(".noise-ranking tbody tr:first-child", "Storm")
+    browser.press("a", "Name3")
+    browser.see("sent to", "firing Name3 on")
+    wait_for("only the lane of that name", lambda: browser.texts(".lanes th") == ["Name3"])
 
 
 @in_browser
-def test_ui_draws_alert_graph_only_if_this_server_has_the_data(w, b):
+def test_ui_draws_alert_graph_only_if_this_server_has_the_data(fixture, browser):
     def open_alert(name, expression):
         url = "http://other.example:9090/graph?g0.expr=" + quote(expression)
-        post_alerts(w.port, {**alert(name, {"cluster": "other"}), "generatorURL": url})
-        b.load(w.port, "#/alerts?filter=" + quote(f'{{alertname="{name}", cluster="other"}}'))
+        post_alerts(fixture.port, {**alert(name, {"cluster": "other"}), "generatorURL": url})
+        browser.load(
+            fixture.port, "#/alerts?filter=" + quote(f'{{alertname="{name}", cluster="other"}}')
+        )
 
     open_alert("Foreign", "up")
-    b.find(".members a[href^='http://other.example:9090/graph?']", "Graph")
-    assert not b.driver.find_elements(By.CSS_SELECTOR, ".chart")
+    browser.find(".members a[href^='http://other.example:9090/graph?']", "Graph")
+    assert not browser.driver.find_elements(By.CSS_SELECTOR, ".chart")
 
     # The URL may name another replica that evaluates the same rule as this server.
     open_alert("TargetDown", "up == 0")
-    b.find(".members a[href^='query?']", "Graph")
-    b.find(".chart canvas")
+    browser.find(".members a[href^='query?']", "Graph")
+    browser.find(".chart canvas")
     post_alerts(
-        w.port,
+        fixture.port,
         *[
             alert(name, {"cluster": "other"}, ends=time.time())
             for name in ("Foreign", "TargetDown")
@@ -545,9 +567,9 @@ def test_ui_draws_alert_graph_only_if_this_server_has_the_data(w, b):
 
 
 @in_browser
-def test_ui_link_shows_its_alerts_regardless_of_page_state(w, b):
+def test_ui_link_shows_its_alerts_regardless_of_page_state(fixture, browser):
     sink = Sink()
-    s = Server(
+    server = Server(
         "route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
         + "".join(
             f"- {{name: {name}, webhook_configs: [{{url: '{sink.url}'}}]}}\n"
@@ -555,7 +577,7 @@ def test_ui_link_shows_its_alerts_regardless_of_page_state(w, b):
         )
     )
     post_alerts(
-        s.port,
+        server.port,
         alert("Old"),
         *[
             alert(
@@ -566,32 +588,33 @@ def test_ui_link_shows_its_alerts_regardless_of_page_state(w, b):
             for h in ("db1", "db2")
         ],
     )
-    notified = lambda: get_json(s.port, "/api/v2/tocsin/events?kind=notification")["events"]
-    wait_for("two notifications", lambda: len(notified()) >= 2, 20)
-    post_alerts(s.port, alert("Brief"))
-    wait_for("the last one", lambda: notified()[0]["labels"] == {"alertname": "Brief"}, 20)
-    post_alerts(s.port, alert("Brief", ends=time.time()))
-    b.load(s.port, "#/alerts?receiver=pager")
-    b.see("Old", "The last notification was for a group that is not shown", "alertname=Brief")
-    b.press("button.name", "Old")
-    b.open(s.port, "#/alerts?receiver=chat+%28eu%29")
-    b.see("db1 is full", "db2 is full", "See to it")
+    notified = lambda: get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]
+    wait_for("two notifications", lambda: len(notified()) >= 2, deadline=20)
+
+    post_alerts(server.port, alert("Brief"))
+    wait_for("the last one", lambda: notified()[0]["labels"] == {"alertname": "Brief"}, deadline=20)
+    post_alerts(server.port, alert("Brief", ends=time.time()))
+    browser.load(server.port, "#/alerts?receiver=pager")
+    browser.see("Old", "The last notification was for a group that is not shown", "alertname=Brief")
+    browser.press("button.name", "Old")
+    browser.open(server.port, "#/alerts?receiver=chat+%28eu%29")
+    browser.see("db1 is full", "db2 is full", "See to it")
 
 
 @in_browser
-def test_ui_unnamed_replica_is_shown_by_address(w, b):
+def test_ui_unnamed_replica_is_shown_by_address(fixture, browser):
     gossip = f"127.0.0.1:{free_port()}"
-    s = Server(
+    server = Server(
         BY_NAME, cluster=gossip, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"]
     )
-    b.load(s.port, "#/alerts")
-    b.find(".pill", gossip + " has never reached")
+    browser.load(server.port, "#/alerts")
+    browser.find(".pill", gossip + " has never reached")
 
 
 @in_browser
-def test_ui_routing_tree_links_to_alerts_with_activity_bars(w, b):
+def test_ui_routing_tree_links_to_alerts_with_activity_bars(fixture, browser):
     post_alerts(
-        w.port,
+        fixture.port,
         alert(
             "Old",
             {"team": "db"},
@@ -599,83 +622,87 @@ def test_ui_routing_tree_links_to_alerts_with_activity_bars(w, b):
             starts=time.time() - 5.5 * 3600,
         ),
     )
-    b.load(w.port, "#/routes")
-    b.find("input[type=search]").send_keys("team=db" + Keys.ENTER)
-    b.see("These labels go to db+(eu)", "5 alerts")
-    b.shot("routes")
-    b.press(".taken a", "1 alert")
+    browser.load(fixture.port, "#/routes")
+    browser.find("input[type=search]").send_keys("team=db" + Keys.ENTER)
+    browser.see("These labels go to db+(eu)", "5 alerts")
+    browser.shot("routes")
+    browser.press(".taken a", "1 alert")
     for where in (".facts", ".members"):
-        b.find(where + ' [aria-label="fired in 6 of the last 24 hours"]')
-    b.shot("the last day")
-    b.press("a", "Details")
-    b.see("all of the story", "group_interval")
-    b.shot("one alert")
+        browser.find(where + ' [aria-label="fired in 6 of the last 24 hours"]')
+    browser.shot("the last day")
+    browser.press("a", "Details")
+    browser.see("all of the story", "group_interval")
+    browser.shot("one alert")
 
 
 @in_browser
-def test_ui_silences_show_muted_alerts_and_expire_in_bulk(w, b):
-    post_alerts(w.port, alert("Bulk", {"n": "0"}))
+def test_ui_silences_show_muted_alerts_and_expire_in_bulk(fixture, browser):
+    post_alerts(fixture.port, alert("Bulk", {"n": "0"}))
     for n in "012":
         post_silence(
-            w.port,
+            fixture.port,
             silence(
                 {"alertname": "Bulk", "n": n}, comment="until 2026-99-99T1Z", ends=time.time() + 600
             ),
         )
-    b.load(w.port, "#/alerts?filter=alertname%3DBulk")
-    b.see("still mutes 1 alert")
-    b.load(w.port, "#/why?filter=alertname%3DBulk")
-    b.see("2026-99-99T1Z")
-    b.open(w.port, "#/silences?search=bulk")
-    b.see("mutes 1 alert", "mutes nothing now")
-    b.press("button", "Select all 3")
-    b.shot("marked silences")
-    b.press("button", "Expire 3")
-    b.agree()
-    b.see("No active silences")
-    assert silences_of(w, "Quiet") and not silences_of(w, "Bulk")
+    browser.load(fixture.port, "#/alerts?filter=alertname%3DBulk")
+    browser.see("still mutes 1 alert")
+    browser.load(fixture.port, "#/why?filter=alertname%3DBulk")
+    browser.see("2026-99-99T1Z")
+    browser.open(fixture.port, "#/silences?search=bulk")
+    browser.see("mutes 1 alert", "mutes nothing now")
+    browser.press("button", "Select all 3")
+    browser.shot("marked silences")
+    browser.press("button", "Expire 3")
+    browser.agree()
+    browser.see("No active silences")
+    assert silences_of(fixture, "Quiet") and not silences_of(fixture, "Bulk")
 
 
 @in_browser
-def test_ui_silence_is_created_once_using_the_server_clock(w, b):
-    b.load(w.port, "#/help")
-    b.see("Shortcuts")
-    b.driver.execute_script(
+def test_ui_silence_is_created_once_using_the_server_clock(fixture, browser):
+    browser.load(fixture.port, "#/help")
+    browser.see("Shortcuts")
+    browser.driver.execute_script(
         "const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'"
     )
-    b.see("Mutes nothing now")
-    assert b.find("button", "Copy as a command").get_attribute("type") == "button", (
+    browser.see("Mutes nothing now")
+    assert browser.find("button", "Copy as a command").get_attribute("type") == "button", (
         "copying would submit the form"
     )
-    b.driver.execute_script(
+
+    browser.driver.execute_script(
         "window.real = fetch; window.fetch = (to, how) => how.method ? new Response('<h1>Log in</h1>') : real(to, how)"
     )
-    b.press("button.primary", "Silence")
-    b.see("session has expired", "Log in")
-    b.driver.execute_script(
+    browser.press("button.primary", "Silence")
+    browser.see("session has expired", "Log in")
+    browser.driver.execute_script(
         "window.fetch = real; arguments[0].click(); arguments[0].click()",
-        b.find("button.primary", "Silence"),
+        browser.find("button.primary", "Silence"),
     )
-    b.see("Affected alerts")
-    assert [s["status"]["state"] for s in silences_of(w, "Once")] == ["active"]
-    b.load(w.port, "#/help")
+    browser.see("Affected alerts")
+    assert [s["status"]["state"] for s in silences_of(fixture, "Once")] == ["active"]
+    browser.load(fixture.port, "#/help")
 
 
 @in_browser
-def test_ui_buttons_affect_only_the_displayed_silence_or_alert(w, b):
-    id = post_silence(w.port, silence({"alertname": "Stale"}))
-    b.load(w.port, f"#/silences/{id}")
+def test_ui_buttons_affect_only_the_displayed_silence_or_alert(fixture, browser):
+    id = post_silence(fixture.port, silence({"alertname": "Stale"}))
+    browser.load(fixture.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
-    b.driver.execute_script(end_then_tap, f"api/v2/silence/{id}", b.find("button", "+1h"))
-    b.see("has already expired")
-    assert not silences_of(w, "Stale")
+    browser.driver.execute_script(
+        end_then_tap, f"api/v2/silence/{id}", browser.find("button", "+1h")
+    )
+    browser.see("has already expired")
+    assert not silences_of(fixture, "Stale")
+
     odd = {"i": "\x1b[2J\r\tz"}
-    post_alerts(w.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
+    post_alerts(fixture.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
     assert (
         run(
             [
                 TOCSINCTL,
-                f"--alertmanager.url=http://127.0.0.1:{w.port}",
+                f"--alertmanager.url=http://127.0.0.1:{fixture.port}",
                 "alert",
                 "ack",
                 "Family",
@@ -684,107 +711,121 @@ def test_ui_buttons_affect_only_the_displayed_silence_or_alert(w, b):
         )[0]
         == 0
     )
-    b.load(
-        w.port,
+
+    browser.load(
+        fixture.port,
         "#/alert/"
         + [
             a
-            for a in get_json(w.port, "/api/v2/alerts?filter=alertname%3DFamily")
+            for a in get_json(fixture.port, "/api/v2/alerts?filter=alertname%3DFamily")
             if "x" not in a["labels"]
         ][0]["fingerprint"],
     )
-    b.see("The alert is acknowledged by bob")
-    assert "sibling" not in b.text()
-    b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
-    b.press("button", "Unacknowledge")
-    b.see("also unacknowledges 1 alert")
-    assert w.groups(w.a, "Family")["totals"]["acknowledged"] == 2
-    b.load(w.port, "#/alerts?filter=alertname%3DFamily")
-    b.press(".row > .actions button", "Silence")
-    b.see("Mutes now: 2 alerts")
-    b.open(w.port, "#/alerts?receiver=oncall")
-    wait_for("the sheet to close", lambda: "Mutes now" not in b.text(), 20)
+    browser.see("The alert is acknowledged by bob")
+    assert "sibling" not in browser.text()
+
+    browser.driver.execute_script("window.confirm = (question) => document.body.append(question)")
+    browser.press("button", "Unacknowledge")
+    browser.see("also unacknowledges 1 alert")
+    assert fixture.groups(fixture.a, "Family")["totals"]["acknowledged"] == 2
+
+    browser.load(fixture.port, "#/alerts?filter=alertname%3DFamily")
+    browser.press(".row > .actions button", "Silence")
+    browser.see("Mutes now: 2 alerts")
+    browser.open(fixture.port, "#/alerts?receiver=oncall")
+    wait_for("the sheet to close", lambda: "Mutes now" not in browser.text(), deadline=20)
+
     post_alerts(
-        w.port,
+        fixture.port,
         alert("Family", odd, ends=time.time()),
         alert("Family", {**odd, "x": "sibling"}, ends=time.time()),
     )
 
 
 @in_browser
-def test_ui_huge_labels_keep_buttons_visible_on_a_phone(w, b):
+def test_ui_huge_labels_keep_buttons_visible_on_a_phone(fixture, browser):
     labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
-    post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
-    b.phone(True)
-    b.load(w.port, "#/alerts?filter=huge%3Dyes")
-    b.see("Details")
-    b.shot("huge labels")
-    assert b.driver.execute_script("return document.documentElement.scrollWidth") <= 360
-    assert b.find(".row.open > .actions button", "Ack").rect["y"] < 640
-    post_alerts(w.port, alert("W" * 500, labels, ends=time.time()))
+    post_alerts(fixture.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
+    browser.phone(True)
+    browser.load(fixture.port, "#/alerts?filter=huge%3Dyes")
+    browser.see("Details")
+    browser.shot("huge labels")
+    assert browser.driver.execute_script("return document.documentElement.scrollWidth") <= 360
+    assert browser.find(".row.open > .actions button", "Ack").rect["y"] < 640
+    post_alerts(fixture.port, alert("W" * 500, labels, ends=time.time()))
 
 
 @in_browser
-def test_ui_query_is_typed_run_and_shared(w, b):
-    b.open(w.port, "query")
-    b.click(".editor:not([hidden])")
+def test_ui_query_is_typed_run_and_shared(fixture, browser):
+    browser.open(fixture.port, "query")
+    browser.click(".editor:not([hidden])")
     assert (
-        b.driver.execute_script("return document.querySelector('.recent').selectedOptions[0]?.text")
+        browser.driver.execute_script(
+            "return document.querySelector('.recent').selectedOptions[0]?.text"
+        )
         == "Recent"
     )
-    keys = lambda text: webdriver.ActionChains(b.driver).send_keys(text).perform()
-    editor = lambda css: b.driver.execute_script(
+
+    keys = lambda text: webdriver.ActionChains(browser.driver).send_keys(text).perform()
+    editor = lambda css: browser.driver.execute_script(
         "return document.querySelector('.editor').shadowRoot.querySelector(arguments[0])?.textContent ?? ''",
         css,
     )
     keys("integ")
-    wait_for("a function", lambda: "integral" in editor(".cm-tooltip-autocomplete"), 20)
+    wait_for("a function", lambda: "integral" in editor(".cm-tooltip-autocomplete"), deadline=20)
+
     keys(Keys.BACKSPACE * 5 + "sum(scrape_dur")
     wait_for(
         "a name to be offered",
         lambda: "scrape_duration_seconds" in editor(".cm-tooltip-autocomplete"),
-        20,
+        deadline=20,
     )
-    b.shot("completion")
+
+    browser.shot("completion")
     keys(Keys.BACKSPACE * 10 + 'up{job="gone",instance!="')
     wait_for(
-        "the values of that job", lambda: "127.0.0.2:1" in editor(".cm-tooltip-autocomplete"), 20
+        "the values of that job",
+        lambda: "127.0.0.2:1" in editor(".cm-tooltip-autocomplete"),
+        deadline=20,
     )
+
     keys(Keys.ENTER)
-    b.see("1 series")
-    b.click("button", "graph")
-    b.find(".chart canvas")
-    b.shot("query")
-    b.click("button", "explain")
-    b.see("aggregation", 'up{job="gone", instance!=""}', "3 series")
-    b.shot("query explained")
-    b.click("button", "graph")
-    webdriver.ActionChains(b.driver, 0).click_and_hold(b.find(".u-over")).move_by_offset(
-        100, 0
-    ).move_by_offset(200, 0).release().perform()
-    wait_for("the drag to zoom", lambda: "end_input" in b.driver.current_url, 20)
-    b.click("button", "now")
-    shared = b.driver.current_url.split("/", 3)[3]
+    browser.see("1 series")
+    browser.click("button", "graph")
+    browser.find(".chart canvas")
+    browser.shot("query")
+    browser.click("button", "explain")
+    browser.see("aggregation", 'up{job="gone", instance!=""}', "3 series")
+    browser.shot("query explained")
+    browser.click("button", "graph")
+    webdriver.ActionChains(browser.driver, 0).click_and_hold(
+        browser.find(".u-over")
+    ).move_by_offset(100, 0).move_by_offset(200, 0).release().perform()
+    wait_for("the drag to zoom", lambda: "end_input" in browser.driver.current_url, deadline=20)
+
+    browser.click("button", "now")
+    shared = browser.driver.current_url.split("/", 3)[3]
     assert "g0.expr=sum" in shared
-    b.open(w.b.port, shared)
-    b.find(".chart canvas")
+
+    browser.open(fixture.b.port, shared)
+    browser.find(".chart canvas")
 
 
 @in_browser
-def test_ui_rule_shows_graph_and_dropped_target_shows_cause(w, b):
-    b.open(w.port, "rules")
-    b.click("button.name", "TargetDown")
-    b.find(".chart canvas")
-    b.see("instance=127.0.0.2:1", "Why")
-    b.shot("rule")
-    b.open(w.port, "service-discovery")
-    b.click("summary", "dropped")
-    b.see("role=spare", "dropped here")
-    b.shot("dropped")
+def test_ui_rule_shows_graph_and_dropped_target_shows_cause(fixture, browser):
+    browser.open(fixture.port, "rules")
+    browser.click("button.name", "TargetDown")
+    browser.find(".chart canvas")
+    browser.see("instance=127.0.0.2:1", "Why")
+    browser.shot("rule")
+    browser.open(fixture.port, "service-discovery")
+    browser.click("summary", "dropped")
+    browser.see("role=spare", "dropped here")
+    browser.shot("dropped")
 
 
 @in_browser
-def test_ui_native_histograms_and_exemplars_are_drawn(w, b):
+def test_ui_native_histograms_and_exemplars_are_drawn(fixture, browser):
     now = int(time.time() * 1000)
     points = [
         (
@@ -794,22 +835,26 @@ def test_ui_native_histograms_and_exemplars_are_drawn(w, b):
         for i in range(40)
     ]
     write(
-        w.port, [({"__name__": "latency", "job": "web"}, points)], trace="https://traces.example/7"
+        fixture.port,
+        [({"__name__": "latency", "job": "web"}, points)],
+        trace="https://traces.example/7",
     )
-    b.open(w.port, "query?g0.expr=latency&g0.tab=1")
-    b.see("count 450", "sum 40.5")
-    b.shot("histogram")
-    b.open(w.port, "query?g0.expr=latency&g0.tab=0&g0.range_input=15m&g0.show_exemplars=1")
-    b.see("https://traces.example/7")
-    b.find(".chart canvas")
-    b.shot("heat map")
+    browser.open(fixture.port, "query?g0.expr=latency&g0.tab=1")
+    browser.see("count 450", "sum 40.5")
+    browser.shot("histogram")
+    browser.open(
+        fixture.port, "query?g0.expr=latency&g0.tab=0&g0.range_input=15m&g0.show_exemplars=1"
+    )
+    browser.see("https://traces.example/7")
+    browser.find(".chart canvas")
+    browser.shot("heat map")
 
 
 @in_browser
-def test_every_ui_graph_link_parameter_is_applied(w, b):
+def test_every_ui_graph_link_parameter_is_applied(fixture, browser):
     now = int(time.time() * 1000)
     write(
-        w.port,
+        fixture.port,
         [
             (
                 {"__name__": "wait_bucket", "le": le},
@@ -824,15 +869,15 @@ def test_every_ui_graph_link_parameter_is_applied(w, b):
         "show_tree=1 expr="
         + quote('up / on (job) group_left max by (job) (max_over_time(up{job="self"}[5m]) * 2)'),
     )
-    b.open(
-        w.port,
+    browser.open(
+        fixture.port,
         "query?" + "&".join(f"g{i}.{p}" for i, panel in enumerate(panels) for p in panel.split()),
     )
-    b.see("step 7s", "step 30s", "4 series, 3 without a match")
-    b.find("[aria-pressed=true]", "heatmap")
-    b.find(".chart canvas")
-    b.shot("panels")
-    b.press("button", "Add panel")
+    browser.see("step 7s", "step 30s", "4 series, 3 without a match")
+    browser.find("[aria-pressed=true]", "heatmap")
+    browser.find(".chart canvas")
+    browser.shot("panels")
+    browser.press("button", "Add panel")
     for kept in (
         "g0.range_input=12m30s",
         "g0.res_density=low",
@@ -840,97 +885,105 @@ def test_every_ui_graph_link_parameter_is_applied(w, b):
         "g1.display_mode=stacked",
         "g2.show_tree=1",
     ):
-        assert kept in b.driver.current_url, b.driver.current_url
-    b.driver.execute_script("scrollTo(0, 680)")
-    b.shot("panels below")
+        assert kept in browser.driver.current_url, browser.driver.current_url
+
+    browser.driver.execute_script("scrollTo(0, 680)")
+    browser.shot("panels below")
 
 
 @in_browser
-def test_ui_defers_new_alert_rows_while_scrolled_down(w, b):
-    s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
+def test_ui_defers_new_alert_rows_while_scrolled_down(fixture, browser):
+    server = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
     post = lambda names: (
-        call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
+        call(server.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names]).status
+        == 200
     )
-    wait_for("the server", lambda: post(f"Old{i}" for i in range(40)), 20)
-    b.open(s.port, "am")
-    b.see("40 firing")
+    wait_for("the server", lambda: post(f"Old{i}" for i in range(40)), deadline=20)
+
+    browser.open(server.port, "am")
+    browser.see("40 firing")
     unchanged = "return performance.getEntriesByType('resource').some((r) => r.name.includes('groups') && r.responseStatus == 304)"
     wait_for(
         "a 304 response",
-        lambda: b.refresh() or b.driver.execute_script(unchanged),
-        20,
-        0.1,
+        lambda: browser.refresh() or browser.driver.execute_script(unchanged),
+        deadline=20,
+        every=0.1,
     )
-    b.driver.execute_script("scrollTo(0, 300)")
+
+    browser.driver.execute_script("scrollTo(0, 300)")
     post(f"Fresh{i}" for i in range(3))
-    b.refresh()
-    b.see("3 new")
-    assert "Fresh" not in b.text()
-    b.shot("three new")
-    b.click(".updates")
-    b.see("Fresh2")
-    b.phone(True)
-    b.click("nav a", "Server")
-    b.press("a", "Flags")
-    b.see("6 of", "(default: 120h0m0s)")
-    assert b.text().index("--web.route-prefix") < b.text().index("--log.level")
+    browser.refresh()
+    browser.see("3 new")
+    assert "Fresh" not in browser.text()
+
+    browser.shot("three new")
+    browser.click(".updates")
+    browser.see("Fresh2")
+    browser.phone(True)
+    browser.click("nav a", "Server")
+    browser.press("a", "Flags")
+    browser.see("6 of", "(default: 120h0m0s)")
+    assert browser.text().index("--web.route-prefix") < browser.text().index("--log.level")
 
 
 @in_browser
-def test_ui_startup_shows_progress(w, b):
+def test_ui_startup_shows_progress(fixture, browser):
     directory = scratch()
     os.mkdir(f"{directory}/wal")
     for segment in range(3):
         open(f"{directory}/wal/{segment:08}", "wb").close()
     signal.signal(signal.SIGIO, signal.SIG_IGN)
     with open(f"{directory}/wal/00000001", "wb") as held:
-        fcntl.fcntl(
-            held, fcntl.F_SETLEASE, fcntl.F_WRLCK
-        )  # Opening the file blocks until the test closes it.
-        s = Server(
+        # Opening the file blocks until the test closes it.
+        fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        server = Server(
             "global: {scrape_interval: 1m}\n",
             extra=[f"--storage.tsdb.path={directory}"],
             wait=False,
         )
-        wait_for("the door to be ajar", lambda: call(s.port, "GET", "/-/ready")[0] == 503, 20)
-        b.open(s.port, "flags")
+        wait_for(
+            "status 503 during startup",
+            lambda: call(server.port, "GET", "/-/ready").status == 503,
+            deadline=20,
+        )
+        browser.open(server.port, "flags")
         # The count includes the segment that the server has just created.
-        b.see("Starting", " of 4")
-        b.shot("starting")
-    b.see("--storage.tsdb.path")
+        browser.see("Starting", " of 4")
+        browser.shot("starting")
+    browser.see("--storage.tsdb.path")
 
 
 @in_browser
-def test_ui_uses_login_proxy_user_as_silence_author(w, b):
-    proxy = LoginProxy(w.port, "grace")
-    b.open(
+def test_ui_uses_login_proxy_user_as_silence_author(fixture, browser):
+    proxy = LoginProxy(fixture.port, "grace")
+    browser.open(
         proxy.port,
         "am/#/silences/new?comment=proxied&author=mallory&filter=" + quote('{alertname="Proxied"}'),
     )
-    b.see("grace")
-    b.click("button.primary", "Silence")
-    b.see("by grace", "proxied")
-    b.click("button", "Expire")
-    b.see("Ask the team that owns it.")
-    b.shot("behind a proxy")
+    browser.see("grace")
+    browser.click("button.primary", "Silence")
+    browser.see("by grace", "proxied")
+    browser.click("button", "Expire")
+    browser.see("Ask the team that owns it.")
+    browser.shot("behind a proxy")
     for page, seen in (
         ("targets", "refused"),
         ("graph?g0.expr=up", "series"),
         ("classic/rules", "TargetDown"),
     ):
-        b.open(proxy.port, "am/" + page)
-        b.see(seen)
+        browser.open(proxy.port, "am/" + page)
+        browser.see(seen)
     forged = silence({"alertname": "Proxied"}, comment="forged", author="mallory")
     for headers, status, author in (
         ({}, 200, "mallory"),
         ({"X-User": "grace"}, 200, "grace"),
         ({"X-User": "grace", "Sec-Fetch-Site": "cross-site"}, 403, ""),
     ):
-        response = call(w.port, "POST", "/api/v2/silences", forged, headers)
+        response = call(fixture.port, "POST", "/api/v2/silences", forged, headers)
         assert response[0] == status, response
         if status == 200:
             assert (
-                get_json(w.port, "/api/v2/silence/" + json.loads(response[2])["silenceID"])[
+                get_json(fixture.port, "/api/v2/silence/" + json.loads(response[2])["silenceID"])[
                     "createdBy"
                 ]
                 == author
@@ -938,7 +991,7 @@ def test_ui_uses_login_proxy_user_as_silence_author(w, b):
 
 
 @in_browser
-def test_ui_hides_the_controls_that_the_roles_do_not_permit(w, b):
+def test_ui_hides_the_controls_that_the_roles_do_not_permit(fixture, browser):
     web = os.path.join(scratch(), "web.yml")
     with open(web, "w", encoding="utf-8") as f:
         f.write("""
@@ -976,91 +1029,93 @@ access_control:
         (f"#/silences/{muted}", "planned", silence_actions),
         (f"#/silences/{ack}", "It was created for", {"Unacknowledge"}),
     )
-    reader, grace = LoginProxy(server.port, "reader"), LoginProxy(server.port, "grace")
+    reader = LoginProxy(server.port, "reader")
+    grace = LoginProxy(server.port, "grace")
     for address, loaded, controls in pages:
         for proxy, expected in ((grace, controls), (reader, set())):
-            b.load(proxy.port, "am/" + address)
-            b.see(loaded)
-            shown = b.driver.execute_script(
+            browser.load(proxy.port, "am/" + address)
+            browser.see(loaded)
+            shown = browser.driver.execute_script(
                 "return [...document.querySelectorAll('button, a')].map((e) => e.textContent.trim())"
             )
             assert changes & set(shown) == expected, (address, shown)
 
     for address in ("#/silences/new?filter=a%3Db", f"#/silences/{muted}/edit"):
-        b.load(reader.port, "am/" + address)
-        b.see("requires the silence role")
+        browser.load(reader.port, "am/" + address)
+        browser.see("requires the silence role")
 
     # The form shows a rejection by the policy, and can create a silence of the maximum duration.
-    b.load(grace.port, "am/#/silences/new?filter=a%3Db")
-    b.click("button", "3d")
-    b.click("button.primary", "Silence")
-    b.see("the silence policy limits a silence to 1d")
-    b.click("button", "1d")
-    b.click("button.primary", "Silence")
-    b.see("by grace")
+    browser.load(grace.port, "am/#/silences/new?filter=a%3Db")
+    browser.click("button", "3d")
+    browser.click("button.primary", "Silence")
+    browser.see("the silence policy limits a silence to 1d")
+    browser.click("button", "1d")
+    browser.click("button.primary", "Silence")
+    browser.see("by grace")
 
 
 @in_browser
-def test_ui_pages_are_accessible_responsive_and_self_contained(w, b):
-    b.driver.get("about:blank")
-    b.errors(), b.requested()
+def test_ui_pages_are_accessible_responsive_and_self_contained(fixture, browser):
+    browser.driver.get("about:blank")
+    browser.errors(), browser.requested()
     problems = []
     for small in (False, True):
-        b.phone(small)
+        browser.phone(small)
         for page in PAGES:
-            b.open(w.port, page)
+            browser.open(fixture.port, page)
             wait_for(
                 f"{page} to be there",
-                lambda: b.driver.execute_script(
+                lambda: browser.driver.execute_script(
                     "return document.querySelector('main')?.innerText.length > 10 && !document.querySelector('[aria-busy]')"
                 ),
-                20,
-                0.05,
+                deadline=20,
+                every=0.05,
             )
-            b.shot(("phone " if small else "page ") + page[:26])
-            problems += [f"{page}{' (phone)' if small else ''}: {v}" for v in b.violations()]
-            if not b.driver.execute_script(
+            browser.shot(("phone " if small else "page ") + page[:26])
+            problems += [f"{page}{' (phone)' if small else ''}: {v}" for v in browser.violations()]
+            if not browser.driver.execute_script(
                 "return [...document.querySelectorAll('h1')].some((h) => h.getClientRects().length)"
             ):
                 problems.append(f"{page} has no h1")
-            width = b.driver.execute_script(
+            width = browser.driver.execute_script(
                 "return document.documentElement.scrollWidth - document.documentElement.clientWidth"
             )
             problems += [f"{page} is {width} wider than the screen"] if width > 0 else []
-    problems += b.errors()
+    problems += browser.errors()
     problems += [
         f"asked for {u}"
-        for u in b.requested()
-        if not u.startswith((f"http://127.0.0.1:{w.port}/", "about:", "data:", "blob:"))
+        for u in browser.requested()
+        if not u.startswith((f"http://127.0.0.1:{fixture.port}/", "about:", "data:", "blob:"))
     ]
-    assert b.driver.title != "owned"
+    assert browser.driver.title != "owned"
     assert not problems, f"{len(problems)}:\n" + "\n".join(problems[:40])
 
 
 @in_browser
-def test_ui_dead_replica_is_reported_and_the_page_recovers(w, b):
-    b.open(w.port, "#/alerts")
-    b.see("2 replicas in sync", "DiskFull")
-    w.b.kill()
-    b.see("node-b is unreachable", deadline=40)
-    b.open(w.port, "#/status")
-    b.see("is unreachable", "node-b")
-    b.shot("a replica is gone")
-    b.open(w.port, "#/alerts")
-    b.see("DiskFull")
-    w.a.kill()
-    b.refresh()
-    b.see("Retry", "DiskFull")
-    b.shot("the server is gone")
-    w.b.restart()
-    w.a.restart()
-    w.a.wait_ready(40)
-    b.see("DiskFull", "2 replicas in sync", deadline=60)
+def test_ui_dead_replica_is_reported_and_the_page_recovers(fixture, browser):
+    browser.open(fixture.port, "#/alerts")
+    browser.see("2 replicas in sync", "DiskFull")
+    fixture.b.kill()
+    browser.see("node-b is unreachable", deadline=40)
+    browser.open(fixture.port, "#/status")
+    browser.see("is unreachable", "node-b")
+    browser.shot("a replica is gone")
+    browser.open(fixture.port, "#/alerts")
+    browser.see("DiskFull")
+    fixture.a.kill()
+    browser.refresh()
+    browser.see("Retry", "DiskFull")
+    browser.shot("the server is gone")
+    fixture.b.restart()
+    fixture.a.restart()
+    fixture.a.wait_ready(40)
+    browser.see("DiskFull", "2 replicas in sync", deadline=60)
 
 
 @in_browser
-def test_ui_performance_budgets_are_met(w, b):
-    s, over = Server(BY_NAME + "global: {resolve_timeout: 1h}\n"), []
+def test_ui_performance_budgets_are_met(fixture, browser):
+    server = Server(BY_NAME + "global: {resolve_timeout: 1h}\n")
+    over = []
 
     def budget(what, n, most, unit="bytes"):
         print(f"BUDGET {what}: {round(n, 1):,} of {most:,} {unit}")
@@ -1078,18 +1133,20 @@ def test_ui_performance_budgets_are_met(w, b):
         ]
 
     for at in range(0, 20_000, 2000):
-        post_alerts(s.port, *hosts(at, 2000))
+        post_alerts(server.port, *hosts(at, 2000))
 
-    b.load(s.port, "#/alerts")
-    b.see("20000 firing")
-    b.shot("20000 alerts")
-    packed = lambda path: len(call(s.port, "GET", path, headers={"Accept-Encoding": "gzip"})[2])
+    browser.load(server.port, "#/alerts")
+    browser.see("20000 firing")
+    browser.shot("20000 alerts")
+    packed = lambda path: len(
+        call(server.port, "GET", path, headers={"Accept-Encoding": "gzip"}).body
+    )
     size = {
         f: packed("/assets/" + f)
         for f in ["index.html", "icon.svg", *os.listdir(os.path.join(BIN, "ui", "bundle"))]
         if not f.endswith(".txt")
     }
-    loaded = b.driver.execute_script(
+    loaded = browser.driver.execute_script(
         "return performance.getEntriesByType('resource').map((r) => r.name.split('/').pop())"
     )
     budget(
@@ -1113,11 +1170,11 @@ def test_ui_performance_budgets_are_met(w, b):
     budget("data for 20,000 alerts", packed("/api/v2/tocsin/groups"), 40_000)
     budget(
         "the document",
-        b.driver.execute_script("return document.getElementsByTagName('*').length"),
+        browser.driver.execute_script("return document.getElementsByTagName('*').length"),
         3000,
         "nodes",
     )
-    heap = b.heap()
+    heap = browser.heap()
     budget("heap", heap, 60_000_000)
     for turn in range(
         60
@@ -1125,10 +1182,12 @@ def test_ui_performance_budgets_are_met(w, b):
         # visible.
     ):
         post_alerts(
-            s.port, *hosts(100 * turn, 100, ends=time.time()), *hosts(20_000 + 101 * turn, 101)
+            server.port, *hosts(100 * turn, 100, ends=time.time()), *hosts(20_000 + 101 * turn, 101)
         )
-        b.after("document.dispatchEvent(new Event('visibilitychange'))", f"{20_001 + turn} firing")
-    budget("growth of the heap in the refreshes of ten minutes", b.heap() - heap, 5_000_000)
+        browser.after(
+            "document.dispatchEvent(new Event('visibilitychange'))", f"{20_001 + turn} firing"
+        )
+    budget("growth of the heap in the refreshes of ten minutes", browser.heap() - heap, 5_000_000)
     assert not over, over
 
 

@@ -13,7 +13,7 @@ def fixture():
     server = UiServer(sink, extra=["--web.enable-admin-api"])
     browser = Browser()
     server.wait_ready(40)
-    if b'id="app"' not in call(server.port, "GET", "/")[2]:
+    if b'id="app"' not in call(server.port, "GET", "/").body:
         skip_missing("esbuild, which builds the web UI")
     return sink, server, browser
 
@@ -30,7 +30,7 @@ def check_page(browser, name):
 def test_receiver_is_previewed_and_then_notified(phone):
     sink, server, browser = fixture()
     name = f"Trial{phone}"
-    received = lambda: [b for b in sink.bodies() if name in str(b)]
+    received = lambda: [body for body in sink.bodies() if name in str(body)]
     browser.phone(phone)
     browser.load(server.port, "#/routes")
     browser.press("a", "Test a receiver")
@@ -60,6 +60,7 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.load(server.port, "rules")
     browser.press("a", "Backtest")
     assert "expr: up == 0" in browser.find("textarea").get_property("value")
+
     browser.press("summary", "Routing")
     browser.press("button", "Insert the loaded configuration")
     browser.see("Routing: from the text below")
@@ -131,7 +132,7 @@ def test_route_shows_its_settings_and_links_to_a_preview():
 def test_alert_graph_has_only_the_series_of_the_alert():
     _, server, browser = fixture()
     path = "/api/v2/alerts?filter=instance%3D%22127.0.0.2:1%22"
-    [down] = wait_for("the alert", lambda: get_json(server.port, path), 60)
+    [down] = wait_for("the alert", lambda: get_json(server.port, path), deadline=60)
     browser.load(server.port, "#/alert/" + down["fingerprint"])
     browser.find(".u-legend")
     assert browser.texts(".u-series") == ['up{instance="127.0.0.2:1", job="gone"}']

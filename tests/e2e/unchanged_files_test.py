@@ -11,11 +11,9 @@ from harness import *
 from http_lib import HttpHandler, HttpServer
 from protobuf_lib import field, varint
 
-TEXT, OPENMETRICS, PROTOBUF = (
-    "text/plain",
-    "application/openmetrics-text",
-    "application/vnd.google.protobuf",
-)
+TEXT = "text/plain"
+OPENMETRICS = "application/openmetrics-text"
+PROTOBUF = "application/vnd.google.protobuf"
 HISTOGRAM = b'# TYPE h histogram\nh_bucket{le="+Inf"} 3\nh_sum 4\nh_count 3\n'
 PATIENCE = 60
 
@@ -62,7 +60,9 @@ class ScrapingServer:
         ]
 
     def finds(self, query):
-        return wait_for(query, lambda: self.send_request("query", query=query)["result"], PATIENCE)
+        return wait_for(
+            query, lambda: self.send_request("query", query=query)["result"], deadline=PATIENCE
+        )
 
     def rules(self):
         return self.send_request("rules")["groups"][0]["rules"]
@@ -105,31 +105,35 @@ def test_scraped_zero_bucket_bound_has_no_sign():
 
 def test_metric_type_and_unit_become_labels():
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
-    s = ScrapingServer(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
-    s.finds('a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}')
-    s.target.response = OPENMETRICS, head + b'a_bytes{comes="later"} 1\n# EOF\n'
-    s.finds('a_bytes{comes="later",__type__="gauge",__unit__="bytes"}')
-    s = ScrapingServer(family("h", native()), PROTOBUF, feature="type-and-unit-labels")
-    s.finds('h_count{__type__="histogram",__unit__="seconds"}')
+    server = ScrapingServer(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
+    server.finds(
+        'a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}'
+    )
+    server.target.response = OPENMETRICS, head + b'a_bytes{comes="later"} 1\n# EOF\n'
+    server.finds('a_bytes{comes="later",__type__="gauge",__unit__="bytes"}')
+    server = ScrapingServer(family("h", native()), PROTOBUF, feature="type-and-unit-labels")
+    server.finds('h_count{__type__="histogram",__unit__="seconds"}')
 
 
 def test_scrape_metadata_is_reparsed_after_format_change():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
-    s = ScrapingServer(page)
-    s.finds("a_bytes")
-    s.target.response = OPENMETRICS, page + b"# EOF\n"
+    server = ScrapingServer(page)
+    server.finds("a_bytes")
+    server.target.response = OPENMETRICS, page + b"# EOF\n"
     wait_for(
-        "the unit", lambda: s.send_request("metadata")["a_bytes"][0]["unit"] == "bytes", PATIENCE
+        "the unit",
+        lambda: server.send_request("metadata")["a_bytes"][0]["unit"] == "bytes",
+        deadline=PATIENCE,
     )
 
 
 def test_classic_histogram_converted_to_native_keeps_timestamp():
     t = int(time.time()) - 10
-    s = ScrapingServer(
+    server = ScrapingServer(
         b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t,
         job="convert_classic_histograms_to_nhcb: true",
     )
-    assert s.finds("h[1h]")[0]["histograms"][0][0] == t
+    assert server.finds("h[1h]")[0]["histograms"][0][0] == t
 
 
 def test_native_histogram_gets_classic_bucket_exemplars():
@@ -139,28 +143,33 @@ def test_native_histogram_gets_classic_bucket_exemplars():
         + field(3, field(1, int(time.time())))
     )
     bucket = field(3, field(1, 1) + double(2, 1) + field(3, exemplar))
-    s = ScrapingServer(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
-    found = wait_for("an exemplar", lambda: s.send_request("query_exemplars", query="h"), PATIENCE)
+    server = ScrapingServer(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
+    found = wait_for(
+        "an exemplar", lambda: server.send_request("query_exemplars", query="h"), deadline=PATIENCE
+    )
     assert found[0]["exemplars"][0]["labels"] == {"trace": "x"}, found
 
 
 def test_empty_buckets_and_families_do_not_count_toward_limits():
-    s = ScrapingServer(
+    server = ScrapingServer(
         family("none") + family("h", native()),
         PROTOBUF,
         "scrape_native_histograms: true, native_histogram_bucket_limit: 2",
     )
-    assert s.finds("h")[0]["histogram"][1]["buckets"] == [[0, "0.5", "1", "1"], [0, "4", "8", "1"]]
-    assert list(s.send_request("metadata")) == ["h"]
+    assert server.finds("h")[0]["histogram"][1]["buckets"] == [
+        [0, "0.5", "1", "1"],
+        [0, "4", "8", "1"],
+    ]
+    assert list(server.send_request("metadata")) == ["h"]
 
 
 def test_extra_scrape_metrics_end_when_they_are_switched_off():
-    s = ScrapingServer(b"a 1\n", job="extra_scrape_metrics: true")
-    s.finds("scrape_timeout_seconds")
-    with open(s.server.config_path, "w", encoding="utf-8") as f:
-        f.write(s.config(""))
-    assert call(s.server.port, "POST", "/-/reload")[0] == 200
-    s.finds("a unless scrape_timeout_seconds")
+    server = ScrapingServer(b"a 1\n", job="extra_scrape_metrics: true")
+    server.finds("scrape_timeout_seconds")
+    with open(server.server.config_path, "w", encoding="utf-8") as f:
+        f.write(server.config(""))
+    assert call(server.server.port, "POST", "/-/reload").status == 200
+    server.finds("a unless scrape_timeout_seconds")
 
 
 def test_config_without_scrape_jobs_is_valid():
@@ -171,7 +180,7 @@ def test_config_without_scrape_jobs_is_valid():
         preexec=lambda directory=scratch(): os.chdir(directory),
     )
     os.truncate(server.config_path, 0)
-    assert call(server.port, "POST", "/-/reload")[0] == 200
+    assert call(server.port, "POST", "/-/reload").status == 200
 
 
 def test_huge_scrape_limit_values_are_harmless():
@@ -191,29 +200,28 @@ def test_huge_scrape_limit_values_are_harmless():
 
 
 def test_default_relabel_regex_is_not_shown():
-    s = ScrapingServer(
+    server = ScrapingServer(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )
-    assert (
-        "regex" not in s.send_request("status/config")["yaml"]
-    )  # keepequal could not be loaded with it
+    # keepequal could not be loaded with it
+    assert "regex" not in server.send_request("status/config")["yaml"]
 
 
 def test_rule_over_its_limit_creates_no_series():
-    s = ScrapingServer(
+    server = ScrapingServer(
         b'a{n="1"} 1\na{n="2"} 1\n',
         rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]",
     )
     wait_for(
         "the refusal",
-        lambda: s.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series",
-        PATIENCE,
+        lambda: server.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series",
+        deadline=PATIENCE,
     )
-    assert "r" not in s.send_request("label/__name__/values")
+    assert "r" not in server.send_request("label/__name__/values")
 
 
 def test_yaml_merge_keys_in_rule_files_fill_missing_fields():
-    s = ScrapingServer(
+    server = ScrapingServer(
         b"",
         rules="""
 groups:
@@ -224,17 +232,17 @@ groups:
   - {<<: *rule, alert: C, labels: {team: web, <<: [*urgent, *usual]}}
 """,
     )
-    got = [(r["name"], r["labels"]["team"], r["labels"]["severity"]) for r in s.rules()]
+    got = [(r["name"], r["labels"]["team"], r["labels"]["severity"]) for r in server.rules()]
     assert got == [("A", "db", "low"), ("B", "db", "high"), ("C", "web", "high")], got
 
 
 def test_templates_can_read_histograms():
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
-    s = ScrapingServer(
+    server = ScrapingServer(
         HISTOGRAM,
         job="convert_classic_histograms_to_nhcb: true",
         rules="groups: [{name: g, rules: [{alert: A, expr: h, annotations: {a: '%s'}}]}]" % text,
     )
-    assert wait_for("the alert", lambda: s.rules()[0]["alerts"], PATIENCE)[0]["annotations"] == {
-        "a": "3 4"
-    }
+    assert wait_for("the alert", lambda: server.rules()[0]["alerts"], deadline=PATIENCE)[0][
+        "annotations"
+    ] == {"a": "3 4"}

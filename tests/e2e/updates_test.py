@@ -74,7 +74,7 @@ def test_check_without_reliable_lists_fails(tmp_path, check, records, label, dis
 
 def test_installed_check_follows_dependencies(check):
     """zlib1g-dev depends on libc6 through zlib1g, and does not depend on libyaml."""
-    installed = run(["dpkg-query", "-W", "-f", "${Package} ${source:Version}\n"])[1]
+    installed = run(["dpkg-query", "-W", "-f", "${Package} ${source:Version}\n"]).stdout
     versions = dict(line.split(" ") for line in installed.splitlines())
     versions |= {"libc6": "99", "libyaml-0-2": "99"}
     records = [f"Package: {name}\nVersion: {version}" for name, version in versions.items()]

@@ -32,8 +32,9 @@ def test_variables_of_kubernetes_services_are_never_flags():
     assert "TOCSIN_" not in Server(CONFIG, env=env).output()
 
     for role in ([], ["compact"], ["sidecar"], ["store"], ["query"], ["rule"]):
-        flags = re.findall(r"^  (--[^= \n]+)", run([TOCSIN, *role, "--help-long"])[1], re.M)
-        assert flags and not [f for f in flags if re.search(r"\bport\b|\bservice.host$", f)]
+        flags = re.findall(r"^  (--[^= \n]+)", run([TOCSIN, *role, "--help-long"]).stdout, re.M)
+        assert flags
+        assert not [f for f in flags if re.search(r"\bport\b|\bservice.host$", f)]
 
 
 def test_following_the_hints_keeps_the_rollback_possible():

@@ -34,7 +34,8 @@ inhibit_rules:
 
 
 def pod_alert(number, starts, ends):
-    namespace, pod = f"team-{number // 1000}", f"checkout-7d9c6b5f48-{number:06}"
+    namespace = f"team-{number // 1000}"
+    pod = f"checkout-7d9c6b5f48-{number:06}"
     labels = {
         "cluster": "production-europe",
         "container": "application",
@@ -80,7 +81,7 @@ def roll_back(server, config):
         assert {found["id"] for found in get_json(server.port, "/api/v2/silences")} == expected
 
         # Alertmanager serves requests before it handles SIGTERM. It answers a reload only after that.
-        assert call(server.port, "POST", "/-/reload")[0] == 200
+        assert call(server.port, "POST", "/-/reload").status == 200
 
 
 def test_rollback_during_a_storm_keeps_silences():
@@ -99,7 +100,7 @@ def test_volume_recovers_after_a_storm():
         server = Server(config, storage=volume.path)
         post_storm(server, volume, began, began + 3600)
         post_alerts(server.port, alert("Lasting", ends=began + 3600))
-        wait_for("a page", lambda: "Lasting" in str(sink.bodies()), 60, 0.5)
+        wait_for("a page", lambda: "Lasting" in str(sink.bodies()), deadline=60, every=0.5)
         assert "keeps alerts only in memory" in problems(server)
         assert samples(server.port)["tocsin_storage_alerts_memory_only"] == 1
 
@@ -107,7 +108,7 @@ def test_volume_recovers_after_a_storm():
         wait_for(
             "the alerts are stored, and half of the volume is free",
             lambda: not problems(server) and used_fraction(volume) <= 0.5,
-            600 if LONG_RUN else 120,
+            deadline=600 if LONG_RUN else 120,
             every=0.5,
         )
         print(f"{used_fraction(volume):.0%} used {time.time() - began:.0f} s after the first alert")

@@ -36,7 +36,7 @@ class Web:
                 assert self.server.alive(), self.server.output()
                 return "Listening on" in self.server.output()
 
-            wait_for("the listener", bound, 20)
+            wait_for("the listener", bound, deadline=20)
 
     def put(self, name, source):
         """Copies a file next to the web configuration, replacing it atomically like a mounted
@@ -99,8 +99,9 @@ def test_web_tls_is_served_and_plain_http_is_not():
     assert handshake(web.port, ca.crt)[0] == 200
     assert handshake_fails(web.port, Authority("two").crt)
     assert 'msg="TLS is enabled."' in web.server.output()
+
     try:
-        status = call(web.port, "GET", "/-/healthy", timeout=5)[0]
+        status = call(web.port, "GET", "/-/healthy", timeout=5).status
     except (http.client.HTTPException, OSError):
         status = None
     assert status != 200, status
@@ -118,6 +119,7 @@ def test_web_tls_versions_outside_the_range_are_rejected():
     )
     assert handshake(web.port, ca.crt)[0] == 200
     assert handshake_fails(web.port, ca.crt, maximum=ssl.TLSVersion.TLSv1_2)
+
     web = Web(
         "tls_server_config: {cert_file: server_crt, key_file: server_key, max_version: TLS12}\n",
         server_crt=crt,
@@ -130,7 +132,8 @@ def test_web_tls_versions_outside_the_range_are_rejected():
 def test_web_client_certificates_are_requested_as_configured():
     ca, untrusted = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
-    known, unknown = ca.issue("client"), untrusted.issue("client")
+    known = ca.issue("client")
+    unknown = untrusted.issue("client")
     allowed = ca.issue("ops", san="DNS:ops.example,email:ops@example.com")
     base = (
         "tls_server_config: {cert_file: server_crt, key_file: server_key, client_auth_type: %s%s}\n"
@@ -233,6 +236,7 @@ def test_basic_auth_users_need_their_password_on_every_path():
         assert web.get("/-/healthy", user, password)[0] == 401, (user, password)
     for header in ("Basic", "Basic !!!", "Bearer x", "Basic " + base64.b64encode(b"ann").decode()):
         assert web.get("/-/healthy", headers={"Authorization": header})[0] == 401, header
+
     status, _, body = call(web.port, "POST", "/-/reload")
     assert status == 401, (status, body)
 
@@ -241,10 +245,10 @@ def test_basic_auth_users_change_without_a_restart():
     web = Web(f"basic_auth_users: {{ann: '{SECRET}'}}\n")
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
     web.rewrite(f"basic_auth_users: {{bob: '{SECRET}'}}\n")
-    wait_for("bob comes in", lambda: web.get("/-/healthy", "bob", "secret")[0] == 200)
+    wait_for("bob to be accepted", lambda: web.get("/-/healthy", "bob", "secret")[0] == 200)
     assert web.get("/-/healthy", "ann", "secret")[0] == 401
     web.rewrite("{}\n")
-    wait_for("everybody comes in", lambda: web.get("/-/healthy")[0] == 200)
+    wait_for("all clients to be accepted", lambda: web.get("/-/healthy")[0] == 200)
 
 
 def test_web_config_headers_are_sent_with_every_response():
@@ -284,6 +288,7 @@ def test_invalid_web_config_returns_500_until_fixed():
     good = f"basic_auth_users: {{ann: '{SECRET}'}}\n"
     web = Web(good)
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
+
     for bad in ("basic_auth_users: [\n", "colour: red\n", f"basic_auth_users: {{ann: plain}}\n"):
         web.rewrite(bad)
         wait_for("500", lambda: web.get("/-/healthy", "ann", "secret")[0] == 500)
@@ -296,6 +301,7 @@ def test_invalid_web_config_returns_500_until_fixed():
         assert web.get()[0] == 401
     os.unlink(web.path)
     wait_for("500 without the file", lambda: web.get("/-/healthy", "ann", "secret")[0] == 500)
+
     web.rewrite(good)
     wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
 

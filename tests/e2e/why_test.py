@@ -71,7 +71,12 @@ def why(port, name, host=""):
 
 
 def true_reason(port, name, words, host=""):
-    wait_for(f"{name}: {words}", lambda: words in why(port, name, host)["summary"], 20, 0.1)
+    wait_for(
+        f"{name}: {words}",
+        lambda: words in why(port, name, host)["summary"],
+        deadline=20,
+        every=0.1,
+    )
 
 
 def on_disk(s, text):
@@ -79,7 +84,7 @@ def on_disk(s, text):
         paths = pathlib.Path(s.storage).glob("history*")
         return next((path for path in paths if text in path.read_bytes()), None)
 
-    return wait_for(f"{text} to be on the disk", find, 20)
+    return wait_for(f"{text} to be on the disk", find, deadline=20)
 
 
 def events(port, query):
@@ -88,22 +93,23 @@ def events(port, query):
 
 def test_alert_explanation_has_right_reason_also_after_kill():
     sink = strict_sink()
-    s = Server(config(sink))
-    post_silence(s.port, silence({"alertname": "Silenced"}, comment="being fixed"))
-    post_alerts(s.port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"])
+    server = Server(config(sink))
+    post_silence(server.port, silence({"alertname": "Silenced"}, comment="being fixed"))
+    post_alerts(server.port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"])
     for name, words in OUTCOMES.items():
-        true_reason(s.port, name, words)
+        true_reason(server.port, name, words)
     _, out, _ = run(
-        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "Dead"]
+        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "alert", "why", "Dead"]
     )
     assert "connection refused" in out and "-> dead" in out, out
+
     time_of = lambda name: [
-        step["text"] for step in why(s.port, name)["steps"] if step["step"] == "sent"
+        step["text"] for step in why(server.port, name)["steps"] if step["step"] == "sent"
     ]
     before = time_of("ToNotify")
-    on_disk(s, b'{alertname="ToNotify"}')
-    s.kill()
-    again = Server(config(sink), storage=s.directory)
+    on_disk(server, b'{alertname="ToNotify"}')
+    server.kill()
+    again = Server(config(sink), storage=server.directory)
     true_reason(again.port, "ToNotify", OUTCOMES["ToNotify"])
     assert before[0] in [step["text"] for step in why(again.port, "ToNotify")["steps"]], (
         before,
@@ -130,23 +136,27 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
     directory = scratch()
     pathlib.Path(directory, "rules.yml").write_text(RULES)
-    s = Server(
+    server = Server(
         RULER + config(strict_sink()).replace('alertname="Dead"', 'team="db"'),
         storage=directory,
         extra=[f"--storage.tsdb.path={directory}/samples"],
     )
-    true_reason(s.port, "ToNotify", "after it has matched for 1h", "soon")
-    true_reason(s.port, "ToNotify", "alert_relabel_configs would drop this alert", "test")
-    true_reason(s.port, "ToNotify", "rule does not currently match these labels", "other")
-    true_reason(s.port, "Broken", "rule failed to evaluate: invalid regular expression")
-    assert why(s.port, "Quiet")["labels"] == {"alertname": "Quiet", "cluster": "eu", "team": "db"}
-    assert (
-        "-> dead" in str(why(s.port, "Quiet")) and "rule" not in why(s.port, "Unknown")["summary"]
-    )
+    true_reason(server.port, "ToNotify", "after it has matched for 1h", "soon")
+    true_reason(server.port, "ToNotify", "alert_relabel_configs would drop this alert", "test")
+    true_reason(server.port, "ToNotify", "rule does not currently match these labels", "other")
+    true_reason(server.port, "Broken", "rule failed to evaluate: invalid regular expression")
+    assert why(server.port, "Quiet")["labels"] == {
+        "alertname": "Quiet",
+        "cluster": "eu",
+        "team": "db",
+    }
+    assert "-> dead" in str(why(server.port, "Quiet"))
+    assert "rule" not in why(server.port, "Unknown")["summary"]
+
     _, out, _ = run(
         [
             TOCSINCTL,
-            f"--alertmanager.url=http://127.0.0.1:{s.port}",
+            f"--alertmanager.url=http://127.0.0.1:{server.port}",
             "--date.format=relative",
             "alert",
             "why",
@@ -158,19 +168,19 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
 
 
 def test_missing_notification_is_explained_with_a_reason():
-    s = Server(config(strict_sink()))
-    id = post_silence(s.port, silence({"alertname": "Rare"}, author="ann"))
-    post_alerts(s.port, alert("Rare"), alert("Waits"))
-    on_disk(s, b"by silence " + id.encode())
-    call(s.port, "DELETE", "/api/v2/silence/" + id)
+    server = Server(config(strict_sink()))
+    id = post_silence(server.port, silence({"alertname": "Rare"}, author="ann"))
+    post_alerts(server.port, alert("Rare"), alert("Waits"))
+    on_disk(server, b"by silence " + id.encode())
+    call(server.port, "DELETE", "/api/v2/silence/" + id)
     true_reason(
-        s.port,
+        server.port,
         "Rare",
         f"No notification was sent. The alert was muted by silence {id} of ann. The group for pager is waiting",
     )
-    post_alerts(s.port, alert("Waits", ends=time.time()))
+    post_alerts(server.port, alert("Waits", ends=time.time()))
     true_reason(
-        s.port,
+        server.port,
         "Waits",
         "No notification was sent while the alert fired: the alert ended before the next flush",
     )
@@ -178,30 +188,30 @@ def test_missing_notification_is_explained_with_a_reason():
 
 def test_alert_history_events_are_listed_newest_first():
     sink = strict_sink()
-    s = Server(config(sink))
-    post_alerts(s.port, alert("ToNotify", {"host": "a"}), alert("Dead"))
-    send_request = lambda query: events(s.port, query)
+    server = Server(config(sink))
+    post_alerts(server.port, alert("ToNotify", {"host": "a"}), alert("Dead"))
+    send_request = lambda query: events(server.port, query)
     wait_for(
         "both attempts",
         lambda: len({e["receiver"] for e in send_request("kind=notification")}) == 2,
-        20,
-        0.1,
+        deadline=20,
+        every=0.1,
     )
+
     notified = send_request("filter=alertname%3DToNotify")
     assert [e["kind"] for e in notified] == ["notification", "group", "alert"], notified
-    assert (
-        notified[0]["ok"] and not send_request("filter=alertname%3DDead&kind=notification")[0]["ok"]
-    )
-    assert call(s.port, "GET", "/api/v2/tocsin/events?limit=0")[0] == 400
+    assert notified[0]["ok"]
+    assert not send_request("filter=alertname%3DDead&kind=notification")[0]["ok"]
+    assert call(server.port, "GET", "/api/v2/tocsin/events?limit=0").status == 400
 
 
 def test_alert_history_reports_changes_and_groups_due_to_notify():
-    s = Server(config(strict_sink()))
-    texts = lambda query: [e["text"] for e in reversed(events(s.port, query))]
+    server = Server(config(strict_sink()))
+    texts = lambda query: [e["text"] for e in reversed(events(server.port, query))]
     for value in range(20):
         for sender in "ab":
             post_alerts(
-                s.port,
+                server.port,
                 {
                     **alert("ToNotify", {}, {"value": str(value)}),
                     "generatorURL": f"http://{sender}/",
@@ -209,28 +219,33 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
             )
     changes = ['changed {alertname="ToNotify"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
     assert texts("kind=alert")[1:] == changes, texts("kind=alert")
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"])
-    post_alerts(s.port, host("b"))
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "b")
-    post_alerts(s.port, host("b", ends=time.time()))
-    true_reason(s.port, "ToNotify", "the resolution was sent", "b")
+
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
+    post_alerts(server.port, host("b"))
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "b")
+    post_alerts(server.port, host("b", ends=time.time()))
+    true_reason(server.port, "ToNotify", "the resolution was sent", "b")
     assert texts("kind=group&receiver=pager") == [
         'flush due pager for %s {alertname="ToNotify"}' % n for n in ("1 alert", "2 alerts")
     ]
+
     made = get_json(
-        s.port, "/api/v2/silence/" + post_silence(s.port, silence({"a": "b"}, author="ann"))
+        server.port,
+        "/api/v2/silence/" + post_silence(server.port, silence({"a": "b"}, author="ann")),
     )
-    post_silence(s.port, {**made, "comment": "other"})
+    post_silence(server.port, {**made, "comment": "other"})
     assert (
         texts("kind=silence")[1] == f'silence changed by ann: other (a="b") until {made["endsAt"]}'
     ), texts("kind=silence")
+
     before = texts("kind=alert")
-    s.stop()
-    s = Server(config(strict_sink()), storage=s.directory)
+    server.stop()
+    server = Server(config(strict_sink()), storage=server.directory)
     assert texts("kind=alert") == before
-    post_alerts(s.port, alert("ToNotify", {}, {"value": "new"}), alert("Nowhere"))
+
+    post_alerts(server.port, alert("ToNotify", {}, {"value": "new"}), alert("Nowhere"))
     wait_for(
-        "one change more",
+        "two more events",
         lambda: (
             [t.split()[0] for t in sorted(texts("kind=alert")[len(before) :])]
             == ["changed", "firing"]
@@ -239,14 +254,14 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
 
 
 def test_alert_groups_api_returns_304_for_matching_etag():
-    s = Server(config(strict_sink()))
-    post_alerts(s.port, alert("Waits"))
+    server = Server(config(strict_sink()))
+    post_alerts(server.port, alert("Waits"))
     send_request = lambda tag: call(
-        s.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag}
+        server.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag}
     )
     tag = {name.lower(): value for name, value in send_request('"other"')[1].items()}["etag"]
     assert send_request(tag)[::2] == (304, b"")
-    post_silence(s.port, silence({"alertname": "Waits"}))
+    post_silence(server.port, silence({"alertname": "Waits"}))
     assert send_request(tag)[0] == 200
 
 
@@ -255,49 +270,55 @@ def sent(port, name):
 
 
 def test_alert_is_not_shown_as_notified_just_because_its_group_was():
-    s = Server(config(strict_sink()))
-    post_silence(s.port, silence({"host": "quiet"}))
+    server = Server(config(strict_sink()))
+    post_silence(server.port, silence({"host": "quiet"}))
     post_alerts(
-        s.port,
+        server.port,
         alert("Rare", {"host": "first"}),
         alert("Rare", {"host": "quiet"}),
         alert("Both"),
         alert("Source"),
     )
-    true_reason(s.port, "Rare", "pager/webhook[0] was notified", "first")
-    assert "sent for 1 alert " in str(why(s.port, "Rare", "first"))
-    assert "not notified yet" in str(why(s.port, "Rare", "quiet"))
-    post_alerts(s.port, alert("Rare", {"host": "late"}))
+    true_reason(server.port, "Rare", "pager/webhook[0] was notified", "first")
+    assert "sent for 1 alert " in str(why(server.port, "Rare", "first"))
+    assert "not notified yet" in str(why(server.port, "Rare", "quiet"))
+
+    post_alerts(server.port, alert("Rare", {"host": "late"}))
     true_reason(
-        s.port,
+        server.port,
         "Rare",
         "No notification was sent. The group for pager is waiting for its next flush at 2",
         "late",
     )
-    true_reason(s.port, "Both", "Z. The route to strict is active only during")
-    totals = get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
+    true_reason(server.port, "Both", "Z. The route to strict is active only during")
+    totals = get_json(server.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
     assert (totals["active"], totals["muted"]) == (1, 0), totals
-    true_reason(s.port, "Target", "would be muted by an inhibition rule")
+    true_reason(server.port, "Target", "would be muted by an inhibition rule")
 
 
 def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
-    s = Server(config(strict_sink()))
-    id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
-    post_alerts(s.port, alert("Silenced"))
-    on_disk(s, b"by silence " + id.encode())
+    server = Server(config(strict_sink()))
+    id = post_silence(server.port, silence({"alertname": "Silenced"}, author="ann"))
+    post_alerts(server.port, alert("Silenced"))
+    on_disk(server, b"by silence " + id.encode())
     post_alerts(
-        s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
+        server.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3)
     )
     true_reason(
-        s.port, "Silenced", f"The alert was muted by silence {id} of ann. No notification was sent"
+        server.port,
+        "Silenced",
+        f"The alert was muted by silence {id} of ann. No notification was sent",
     )
     wait_for(
         "its end",
         lambda: (
-            [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")]
+            [
+                e["text"].split()[0]
+                for e in events(server.port, "kind=alert&filter=alertname%3DLapses")
+            ]
             != ["firing"]
         ),
-        30,
+        deadline=30,
     )
 
 
@@ -307,76 +328,84 @@ def host(name, **times):
 
 def test_past_notifications_are_not_explained_by_current_routes():
     text = config(strict_sink())
-    s = Server(text.replace("[alertname]", "[dc]"))
-    post_alerts(s.port, host("over"), host("on"))
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "over")
-    post_alerts(s.port, host("over", ends=time.time()))
-    true_reason(s.port, "ToNotify", "the resolution was sent", "over")
-    notified = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
+    server = Server(text.replace("[alertname]", "[dc]"))
+    post_alerts(server.port, host("over"), host("on"))
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "over")
+    post_alerts(server.port, host("over", ends=time.time()))
+    true_reason(server.port, "ToNotify", "the resolution was sent", "over")
+    notified = [e["text"] for e in events(server.port, "kind=notification&filter=host%3Dover")]
     assert "(1 resolved)" in notified[0] and "resolved" not in notified[-1], notified
-    pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "ToNotify"))
-    assert call(s.port, "POST", "/-/reload")[0] == 200
+
+    pathlib.Path(server.config_path).write_text(text.replace("Nowhere", "ToNotify"))
+    assert call(server.port, "POST", "/-/reload").status == 200
     true_reason(
-        s.port,
+        server.port,
         "ToNotify",
         "(through a route that no longer matches) was notified",
         "over",
     )
-    true_reason(s.port, "ToNotify", "no longer matches) was notified", "on")
+    true_reason(server.port, "ToNotify", "no longer matches) was notified", "on")
 
 
 def test_each_alert_of_a_group_has_its_own_history():
     status = [200]
-    s = Server(config(Sink(respond=lambda n, path, body: status[0])))
-    post_silence(s.port, silence({"host": "never"}))
-    post_alerts(s.port, host("a"), host("b"), host("never"))
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "b")
-    post_silence(s.port, silence({"host": "b"}))
-    post_alerts(s.port, host("c"), host("never", ends=time.time()))
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "c")
-    true_reason(s.port, "ToNotify", "Z. pager/webhook[0] was notified at", "b")
-    true_reason(s.port, "ToNotify", "No notification was sent while the alert fired", "never")
-    assert not events(s.port, "kind=notification&filter=alertname%3DToNotify&filter=host%3Dnever")
+    server = Server(config(Sink(respond=lambda n, path, body: status[0])))
+    post_silence(server.port, silence({"host": "never"}))
+    post_alerts(server.port, host("a"), host("b"), host("never"))
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "b")
+    post_silence(server.port, silence({"host": "b"}))
+    post_alerts(server.port, host("c"), host("never", ends=time.time()))
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "c")
+    true_reason(server.port, "ToNotify", "Z. pager/webhook[0] was notified at", "b")
+    true_reason(server.port, "ToNotify", "No notification was sent while the alert fired", "never")
+    assert not events(
+        server.port, "kind=notification&filter=alertname%3DToNotify&filter=host%3Dnever"
+    )
+
     status[0] = 401
-    post_alerts(s.port, host("a", ends=time.time()))
+    post_alerts(server.port, host("a", ends=time.time()))
     true_reason(
-        s.port,
+        server.port,
         "ToNotify",
         "Z; an attempt to send the resolution failed",
         "a",
     )
-    true_reason(s.port, "ToNotify", "it was notified of this alert earlier", "c")
+    true_reason(server.port, "ToNotify", "it was notified of this alert earlier", "c")
 
 
 def test_alert_omitted_from_notification_is_not_shown_as_notified():
-    s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
+    server = Server(
+        config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}')
+    )
     post_alerts(
-        s.port,
+        server.port,
         *[alert("Refused", {"host": h}) for h in "ab"],
         *[host(f"h{i:03}") for i in range(130)],
     )
-    true_reason(s.port, "Refused", "max_alerts removed the alert", "b")
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"], "h129")
+    true_reason(server.port, "Refused", "max_alerts removed the alert", "b")
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "h129")
     post_alerts(
-        s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time())
+        server.port,
+        alert("Refused", {"host": "a"}, ends=time.time()),
+        host("h129", ends=time.time()),
     )
-    true_reason(s.port, "Refused", "Z; the resolution is not sent", "a")
-    true_reason(s.port, "ToNotify", "Z. pager/webhook[0] was notified", "h129")
+    true_reason(server.port, "Refused", "Z; the resolution is not sent", "a")
+    true_reason(server.port, "ToNotify", "Z. pager/webhook[0] was notified", "h129")
 
 
 def test_alert_flap_within_group_interval_continues_its_incident():
-    s = Server(config(strict_sink()))
-    post_alerts(s.port, alert("Rare"))
-    true_reason(s.port, "Rare", OUTCOMES["ToNotify"])
+    server = Server(config(strict_sink()))
+    post_alerts(server.port, alert("Rare"))
+    true_reason(server.port, "Rare", OUTCOMES["ToNotify"])
     for over in (True, False, True):
         time.sleep(0.005)  # The history has millisecond resolution.
-        post_alerts(s.port, alert("Rare", ends=time.time() if over else None))
-    true_reason(s.port, "Rare", "Z. pager/webhook[0] was notified")
+        post_alerts(server.port, alert("Rare", ends=time.time() if over else None))
+    true_reason(server.port, "Rare", "Z. pager/webhook[0] was notified")
 
 
 def test_restarted_replica_knows_when_an_alert_ended():
-    c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
-    here, away = c.nodes
+    cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
+    here, away = cluster.nodes
     post_alerts(here.port, alert("ToNotify"))
     true_reason(away.port, "ToNotify", OUTCOMES["ToNotify"])
     on_disk(away, b"\x09alertname\x08ToNotify")
@@ -385,30 +414,34 @@ def test_restarted_replica_knows_when_an_alert_ended():
     post_alerts(here.port, alert("ToNotify", ends=time.time()), alert("Missed"))
     ended = time.time()
     wait_for(
-        "the notification", lambda: "[0] was notified" in why(here.port, "Missed")["summary"], 60
+        "the notification",
+        lambda: "[0] was notified" in why(here.port, "Missed")["summary"],
+        deadline=60,
     )
+
     post_alerts(here.port, alert("Missed", ends=time.time()))
     away.restart()
     for name in ("ToNotify", "Missed"):
         wait_for(
             "its story",
             lambda n=name: "Z; the resolution was sent" in why(away.port, n)["summary"],
-            60,
+            deadline=60,
         )
+
     output = lambda: datetime.datetime.strptime(
         why(away.port, "ToNotify")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
     ).timestamp()
-    wait_for("the time of its end", lambda: output() < ended + 0.01, 20)
+    wait_for("the time of its end", lambda: output() < ended + 0.01, deadline=20)
     assert "resolved" not in sent(away.port, "ToNotify")[0]
 
 
 def test_replica_rejoining_with_same_name_gets_missed_history():
-    c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
-    here, away = c.nodes
+    cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
+    here, away = cluster.nodes
     away.more.append("--cluster.peer-name=away")
     away.stop()
     away.restart()
-    c.wait_whole()
+    cluster.wait_whole()
     away.stop()
     post_alerts(here.port, alert("ToNotify"))
     on_disk(here, b"pager/webhook[0]")
@@ -418,77 +451,84 @@ def test_replica_rejoining_with_same_name_gets_missed_history():
 
 def test_hanging_receiver_is_reported_as_not_reached():
     with socket.create_server(("127.0.0.1", 0)) as mute:
-        s = Server(
+        server = Server(
             config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/")
         )
-        post_alerts(s.port, alert("Dead"))
+        post_alerts(server.port, alert("Dead"))
         wait_for(
             "the reason",
-            lambda: "dead/webhook[0] could not be notified" in why(s.port, "Dead")["summary"],
-            60,
-            0.2,
+            lambda: "dead/webhook[0] could not be notified" in why(server.port, "Dead")["summary"],
+            deadline=60,
+            every=0.2,
         )
 
 
 def test_torn_alert_history_file_loses_no_later_events():
-    s = Server(config(strict_sink()))
+    server = Server(config(strict_sink()))
     for host in ("before", "after"):
-        post_alerts(s.port, alert("Waits", {"host": host}))
+        post_alerts(server.port, alert("Waits", {"host": host}))
         post_alerts(
-            s.port,
+            server.port,
             alert("Waits", {"host": host}, ends=time.time() - 1),
             alert("Waits", {"last": host + " all"}),
         )
-        path = on_disk(s, f"{host} all".encode())
-        s.kill()
+        path = on_disk(server, f"{host} all".encode())
+        server.kill()
         path.write_bytes(path.read_bytes() + b"\x7f\x00")
-        s = Server(config(strict_sink()), storage=s.directory)
-        assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
+        server = Server(config(strict_sink()), storage=server.directory)
+        assert len(events(server.port, f"filter=host%3D{host}")) == 2, host
 
 
 def test_labels_cannot_inject_escapes_into_alert_explanation():
-    s = Server(config(strict_sink()))
+    server = Server(config(strict_sink()))
     name = 'a:{"b\x1b[2J\n'
-    post_alerts(s.port, alert(name, {"host": "odd"}))
-    assert wait_for("the notification", lambda: events(s.port, "kind=notification"), 20)[0][
-        "labels"
-    ] == {"alertname": name}
+    post_alerts(server.port, alert(name, {"host": "odd"}))
+    assert wait_for(
+        "the notification", lambda: events(server.port, "kind=notification"), deadline=20
+    )[0]["labels"] == {"alertname": name}
+
     _, out, _ = run(
-        [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "host=odd"]
+        [
+            TOCSINCTL,
+            f"--alertmanager.url=http://127.0.0.1:{server.port}",
+            "alert",
+            "why",
+            "host=odd",
+        ]
     )
     assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
 
 
 def test_duplicate_notification_is_explained_by_a_partition():
-    text, addresses = config(strict_sink()), [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    text = config(strict_sink())
+    addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     for address in addresses[:2]:
-        s = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
-        post_alerts(s.port, alert("Rare"))
-        true_reason(s.port, "Rare", "pager/webhook[0] was notified")
+        server = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
+        post_alerts(server.port, alert("Rare"))
+        true_reason(server.port, "Rare", "pager/webhook[0] was notified")
     both = Server(text, cluster=addresses[2], extra=[f"--cluster.peer={a}" for a in addresses[:2]])
     post_alerts(both.port, alert("Rare"))
     wait_for(
         "the reason",
         lambda: "duplicate" in [step["step"] for step in why(both.port, "Rare")["steps"]],
-        60,
+        deadline=60,
     )
 
 
 def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
-    s = Server(config(strict_sink()))
-    own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
-    id = post_silence(s.port, silence({"alertname": "Both"}))
+    server = Server(config(strict_sink()))
+    own = lambda path: get_json(server.port, "/api/v2/tocsin/" + path)
+    id = post_silence(server.port, silence({"alertname": "Both"}))
     ago = lambda hours: time.time() - hours * 3600
     post_alerts(
-        s.port,
+        server.port,
         alert("ToNotify", {"host": "a"}, starts=ago(4.5)),
         alert("ToNotify", {"host": "b"}, starts=ago(1.5)),
         alert("Both"),
     )
-    post_alerts(s.port, alert("ToNotify", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
-    post_alerts(
-        s.port, alert("ToNotify", {"host": "a"})
-    )  # Only the history still has the alert's first firing.
+    post_alerts(server.port, alert("ToNotify", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
+    # Only the history still has the alert's first firing.
+    post_alerts(server.port, alert("ToNotify", {"host": "a"}))
     group = own("groups?filter=host%3Db")["groups"][0]
     b = group["examples"][0]["fingerprint"]
     assert own(f"activity?ids={group['id']},{b},0,nonsense") == {
@@ -496,6 +536,7 @@ def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
         b: [0] * 22 + [1, 1],
         "0": [0] * 24,
     }
+
     routes = own("routes?filter=alertname%3DBoth")["routes"]
     assert (routes[0]["alerts"], routes[0]["subtreeAlerts"]) == (2, 3), routes
     assert [(r["receiver"], r["alerts"]) for r in routes if r["matched"]] == [
@@ -506,30 +547,32 @@ def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
 
 
 def test_alert_history_includes_the_actions_of_peers():
-    c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
-    post_silence(c.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
+    cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
+    post_silence(cluster.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
     post_alerts(
-        c.nodes[0].port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"]
+        cluster.nodes[0].port, *[alert(name) for name in [*OUTCOMES, "Source"] if name != "Unknown"]
     )
-    for node in c.nodes:
+    for node in cluster.nodes:
         for name, words in OUTCOMES.items():
             true_reason(node.port, name, words)
     wait_for(
         "the same notification history on both replicas",
         lambda: (
-            sent(c.nodes[0].port, "ToNotify") == sent(c.nodes[1].port, "ToNotify")
-            and " by " in sent(c.nodes[0].port, "ToNotify")[0]
+            sent(cluster.nodes[0].port, "ToNotify") == sent(cluster.nodes[1].port, "ToNotify")
+            and " by " in sent(cluster.nodes[0].port, "ToNotify")[0]
         ),
     )
-    c.nodes[1].kill()
-    post_silence(c.nodes[0].port, silence({"alertname": "x"}, comment="meanwhile"))
-    c.nodes[1].restart()
+
+    cluster.nodes[1].kill()
+    post_silence(cluster.nodes[0].port, silence({"alertname": "x"}, comment="meanwhile"))
+    cluster.nodes[1].restart()
     for name, words in OUTCOMES.items():
-        true_reason(c.nodes[1].port, name, words)
+        true_reason(cluster.nodes[1].port, name, words)
     silences = lambda: [
-        e["text"] for e in get_json(c.nodes[1].port, "/api/v2/tocsin/events?kind=silence")["events"]
+        event["text"]
+        for event in get_json(cluster.nodes[1].port, "/api/v2/tocsin/events?kind=silence")["events"]
     ]
-    wait_for("what it missed", lambda: any("meanwhile" in text for text in silences()))
+    wait_for("the missed silence event", lambda: any("meanwhile" in text for text in silences()))
     assert len(silences()) == len(set(silences())) == 2, silences()
 
 
@@ -538,91 +581,101 @@ def replicas(port):
 
 
 def test_inconsistent_or_missing_replicas_are_reported():
-    c = Cluster("tocsin", "tocsin", "tocsin", "am")
+    cluster = Cluster("tocsin", "tocsin", "tocsin", "am")
     send_request = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
-    names = {node.port: node.status()["name"] for node in c.nodes}
+    names = {node.port: node.status()["name"] for node in cluster.nodes}
     alike = lambda: all(
         send_request(n)["consistent"]
-        and len([r for r in send_request(n)["replicas"] if "version" in r]) == 3
-        for n in c.nodes[:3]
+        and len([replica for replica in send_request(n)["replicas"] if "version" in replica]) == 3
+        for n in cluster.nodes[:3]
     )
-    wait_for("three replicas that agree", alike, 20)
-    post_silence(c.nodes[0].port, silence({"alertname": "x"}))
+    wait_for("three replicas that agree", alike, deadline=20)
+
+    post_silence(cluster.nodes[0].port, silence({"alertname": "x"}))
     wait_for(
         "the silence everywhere",
         lambda: (
             alike()
-            and {r["silences"] for r in send_request(c.nodes[0])["replicas"] if "version" in r}
+            and {
+                replica["silences"]
+                for replica in send_request(cluster.nodes[0])["replicas"]
+                if "version" in replica
+            }
             == {1}
         ),
     )
-    with open(c.nodes[2].config_path, "a", encoding="utf-8") as f:
+
+    with open(cluster.nodes[2].config_path, "a", encoding="utf-8") as f:
         f.write("# other\n")
-    assert call(c.nodes[2].port, "POST", "/-/reload")[0] == 200
-    odd = names[c.nodes[2].port]
-    for node in c.nodes[:3]:
+    assert call(cluster.nodes[2].port, "POST", "/-/reload").status == 200
+
+    odd = names[cluster.nodes[2].port]
+    for node in cluster.nodes[:3]:
         wait_for(
-            "the odd one to be named",
+            "the differing replica to be reported",
             lambda n=node: replicas(n.port)[odd] == ["has a different configuration"],
         )
         assert [t for t in replicas(node.port).values() if t] == [["has a different configuration"]]
-    c.nodes[2].kill()
+
+    cluster.nodes[2].kill()
     wait_for(
-        "the dead one to be named",
-        lambda: replicas(c.nodes[0].port)[odd] == ["is unreachable"],
-        30,
+        "the dead replica to be reported",
+        lambda: replicas(cluster.nodes[0].port)[odd] == ["is unreachable"],
+        deadline=30,
     )
-    c.nodes[1].stop()
+
+    cluster.nodes[1].stop()
     wait_for(
-        "who said good-bye is not missed",
-        lambda: names[c.nodes[1].port] not in replicas(c.nodes[0].port),
-        30,
+        "the replica that left to be removed",
+        lambda: names[cluster.nodes[1].port] not in replicas(cluster.nodes[0].port),
+        deadline=30,
     )
 
 
 def test_explanation_names_acknowledgement_until_alert_resolves():
-    s = Server(config(strict_sink()))
-    post_alerts(s.port, alert("ToNotify"))
-    true_reason(s.port, "ToNotify", OUTCOMES["ToNotify"])
+    server = Server(config(strict_sink()))
+    post_alerts(server.port, alert("ToNotify"))
+    true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
     assert (
         run(
             [
                 TOCSINCTL,
-                f"--alertmanager.url=http://127.0.0.1:{s.port}",
+                f"--alertmanager.url=http://127.0.0.1:{server.port}",
                 "alert",
                 "ack",
                 "ToNotify",
                 "--author=ann",
             ]
-        )[0]
+        ).returncode
         == 0
     )
-    assert "The alert is acknowledged by ann" in why(s.port, "ToNotify")["summary"]
-    post_alerts(s.port, alert("ToNotify", ends=time.time()))
+    assert "The alert is acknowledged by ann" in why(server.port, "ToNotify")["summary"]
+
+    post_alerts(server.port, alert("ToNotify", ends=time.time()))
     wait_for(
-        "the resolution", lambda: "The alert resolved at" in why(s.port, "ToNotify")["summary"]
+        "the resolution", lambda: "The alert resolved at" in why(server.port, "ToNotify")["summary"]
     )
-    assert "acknowledged" not in why(s.port, "ToNotify")["summary"]
+    assert "acknowledged" not in why(server.port, "ToNotify")["summary"]
 
 
 def test_replica_that_never_joined_its_peers_is_reported():
-    s = Server(
+    server = Server(
         "route: {receiver: all}\nreceivers: [{name: all}]\n",
         cluster=f"127.0.0.1:{free_port()}",
         extra=[f"--cluster.peer=127.0.0.1:{free_port()}", "--cluster.settle-timeout=0s"],
     )
     wait_for(
         "the trouble",
-        lambda: list(replicas(s.port).values()) == [["has never reached 1 of its peers"]],
+        lambda: list(replicas(server.port).values()) == [["has never reached 1 of its peers"]],
     )
 
 
 def test_replicas_stopped_together_exit_promptly():
-    c = Cluster("tocsin", "tocsin", "tocsin")
-    wait_for("a cluster", lambda: all(len(node.status()["peers"]) == 3 for node in c.nodes))
+    cluster = Cluster("tocsin", "tocsin", "tocsin")
+    wait_for("a cluster", lambda: all(len(node.status()["peers"]) == 3 for node in cluster.nodes))
     started = time.monotonic()
-    for node in c.nodes:
+    for node in cluster.nodes:
         os.kill(node.pid, signal.SIGTERM)
-    for node in c.nodes:
+    for node in cluster.nodes:
         node.p.wait(20)
     assert time.monotonic() - started < 8, "they waited for each other"

@@ -113,7 +113,7 @@ class Monitor(Process):
             assert sorted(self.targets()) == sorted(addresses), sorted(self.targets())
             return True
 
-        wait_for(f"the targets of {self.name}", matches, DEADLINE, 0.1)
+        wait_for(f"the targets of {self.name}", matches, deadline=DEADLINE, every=0.1)
 
 
 def member(host, port, **more):
@@ -147,7 +147,8 @@ def test_labels_equal_prometheus(zookeeper):
             client.create(path, data, makepath=True)
 
     servers = [f"127.0.0.1:{zookeeper.port}"]
-    ours, theirs = Monitor(TOCSIN, servers), Monitor("prometheus", servers)
+    ours = Monitor(TOCSIN, servers)
+    theirs = Monitor("prometheus", servers)
     for monitor in ours, theirs:
         monitor.expect("a:1", "[::1]:2", "c:3", "n:5", "u:6")
     assert ours.targets() == theirs.targets()
@@ -184,7 +185,7 @@ def test_changes_are_followed_in_sandbox(zookeeper):
 
         client.create("/other/1", entry("other", 5), makepath=True)
         tocsin.write_config(servers, "30s", ["/other/"])
-        assert call(tocsin.port, "POST", "/-/reload", timeout=DEADLINE)[0] == 200
+        assert call(tocsin.port, "POST", "/-/reload", timeout=DEADLINE).status == 200
         tocsin.expect("other:5")
     assert tocsin.stop() == 0
 
@@ -203,7 +204,9 @@ def test_restart_keeps_targets_and_applies_missed_changes(zookeeper):
     with zookeeper.client() as client:
         client.delete("/nerve/deleted")
         client.create("/nerve/added", entry("added", 1))
-    wait_for("failed sessions", lambda: samples(tocsin.port)[FAILURES] >= failures + 4, DEADLINE)
+    wait_for(
+        "failed sessions", lambda: samples(tocsin.port)[FAILURES] >= failures + 4, deadline=DEADLINE
+    )
     assert sorted(tocsin.targets()) == ["deleted:1", "kept:1"]
 
     zookeeper.process.kill()

@@ -27,7 +27,9 @@ class Manifests:
     """A copy of deploy/kubernetes, with an overlay for the namespace of a Release."""
 
     def __init__(self, release, directory):
-        self.release, self.directory, self.patches = release, directory, []
+        self.release = release
+        self.directory = directory
+        self.patches = []
         shutil.copytree(ROOT / "deploy" / "kubernetes", directory)
         subprocess.run([directory / "generate-keys"], check=True)
 
@@ -194,6 +196,7 @@ def test_thanos_roles_serve_recent_and_uploaded_samples_after_a_kill(release, ma
     wait_for_series(release, querier, "sum(up) == 12")
     wait_for_series(release, querier, "count(count by (replica) (up)) == 2", dedup="false")
     assert wait_for_series(release, querier, "count by (replica) (up)") == [{}]
+
     wait_for_series(release, querier, "sum(thanos_bucket_store_blocks_loaded) == 2")
     wait_for_series(release, querier, "thanos_compact_iterations_total > 0")
 

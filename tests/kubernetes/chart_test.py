@@ -51,6 +51,7 @@ def test_default_installation_scrapes_everything_and_notifies_once(release):
     up = f'up{{namespace=~"|{release.namespace}"}}'
     jobs = {"apiserver", "kubelet", "cadvisor", "pods", "services", "tocsin"}
     assert len(release.hosts()) == 3
+
     for address in (host + ":9093" for host in release.hosts()):
         wait_for(
             f"every default target is up on {address}",
@@ -59,7 +60,9 @@ def test_default_installation_scrapes_everything_and_notifies_once(release):
             ),
         )
         groups = release.request(address, "/api/v1/rules")["data"]["groups"]
-        assert not [r["name"] for g in groups for r in g["rules"] if r["health"] == "err"]
+        assert not [
+            rule["name"] for group in groups for rule in group["rules"] if rule["health"] == "err"
+        ]
 
     # The default rules find their metrics. Only some storage drivers report the use of volumes.
     for expression in (

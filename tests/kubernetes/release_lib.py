@@ -121,7 +121,8 @@ class Release:
 
     def wait_for_rollout(self):
         def finished(stateful_set):
-            status, replicas = stateful_set["status"], stateful_set["spec"]["replicas"]
+            status = stateful_set["status"]
+            replicas = stateful_set["spec"]["replicas"]
             return (
                 status.get("observedGeneration") == stateful_set["metadata"]["generation"]
                 and status.get("updatedReplicas") == replicas

@@ -19,7 +19,9 @@ class SlowClient(contextlib.ExitStack):
 
     def __init__(self, deployment, address):
         super().__init__()
-        self.ending, self.address, self.connections = deployment.ending, address, []
+        self.ending = deployment.ending
+        self.address = address
+        self.connections = []
 
     def send(self, port, data):
         if self.ending.is_set():

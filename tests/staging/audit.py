@@ -103,7 +103,8 @@ def audit_missed_incidents(deployment, rng):
 @actor(every=10, mode="default")
 def count_outcomes(deployment, rng):
     """Counts the outcomes on the replica that is never restarted."""
-    audit, until = deployment.audit, time.time() - SETTLED_AFTER_S
+    audit = deployment.audit
+    until = time.time() - SETTLED_AFTER_S
     if until < audit.counted_until:
         return
     period = f"from={timestamp(audit.counted_until)}&to={timestamp(until)}"

@@ -71,7 +71,10 @@ VALGRIND = [
 
 class Deployment:
     def __init__(self, seed, mode, judge, cleanup):
-        self.seed, self.mode, self.judge, self.cleanup = seed, mode, judge, cleanup
+        self.seed = seed
+        self.mode = mode
+        self.judge = judge
+        self.cleanup = cleanup
         self.audit = Audit(judge)
         self.has_metrics = mode != "pod"
         self.directory, self.ending = scratch(), threading.Event()
@@ -104,7 +107,8 @@ class Deployment:
         self.write("alertmanager.yml", self.receivers.configuration(rng))
         groups = [targets.incident_group("rules"), targets.pod_group(rng)]
         groups += self.metrics.rule_groups()
-        rules, version = self.write("rules.yml", {"groups": groups}), rng.random()
+        rules = self.write("rules.yml", {"groups": groups})
+        version = rng.random()
         for replica in self.replicas:
             config = self.targets.replica_configuration(replica.name, self.random(version))
             self.metrics.configure_replica(replica.name, config)
@@ -164,9 +168,12 @@ class Deployment:
 
     def start_prometheus(self, name):
         """Starts one server of the pair and returns its port."""
-        config, port = self.targets.common_configuration(name), free_port()
+        config = self.targets.common_configuration(name)
+        port = free_port()
         cluster = {
-            "static_configs": [{"targets": [f"127.0.0.1:{r.port}" for r in self.replicas]}],
+            "static_configs": [
+                {"targets": [f"127.0.0.1:{replica.port}" for replica in self.replicas]}
+            ],
             "authorization": {"credentials": self.judge.secret("sender")},
         }
         config["alerting"]["alertmanagers"].append(cluster)

@@ -39,7 +39,8 @@ class Incidents:
 
     def __init__(self, deployment):
         self.deployment, self.open = deployment, {}
-        self.numbers, self.routes = itertools.count(), itertools.cycle(HEALTHY_ROUTES)
+        self.numbers = itertools.count()
+        self.routes = itertools.cycle(HEALTHY_ROUTES)
 
     def begin(self, source, route):
         incident = Incident(f"incident{next(self.numbers):06}", source, route)

@@ -58,7 +58,10 @@ class Judge:
         self.failures = collections.Counter()
         self.counts = collections.defaultdict(collections.Counter)
         self.statuses = collections.defaultdict(collections.Counter)
-        self.secrets, self.logs, self.usage, self.page_delays = {}, [], [], []
+        self.secrets = {}
+        self.logs = []
+        self.usage = []
+        self.page_delays = []
 
     def count(self, topic, name, times=1):
         with self.lock:

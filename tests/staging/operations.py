@@ -91,7 +91,9 @@ def replace(deployment, rng):
 
 def operate(deployment, seconds):
     """Runs rounds of all operations in random order, and restarts the replicas that crashed."""
-    rng, end, remaining = deployment.random("operator"), time.monotonic() + seconds, []
+    rng = deployment.random("operator")
+    end = time.monotonic() + seconds
+    remaining = []
     while time.monotonic() < end:
         time.sleep(rng.uniform(1, 3))
         for replica in deployment.replicas:

@@ -47,7 +47,8 @@ def abandon_request(deployment, rng):
     replica = rng.choice(deployment.replicas)
     read = replica.request_head("reader", "GET", choose_page(deployment, rng))
     write = replica.request_head("oncall", "POST", "/api/v2/silences", length=100) + b'{"id":'
-    sent, patience_s = rng.choice([read, read, read[:30], write]), rng.uniform(0, 0.02)
+    sent = rng.choice([read, read, read[:30], write])
+    patience_s = rng.uniform(0, 0.02)
     with contextlib.suppress(OSError), replica.connect() as connection:
         connection.sendall(sent)
         time.sleep(patience_s)
@@ -68,8 +69,11 @@ def acknowledge_before_missed_scrapes(deployment, rng):
     hold unless a resolution was sent, and that of a client's alert in any case. An incident that
     nobody acknowledges must escalate, although the server repeats its resolution.
     """
-    replica, judge, wait = deployment.replicas[0], deployment.judge, deployment.ending.wait
-    lasting, server = deployment.incidents.lasting, rng.choice(["prometheus-0", "prometheus-1"])
+    replica = deployment.replicas[0]
+    judge = deployment.judge
+    wait = deployment.ending.wait
+    lasting = deployment.incidents.lasting
+    server = rng.choice(["prometheus-0", "prometheus-1"])
     with (
         lasting("pair", "oncall") as flapping,
         lasting("client", "oncall") as steady,

@@ -34,8 +34,12 @@ def is_running(pid):
 
 class Replica:
     def __init__(self, deployment, name):
-        self.deployment, self.judge, self.name = deployment, deployment.judge, name
-        self.port, self.gossip_port, self.grpc_port = free_port(), free_port(), free_port()
+        self.deployment = deployment
+        self.judge = deployment.judge
+        self.name = name
+        self.port = free_port()
+        self.gossip_port = free_port()
+        self.grpc_port = free_port()
         self.data = f"{deployment.directory}/{name}"
         self.process = None
         self.pod = Pod(self.data, deployment.cleanup) if deployment.mode == "pod" else None
@@ -53,7 +57,8 @@ class Replica:
 
     def stop(self):
         """Shuts the server down, which runs the leak checker, or reports that it has crashed."""
-        was_alive, pids = self.process.alive(), process_tree(self.process.pid)
+        was_alive = self.process.alive()
+        pids = process_tree(self.process.pid)
         code = self.process.stop(PATIENCE_S)
         if code is None:
             self.judge.fail("hang", "shutdown", self.process.output()[-1500:])

@@ -39,7 +39,9 @@ class Service:
     """
 
     def __init__(self, deployment, name, handle):
-        self.judge, self.rng, self.handle = deployment.judge, deployment.random(name), handle
+        self.judge = deployment.judge
+        self.rng = deployment.random(name)
+        self.handle = handle
         self.audit = deployment.audit
         self.state, self.connections = "healthy", set()
         self.port = free_port()
@@ -88,7 +90,8 @@ class HttpService(Service):
 
     def __init__(self, deployment, name, handle, protocol="http"):
         alpn = ["h2"] if protocol == "h2" else ["http/1.1"]
-        self.protocol, self.tls = protocol, server_tls(deployment.certificate, alpn=alpn)
+        self.protocol = protocol
+        self.tls = server_tls(deployment.certificate, alpn=alpn)
         super().__init__(deployment, name, handle)
         self.scheme = "http" if protocol == "http" else "https"
         self.url = f"{self.scheme}://{self.address}"
