@@ -11,194 +11,213 @@
 #include <math.h>
 #include <stdlib.h>
 
-struct shown {
+struct parsed_sample {
     struct labels labels;
-    double v;
+    double value;
     bool histogram;
     double count, sum;
     bool has_t;
     int64_t t;
 };
+
 struct meta {
     struct str family, help, unit, type;
 };
+
 struct parsed {
-    struct shown *samples;
+    struct parsed_sample *samples;
     size_t n, capacity;
-    struct meta *metas;
-    size_t metas_n, metas_capacity;
+    struct meta *metadata;
+    size_t metadata_count, metadata_capacity;
     size_t exemplars;
 };
 
-static struct meta *meta_of(struct parsed *p, struct arena *a, struct str family)
+static struct meta *find_or_add_metadata(struct parsed *parsed, struct arena *arena,
+                                         struct str family)
 {
-    for (size_t i = 0; i < p->metas_n; i++) {
-        if (str_eq(p->metas[i].family, family))
-            return &p->metas[i];
+    for (size_t i = 0; i < parsed->metadata_count; i++) {
+        if (str_eq(parsed->metadata[i].family, family))
+            return &parsed->metadata[i];
     }
-    if (p->metas_n == p->metas_capacity) {
-        p->metas_capacity = mem_grow(p->metas_capacity, p->metas_n + 1);
-        p->metas = mem_realloc_array(p->metas, p->metas_capacity, sizeof *p->metas);
-    }
-    struct meta *m = &p->metas[p->metas_n++];
-    *m = (struct meta){ arena_str(a, family), STR_EMPTY, STR_EMPTY, STR("unknown") };
-    return m;
+
+    MEM_RESERVE(parsed->metadata, parsed->metadata_capacity, parsed->metadata_count + 1);
+    struct meta *meta = &parsed->metadata[parsed->metadata_count++];
+    *meta = (struct meta){ .family = arena_str(arena, family),
+                           .help = STR_EMPTY,
+                           .unit = STR_EMPTY,
+                           .type = STR("unknown") };
+    return meta;
 }
 
-static bool take_series(struct expfmt_parser *p, struct arena *a, struct parsed *out,
-                        struct err *err)
+/* Adds the parser's current sample to out, with the checks that a scrape applies. */
+static bool add_sample(struct expfmt_parser *parser, struct arena *arena, struct parsed *out,
+                       struct err *err)
 {
     bool duplicate;
-    struct labels ls, el;
-    if (!expfmt_labels(p, a, &ls, &duplicate, err))
+    struct labels labels, exemplar_labels;
+    if (!expfmt_labels(parser, arena, &labels, &duplicate, err))
         return false;
     if (duplicate)
         return err_set(err, ERR_INVALID, "label name is not unique: invalid sample");
-    if (labels_get(ls, STR("__name__")).n == 0)
+    if (labels_get(labels, STR("__name__")).n == 0)
         return err_set(err, ERR_INVALID, "missing metric name");
-    for (bool more = p->has_exemplar; more; more = expfmt_next_exemplar(p)) {
-        if (!expfmt_exemplar(p, a, &el, err))
+
+    for (bool more = parser->has_exemplar; more; more = expfmt_next_exemplar(parser)) {
+        if (!expfmt_exemplar(parser, arena, &exemplar_labels, err))
             return false;
         out->exemplars++;
     }
+
     for (size_t i = 0; i < out->n; i++) {
-        if (labels_eq(out->samples[i].labels, ls) && !p->has_t && !out->samples[i].has_t)
+        if (labels_eq(out->samples[i].labels, labels) && !parser->has_t && !out->samples[i].has_t)
             return true; /* The first occurrence wins. */
     }
-    if (out->n == out->capacity) {
-        out->capacity = mem_grow(out->capacity, out->n + 1);
-        out->samples = mem_realloc_array(out->samples, out->capacity, sizeof *out->samples);
-    }
-    struct shown *s = &out->samples[out->n++];
-    *s =
-        (struct shown){ .labels = labels_copy(a, ls), .v = p->value, .has_t = p->has_t, .t = p->t };
-    if (p->h) {
-        s->histogram = true;
-        s->count = (double)p->h->count;
-        s->sum = p->h->sum;
-    } else if (p->fh) {
-        s->histogram = true;
-        s->count = p->fh->count;
-        s->sum = p->fh->sum;
+
+    MEM_RESERVE(out->samples, out->capacity, out->n + 1);
+    struct parsed_sample *sample = &out->samples[out->n++];
+    *sample = (struct parsed_sample){ .labels = labels_copy(arena, labels),
+                                      .value = parser->value,
+                                      .has_t = parser->has_t,
+                                      .t = parser->t };
+    if (parser->h) {
+        sample->histogram = true;
+        sample->count = (double)parser->h->count;
+        sample->sum = parser->h->sum;
+    } else if (parser->fh) {
+        sample->histogram = true;
+        sample->count = parser->fh->count;
+        sample->sum = parser->fh->sum;
     }
     return true;
 }
 
-static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struct arena *a,
+static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struct arena *arena,
                   struct parsed *out, struct err *err)
 {
-    struct expfmt_parser p = { 0 };
+    struct expfmt_parser parser = { 0 };
     enum expfmt_entry entry = EXPFMT_COMMENT;
     bool ok = true;
-    expfmt_parser_init(&p, syntax, body);
-    expfmt_parser_native(&p, native, false);
-    while (ok && (ok = expfmt_next(&p, &entry, err)) && entry != EXPFMT_END) {
+    expfmt_parser_init(&parser, syntax, body);
+    expfmt_parser_native(&parser, native, false);
+    while (ok && (ok = expfmt_next(&parser, &entry, err)) && entry != EXPFMT_END) {
         switch (entry) {
         case EXPFMT_SERIES:
         case EXPFMT_HISTOGRAM:
-            ok = take_series(&p, a, out, err);
+            ok = add_sample(&parser, arena, out, err);
             break;
         case EXPFMT_TYPE:
-            meta_of(out, a, p.family)->type = expfmt_type_text(p.type);
+            find_or_add_metadata(out, arena, parser.family)->type = expfmt_type_text(parser.type);
             break;
         case EXPFMT_HELP:
-            meta_of(out, a, p.family)->help = arena_str(a, p.meta);
+            find_or_add_metadata(out, arena, parser.family)->help = arena_str(arena, parser.meta);
             break;
         case EXPFMT_UNIT:
-            meta_of(out, a, p.family)->unit = arena_str(a, p.meta);
+            find_or_add_metadata(out, arena, parser.family)->unit = arena_str(arena, parser.meta);
             break;
         case EXPFMT_COMMENT:
         case EXPFMT_END:
             break;
         }
     }
-    expfmt_parser_deinit(&p);
+    expfmt_parser_deinit(&parser);
     return ok;
 }
 
-static bool same_number(const char *text, double v)
+static bool same_number(const char *text, double value)
 {
     double want = 0;
     if (!text || !num_parse_f64(str_c(text), &want, NULL))
         return false;
-    return (isnan(want) && isnan(v)) || (want == v && signbit(want) == signbit(v));
+    return (isnan(want) && isnan(value)) || (want == value && signbit(want) == signbit(value));
 }
 
 static bool same_labels(const json_t *want, struct labels got)
 {
     const char *name;
     json_t *value;
-    size_t n = 0;
+    size_t matched = 0;
     json_object_foreach ((json_t *)(uintptr_t)want, name, value) {
         const char *text = json_string_value(value);
         if (text[0] == '<')
             continue; /* This label comes from the target. */
-        if (!str_eq(labels_get(got, str_of(name, json_object_size(want) ? strlen(name) : 0)),
-                    cases_get_str(want, name)))
+        if (!str_eq(labels_get(got, str_c(name)), cases_get_str(want, name)))
             return false;
-        n++;
+        matched++;
     }
-    return n == got.n;
+    return matched == got.n;
 }
 
-static bool find_sample(const struct parsed *p, const json_t *want)
+/* Of a native histogram, only the count and the sum are compared. */
+static bool same_value(const json_t *want, const struct parsed_sample *got)
 {
-    const json_t *labels = json_object_get(want, "labels"), *h = json_object_get(want, "histogram");
-    const json_t *t = json_object_get(want, "timestamp_ms");
-    for (size_t i = 0; i < p->n; i++) {
-        const struct shown *s = &p->samples[i];
-        if (!same_labels(labels, s->labels))
+    const json_t *histogram = json_object_get(want, "histogram");
+    if (!histogram)
+        return same_number(json_string_value(json_object_get(want, "value")), got->value);
+    return got->histogram &&
+           same_number(json_string_value(json_object_get(histogram, "count")), got->count) &&
+           same_number(json_string_value(json_object_get(histogram, "sum")), got->sum);
+}
+
+static bool has_sample(const struct parsed *parsed, const json_t *want)
+{
+    const json_t *labels = json_object_get(want, "labels");
+    const json_t *timestamp = json_object_get(want, "timestamp_ms");
+    for (size_t i = 0; i < parsed->n; i++) {
+        const struct parsed_sample *sample = &parsed->samples[i];
+        if (!same_labels(labels, sample->labels))
             continue;
-        if (t && (!s->has_t || s->t != json_integer_value(t)))
+        if (timestamp && (!sample->has_t || sample->t != json_integer_value(timestamp)))
             continue;
-        if (h ? s->histogram &&
-                    same_number(json_string_value(json_object_get(h, "count")), s->count) &&
-                    same_number(json_string_value(json_object_get(h, "sum")), s->sum)
-              : same_number(json_string_value(json_object_get(want, "value")), s->v))
+        if (same_value(want, sample))
             return true;
     }
     return false;
 }
 
-static bool same_metadata(struct parsed *p, const json_t *want, const char **why)
+static bool same_metadata(struct parsed *parsed, const json_t *want, const char **differing_family)
 {
     for (size_t i = 0; i < json_array_size(want); i++) {
-        const json_t *w = json_array_get(want, i);
-        struct str family = cases_get_str(w, "metric");
+        const json_t *entry = json_array_get(want, i);
+        struct str family = cases_get_str(entry, "metric");
         bool found = false;
-        for (size_t k = 0; k < p->metas_n; k++) {
-            const struct meta *m = &p->metas[k];
-            found |= str_eq(m->family, family) && str_eq(m->type, cases_get_str(w, "type")) &&
-                     str_eq(m->help, cases_get_str(w, "help")) &&
-                     str_eq(m->unit, cases_get_str(w, "unit"));
+        for (size_t k = 0; k < parsed->metadata_count; k++) {
+            const struct meta *meta = &parsed->metadata[k];
+            found |= str_eq(meta->family, family) &&
+                     str_eq(meta->type, cases_get_str(entry, "type")) &&
+                     str_eq(meta->help, cases_get_str(entry, "help")) &&
+                     str_eq(meta->unit, cases_get_str(entry, "unit"));
         }
         if (!found) {
-            *why = json_string_value(json_object_get(w, "metric"));
+            *differing_family = json_string_value(json_object_get(entry, "metric"));
             return false;
         }
     }
     return true;
 }
 
-static const char *check(const json_t *c, struct parsed *p, bool ok, const struct err *err)
+/* Returns NULL if the result is the recorded one. */
+static const char *describe_difference(const json_t *test_case, struct parsed *parsed,
+                                       bool was_parsed, const struct err *err)
 {
-    const json_t *expected = json_object_get(c, "expected"),
+    const json_t *expected = json_object_get(test_case, "expected"),
                  *samples = json_object_get(expected, "samples");
     const char *why = NULL;
-    if (ok != json_is_true(json_object_get(expected, "ok")))
-        return ok ? "is taken, should fail" : err->text;
-    if (!ok)
+    if (was_parsed != json_is_true(json_object_get(expected, "ok")))
+        return was_parsed ? "is taken, should fail" : err->text;
+    if (!was_parsed)
         return NULL;
+
     for (size_t i = 0; i < json_array_size(samples); i++) {
-        if (!find_sample(p, json_array_get(samples, i)))
+        if (!has_sample(parsed, json_array_get(samples, i)))
             return "a sample is missing or differs";
     }
-    if (samples && p->n != json_array_size(samples))
+
+    if (samples && parsed->n != json_array_size(samples))
         return "another number of samples";
     const json_t *exemplars = json_object_get(expected, "exemplars");
-    if (exemplars && json_array_size(exemplars) > p->exemplars)
+    if (exemplars && json_array_size(exemplars) > parsed->exemplars)
         return "exemplars are missing";
-    if (!same_metadata(p, json_object_get(expected, "metadata"), &why))
+    if (!same_metadata(parsed, json_object_get(expected, "metadata"), &why))
         return why;
     return NULL;
 }
@@ -216,7 +235,7 @@ static bool syntax_of(struct str content_type, enum expfmt_syntax *syntax)
     return true;
 }
 
-static bool only_native(const json_t *config)
+static bool has_only_parser_options(const json_t *config)
 {
     return json_object_size(config) == 0 ||
            (json_object_size(config) == 1 &&
@@ -224,9 +243,9 @@ static bool only_native(const json_t *config)
 }
 
 /* Returns true if the case has labels that conflict with the target's labels. */
-static bool conflicts(const json_t *c)
+static bool has_label_conflict(const json_t *test_case)
 {
-    const json_t *samples = json_object_get(json_object_get(c, "expected"), "samples");
+    const json_t *samples = json_object_get(json_object_get(test_case, "expected"), "samples");
     for (size_t i = 0; i < json_array_size(samples); i++) {
         const char *name;
         json_t *value;
@@ -238,37 +257,39 @@ static bool conflicts(const json_t *c)
     return false;
 }
 
-static void run_case(const json_t *c, size_t line, void *arg)
+static void run_case(const json_t *test_case, size_t line, void *arg)
 {
     (void)line, (void)arg;
     enum expfmt_syntax syntax;
     struct buf name = { 0 }, body = { 0 };
     struct err err = { 0 };
-    struct arena a;
-    struct parsed p = { 0 };
-    const json_t *config = json_object_get(c, "scrape_config");
-    buf_printf(&name, "%.*s %.*s", STR_ARG(cases_get_str(c, "id")),
-               STR_ARG(cases_get_str(c, "note")));
-    if (!syntax_of(cases_get_str(c, "content_type"), &syntax) || !only_native(config) ||
-        conflicts(c) || cases_get_int(c, "http_status", 200) != 200 ||
-        json_object_get(c, "content_encoding")) {
+    struct arena arena;
+    struct parsed parsed = { 0 };
+    const json_t *config = json_object_get(test_case, "scrape_config");
+
+    buf_printf(&name, "%.*s %.*s", STR_ARG(cases_get_str(test_case, "id")),
+               STR_ARG(cases_get_str(test_case, "note")));
+    if (!syntax_of(cases_get_str(test_case, "content_type"), &syntax) ||
+        !has_only_parser_options(config) || has_label_conflict(test_case) ||
+        cases_get_int(test_case, "http_status", 200) != 200 ||
+        json_object_get(test_case, "content_encoding")) {
         /* The case is about HTTP or scrape options, not about the parser. */
     } else {
-        if (json_object_get(c, "body"))
-            buf_str(&body, cases_get_str(c, "body"));
-        else if (!base64_decode(cases_get_str(c, "body_b64"), BASE64_STD, &body))
+        if (json_object_get(test_case, "body"))
+            buf_str(&body, cases_get_str(test_case, "body"));
+        else if (!base64_decode(cases_get_str(test_case, "body_b64"), BASE64_STD, &body))
             cases_fail(name.p, "no base64");
-        arena_init(&a, ARENA_NO_LIMIT);
-        bool ok = parse(syntax, config != NULL, buf_view(&body), &a, &p, &err);
-        const char *why = check(c, &p, ok, &err);
+        arena_init(&arena, ARENA_NO_LIMIT);
+        bool ok = parse(syntax, config != NULL, buf_view(&body), &arena, &parsed, &err);
+        const char *why = describe_difference(test_case, &parsed, ok, &err);
         if (why)
             cases_fail(name.p, "%s", why);
         else
             cases_pass();
-        arena_deinit(&a);
+        arena_deinit(&arena);
     }
-    mem_free(p.samples);
-    mem_free(p.metas);
+    mem_free(parsed.samples);
+    mem_free(parsed.metadata);
     buf_deinit(&name);
     buf_deinit(&body);
 }

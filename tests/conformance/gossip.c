@@ -102,13 +102,13 @@ static bool same_bytes(const char *what, const struct buf *got, struct str want)
 /* Real peers send canonical bytes. Non-canonical messages from a test peer only have to decode. */
 static bool reencode = true;
 
-static bool check_node(const json_t *want, const struct msg_node *m)
+static bool check_node(const json_t *want, const struct msg_node *node)
 {
-    return same_ip(want, "Addr", str_of(m->addr.p, m->addr.n)) &&
-           same_int(want, "Incarnation", m->incarnation) &&
-           same_bin(want, "Meta", m->meta, m->meta_nil) && same_str(want, "Name", m->name) &&
-           same_int(want, "Port", m->port) && same_int(want, "State", m->state) &&
-           same_vsn(want, m->vsn);
+    return same_ip(want, "Addr", str_of(node->addr.p, node->addr.n)) &&
+           same_int(want, "Incarnation", node->incarnation) &&
+           same_bin(want, "Meta", node->meta, node->meta_nil) &&
+           same_str(want, "Name", node->name) && same_int(want, "Port", node->port) &&
+           same_int(want, "State", node->state) && same_vsn(want, node->vsn);
 }
 
 static bool check_parts(const json_t *want, struct str state)
@@ -134,19 +134,21 @@ static bool check_push_pull(struct str unit, const json_t *want)
     size_t at = 1, used;
     if (msg_push_pull_decode(str_from(unit, 1), &header, &used) != MSG_OK)
         return wrong("push/pull header");
+
     at += used;
     msg_push_pull_encode(&again, &header);
     bool ok = same_int(fields, "Nodes", header.nodes) &&
               same_int(fields, "UserStateLen", header.user_state_bytes) &&
               (header.join == cases_get_bool(fields, "Join", false) || wrong("Join"));
     for (size_t i = 0; ok && i < (size_t)header.nodes; i++) {
-        struct msg_node m;
-        ok = msg_node_decode(str_from(unit, at), &m, &used) == MSG_OK &&
-             check_node(json_array_get(nodes, i), &m);
+        struct msg_node node;
+        ok = msg_node_decode(str_from(unit, at), &node, &used) == MSG_OK &&
+             check_node(json_array_get(nodes, i), &node);
         at += used;
-        if (ok && m.vsn.n == VSN_BYTES)
-            msg_node_encode(&again, &m);
+        if (ok && node.vsn.n == VSN_BYTES)
+            msg_node_encode(&again, &node);
     }
+
     ok = ok &&
          ((int64_t)(unit.n - at) == header.user_state_bytes ||
           wrong("%zu bytes of state", unit.n - at)) &&
@@ -179,6 +181,7 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     struct str body = str_from(unit, 1);
     struct buf again = { 0 };
     bool ok;
+
     if (type >= ARRAY_LEN(names) || !str_eq(cases_get_str(want, "type"), str_c(names[type])))
         return wrong("type is %d", type);
     switch ((enum message_type)type) {
@@ -273,6 +276,7 @@ static bool check_compress(struct str unit, const json_t *want)
     struct err err;
     uint64_t algo;
     size_t used;
+
     if (msg_compress_decode(str_from(unit, 1), &algo, &packed, &used) != MSG_OK || algo != 0)
         return wrong("compress does not decode");
     bool ok = lzw_decode(packed, GOSSIP_STREAM_BYTES_MAX, &plain, &err) || wrong("LZW");
@@ -323,8 +327,8 @@ static struct packet_scratch scratch;
 
 static void collect(void *arg, uint8_t type, struct str body)
 {
-    struct packet_parts *p = arg;
-    packet_parts_add(p, type, body);
+    struct packet_parts *parts = arg;
+    packet_parts_add(parts, type, body);
 }
 
 static size_t count_leaves(const json_t *want)
@@ -389,6 +393,7 @@ static bool check_packet(struct str packet, const json_t *want)
         return wrong("does not open");
     if (!check_unit(plain, inner))
         return false;
+
     struct packet_parts parts = { 0 };
     struct packet_walk walk = { .scratch = &scratch, .visit = collect, .arg = &parts };
     packet_walk(&walk, plain);
@@ -480,14 +485,14 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
 /* ---- Streams ---- */
 
 /* Reads the stream in fragments of `step` bytes. */
-static enum stream_result read_stream(struct stream_reader *r, const struct seal *s,
+static enum stream_result read_stream(struct stream_reader *reader, const struct seal *seal,
                                       struct str bytes, size_t step, bool accepted)
 {
     enum stream_result result = STREAM_MORE;
-    *r = (struct stream_reader){ .accepted = accepted };
+    *reader = (struct stream_reader){ .accepted = accepted };
     for (size_t at = 0; at < bytes.n && result == STREAM_MORE; at += step) {
-        buf_str(&r->raw, str_sub(bytes, at, step));
-        while ((result = stream_read(r, s)) == STREAM_BUSY)
+        buf_str(&reader->raw, str_sub(bytes, at, step));
+        while ((result = stream_read(reader, seal)) == STREAM_BUSY)
             continue;
     }
     return result;
@@ -500,19 +505,19 @@ static bool check_stream(struct str bytes, const json_t *want, bool accepted)
     for (size_t i = 0; ok && i < ARRAY_LEN(steps); i++) {
         if (steps[i] < 100 && bytes.n > 20000)
             continue;
-        struct stream_reader r;
-        enum stream_result result = read_stream(&r, &plain_seal, bytes, steps[i], accepted);
+        struct stream_reader reader;
+        enum stream_result result = read_stream(&reader, &plain_seal, bytes, steps[i], accepted);
         const json_t *inner =
             json_object_get(want, "inner") ? json_object_get(want, "inner") : want;
-        ok = (result == STREAM_DONE && check_unit(r.body, inner)) ||
+        ok = (result == STREAM_DONE && check_unit(reader.body, inner)) ||
              wrong("not read in steps of %zu", steps[i]);
-        if (ok && i == 0 && r.unwrapped) {
+        if (ok && i == 0 && reader.unwrapped) {
             struct buf again = { 0 };
-            packet_seal_stream(&plain_seal, &scratch, &again, r.body, accepted);
+            packet_seal_stream(&plain_seal, &scratch, &again, reader.body, accepted);
             ok = !reencode || same_bytes("stream", &again, bytes);
             buf_deinit(&again);
         }
-        stream_reader_deinit(&r);
+        stream_reader_deinit(&reader);
     }
     return ok;
 }
@@ -551,18 +556,18 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
  * same reason. */
 static void check_rejection(const char *what, struct str request, const json_t *response)
 {
-    struct stream_reader r;
-    enum stream_result result = read_stream(&r, &plain_seal, request, SIZE_MAX / 2, true);
+    struct stream_reader reader;
+    enum stream_result result = read_stream(&reader, &plain_seal, request, SIZE_MAX / 2, true);
     const json_t *err = json_object_get(json_object_get(response, "inner"), "fields");
     struct str text = cases_get_str(err, "Error");
     if (text.p != NULL)
-        (void)((result == STREAM_OUTER && str_eq(str_c(r.why), text)) ||
+        (void)((result == STREAM_OUTER && str_eq(str_c(reader.why), text)) ||
                wrong("err is not \"%.*s\"", STR_ARG(text)));
     else
         (void)(result == STREAM_BAD || result == STREAM_MORE || result == STREAM_LABEL ||
                wrong("is taken"));
     outcome(what);
-    stream_reader_deinit(&r);
+    stream_reader_deinit(&reader);
 }
 
 static void run_streams(void)
@@ -609,16 +614,17 @@ static void run_large_state(void)
     bool ok = cases_read(path, &response);
     snprintf(path, sizeof path, "%spushpull-large.response.plain.bin", dir);
     if (ok && cases_read(path, &plain)) {
-        struct stream_reader r;
+        struct stream_reader reader;
         struct buf again = { 0 };
-        enum stream_result result = read_stream(&r, &plain_seal, buf_view(&response), 1460, false);
-        (void)((result == STREAM_DONE && str_eq(r.body, buf_view(&plain))) ||
+        enum stream_result result =
+            read_stream(&reader, &plain_seal, buf_view(&response), 1460, false);
+        (void)((result == STREAM_DONE && str_eq(reader.body, buf_view(&plain))) ||
                wrong("plain bytes differ"));
         packet_seal_stream(&plain_seal, &scratch, &again, buf_view(&plain), false);
         (void)same_bytes("large push/pull", &again, buf_view(&response));
         outcome("pushpull-large");
         buf_deinit(&again);
-        stream_reader_deinit(&r);
+        stream_reader_deinit(&reader);
     }
     buf_deinit(&response);
     buf_deinit(&plain);
@@ -658,6 +664,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
     size_t used = 0;
     const char *reason = "";
     char what[64];
+
     snprintf(what, sizeof what, "tls_frames:%zu", line);
     bool packet = str_eq(cases_get_str(value, "kind"), STR("PACKET"));
     if (!cases_unhex(cases_get_str(value, "hex"), &frame) ||
@@ -713,7 +720,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     struct gossip_keyring *ring = gossip_keyring_of(keys, 2, &err),
                           *second = gossip_keyring_of(swapped, 2, &err),
                           *alien = gossip_keyring_of(&keys[1], 1, &err);
-    struct seal s = { .label = label, .keyring = ring, .nonce = fixed_nonce };
+    struct seal seal = { .label = label, .keyring = ring, .nonce = fixed_nonce };
     struct buf unit = { 0 }, out = { 0 };
     struct str got;
     struct buf aad = { 0 };
@@ -732,42 +739,44 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
 
     /* Decryption must succeed with the correct key at any position in the keyring, and fail with a
      * wrong key or label. */
-    (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
+    (void)((packet_open(&seal, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
            wrong("packet does not open"));
-    s.keyring = second;
-    (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
+    seal.keyring = second;
+    (void)((packet_open(&seal, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
            wrong("packet does not open with the second key"));
-    s.keyring = alien;
-    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_CRYPT ||
+    seal.keyring = alien;
+    (void)(packet_open(&seal, &scratch, packet, &got) == UNSEAL_CRYPT ||
            wrong("packet opens with an alien key"));
-    s.keyring = ring;
-    (void)(packet_open(&s, &scratch, plain, &got) != UNSEAL_OK || wrong("a plain packet is taken"));
-    s.label = STR("other");
-    (void)(packet_open(&s, &scratch, packet, &got) == UNSEAL_LABEL ||
+    seal.keyring = ring;
+    (void)(packet_open(&seal, &scratch, plain, &got) != UNSEAL_OK ||
+           wrong("a plain packet is taken"));
+    seal.label = STR("other");
+    (void)(packet_open(&seal, &scratch, packet, &got) == UNSEAL_LABEL ||
            wrong("packet opens under another label"));
-    s.label = label;
+    seal.label = label;
 
-    struct stream_reader r;
-    enum stream_result result = read_stream(&r, &s, stream, 5, true);
-    (void)((result == STREAM_DONE || r.crypt_done) || wrong("stream does not open"));
-    (void)(str_eq(buf_view(&r.raw), plain) || wrong("stream opens to other bytes"));
-    stream_reader_deinit(&r);
-    s.keyring = alien;
-    (void)(read_stream(&r, &s, stream, 500, true) == STREAM_OUTER ||
+    struct stream_reader reader;
+    enum stream_result result = read_stream(&reader, &seal, stream, 5, true);
+    (void)((result == STREAM_DONE || reader.crypt_done) || wrong("stream does not open"));
+    (void)(str_eq(buf_view(&reader.raw), plain) || wrong("stream opens to other bytes"));
+    stream_reader_deinit(&reader);
+    seal.keyring = alien;
+    (void)(read_stream(&reader, &seal, stream, 500, true) == STREAM_OUTER ||
            wrong("stream opens with an alien key"));
-    stream_reader_deinit(&r);
+    stream_reader_deinit(&reader);
 
     /* Corruption must be detected in every byte except the version, which is not authenticated. */
-    s.keyring = ring;
+    seal.keyring = ring;
     for (size_t i = 0; i < packet.n; i++) {
         if (i == header)
             continue;
         buf_reset(&out);
         buf_str(&out, packet);
         out.p[i] = (char)(out.p[i] ^ 1);
-        (void)(packet_open(&s, &scratch, buf_view(&out), &got) != UNSEAL_OK ||
+        (void)(packet_open(&seal, &scratch, buf_view(&out), &got) != UNSEAL_OK ||
                wrong("damage at %zu is not seen", i));
     }
+
     buf_deinit(&unit);
     buf_deinit(&out);
     buf_deinit(&aad);
@@ -824,6 +833,7 @@ int main(void)
         snprintf(name, sizeof name, "%s", tcp[i]);
         cases_jsonl(tcp[i], run_tcp, name);
     }
+
     run_streams();
     cases_jsonl("gossip/streams/peer-packets.jsonl", run_peer_packet, NULL);
     cases_jsonl("gossip/lzw.jsonl", run_lzw, NULL);

@@ -15,19 +15,19 @@ static char *make_config(const json_t *rules)
     return text;
 }
 
-static struct labels read_labels(struct alert_fixture *w, const json_t *object)
+static struct labels read_labels(struct alert_fixture *fixture, const json_t *object)
 {
     size_t n = json_object_size(object), i = 0;
-    struct label *v = arena_alloc_array(&w->arena, n, sizeof *v);
+    struct label *v = arena_alloc_array(&fixture->arena, n, sizeof *v);
     const char *name;
     json_t *value;
     json_object_foreach ((json_t *)(uintptr_t)object, name, value)
-        v[i++] =
-            (struct label){ arena_str(&w->arena, str_c(name)), str_c(json_string_value(value)) };
+        v[i++] = (struct label){ arena_str(&fixture->arena, str_c(name)),
+                                 str_c(json_string_value(value)) };
     return labels_normalize(v, n);
 }
 
-static void post(struct alert_fixture *w, const json_t *alert)
+static void post(struct alert_fixture *fixture, const json_t *alert)
 {
     struct str ends = cases_get_str(alert, "ends");
     int64_t ends_ms = 300000;
@@ -36,18 +36,18 @@ static void post(struct alert_fixture *w, const json_t *alert)
     else if (ends.p && str_eq(ends, STR("later")))
         ends_ms = 600000;
     struct alert_spec spec = {
-        .labels = read_labels(w, json_object_get(alert, "labels")),
+        .labels = read_labels(fixture, json_object_get(alert, "labels")),
         .generator_url = STR_EMPTY,
-        .starts_at = alert_fixture_at(w, -1000),
-        .ends_at = alert_fixture_at(w, ends_ms),
-        .updated_at = alert_fixture_wall(w),
+        .starts_at = alert_fixture_at(fixture, -1000),
+        .ends_at = alert_fixture_at(fixture, ends_ms),
+        .updated_at = alert_fixture_wall(fixture),
     };
     struct dispatch_alert a = { .spec = &spec };
-    alert_fixture_step(
-        w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_fixture_step(fixture, &(struct dispatch_event){
+                                    .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
-static void add_silence(struct alert_fixture *w, const json_t *silence)
+static void add_silence(struct alert_fixture *fixture, const json_t *silence)
 {
     json_t *matchers = json_object_get(silence, "matchers"), *m;
     struct matcher v[16] = { 0 };
@@ -60,16 +60,17 @@ static void add_silence(struct alert_fixture *w, const json_t *silence)
     struct silence_spec spec = { .id = STR_EMPTY,
                                  .sets = &set,
                                  .sets_count = 1,
-                                 .starts_at = alert_fixture_wall(w),
-                                 .ends_at = alert_fixture_at(w, 3600000),
+                                 .starts_at = alert_fixture_wall(fixture),
+                                 .ends_at = alert_fixture_at(fixture, 3600000),
                                  .created_by = STR("x"),
                                  .comment = STR("x") };
     struct silence_changes changes;
     char id[SILENCE_ID_TEXT];
     struct err err = { 0 };
-    if (!silence_store_set(w->silences, alert_fixture_wall(w), &spec, &w->rng, id, &changes, &err))
+    if (!silence_store_set(fixture->silences, alert_fixture_wall(fixture), &spec, &fixture->rng, id,
+                           &changes, &err))
         cases_fail("silence", "%.*s", STR_ARG(err_text(&err)));
-    silence_store_apply(w->silences, &changes);
+    silence_store_apply(fixture->silences, &changes);
     silence_changes_deinit(&changes);
 }
 
@@ -99,32 +100,34 @@ static void run_case(const json_t *value, size_t line, void *arg)
     json_t *expected = json_object_get(value, "expected"), *item;
     if (!expected) /* The record is a remark, not a case. */
         return;
-    struct alert_fixture w;
-    alert_fixture_init(&w, 1);
+
+    struct alert_fixture fixture;
+    alert_fixture_init(&fixture, 1);
     char *config = make_config(json_object_get(value, "inhibit_rules"));
-    alert_fixture_configure(&w, config);
+    alert_fixture_configure(&fixture, config);
     size_t i;
     json_array_foreach (json_object_get(value, "alerts"), i, item)
-        post(&w, item);
+        post(&fixture, item);
     if (json_object_get(value, "silence"))
-        add_silence(&w, json_object_get(value, "silence"));
-    alert_fixture_run(&w, 10);
-    struct dispatch_view *v = dispatch_view(w.dispatcher, alert_fixture_wall(&w), false);
+        add_silence(&fixture, json_object_get(value, "silence"));
+    alert_fixture_run(&fixture, 10);
+    struct dispatch_view *view =
+        dispatch_view(fixture.dispatcher, alert_fixture_wall(&fixture), false);
     bool ok = true;
     json_array_foreach (expected, i, item) {
-        struct labels ls = read_labels(&w, json_object_get(item, "labels"));
+        struct labels ls = read_labels(&fixture, json_object_get(item, "labels"));
         const struct dispatch_alert_row *row = NULL;
-        for (size_t k = 0; k < v->alerts_count; k++)
-            if (v->alerts[k].alert->fp == labels_fingerprint(ls))
-                row = &v->alerts[k];
+        for (size_t k = 0; k < view->alerts_count; k++)
+            if (view->alerts[k].alert->fp == labels_fingerprint(ls))
+                row = &view->alerts[k];
         if (!row)
             cases_fail("inhibition", "%.*s: alert %zu is not there", STR_ARG(id), i);
         ok = ok && row && check_row(id, row, item);
     }
     if (ok)
         cases_pass();
-    dispatch_view_release(v);
-    alert_fixture_deinit(&w);
+    dispatch_view_release(view);
+    alert_fixture_deinit(&fixture);
     free(config);
 }
 

@@ -35,7 +35,7 @@ static bool no_file(void *arg, struct str path, struct buf *out, struct err *err
     return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
 }
 
-static const struct receiver_type *find_row(const char *yaml_key)
+static const struct receiver_type *find_receiver_type(const char *yaml_key)
 {
     for (size_t i = 0; i < RECEIVER_KINDS; i++)
         if (strcmp(receiver_types[i]->bind.title, yaml_key) == 0)
@@ -43,45 +43,46 @@ static const struct receiver_type *find_row(const char *yaml_key)
     return NULL;
 }
 
-static bool defaults(struct fixture *f, struct receiver_defaults *d, struct err *err)
+static bool init_defaults(struct fixture *f, struct receiver_defaults *defaults, struct err *err)
 {
-    struct binding b = { .arena = &f->arena };
-    *d = (struct receiver_defaults){ 0 };
-    bind_defaults(&b, &receiver_defaults_bind, d);
-    d->http_config = ARENA_NEW(&f->arena, struct http_client_config);
-    http_client_config_init(d->http_config);
-    return receiver_defaults_check(d, err);
+    struct binding binding = { .arena = &f->arena };
+    *defaults = (struct receiver_defaults){ 0 };
+    bind_defaults(&binding, &receiver_defaults_bind, defaults);
+    defaults->http_config = ARENA_NEW(&f->arena, struct http_client_config);
+    http_client_config_init(defaults->http_config);
+    return receiver_defaults_check(defaults, err);
 }
 
 /* Parses the JSON configuration as YAML. The result is allocated in the file's arena. */
-static void *bind_config(struct fixture *f, const struct receiver_type *row, const json_t *value,
+static void *bind_config(struct fixture *f, const struct receiver_type *type, const json_t *value,
                          struct err *err)
 {
-    struct receiver_defaults d;
-    struct binding b = { .arena = &f->arena };
+    struct receiver_defaults defaults;
+    struct binding binding = { .arena = &f->arena };
     char *text = json_dumps(value, JSON_ENCODE_ANY);
-    void *config = arena_alloc(&f->arena, row->bind.size);
-    bool ok = yaml_parse(&f->doc, arena_str(&f->arena, str_c(text)), err) && defaults(f, &d, err) &&
-              bind_document(&b, &row->bind, f->doc.root, config, err) &&
-              row->finish(config, &d, &f->arena, err);
+    void *config = arena_alloc(&f->arena, type->bind.size);
+    bool ok = yaml_parse(&f->doc, arena_str(&f->arena, str_c(text)), err) &&
+              init_defaults(f, &defaults, err) &&
+              bind_document(&binding, &type->bind, f->doc.root, config, err) &&
+              type->finish(config, &defaults, &f->arena, err);
     free(text);
-    if (ok && row->use)
-        row->use(config, &f->arena);
+    if (ok && type->use)
+        type->use(config, &f->arena);
     return ok ? config : NULL;
 }
 
 /* ---- notifications ---- */
 
-static struct labels read_labels(const json_t *object, struct label *v)
+static struct labels read_labels(const json_t *object, struct label *storage)
 {
-    size_t n = 0;
+    size_t count = 0;
     const char *key;
     json_t *value;
     json_object_foreach ((json_t *)(uintptr_t)object, key, value)
-        if (n < LABELS_MAX)
-            v[n++] = (struct label){ str_c(key),
-                                     str_of(json_string_value(value), json_string_length(value)) };
-    return labels_normalize(v, n);
+        if (count < LABELS_MAX)
+            storage[count++] = (struct label){ str_c(key), str_of(json_string_value(value),
+                                                                  json_string_length(value)) };
+    return labels_normalize(storage, count);
 }
 
 static struct notification_alert read_alert(const json_t *posted, struct wire_time now)
@@ -95,6 +96,7 @@ static struct notification_alert read_alert(const json_t *posted, struct wire_ti
     bool ok =
         rfc3339_parse(cases_get_str(posted, "startsAt"), &spec.starts_at, &spec.starts_offset_s) &&
         rfc3339_parse(cases_get_str(posted, "endsAt"), &spec.ends_at, &spec.ends_offset_s);
+
     ASSERT(ok);
     return (struct notification_alert){ .alert = alert_new(NULL, &spec),
                                         .ends_at = spec.ends_at,
@@ -102,31 +104,35 @@ static struct notification_alert read_alert(const json_t *posted, struct wire_ti
 }
 
 static struct notification *make_notification(const json_t *file, const json_t *phase,
-                                              size_t number, bool send_resolved,
+                                              size_t phase_index, bool send_resolved,
                                               struct wire_time now)
 {
     static const enum notify_reason reasons[] = { NOTIFY_REASON_FIRST, NOTIFY_REASON_SOME_RESOLVED,
                                                   NOTIFY_REASON_ALL_RESOLVED };
-    struct notification *n = notification_new();
+    struct notification *notification = notification_new();
     const json_t *posted = json_object_get(phase, "posted_alerts");
-    struct notification_alert *v = arena_alloc_array(&n->arena, json_array_size(posted), sizeof *v);
-    struct label *group = ARENA_NEW(&n->arena, struct label);
+    struct notification_alert *alerts =
+        arena_alloc_array(&notification->arena, json_array_size(posted), sizeof *alerts);
+    struct label *group = ARENA_NEW(&notification->arena, struct label);
+
     for (size_t i = 0; i < json_array_size(posted); i++) {
-        struct notification_alert a = read_alert(json_array_get(posted, i), now);
-        if (a.resolved && !send_resolved)
-            alert_release(a.alert);
+        struct notification_alert alert = read_alert(json_array_get(posted, i), now);
+        if (alert.resolved && !send_resolved)
+            alert_release(alert.alert);
         else
-            v[n->alerts_count++] = a;
+            alerts[notification->alerts_count++] = alert;
     }
+
     *group = (struct label){ STR("alertname"), STR("HighCPU") };
-    n->alerts = v;
-    n->receiver = arena_str(&n->arena, cases_get_str(file, "receiver"));
-    n->group_key = STR(GROUP_KEY);
-    n->group_labels = (struct labels){ group, 1 };
-    n->reason = reasons[number < 3 ? number : 2];
-    n->external_url = arena_str(&n->arena, cases_get_str(file, "external_url"));
-    n->now = now;
-    return n;
+    notification->alerts = alerts;
+    notification->receiver = arena_str(&notification->arena, cases_get_str(file, "receiver"));
+    notification->group_key = STR(GROUP_KEY);
+    notification->group_labels = (struct labels){ group, 1 };
+    notification->reason = reasons[phase_index < 3 ? phase_index : 2];
+    notification->external_url =
+        arena_str(&notification->arena, cases_get_str(file, "external_url"));
+    notification->now = now;
+    return notification;
 }
 
 /* ---- comparing ---- */
@@ -142,23 +148,25 @@ static bool is_newer(const char *key)
     return false;
 }
 
-static bool close_to(const struct fixture *f, const json_t *got, const json_t *want)
+/* Compares two JSON values, and allows for the changes since 0.25. */
+static bool same_json(const struct fixture *f, const json_t *got, const json_t *want)
 {
     const char *key;
     json_t *value;
     if (json_is_array(want) && json_is_array(got) &&
         json_array_size(want) == json_array_size(got)) {
         for (size_t i = 0; i < json_array_size(want); i++)
-            if (!close_to(f, json_array_get(got, i), json_array_get(want, i)))
+            if (!same_json(f, json_array_get(got, i), json_array_get(want, i)))
                 return false;
         return true;
     }
     if (!json_is_object(want) || !json_is_object(got))
         return json_equal(got, want);
+
     json_object_foreach ((json_t *)(uintptr_t)want, key, value) {
         /* Opsgenie's details are the same in both versions. */
         bool skip = f->recorded && is_newer(key) && !json_object_get(want, "alias");
-        if (!skip && !close_to(f, json_object_get(got, key), value))
+        if (!skip && !same_json(f, json_object_get(got, key), value))
             return false;
     }
     json_object_foreach ((json_t *)(uintptr_t)got, key, value)
@@ -168,34 +176,38 @@ static bool close_to(const struct fixture *f, const json_t *got, const json_t *w
 }
 
 /* Returns true if both strings have the same parameters. Empty parameters may be missing. */
-static bool same_params(struct arena *a, struct str got, struct str want)
+static bool same_params(struct arena *arena, struct str got, struct str want)
 {
-    struct http_params g, w;
-    http_params_parse(a, got, &g);
-    http_params_parse(a, want, &w);
-    for (size_t i = 0; i < w.n; i++)
-        if (!str_eq(http_param_get(&g, w.v[i].name), w.v[i].value))
+    struct http_params got_params, want_params;
+    http_params_parse(arena, got, &got_params);
+    http_params_parse(arena, want, &want_params);
+    for (size_t i = 0; i < want_params.n; i++)
+        if (!str_eq(http_param_get(&got_params, want_params.v[i].name), want_params.v[i].value))
             return false;
-    for (size_t i = 0; i < g.n; i++)
-        if (g.v[i].value.n > 0 && !http_param_has(&w, g.v[i].name))
+    for (size_t i = 0; i < got_params.n; i++)
+        if (got_params.v[i].value.n > 0 && !http_param_has(&want_params, got_params.v[i].name))
             return false;
     return true;
 }
 
-static bool same_url(struct fixture *f, const struct send_request *q, const json_t *want)
+static bool same_url(struct fixture *f, const struct send_request *request, const json_t *want)
 {
     struct http_url url;
     struct err err = { 0 };
     struct buf path = { 0 };
     struct str target = cases_get_str(want, "url"), connect = cases_get_str(want, "via_connect");
-    if (!http_url_parse(&f->arena, q->url, &url, &err))
+    if (!http_url_parse(&f->arena, request->url, &url, &err))
         return false;
-    size_t mark = str_find_byte(target, '?');
-    struct str want_path = str_sub(target, 0, mark == STR_NPOS ? target.n : mark);
+
+    size_t question_mark = str_find_byte(target, '?');
+    struct str want_path = str_sub(target, 0, question_mark == STR_NPOS ? target.n : question_mark);
     http_url_escaped_path(&path, &url);
-    bool ok = str_eq(buf_view(&path), want_path) &&
-              same_params(&f->arena, url.raw_query,
-                          mark == STR_NPOS ? STR_EMPTY : str_from(target, mark + 1));
+    bool ok =
+        str_eq(buf_view(&path), want_path) &&
+        same_params(&f->arena, url.raw_query,
+                    question_mark == STR_NPOS ? STR_EMPTY : str_from(target, question_mark + 1));
+
+    /* HTTPS requests were recorded through a proxy, and the others at capture.test. */
     struct str host =
         connect.p ? str_sub(connect, 0, connect.n - (sizeof ":443" - 1)) : STR("capture.test");
     ok = ok && str_eq(url.host, host) && str_eq(url.scheme, connect.p ? STR("https") : STR("http"));
@@ -203,16 +215,17 @@ static bool same_url(struct fixture *f, const struct send_request *q, const json
     return ok;
 }
 
-static struct str own_header(const struct send_request *q, struct str name)
+static struct str request_header(const struct send_request *request, struct str name)
 {
-    for (size_t i = 0; i < q->headers_count; i++)
-        if (str_eq_nocase(q->headers[i].name, name))
-            return q->headers[i].value;
+    for (size_t i = 0; i < request->headers_count; i++)
+        if (str_eq_nocase(request->headers[i].name, name))
+            return request->headers[i].value;
     return STR_EMPTY;
 }
 
 /* Compares headers, except those that the HTTP client adds itself. */
-static bool same_headers(const struct send_request *q, const json_t *want, const char **which)
+static bool same_headers(const struct send_request *request, const json_t *want,
+                         const char **differing_name)
 {
     for (size_t i = 0; i < json_array_size(want); i++) {
         const json_t *pair = json_array_get(want, i);
@@ -220,94 +233,99 @@ static bool same_headers(const struct send_request *q, const json_t *want, const
         struct str value = str_c(json_string_value(json_array_get(pair, 1)));
         bool by_client = strcmp(name, "Host") == 0 || strcmp(name, "User-Agent") == 0 ||
                          strcmp(name, "Content-Length") == 0 || strcmp(name, "X-Amz-Date") == 0;
-        bool by_config =
-            strcmp(name, "Authorization") == 0 &&
-            (q->http->basic_auth || q->http->authorization || str_starts(value, STR("AWS4-HMAC")));
-        *which = name;
-        if (!by_client && !by_config && !str_eq(own_header(q, str_c(name)), value))
+        bool by_config = strcmp(name, "Authorization") == 0 &&
+                         (request->http->basic_auth || request->http->authorization ||
+                          str_starts(value, STR("AWS4-HMAC")));
+        *differing_name = name;
+        if (!by_client && !by_config && !str_eq(request_header(request, str_c(name)), value))
             return false;
     }
     return true;
 }
 
-static bool same_body(struct fixture *f, const struct send_request *q, const json_t *want)
+static bool same_body(struct fixture *f, const struct send_request *request, const json_t *want)
 {
     json_error_t error;
     const json_t *value = json_object_get(want, "json");
     struct str body = cases_get_str(want, "body");
     if (value && !json_is_null(value)) {
-        json_t *got = json_loadb(q->body.p, q->body.n, 0, &error);
-        bool ok = got && close_to(f, got, value) && str_ends(q->body, STR("\n"));
+        json_t *got = json_loadb(request->body.p, request->body.n, 0, &error);
+        bool ok = got && same_json(f, got, value) && str_ends(request->body, STR("\n"));
         json_decref(got);
         return ok;
     }
     if (str_starts(body, STR("Action=")))
-        return same_params(&f->arena, q->body, body);
-    return !body.p || str_eq(q->body, body);
+        return same_params(&f->arena, request->body, body);
+    return !body.p || str_eq(request->body, body);
 }
 
-static void compare(struct fixture *f, const char *what, const struct send_request *q,
-                    const json_t *want)
+static void compare_request(struct fixture *f, const char *case_name,
+                            const struct send_request *request, const json_t *want)
 {
-    const char *which = "";
-    if (!str_eq(q->method, cases_get_str(want, "method")))
-        cases_fail(what, "method %.*s", STR_ARG(q->method));
-    else if (!same_url(f, q, want))
-        cases_fail(what, "url %.*s", STR_ARG(q->url));
-    else if (!same_headers(q, json_object_get(want, "headers"), &which))
-        cases_fail(what, "header %s: %.*s", which, STR_ARG(own_header(q, str_c(which))));
-    else if (!same_body(f, q, want))
-        cases_fail(what, "body %.*s", STR_ARG(q->body));
+    const char *differing_name = "";
+    if (!str_eq(request->method, cases_get_str(want, "method")))
+        cases_fail(case_name, "method %.*s", STR_ARG(request->method));
+    else if (!same_url(f, request, want))
+        cases_fail(case_name, "url %.*s", STR_ARG(request->url));
+    else if (!same_headers(request, json_object_get(want, "headers"), &differing_name))
+        cases_fail(case_name, "header %s: %.*s", differing_name,
+                   STR_ARG(request_header(request, str_c(differing_name))));
+    else if (!same_body(f, request, want))
+        cases_fail(case_name, "body %.*s", STR_ARG(request->body));
     else
         cases_pass();
 }
 
 /* ---- mail ---- */
 
-/* Email messages are normalized before comparison. The ID, date and boundary are removed, headers
- * are sorted, and SMTP dot-stuffing is undone. The default HTML body is removed, because its layout
- * changed since 0.25. */
-static int line_order(const void *a, const void *b)
+static struct str replace_all(struct arena *arena, struct str text, struct str from, const char *to)
 {
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
+    struct buf out = { 0 };
+    for (size_t at = str_find(text, from); at != STR_NPOS; at = str_find(text, from)) {
+        buf_append(&out, text.p, at);
+        buf_c(&out, to);
+        text = str_from(text, at + from.n);
+    }
+    buf_str(&out, text);
+    return arena_str_take(arena, &out);
 }
 
-static struct str normal_message(struct arena *a, struct str s, bool on_wire)
+/* Appends the header lines in sorted order, without the date and the message ID. */
+static void write_stable_headers(struct buf *out, struct str headers)
 {
-    struct buf b = { 0 }, out = { 0 };
-    struct str lines[64];
-    size_t n = 0, at = str_find(s, STR("boundary="));
-    struct str boundary = str_sub(s, at + 9, 60);
-    struct str rest = s;
-    for (size_t i; (i = str_find(rest, boundary)) != STR_NPOS;
-         rest = str_from(rest, i + boundary.n)) {
-        buf_append(&b, rest.p, i);
-        buf_c(&b, "BOUNDARY");
-    }
-    buf_str(&b, rest);
-    struct str all = arena_str(a, buf_view(&b));
-    size_t head = str_find(all, STR("\r\n\r\n"));
-    struct str headers = str_sub(all, 0, head), line;
-    while (str_split(&headers, '\n', &line))
-        if (n < ARRAY_LEN(lines) && !str_starts(line, STR("Date: ")) &&
-            !str_contains(line, STR(".example>")) && !str_contains(line, STR("@host>")))
-            lines[n++] = str_trim(line);
-    qsort(lines, n, sizeof lines[0], line_order);
-    for (size_t i = 0; i < n; i++) {
-        buf_str(&out, lines[i]);
-        buf_byte(&out, '\n');
+    struct str lines[64], line;
+    size_t count = 0;
+    while (count < ARRAY_LEN(lines) && str_split(&headers, '\n', &line)) {
+        const bool is_id =
+            str_contains(line, STR(".example>")) || str_contains(line, STR("@host>"));
+        if (!is_id && !str_starts(line, STR("Date: ")))
+            lines[count++] = str_trim(line);
     }
 
-    /* templates.c compares the HTML body. */
-    struct str body = str_trim(str_sub(all, head, str_find(str_from(all, head), STR("<!DOCTYPE"))));
-    for (size_t i; on_wire && (i = str_find(body, STR("\r\n.."))) != STR_NPOS;
-         body = str_from(body, i + 4))
-        buf_append(&out, body.p, i + 3);
+    str_sort(lines, count);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(out, "%.*s\n", STR_ARG(lines[i]));
+}
+
+/* Removes the parts of an email that differ between runs or versions. */
+static struct str normalize_email(struct arena *arena, struct str message, bool is_dot_stuffed)
+{
+    enum { BOUNDARY_LENGTH = 60 };
+    const size_t boundary_start = str_find(message, STR("boundary=")) + strlen("boundary=");
+    const struct str boundary = str_sub(message, boundary_start, BOUNDARY_LENGTH);
+    message = replace_all(arena, message, boundary, "BOUNDARY");
+
+    /* The layout of the HTML part has changed since 0.25. templates.c compares it. */
+    const size_t headers_end = str_find(message, STR("\r\n\r\n"));
+    struct str body = str_from(message, headers_end);
+    body = str_trim(str_sub(body, 0, str_find(body, STR("<!DOCTYPE"))));
+    if (is_dot_stuffed)
+        body = replace_all(arena, body, STR("\r\n.."), "\r\n.");
+
+    struct buf out = { 0 };
+    write_stable_headers(&out, str_sub(message, 0, headers_end));
     buf_str(&out, body);
-    struct str r = arena_str(a, buf_view(&out));
-    buf_deinit(&b);
-    buf_deinit(&out);
-    return r;
+    return arena_str_take(arena, &out);
 }
 
 static bool has_line(const json_t *dialogue, struct str line)
@@ -318,16 +336,17 @@ static bool has_line(const json_t *dialogue, struct str line)
     return false;
 }
 
-static void compare_mail(struct fixture *f, const char *what, const struct smtp_job *job,
+static void compare_mail(struct fixture *f, const char *case_name, const struct smtp_job *job,
                          const json_t *want)
 {
     struct smtp_job rendered = *job;
     struct err err = { 0 };
     const json_t *dialogue = json_object_get(want, "dialogue");
     if (!job->render(job->render_arg, &rendered, &err)) {
-        cases_fail(what, "%s", err.text);
+        cases_fail(case_name, "%s", err.text);
         return;
     }
+
     bool ok =
         has_line(dialogue, arena_printf(&f->arena, "C: EHLO %.*s", STR_ARG(job->hello))) &&
         has_line(dialogue, arena_printf(&f->arena, "C: MAIL FROM:<%.*s>", STR_ARG(rendered.from)));
@@ -335,145 +354,150 @@ static void compare_mail(struct fixture *f, const char *what, const struct smtp_
         ok = ok && has_line(dialogue,
                             arena_printf(&f->arena, "C: RCPT TO:<%.*s>", STR_ARG(rendered.to[i])));
     if (!ok)
-        cases_fail(what, "the envelope differs");
+        cases_fail(case_name, "the envelope differs");
     else
-        cases_check_str(what, normal_message(&f->arena, rendered.message, false),
-                        normal_message(&f->arena, cases_get_str(want, "message"), true));
+        cases_check_str(
+            case_name, normalize_email(&f->arena, rendered.message, /*is_dot_stuffed=*/false),
+            normalize_email(&f->arena, cases_get_str(want, "message"), /*is_dot_stuffed=*/true));
 }
 
 /* ---- driving ---- */
 
 /* Returns a success response for cases that do not record one. */
-static struct str good_response(const struct receiver_type *row, int step)
+static struct str good_response(const struct receiver_type *type, bool is_token_request)
 {
-    if (row == &wechat_type)
-        return step == 0 ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}")
-                         : STR("{\"errcode\":0}");
-    if (row == &slack_type)
+    if (type == &wechat_type)
+        return is_token_request ? STR("{\"errcode\":0,\"access_token\":\"TOKEN123\"}")
+                                : STR("{\"errcode\":0}");
+    if (type == &slack_type)
         return STR("ok");
-    if (row == &telegram_type)
+    if (type == &telegram_type)
         return STR("{\"ok\":true,\"result\":{}}");
-    return row == &rocketchat_type ? STR("{\"success\":true}") : STR_EMPTY;
+    return type == &rocketchat_type ? STR("{\"success\":true}") : STR_EMPTY;
 }
 
-static struct send_response *respond_of(struct fixture *f, const struct receiver_type *row,
-                                        int step, const json_t *want)
+static struct send_response *make_response(struct fixture *f, const struct receiver_type *type,
+                                           bool is_token_request, const json_t *want)
 {
-    struct send_response *res = ARENA_NEW(&f->arena, struct send_response);
-    const json_t *response = json_object_get(want, "server_answer");
-    res->arrived = true;
-    res->status = 200;
-    res->body = good_response(row, step);
-    if (response) {
-        char *text = json_dumps(response, JSON_ENCODE_ANY);
-        res->body = arena_str(&f->arena, str_c(text));
+    struct send_response *response = ARENA_NEW(&f->arena, struct send_response);
+    const json_t *recorded = json_object_get(want, "server_answer");
+    response->arrived = true;
+    response->status = 200;
+    response->body = good_response(type, is_token_request);
+    if (recorded) {
+        char *text = json_dumps(recorded, JSON_ENCODE_ANY);
+        response->body = arena_str(&f->arena, str_c(text));
         free(text);
     }
-    return res;
+    return response;
 }
 
-static void run_requests(struct fixture *f, const char *what, struct send_attempt *at,
-                         const json_t *wants)
+/* Runs an attempt, compares each of its requests with the recorded one, and responds to it. */
+static void run_requests(struct fixture *f, const char *case_name, struct send_attempt *attempt,
+                         const json_t *recorded)
 {
-    struct send_error why = { 0 };
-    struct send_request next = { 0 };
-    enum send_outcome outcome = at->type->step(at, NULL, &next, &why);
+    struct send_error error = { 0 };
+    struct send_request request = { 0 };
+    enum send_outcome outcome = attempt->type->step(attempt, NULL, &request, &error);
     char name[256];
-    for (size_t i = 0; i < json_array_size(wants); i++) {
-        const json_t *want = json_array_get(wants, i);
-        snprintf(name, sizeof name, "%s request %zu", what, i);
+    for (size_t i = 0; i < json_array_size(recorded); i++) {
+        const json_t *want = json_array_get(recorded, i);
+        snprintf(name, sizeof name, "%s request %zu", case_name, i);
         if (outcome != SEND_REQUEST) {
-            cases_fail(name, "no request: verdict %d, %s", (int)outcome, why.err.text);
+            cases_fail(name, "no request: verdict %d, %s", (int)outcome, error.err.text);
             return;
         }
-        compare(f, name, &next, want);
-        bool token = str_contains(next.url, STR("gettoken"));
-        struct send_response *res = respond_of(f, at->type, token ? 0 : 1, want);
-        next = (struct send_request){ 0 };
-        outcome = at->type->step(at, res, &next, &why);
+        compare_request(f, name, &request, want);
+        bool is_token_request = str_contains(request.url, STR("gettoken"));
+        struct send_response *response = make_response(f, attempt->type, is_token_request, want);
+        request = (struct send_request){ 0 };
+        outcome = attempt->type->step(attempt, response, &request, &error);
     }
+
     if (outcome != SEND_DONE)
-        cases_fail(what, "verdict %d at the end, %s %.*s", (int)outcome, why.err.text,
-                   STR_ARG(next.url));
+        cases_fail(case_name, "verdict %d at the end, %s %.*s", (int)outcome, error.err.text,
+                   STR_ARG(request.url));
 }
 
-static void run_mail(struct fixture *f, const char *what, struct send_attempt *at,
-                     const json_t *wants)
+static void run_mail(struct fixture *f, const char *case_name, struct send_attempt *attempt,
+                     const json_t *recorded)
 {
-    struct send_error why = { 0 };
-    struct send_request next = { 0 };
-    enum send_outcome outcome = at->type->step(at, NULL, &next, &why);
-    if (outcome != SEND_REQUEST || !next.smtp)
-        cases_fail(what, "verdict %d, %s", (int)outcome, why.err.text);
+    struct send_error error = { 0 };
+    struct send_request request = { 0 };
+    enum send_outcome outcome = attempt->type->step(attempt, NULL, &request, &error);
+    if (outcome != SEND_REQUEST || !request.smtp)
+        cases_fail(case_name, "verdict %d, %s", (int)outcome, error.err.text);
     else
-        compare_mail(f, what, next.smtp, json_array_get(wants, 0));
+        compare_mail(f, case_name, request.smtp, json_array_get(recorded, 0));
 }
 
-static void run_phase(struct fixture *f, const json_t *file, const struct receiver_type *row,
-                      const void *config, size_t number)
+static void run_phase(struct fixture *f, const json_t *file, const struct receiver_type *type,
+                      const void *config, size_t phase_index)
 {
-    const json_t *phase = json_array_get(json_object_get(file, "phases"), number);
+    const json_t *phase = json_array_get(json_object_get(file, "phases"), phase_index);
     const json_t *requests = json_object_get(phase, "requests"),
                  *mails = json_object_get(phase, "smtp");
-    const json_t *wants = requests ? requests : mails;
+    const json_t *recorded = requests ? requests : mails;
     const struct receiver_common *common = config;
     struct wire_time now = { 1795372052, 405422032 };
-    struct notification *n = make_notification(file, phase, number, common->send_resolved, now);
-    char what[200];
-    snprintf(what, sizeof what, "%s %s", f->file,
+    struct notification *notification =
+        make_notification(file, phase, phase_index, common->send_resolved, now);
+    char case_name[200];
+
+    snprintf(case_name, sizeof case_name, "%s %s", f->file,
              json_string_value(json_object_get(phase, "phase")));
     struct receiver_env env = { .templates = f->set,
                                 .hostname = STR("host"),
                                 .read_file = no_file };
-    struct send_attempt at = { .env = &env,
-                               .type = row,
-                               .config = config,
-                               .notification = n,
-                               .now = now,
-                               .renderer = f->renderer,
-                               .arena = &f->arena,
-                               .cache = f->cache };
+    struct send_attempt attempt = { .env = &env,
+                                    .type = type,
+                                    .config = config,
+                                    .notification = notification,
+                                    .now = now,
+                                    .renderer = f->renderer,
+                                    .arena = &f->arena,
+                                    .cache = f->cache };
 
     /* The pipeline sends no request when there are no alerts to notify. */
-    if (n->alerts_count == 0 || json_array_size(wants) == 0) {
-        if (n->alerts_count == 0 && json_array_size(wants) == 0)
+    if (notification->alerts_count == 0 || json_array_size(recorded) == 0) {
+        if (notification->alerts_count == 0 && json_array_size(recorded) == 0)
             cases_pass();
-        else if (json_array_size(wants) > 0)
-            cases_fail(what, "requests are expected, no alerts are passed");
+        else if (json_array_size(recorded) > 0)
+            cases_fail(case_name, "requests are expected, no alerts are passed");
     } else if (mails) {
-        run_mail(f, what, &at, mails);
+        run_mail(f, case_name, &attempt, mails);
     } else {
-        run_requests(f, what, &at, requests);
+        run_requests(f, case_name, &attempt, requests);
     }
-    notification_release(n);
+    notification_release(notification);
 }
 
 static void run_file(const char *path, void *arg)
 {
     struct fixture *f = arg;
-    size_t n = strlen(path);
-    if (n < 5 || strcmp(path + n - 5, ".json") != 0)
+    if (!str_ends(str_c(path), STR(".json")))
         return;
+
     json_t *file = cases_json(path);
     const json_t *phases = file ? json_object_get(file, "phases") : NULL;
     const char *key =
         phases ? json_object_iter_key(json_object_iter(json_object_get(file, "receiver_config")))
                : NULL;
-    const struct receiver_type *row = key ? find_row(key) : NULL;
-    if (row) {
+    const struct receiver_type *type = key ? find_receiver_type(key) : NULL;
+    if (type) {
         struct err err = { 0 };
         arena_init(&f->arena, ARENA_NO_LIMIT);
         f->file = path;
         f->recorded = strstr(path, "/derived/") == NULL;
         f->cache = send_cache_new();
         const void *config = bind_config(
-            f, row,
+            f, type,
             json_array_get(json_object_get(json_object_get(file, "receiver_config"), key), 0),
             &err);
         if (!config)
             cases_fail(path, "configuration: %s", err.text);
         for (size_t i = 0; config && i < json_array_size(phases); i++)
-            run_phase(f, file, row, config, i);
+            run_phase(f, file, type, config, i);
         send_cache_free(f->cache);
         yaml_doc_deinit(&f->doc);
         arena_deinit(&f->arena);

@@ -16,47 +16,52 @@
 #define ABSOLUTE       1e-14
 
 /* Loads one line: a series up to its closing brace, a value, and a time in seconds. */
-static bool load_line(struct arena *a, struct appender *ap, struct str line)
+static bool load_line(struct arena *arena, struct appender *appender, struct str line)
 {
     size_t end = str_rfind_byte(line, '}');
-    struct labels ls;
+    struct labels labels;
     struct err err = { 0 };
-    double v, t;
+    double value, seconds;
     series_ref ref = 0;
     end = end == STR_NPOS ? str_find_byte(line, ' ') : end + 1;
-    struct str rest = str_trim(str_from(line, end)), value;
-    if (!str_split(&rest, ' ', &value) || !promql_parse_metric(a, str_sub(line, 0, end), &ls, &err))
+    struct str rest = str_trim(str_from(line, end)), value_text;
+    if (!str_split(&rest, ' ', &value_text) ||
+        !promql_parse_metric(arena, str_sub(line, 0, end), &labels, &err))
         return false;
-    bool range;
-    if ((!num_parse_f64(value, &v, &range) && !range) || !num_parse_f64(str_trim(rest), &t, NULL))
+
+    bool is_out_of_range;
+    if ((!num_parse_f64(value_text, &value, &is_out_of_range) && !is_out_of_range) ||
+        !num_parse_f64(str_trim(rest), &seconds, NULL))
         return false;
-    return append_sample(ap, &ref, &ls, (int64_t)llround(t * 1000), isnan(v) ? normal_nan() : v) ==
-           APPEND_OK;
+    return append_sample(appender, &ref, &labels, (int64_t)llround(seconds * 1000),
+                         isnan(value) ? normal_nan() : value) == APPEND_OK;
 }
 
-static bool load(struct storage *st)
+static bool load_samples(struct storage *storage)
 {
     struct buf packed = { 0 }, text = { 0 };
     struct err err = { 0 };
-    struct appender *ap;
-    struct arena a;
+    struct appender *appender;
+    struct arena arena;
     if (!cases_read("promql/differential/data.om.gz", &packed))
         return false;
+
     bool ok = gzip_decode(buf_view(&packed), DATA_BYTES_MAX, &text, &err) &&
-              storage_appender(st, NULL, &ap, &err);
+              storage_appender(storage, NULL, &appender, &err);
     struct str rest = buf_view(&text), line;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     while (ok && str_split(&rest, '\n', &line)) {
         if (line.n == 0 || line.p[0] == '#')
             continue;
-        if (!load_line(&a, ap, line)) {
+        if (!load_line(&arena, appender, line)) {
             cases_fail("data.om.gz", "cannot load %.*s", STR_ARG(line));
             ok = false;
         }
-        arena_reset(&a);
+        arena_reset(&arena);
     }
-    ok = ok && append_commit(ap, &err);
-    arena_deinit(&a);
+
+    ok = ok && append_commit(appender, &err);
+    arena_deinit(&arena);
     buf_deinit(&packed);
     buf_deinit(&text);
     return ok;
@@ -64,15 +69,27 @@ static bool load(struct storage *st)
 
 /* ---- comparing ---- */
 
-static double number_of(const json_t *v)
+struct tolerance {
+    double relative, absolute;
+};
+
+/* The API writes a point as [seconds, "value"]. */
+static int64_t point_time_ms(const json_t *point)
 {
-    double x = NAN;
-    bool range;
-    if (json_is_string(v))
-        (void)!num_parse_f64(str_c(json_string_value(v)), &x, &range);
-    return x;
+    return llround(json_number_value(json_array_get(point, 0)) * 1000);
 }
-static bool values_fit(double want, double got, double rel, double abs)
+
+static double point_value(const json_t *point)
+{
+    const char *text = json_string_value(json_array_get(point, 1));
+    double value = NAN;
+    bool is_out_of_range;
+    if (text)
+        (void)!num_parse_f64(str_c(text), &value, &is_out_of_range);
+    return value;
+}
+
+static bool values_match(double want, double got, struct tolerance tolerance)
 {
     if (isnan(want) || isnan(got))
         return isnan(want) && isnan(got);
@@ -80,56 +97,79 @@ static bool values_fit(double want, double got, double rel, double abs)
         return true;
     if (isinf(want) || isinf(got))
         return false;
-    double d = fabs(want - got), m = fabs(want) > fabs(got) ? fabs(want) : fabs(got);
-    return d <= abs || d <= rel * m;
+
+    const double difference = fabs(want - got);
+    const double magnitude = fmax(fabs(want), fabs(got));
+    return difference <= tolerance.absolute || difference <= tolerance.relative * magnitude;
 }
-static bool points_fit(const json_t *want, const json_t *got, double rel, double abs)
+
+static bool points_match(const json_t *want, const json_t *got, struct tolerance tolerance)
 {
-    return llround(json_number_value(json_array_get(want, 0)) * 1000) ==
-               llround(json_number_value(json_array_get(got, 0)) * 1000) &&
-           values_fit(number_of(json_array_get(want, 1)), number_of(json_array_get(got, 1)), rel,
-                      abs);
+    return point_time_ms(want) == point_time_ms(got) &&
+           values_match(point_value(want), point_value(got), tolerance);
 }
-static bool series_fit(const json_t *want, const json_t *got, double rel, double abs)
+
+/* A series has a "value" in a vector, and "values" in a matrix. */
+static bool series_match(const json_t *want, const json_t *got, struct tolerance tolerance)
 {
-    const json_t *wv = json_object_get(want, "value"), *ws = json_object_get(want, "values");
-    const json_t *gv = json_object_get(got, "value"), *gs = json_object_get(got, "values");
-    if (wv)
-        return gv && points_fit(wv, gv, rel, abs);
-    if (json_array_size(ws) != json_array_size(gs))
+    const json_t *want_point = json_object_get(want, "value");
+    const json_t *got_point = json_object_get(got, "value");
+    if (want_point)
+        return got_point && points_match(want_point, got_point, tolerance);
+
+    const json_t *want_points = json_object_get(want, "values");
+    const json_t *got_points = json_object_get(got, "values");
+    if (json_array_size(want_points) != json_array_size(got_points))
         return false;
-    for (size_t i = 0; i < json_array_size(ws); i++)
-        if (!points_fit(json_array_get(ws, i), json_array_get(gs, i), rel, abs))
+    for (size_t i = 0; i < json_array_size(want_points); i++)
+        if (!points_match(json_array_get(want_points, i), json_array_get(got_points, i), tolerance))
             return false;
     return true;
 }
 
-static const char *differs(const json_t *record, const json_t *want, const json_t *got)
+static bool have_same_labels(const json_t *series, const json_t *other)
 {
-    double rel = json_number_value(json_object_get(record, "rel_tol")),
-           abs = json_number_value(json_object_get(record, "abs_tol"));
-    rel = rel > RELATIVE ? rel : RELATIVE;
-    abs = abs > ABSOLUTE ? abs : ABSOLUTE;
-    const json_t *w = json_object_get(want, "result"), *g = json_object_get(got, "result");
-    struct str type = cases_get_str(want, "resultType");
-    if (!str_eq(type, cases_get_str(got, "resultType")))
+    return json_equal(json_object_get(series, "metric"), json_object_get(other, "metric"));
+}
+
+static const json_t *find_by_labels(const json_t *result, const json_t *series)
+{
+    for (size_t i = 0; i < json_array_size(result); i++)
+        if (have_same_labels(series, json_array_get(result, i)))
+            return json_array_get(result, i);
+    return NULL;
+}
+
+/* Compares the "data" objects of two responses. Returns NULL if they match. */
+static const char *describe_difference(const json_t *record, const json_t *want_data,
+                                       const json_t *got_data)
+{
+    const struct tolerance tolerance = {
+        .relative = fmax(json_number_value(json_object_get(record, "rel_tol")), RELATIVE),
+        .absolute = fmax(json_number_value(json_object_get(record, "abs_tol")), ABSOLUTE),
+    };
+    const json_t *want = json_object_get(want_data, "result");
+    const json_t *got = json_object_get(got_data, "result");
+
+    const struct str type = cases_get_str(want_data, "resultType");
+    if (!str_eq(type, cases_get_str(got_data, "resultType")))
         return "another type";
     if (str_eq(type, STR("scalar")))
-        return points_fit(w, g, rel, abs) ? NULL : "another scalar";
+        return points_match(want, got, tolerance) ? NULL : "another scalar";
     if (str_eq(type, STR("string")))
-        return json_equal(json_array_get(w, 1), json_array_get(g, 1)) ? NULL : "another string";
-    if (json_array_size(w) != json_array_size(g))
+        return json_equal(json_array_get(want, 1), json_array_get(got, 1)) ? NULL
+                                                                           : "another string";
+    if (json_array_size(want) != json_array_size(got))
         return "another number of series";
-    bool ordered = cases_get_bool(record, "ordered", false);
-    for (size_t i = 0; i < json_array_size(w); i++) {
-        const json_t *ws = json_array_get(w, i), *gs = NULL;
-        for (size_t k = 0; k < json_array_size(g) && !gs; k++)
-            if (json_equal(json_object_get(ws, "metric"),
-                           json_object_get(json_array_get(g, k), "metric")))
-                gs = !ordered || k == i ? json_array_get(g, k) : NULL;
-        if (!gs)
+
+    const bool ordered = cases_get_bool(record, "ordered", false);
+    for (size_t i = 0; i < json_array_size(want); i++) {
+        const json_t *want_series = json_array_get(want, i);
+        const json_t *got_series =
+            ordered ? json_array_get(got, i) : find_by_labels(got, want_series);
+        if (!got_series || !have_same_labels(want_series, got_series))
             return ordered ? "a series is missing or in another place" : "a series is missing";
-        if (!series_fit(ws, gs, rel, abs))
+        if (!series_match(want_series, got_series, tolerance))
             return "a value differs";
     }
     return NULL;
@@ -137,94 +177,103 @@ static const char *differs(const json_t *record, const json_t *want, const json_
 
 /* ---- running ---- */
 
-static void add_param(struct buf *q, const json_t *record, const char *key)
+/* Appends a member of the record, if it is present, as a percent-encoded query parameter. */
+static void add_param(struct buf *query, const json_t *record, const char *key)
 {
-    struct str v = cases_get_str(record, key);
-    if (!v.p)
+    struct str value = cases_get_str(record, key);
+    if (!value.p)
         return;
-    buf_printf(q, "%s%s=", q->n ? "&" : "", key);
-    for (size_t i = 0; i < v.n; i++)
-        buf_printf(q, "%%%02X", (unsigned)(unsigned char)v.p[i]);
+    buf_printf(query, "%s%s=", query->n ? "&" : "", key);
+    for (size_t i = 0; i < value.n; i++)
+        buf_printf(query, "%%%02X", (unsigned)(unsigned char)value.p[i]);
 }
 
-static void run_at_once(void *arg, struct api_call *c)
+static void run_at_once(void *arg, struct api_call *call)
 {
     (void)arg;
-    api_v1_work(c);
+    api_v1_work(call);
 }
 
-static void finish(struct api_call *c)
+static void finish(struct api_call *call)
 {
-    (void)c;
+    (void)call;
 }
 
 static void run_case(const json_t *record, size_t line, void *arg)
 {
-    struct api_v1 *v = arg;
-    struct arena a;
+    struct api_v1 *api = arg;
+    struct arena arena;
     struct buf query = { 0 }, body = { 0 };
-    struct http_response res = { 0 };
+    struct http_response response = { 0 };
     (void)line;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    /* Send the recorded query. */
     static const char *const keys[] = { "query", "time", "start", "end", "step" };
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
         add_param(&query, record, keys[i]);
-    const struct http_request req = { .method = STR("GET"),
-                                      .query = buf_view(&query),
-                                      .arena = &a };
+    const struct http_request request = { .method = STR("GET"),
+                                          .query = buf_view(&query),
+                                          .arena = &arena };
     bool range = str_eq(cases_get_str(record, "type"), STR("range"));
-    struct api_call c = { .req = &req, .res = &res, .v1 = v, .finish = finish };
-    http_request_params(&req, &c.params);
-    api_v1_handle(&c, range ? STR("/query_range") : STR("/query"));
-    bool done = res.pull == NULL;
-    buf_str(&body, buf_view(&res.body));
+    struct api_call call = { .req = &request, .res = &response, .v1 = api, .finish = finish };
+    http_request_params(&request, &call.params);
+    api_v1_handle(&call, range ? STR("/query_range") : STR("/query"));
+
+    /* Collect the body, which may be streamed. */
+    bool done = response.pull == NULL;
+    buf_str(&body, buf_view(&response.body));
     while (!done) {
         struct buf piece = { 0 };
-        if (!res.pull(res.pull_arg, &piece, &done))
+        if (!response.pull(response.pull_arg, &piece, &done))
             break;
         buf_str(&body, buf_view(&piece));
         buf_deinit(&piece);
     }
-    if (res.pull_end)
-        res.pull_end(res.pull_arg);
-    json_error_t je;
-    json_t *got = json_loadb(body.p ? body.p : "", body.n, 0, &je);
+
+    if (response.pull_end)
+        response.pull_end(response.pull_arg);
+
+    /* Compare it with the recorded result or error. */
+    json_error_t json_error;
+    json_t *got = json_loadb(body.p ? body.p : "", body.n, 0, &json_error);
     const json_t *want = json_object_get(record, "expect");
-    struct str type = cases_get_str(want, "errorType"), id = cases_get_str(record, "id"),
+    struct str error_type = cases_get_str(want, "errorType"), id = cases_get_str(record, "id"),
                text = cases_get_str(record, "query");
-    const char *why = NULL;
+    const char *difference = NULL;
+
     if (!got)
-        why = "no JSON";
-    else if (type.p)
-        why = str_eq(type, cases_get_str(got, "errorType")) &&
-                      res.status == cases_get_int(want, "httpStatus", 0)
-                  ? NULL
-                  : "not that error";
+        difference = "no JSON";
+    else if (error_type.p)
+        difference = str_eq(error_type, cases_get_str(got, "errorType")) &&
+                             response.status == cases_get_int(want, "httpStatus", 0)
+                         ? NULL
+                         : "not that error";
     else if (!json_object_get(got, "data"))
-        why = "an error";
+        difference = "an error";
     else
-        why = differs(record, want, json_object_get(got, "data"));
-    if (why)
-        cases_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), why, (int)(body.n > 300 ? 300 : body.n),
-                   body.p ? body.p : "");
+        difference = describe_difference(record, want, json_object_get(got, "data"));
+    if (difference)
+        cases_fail(id.p, "%.*s: %s: %.*s", STR_ARG(text), difference,
+                   (int)(body.n > 300 ? 300 : body.n), body.p ? body.p : "");
     else
         cases_pass();
     json_decref(got);
-    buf_deinit(&res.body);
+    buf_deinit(&response.body);
     buf_deinit(&body);
     buf_deinit(&query);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 int main(void)
 {
     cases_begin("promql_differential");
-    struct api_v1 v = { .route_groups = API_V1_GROUP_QUERY,
-                        .run = run_at_once,
-                        .query.storage = memory_storage_new(),
-                        .query.features = PROMQL_EXPERIMENTAL_FUNCTIONS };
-    if (load(v.query.storage))
-        cases_jsonl("promql/differential/queries.jsonl", run_case, &v);
-    memory_storage_free(v.query.storage);
+    struct api_v1 api = { .route_groups = API_V1_GROUP_QUERY,
+                          .run = run_at_once,
+                          .query.storage = memory_storage_new(),
+                          .query.features = PROMQL_EXPERIMENTAL_FUNCTIONS };
+    if (load_samples(api.query.storage))
+        cases_jsonl("promql/differential/queries.jsonl", run_case, &api);
+    memory_storage_free(api.query.storage);
     return cases_finish();
 }

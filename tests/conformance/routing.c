@@ -11,21 +11,21 @@ struct loaded {
     struct route_tree *tree;
 };
 
-static bool load(struct loaded *l, const json_t *value)
+static bool load(struct loaded *loaded, const json_t *value)
 {
     struct str file = cases_get_str(value, "config");
     char path[512];
     struct buf text = { 0 };
     struct err err = { 0 };
-    *l = (struct loaded){ 0 };
+    *loaded = (struct loaded){ 0 };
     (void)snprintf(path, sizeof path, "alertmanager/%.*s", STR_ARG(file));
     struct route_env env = { 0 };
     struct config_options options = { .path = STR("alertmanager.yml") };
-    bool ok =
-        cases_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
+    bool ok = cases_read(path, &text) &&
+              config_load(buf_view(&text), &options, &loaded->config, NULL, &err);
     if (ok) {
-        l->tree = route_tree_new(l->config->route, &env, &err);
-        ok = l->tree != NULL;
+        loaded->tree = route_tree_new(loaded->config->route, &env, &err);
+        ok = loaded->tree != NULL;
     }
     if (!ok)
         cases_fail(path, "%.*s", STR_ARG(err_text(&err)));
@@ -33,27 +33,28 @@ static bool load(struct loaded *l, const json_t *value)
     return ok;
 }
 
-static void unload(struct loaded *l)
+static void unload(struct loaded *loaded)
 {
-    route_tree_release(l->tree);
-    if (l->config)
-        config_release(l->config);
+    route_tree_release(loaded->tree);
+    if (loaded->config)
+        config_release(loaded->config);
 }
 
 /* Parses `k=v` arguments as amtool does. Each argument is one equality matcher. */
-static bool parse_labels(struct arena *a, const json_t *args, struct labels *ls, struct err *err)
+static bool parse_labels(struct arena *arena, const json_t *args, struct labels *ls,
+                         struct err *err)
 {
     size_t n = json_array_size(args);
-    struct label *v = arena_alloc_array(a, n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
-        struct matcher m;
+        struct matcher matcher;
         struct str text = str_c(json_string_value(json_array_get(args, i)));
-        if (!matcher_parse(a, MATCHER_CLASSIC, text, &m, NULL, err))
+        if (!matcher_parse(arena, MATCHER_CLASSIC, text, &matcher, NULL, err))
             return false;
-        v[i] = (struct label){ m.name, m.value };
-        bool equal = m.op == MATCH_EQ;
+        v[i] = (struct label){ matcher.name, matcher.value };
+        bool equal = matcher.op == MATCH_EQ;
         if (!equal) {
-            matcher_deinit(&m);
+            matcher_deinit(&matcher);
             return err_set(err, ERR_INVALID, "labels must be specified as key=value pairs");
         }
     }
@@ -66,17 +67,18 @@ static void run_case(const json_t *value, size_t line, void *arg)
     (void)arg;
     char what[64];
     (void)snprintf(what, sizeof what, "routing case %zu", line);
-    struct loaded l;
-    if (!load(&l, value)) {
-        unload(&l);
+    struct loaded loaded;
+    if (!load(&loaded, value)) {
+        unload(&loaded);
         return;
     }
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
     struct labels ls;
     struct err err = { 0 };
     struct buf got = { 0 };
-    bool rejected = !parse_labels(&a, json_object_get(value, "args"), &ls, &err);
+    bool rejected = !parse_labels(&arena, json_object_get(value, "args"), &ls, &err);
     if (cases_get_int(value, "exit", 0) != 0) {
         if (rejected)
             cases_pass();
@@ -85,24 +87,24 @@ static void run_case(const json_t *value, size_t line, void *arg)
     } else if (rejected) {
         cases_fail(what, "labels were refused: %.*s", STR_ARG(err_text(&err)));
     } else {
-        route_print_match(&got, l.tree, ls);
-        route_print_receivers(&got, l.tree, ls);
+        route_print_match(&got, loaded.tree, ls);
+        route_print_receivers(&got, loaded.tree, ls);
         buf_byte(&got, '\n');
         bool same_tree = cases_check_str(what, buf_view(&got), cases_get_str(value, "tree_stdout"));
 
         /* The caching router must agree with a direct walk of the tree. */
-        struct router *r = router_new(l.tree);
+        struct router *router = router_new(loaded.tree);
         uint32_t plain[64];
-        size_t n = route_tree_match(l.tree, ls, plain, ARRAY_LEN(plain));
-        const struct route_set *set = router_match(r, ls);
+        size_t n = route_tree_match(loaded.tree, ls, plain, ARRAY_LEN(plain));
+        const struct route_set *set = router_match(router, ls);
         if (same_tree && (set->n != n || memcmp(set->v, plain, n * sizeof *plain) != 0 ||
-                          router_match(r, ls) != set))
+                          router_match(router, ls) != set))
             cases_fail(what, "the router disagrees");
-        router_release(r);
+        router_release(router);
     }
     buf_deinit(&got);
-    arena_deinit(&a);
-    unload(&l);
+    arena_deinit(&arena);
+    unload(&loaded);
 }
 
 static void run_show(const json_t *value, size_t line, void *arg)
@@ -110,14 +112,14 @@ static void run_show(const json_t *value, size_t line, void *arg)
     (void)arg;
     char what[64];
     (void)snprintf(what, sizeof what, "routing tree %zu", line);
-    struct loaded l;
-    if (load(&l, value)) {
+    struct loaded loaded;
+    if (load(&loaded, value)) {
         struct buf got = { 0 };
-        route_print_tree(&got, l.tree);
+        route_print_tree(&got, loaded.tree);
         cases_check_str(what, buf_view(&got), cases_get_str(value, "stdout"));
         buf_deinit(&got);
     }
-    unload(&l);
+    unload(&loaded);
 }
 
 static void run_verify(const json_t *value, size_t line, void *arg)
@@ -125,14 +127,14 @@ static void run_verify(const json_t *value, size_t line, void *arg)
     (void)arg;
     char what[64];
     (void)snprintf(what, sizeof what, "routing verify %zu", line);
-    struct loaded l;
-    struct arena a;
+    struct loaded loaded;
+    struct arena arena;
     struct labels ls;
     struct err err;
-    arena_init(&a, ARENA_NO_LIMIT);
-    if (load(&l, value) && parse_labels(&a, json_object_get(value, "args"), &ls, &err)) {
+    arena_init(&arena, ARENA_NO_LIMIT);
+    if (load(&loaded, value) && parse_labels(&arena, json_object_get(value, "args"), &ls, &err)) {
         struct buf got = { 0 };
-        route_print_receivers(&got, l.tree, ls);
+        route_print_receivers(&got, loaded.tree, ls);
         bool same = str_eq(buf_view(&got), cases_get_str(value, "verify"));
         if (same == (cases_get_int(value, "exit", 0) == 0))
             cases_pass();
@@ -140,8 +142,8 @@ static void run_verify(const json_t *value, size_t line, void *arg)
             cases_fail(what, "receivers are %.*s", STR_ARG(buf_view(&got)));
         buf_deinit(&got);
     }
-    arena_deinit(&a);
-    unload(&l);
+    arena_deinit(&arena);
+    unload(&loaded);
 }
 
 int main(void)

@@ -16,417 +16,469 @@ struct run {
     struct storage *store;
     struct rule_group *groups[GROUPS_MAX];
     size_t groups_count;
-    struct rule_env fixture;
+    struct rule_env env;
     struct script_line series[GROUPS_MAX * 4];
     size_t series_count;
     int64_t step_ms;
 };
 
-static void run_begin(struct run *r)
+static void run_begin(struct run *run)
 {
-    *r = (struct run){ .step_ms = STEP_MS };
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    r->store = memory_storage_new();
-    r->fixture = (struct rule_env){ .storage = r->store, .resend_ms = 60000 };
+    *run = (struct run){ .step_ms = STEP_MS };
+    arena_init(&run->arena, ARENA_NO_LIMIT);
+    run->store = memory_storage_new();
+    run->env = (struct rule_env){ .storage = run->store, .resend_ms = 60000 };
 }
-static void run_end(struct run *r)
+
+static void run_end(struct run *run)
 {
-    for (size_t i = 0; i < r->groups_count; i++)
-        rule_group_release(r->groups[i]);
-    memory_storage_free(r->store);
-    arena_deinit(&r->arena);
+    for (size_t i = 0; i < run->groups_count; i++)
+        rule_group_release(run->groups[i]);
+    memory_storage_free(run->store);
+    arena_deinit(&run->arena);
 }
 
 /* ---- rules and series of a case ---- */
 
-static struct str text_of(struct arena *a, const json_t *v)
+/* Returns the content of a string, or the JSON text of any other value. */
+static struct str text_of(struct arena *arena, const json_t *value)
 {
-    if (json_is_string(v))
-        return str_of(json_string_value(v), json_string_length(v));
-    char *dumped = json_dumps(v, JSON_ENCODE_ANY);
-    struct str text = arena_str(a, str_c(dumped));
+    if (json_is_string(value))
+        return str_of(json_string_value(value), json_string_length(value));
+    char *dumped = json_dumps(value, JSON_ENCODE_ANY);
+    struct str text = arena_str(arena, str_c(dumped));
     free(dumped);
     return text;
 }
 
-static int64_t duration_of(const json_t *o, const char *key)
+static int64_t get_duration_ms(const json_t *object, const char *key)
 {
     int64_t ms = 0;
     struct err err;
-    struct str text = cases_get_str(o, key);
+    struct str text = cases_get_str(object, key);
     ASSERT(!text.p || duration_parse(text, &ms, &err));
     return ms;
 }
 
-static struct labels pairs_of(struct arena *a, const json_t *o, const json_t *under)
+static int compare_label_names(const void *a, const void *b)
 {
-    size_t n = 0;
-    struct label *v =
-        arena_alloc_array(a, json_object_size(o) + json_object_size(under), sizeof *v);
-    const char *key;
-    json_t *value, *all = json_object();
-    json_object_update(all, (json_t *)(uintptr_t)under);
-    json_object_update(all, (json_t *)(uintptr_t)o);
-    json_object_foreach (all, key, value)
-        v[n++] = (struct label){ arena_str(a, str_c(key)), arena_str(a, text_of(a, value)) };
-    json_decref(all);
-    for (size_t i = 1; i < n; i++) /* Sort by name and keep empty values. */
-        for (size_t k = i; k && str_cmp(v[k - 1].name, v[k].name) > 0; k--) {
-            struct label l = v[k];
-            v[k] = v[k - 1];
-            v[k - 1] = l;
-        }
-    return (struct labels){ v, n };
+    return str_cmp(((const struct label *)a)->name, ((const struct label *)b)->name);
 }
 
-static bool add_group(struct run *r, const json_t *g, struct err *err)
+/* Converts a JSON object to sorted labels, and keeps empty values. Its members override those of defaults. Either may be NULL. */
+static struct labels labels_with_defaults(struct arena *arena, const json_t *object,
+                                          const json_t *defaults)
 {
-    const json_t *rules = json_object_get(g, "rules");
-    size_t n = json_array_size(rules);
-    struct rule_spec *v = arena_alloc_array(&r->arena, n, sizeof *v);
-    for (size_t i = 0; i < n; i++) {
-        const json_t *one = json_array_get(rules, i);
-        struct str alert = cases_get_str(one, "alert"), record = cases_get_str(one, "record");
-        v[i] = (struct rule_spec){
+    json_t *merged = json_object();
+    json_object_update(merged, (json_t *)(uintptr_t)defaults);
+    json_object_update(merged, (json_t *)(uintptr_t)object);
+
+    struct label *labels = arena_alloc_array(arena, json_object_size(merged), sizeof *labels);
+    size_t count = 0;
+    const char *name;
+    json_t *value;
+    json_object_foreach (merged, name, value)
+        labels[count++] = (struct label){ .name = arena_str(arena, str_c(name)),
+                                          .value = arena_str(arena, text_of(arena, value)) };
+    json_decref(merged);
+
+    if (count)
+        qsort(labels, count, sizeof *labels, compare_label_names);
+    return (struct labels){ labels, count };
+}
+
+static struct labels get_labels(struct arena *arena, const json_t *object, const char *key)
+{
+    return labels_with_defaults(arena, json_object_get(object, key), NULL);
+}
+
+static bool add_group(struct run *run, const json_t *group, struct err *err)
+{
+    const json_t *rules = json_object_get(group, "rules");
+    size_t count = json_array_size(rules);
+    struct rule_spec *specs = arena_alloc_array(&run->arena, count, sizeof *specs);
+    for (size_t i = 0; i < count; i++) {
+        const json_t *rule = json_array_get(rules, i);
+        struct str alert = cases_get_str(rule, "alert"), record = cases_get_str(rule, "record");
+        specs[i] = (struct rule_spec){
             .is_alert = alert.p != NULL,
             .name = alert.p ? alert : record,
-            .expr = text_of(&r->arena, json_object_get(one, "expr")),
-            .for_ms = duration_of(one, "for"),
-            .keep_firing_ms = duration_of(one, "keep_firing_for"),
-            .labels =
-                pairs_of(&r->arena, json_object_get(one, "labels"), json_object_get(g, "labels")),
-            .annotations = pairs_of(&r->arena, json_object_get(one, "annotations"), NULL),
+            .expr = text_of(&run->arena, json_object_get(rule, "expr")),
+            .for_ms = get_duration_ms(rule, "for"),
+            .keep_firing_ms = get_duration_ms(rule, "keep_firing_for"),
+            .labels = labels_with_defaults(&run->arena, json_object_get(rule, "labels"),
+                                           json_object_get(group, "labels")),
+            .annotations = get_labels(&run->arena, rule, "annotations"),
         };
     }
-    int64_t offset_ms = duration_of(g, "query_offset"), interval_ms = duration_of(g, "interval");
+
+    int64_t offset_ms = get_duration_ms(group, "query_offset"),
+            interval_ms = get_duration_ms(group, "interval");
     const struct rule_group_spec spec = { .file = STR("rules.yml"),
-                                          .name = cases_get_str(g, "name"),
-                                          .rules = v,
-                                          .rules_count = n,
-                                          .limit = (size_t)cases_get_int(g, "limit", 0),
+                                          .name = cases_get_str(group, "name"),
+                                          .rules = specs,
+                                          .rules_count = count,
+                                          .limit = (size_t)cases_get_int(group, "limit", 0),
                                           .query_offset_ms =
                                               offset_ms ? offset_ms : RULE_OFFSET_DEFAULT,
-                                          .interval_ms = interval_ms ? interval_ms : r->step_ms };
-    ASSERT(r->groups_count < GROUPS_MAX);
-    r->groups[r->groups_count] = rule_group_new(&spec, err);
-    return r->groups[r->groups_count] && ++r->groups_count;
+                                          .interval_ms = interval_ms ? interval_ms : run->step_ms };
+    ASSERT(run->groups_count < GROUPS_MAX);
+
+    run->groups[run->groups_count] = rule_group_new(&spec, err);
+    if (!run->groups[run->groups_count])
+        return false;
+    run->groups_count++;
+    return true;
 }
 
-static bool add_series(struct run *r, const json_t *list, struct err *err)
+static bool add_series(struct run *run, const json_t *list, struct err *err)
 {
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const json_t *one = json_array_get(list, i);
-        struct str parts[] = { cases_get_str(one, "series"), STR(" "),
-                               cases_get_str(one, "values") };
-        ASSERT(r->series_count < ARRAY_LEN(r->series));
-        if (!script_line_parse(&r->arena, arena_concat(&r->arena, parts, 3),
-                               &r->series[r->series_count++], err))
+        const json_t *input = json_array_get(list, i);
+        struct str parts[] = { cases_get_str(input, "series"), STR(" "),
+                               cases_get_str(input, "values") };
+        ASSERT(run->series_count < ARRAY_LEN(run->series));
+        if (!script_line_parse(&run->arena, arena_concat(&run->arena, parts, 3),
+                               &run->series[run->series_count++], err))
             return false;
     }
     return true;
 }
 
-static void put(struct run *r, struct labels ls, int64_t t_ms, double v)
+static void store_sample(struct run *run, struct labels labels, int64_t t_ms, double value)
 {
     struct appender *a;
     struct err err;
     series_ref ref = 0;
-    ASSERT(storage_appender(r->store, NULL, &a, &err));
-    (void)append_sample(a, &ref, &ls, t_ms, v);
+    ASSERT(storage_appender(run->store, NULL, &a, &err));
+    (void)append_sample(a, &ref, &labels, t_ms, value);
     ASSERT(append_commit(a, &err));
 }
 
-static void evaluate(struct run *r, size_t step)
+/* Appends the input samples of a step and evaluates all groups at its time. */
+static void evaluate(struct run *run, size_t step)
 {
-    int64_t t_ms = (int64_t)step * r->step_ms;
-    for (size_t i = 0; i < r->series_count; i++)
-        if (step < r->series[i].n && !r->series[i].v[step].omitted)
-            put(r, r->series[i].labels, t_ms, r->series[i].v[step].v);
-    const struct rule_tick turn = { .at = t_ms * RULE_NS_PER_MS, .now = t_ms * RULE_NS_PER_MS };
-    for (size_t i = 0; i < r->groups_count; i++)
-        rule_group_evaluate(r->groups[i], &r->fixture, &turn);
+    int64_t t_ms = (int64_t)step * run->step_ms;
+    for (size_t i = 0; i < run->series_count; i++)
+        if (step < run->series[i].n && !run->series[i].v[step].omitted)
+            store_sample(run, run->series[i].labels, t_ms, run->series[i].v[step].v);
+    const struct rule_tick tick = { .at = t_ms * RULE_NS_PER_MS, .now = t_ms * RULE_NS_PER_MS };
+    for (size_t i = 0; i < run->groups_count; i++)
+        rule_group_evaluate(run->groups[i], &run->env, &tick);
 }
 
 /* ---- actual results ---- */
 
-struct lines { /* Lines of text that are sorted and then compared. */
-    struct str v[512];
-    size_t n;
-    struct arena *a;
+/* Results are compared as sorted text, with one line for each alert or sample. */
+struct lines {
+    struct str items[512];
+    size_t count;
+    struct arena *arena;
     struct str error; /* The first rule error. */
     bool errors_only;
 };
-static void add_line(struct lines *l, struct buf *b)
+
+/* Adds a line and frees its buffer. */
+static void add_line(struct lines *lines, struct buf *line)
 {
-    ASSERT(l->n < ARRAY_LEN(l->v));
-    l->v[l->n++] = arena_str(l->a, buf_view(b));
-    buf_deinit(b);
+    ASSERT(lines->count < ARRAY_LEN(lines->items));
+    lines->items[lines->count++] = arena_str(lines->arena, buf_view(line));
+    buf_deinit(line);
 }
-static int line_order(const void *a, const void *b)
+
+static int compare_lines(const void *a, const void *b)
 {
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
-static struct str joined(struct lines *l)
+
+static struct str sort_and_join(struct lines *lines)
 {
-    struct buf b = { 0 };
-    if (l->n)
-        qsort(l->v, l->n, sizeof *l->v, line_order);
-    for (size_t i = 0; i < l->n; i++)
-        buf_printf(&b, "%.*s\n", STR_ARG(l->v[i]));
-    struct str text = arena_str(l->a, buf_view(&b));
-    buf_deinit(&b);
+    struct buf all = { 0 };
+    if (lines->count)
+        qsort(lines->items, lines->count, sizeof *lines->items, compare_lines);
+    for (size_t i = 0; i < lines->count; i++)
+        buf_printf(&all, "%.*s\n", STR_ARG(lines->items[i]));
+    struct str text = arena_str(lines->arena, buf_view(&all));
+    buf_deinit(&all);
     return text;
 }
 
-static void see_rule(void *arg, const struct rule_view *v)
+static void collect_firing_alerts(void *arg, const struct rule_view *rule)
 {
-    struct lines *l = arg;
-    if (v->last_error.n && !l->error.n)
-        l->error = arena_str(l->a, v->last_error);
-    for (size_t i = 0; i < v->alerts_count && !l->errors_only; i++) {
-        struct buf b = { 0 };
-        if (v->alerts[i]->state != RULE_FIRING)
+    struct lines *lines = arg;
+    if (rule->last_error.n && !lines->error.n)
+        lines->error = arena_str(lines->arena, rule->last_error);
+    for (size_t i = 0; i < rule->alerts_count && !lines->errors_only; i++) {
+        struct buf line = { 0 };
+        if (rule->alerts[i]->state != RULE_FIRING)
             continue;
-        labels_write(&b, v->alerts[i]->labels);
-        labels_write(&b, v->alerts[i]->annotations);
-        add_line(l, &b);
+        labels_write(&line, rule->alerts[i]->labels);
+        labels_write(&line, rule->alerts[i]->annotations);
+        add_line(lines, &line);
     }
 }
 
-static void read_groups(struct run *r, struct lines *l)
+static void read_groups(struct run *run, struct lines *lines)
 {
-    const struct rule_reader reader = { .arg = l, .rule = see_rule };
-    for (size_t i = 0; i < r->groups_count; i++)
-        rule_group_read(r->groups[i], &reader);
+    const struct rule_reader reader = { .arg = lines, .rule = collect_firing_alerts };
+    for (size_t i = 0; i < run->groups_count; i++)
+        rule_group_read(run->groups[i], &reader);
 }
 
-static struct str alerts_wanted(struct run *r, const json_t *list)
+static struct str expected_alerts(struct run *run, const json_t *list)
 {
-    struct lines l = { .a = &r->arena };
+    struct lines lines = { .arena = &run->arena };
     for (size_t i = 0; i < json_array_size(list); i++) {
-        struct buf b = { 0 };
-        labels_write(&b,
-                     pairs_of(&r->arena, json_object_get(json_array_get(list, i), "labels"), NULL));
-        labels_write(
-            &b, pairs_of(&r->arena, json_object_get(json_array_get(list, i), "annotations"), NULL));
-        add_line(&l, &b);
+        struct buf line = { 0 };
+        labels_write(&line, get_labels(&run->arena, json_array_get(list, i), "labels"));
+        labels_write(&line, get_labels(&run->arena, json_array_get(list, i), "annotations"));
+        add_line(&lines, &line);
     }
-    return joined(&l);
+    return sort_and_join(&lines);
 }
 
-static void sample_line(struct lines *l, struct labels ls, double v)
+static void add_sample_line(struct lines *lines, struct labels labels, double value)
 {
-    struct buf b = { 0 };
-    labels_write(&b, ls);
-    buf_byte(&b, ' ');
-    promql_write_value(&b, v);
-    add_line(l, &b);
+    struct buf line = { 0 };
+    labels_write(&line, labels);
+    buf_byte(&line, ' ');
+    promql_write_value(&line, value);
+    add_line(lines, &line);
 }
 
-static struct str samples_wanted(struct run *r, const json_t *list)
+static struct str expected_samples(struct run *run, const json_t *list)
 {
-    struct lines l = { .a = &r->arena };
+    struct lines lines = { .arena = &run->arena };
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const json_t *s = json_array_get(list, i), *v = json_object_get(s, "value");
-        sample_line(&l, pairs_of(&r->arena, json_object_get(s, "labels"), NULL),
-                    json_is_string(v) ? strtod(json_string_value(v), NULL) : json_number_value(v));
+        const json_t *sample = json_array_get(list, i), *value = json_object_get(sample, "value");
+        add_sample_line(&lines, get_labels(&run->arena, sample, "labels"),
+                        json_is_string(value) ? strtod(json_string_value(value), NULL)
+                                              : json_number_value(value));
     }
-    return joined(&l);
+    return sort_and_join(&lines);
 }
 
 /* Returns all samples that the rules wrote, as an instant query at t_ms sees them. */
-static struct str samples_there(struct run *r, const json_t *rules, int64_t t_ms)
+static struct str stored_samples(struct run *run, const json_t *rules, int64_t t_ms)
 {
-    struct lines l = { .a = &r->arena };
-    struct buf names = { 0 };
+    struct lines lines = { .arena = &run->arena };
+    struct buf selector = { 0 };
     struct err err;
     const json_t *groups = json_object_get(rules, "groups");
-    buf_c(&names, "{__name__=~\"ALERTS|ALERTS_FOR_STATE");
+    buf_c(&selector, "{__name__=~\"ALERTS|ALERTS_FOR_STATE");
     for (size_t i = 0; i < json_array_size(groups); i++) {
-        const json_t *of = json_object_get(json_array_get(groups, i), "rules");
-        for (size_t k = 0; k < json_array_size(of); k++)
-            if (cases_get_str(json_array_get(of, k), "record").p)
-                buf_printf(&names, "|%.*s",
-                           STR_ARG(cases_get_str(json_array_get(of, k), "record")));
+        const json_t *group_rules = json_object_get(json_array_get(groups, i), "rules");
+        for (size_t k = 0; k < json_array_size(group_rules); k++)
+            if (cases_get_str(json_array_get(group_rules, k), "record").p)
+                buf_printf(&selector, "|%.*s",
+                           STR_ARG(cases_get_str(json_array_get(group_rules, k), "record")));
     }
-    buf_c(&names, "\"}");
-    struct promql_expr *e = promql_parse(buf_view(&names), 0, &err);
+
+    buf_c(&selector, "\"}");
+    struct promql_expr *expr = promql_parse(buf_view(&selector), 0, &err);
     struct promql_result *result;
-    const struct promql_run run = { .storage = r->store, .start_ms = t_ms, .end_ms = t_ms };
-    ASSERT(e && promql_run(e, &run, &result, &err));
+    const struct promql_run query = { .storage = run->store, .start_ms = t_ms, .end_ms = t_ms };
+    ASSERT(expr && promql_run(expr, &query, &result, &err));
+
     for (size_t i = 0; i < result->n; i++)
-        sample_line(&l, result->series[i].labels, result->series[i].v[0]);
-    struct str text = joined(&l);
+        add_sample_line(&lines, result->series[i].labels, result->series[i].v[0]);
+    struct str text = sort_and_join(&lines);
     promql_result_free(result);
-    promql_expr_free(e);
-    buf_deinit(&names);
+    promql_expr_free(expr);
+    buf_deinit(&selector);
     return text;
 }
 
 /* ---- scenarios ---- */
 
-static void check_at(struct run *r, const char *what, const json_t *rules, const json_t *check,
-                     int64_t t_ms)
+static void check_at(struct run *run, const char *case_name, const json_t *rules,
+                     const json_t *check, int64_t t_ms)
 {
-    struct lines l = { .a = &r->arena };
-    read_groups(r, &l);
-    struct str got[] = { joined(&l), samples_there(r, rules, t_ms) };
-    struct str want[] = { alerts_wanted(r, json_object_get(check, "alerts")),
-                          samples_wanted(r, json_object_get(check, "samples")) };
-    struct str gots = arena_concat(&r->arena, got, 2), wants = arena_concat(&r->arena, want, 2);
+    struct lines lines = { .arena = &run->arena };
+    read_groups(run, &lines);
+    struct str got[] = { sort_and_join(&lines), stored_samples(run, rules, t_ms) };
+    struct str want[] = { expected_alerts(run, json_object_get(check, "alerts")),
+                          expected_samples(run, json_object_get(check, "samples")) };
+    struct str got_text = arena_concat(&run->arena, got, 2),
+               expected_text = arena_concat(&run->arena, want, 2);
     char name[128];
-    (void)snprintf(name, sizeof name, "%s at %lld s", what, (long long)t_ms / 1000);
-    cases_check_str(name, gots, wants);
+    (void)snprintf(name, sizeof name, "%s at %lld s", case_name, (long long)t_ms / 1000);
+    cases_check_str(name, got_text, expected_text);
 }
 
-static void scenario(const json_t *value, size_t line, void *arg)
+static void run_scenario(const json_t *test_case, size_t line, void *arg)
 {
     (void)line, (void)arg;
-    struct run r;
+    struct run run;
     struct err err = { 0 };
-    const json_t *rules = json_object_get(value, "rules"),
+    const json_t *rules = json_object_get(test_case, "rules"),
                  *groups = json_object_get(rules, "groups");
-    const json_t *checks = json_object_get(value, "checks"),
-                 *errors = json_object_get(value, "evaluation_errors");
-    run_begin(&r);
-    const char *what = arena_cstr(&r.arena, cases_get_str(value, "id"));
-    r.step_ms = cases_get_int(value, "interval_seconds", 60) * 1000;
-    bool ok = add_series(&r, json_object_get(value, "input_series"), &err);
+    const json_t *checks = json_object_get(test_case, "checks"),
+                 *errors = json_object_get(test_case, "evaluation_errors");
+
+    run_begin(&run);
+    const char *case_name = arena_cstr(&run.arena, cases_get_str(test_case, "id"));
+    run.step_ms = cases_get_int(test_case, "interval_seconds", 60) * 1000;
+    bool ok = add_series(&run, json_object_get(test_case, "input_series"), &err);
     for (size_t i = 0; ok && i < json_array_size(groups); i++)
-        ok = add_group(&r, json_array_get(groups, i), &err);
+        ok = add_group(&run, json_array_get(groups, i), &err);
     if (!ok)
-        cases_fail(what, "%s", err.text);
-    struct lines l = { .a = &r.arena, .errors_only = true };
-    for (size_t step = 0, at = 0; ok && step < 200; step++) {
-        int64_t t_ms = (int64_t)step * r.step_ms;
-        evaluate(&r, step);
-        read_groups(&r, &l);
-        for (; at < json_array_size(checks) &&
-               cases_get_int(json_array_get(checks, at), "time", 0) * 1000 == t_ms;
-             at++)
-            check_at(&r, what, rules, json_array_get(checks, at), t_ms);
+        cases_fail(case_name, "%s", err.text);
+
+    /* Evaluate step by step, and run the checks that are due after each. */
+    struct lines lines = { .arena = &run.arena, .errors_only = true };
+    for (size_t step = 0, next_check = 0; ok && step < 200; step++) {
+        int64_t t_ms = (int64_t)step * run.step_ms;
+        evaluate(&run, step);
+        read_groups(&run, &lines);
+        for (; next_check < json_array_size(checks); next_check++) {
+            const json_t *check = json_array_get(checks, next_check);
+            if (cases_get_int(check, "time", 0) * 1000 != t_ms)
+                break;
+            check_at(&run, case_name, rules, check, t_ms);
+        }
     }
+
+    /* A recorded error has the form "rule: A, time: 0s, err: <text>". Only its text is compared. */
     if (ok && json_array_size(errors)) {
-        struct str want =
-            text_of(&r.arena, json_array_get(errors, 0)); /* rule: A, time: 0s, err: <text> */
+        struct str want = text_of(&run.arena, json_array_get(errors, 0));
         size_t before = str_find(want, STR("err: "));
-        cases_check_str(what, l.error, str_from(want, before == STR_NPOS ? 0 : before + 5));
+        cases_check_str(case_name, lines.error,
+                        str_from(want, before == STR_NPOS ? 0 : before + 5));
     }
-    run_end(&r);
+    run_end(&run);
 }
 
 /* ---- templates ---- */
 
-static void template_case(const json_t *value, size_t line, void *arg)
+static void run_template_case(const json_t *test_case, size_t line, void *arg)
 {
     (void)line;
     const json_t *context = arg;
-    struct run r;
+    struct run run;
     struct err err = { 0 };
-    run_begin(&r);
-    const char *what = arena_cstr(&r.arena, cases_get_str(value, "id"));
-    r.fixture.external_url = cases_get_str(context, "external_url");
-    r.fixture.path_prefix = STR("/pfx");
-    r.fixture.external_labels =
-        pairs_of(&r.arena, json_object_get(context, "external_labels"), NULL);
-    const struct label annotation = { STR("t"), cases_get_str(value, "template") };
+    run_begin(&run);
+    const char *case_name = arena_cstr(&run.arena, cases_get_str(test_case, "id"));
+    run.env.external_url = cases_get_str(context, "external_url");
+    run.env.path_prefix = STR("/pfx");
+    run.env.external_labels = get_labels(&run.arena, context, "external_labels");
+
+    /* The template is the annotation "t" of an alerting rule. */
+    const struct label annotation = { STR("t"), cases_get_str(test_case, "template") };
     const struct rule_spec rule = { .is_alert = true,
                                     .name = STR("A"),
-                                    .expr = cases_get_str(value, "expr"),
+                                    .expr = cases_get_str(test_case, "expr"),
                                     .annotations = { &annotation, 1 } };
     const struct rule_group_spec spec = { .name = STR("g"),
                                           .rules = &rule,
                                           .rules_count = 1,
                                           .interval_ms = STEP_MS,
                                           .query_offset_ms = RULE_OFFSET_DEFAULT };
-    struct rule_group *g = add_series(&r, json_object_get(context, "input_series"), &err)
-                               ? rule_group_new(&spec, &err)
-                               : NULL;
-    if (!g) {
-        cases_fail(what, "%s", err.text);
-        run_end(&r);
+    struct rule_group *group = add_series(&run, json_object_get(context, "input_series"), &err)
+                                   ? rule_group_new(&spec, &err)
+                                   : NULL;
+
+    if (!group) {
+        cases_fail(case_name, "%s", err.text);
+        run_end(&run);
         return;
     }
-    r.groups[r.groups_count++] = g;
-    evaluate(&r, 0);
-    struct lines l = { .a = &r.arena };
-    read_groups(&r, &l);
-    struct str got = joined(&l), want = cases_get_str(value, "expected");
+
+    run.groups[run.groups_count++] = group;
+    evaluate(&run, 0);
+    struct lines lines = { .arena = &run.arena };
+    read_groups(&run, &lines);
+    struct str got = sort_and_join(&lines), want = cases_get_str(test_case, "expected");
     if (want.p) {
         const struct label rendered = { STR("t"), want };
-        struct buf b = { 0 };
-        labels_write(&b, (struct labels){ &rendered, 1 });
-        bool same = str_ends(str_trim(got), buf_view(&b));
-        same ? cases_pass()
-             : cases_fail(what, "got %.*s want %.*s", STR_ARG(got), STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
+        struct buf want_text = { 0 };
+        labels_write(&want_text, (struct labels){ &rendered, 1 });
+        if (str_ends(str_trim(got), buf_view(&want_text)))
+            cases_pass();
+        else
+            cases_fail(case_name, "got %.*s want %.*s", STR_ARG(got),
+                       STR_ARG(buf_view(&want_text)));
+        buf_deinit(&want_text);
     } else {
-        struct str prefix = cases_get_str(value, "expected_prefix");
-        bool failed =
-            str_contains(got, prefix.p ? prefix : STR("<error expanding template: error parsing"));
-        failed ? cases_pass() : cases_fail(what, "got %.*s", STR_ARG(got));
+        /* The template must fail. Prometheus then puts the error into the annotation. */
+        struct str error = cases_get_str(test_case, "expected_prefix");
+        if (!error.p)
+            error = STR("<error expanding template: error parsing");
+        if (str_contains(got, error))
+            cases_pass();
+        else
+            cases_fail(case_name, "got %.*s", STR_ARG(got));
     }
-    run_end(&r);
+    run_end(&run);
 }
 
 /* ---- restarts ---- */
 
-static void see_active_at(void *arg, const struct rule_view *v)
+static void copy_active_at(void *arg, const struct rule_view *rule)
 {
-    *(rule_time *)arg = v->alerts_count ? v->alerts[0]->active_at : RULE_NEVER;
+    *(rule_time *)arg = rule->alerts_count ? rule->alerts[0]->active_at : RULE_NEVER;
 }
 
-static void restore_case(const json_t *value, size_t line, void *arg)
+/* Checks from when an alert counts as active after a restart. */
+static void run_restore_case(const json_t *test_case, size_t line, void *arg)
 {
     (void)arg;
-    struct run r;
+    struct run run;
     struct err err = { 0 };
-    char what[64];
-    run_begin(&r);
-    (void)snprintf(what, sizeof what, "for_restore.jsonl:%zu", line);
-    const struct label state[] = { { STR("__name__"), STR("ALERTS_FOR_STATE") },
-                                   { STR("alertname"), STR("A") } };
+    char case_name[64];
+    run_begin(&run);
+    (void)snprintf(case_name, sizeof case_name, "for_restore.jsonl:%zu", line);
+    const struct label state_labels[] = { { STR("__name__"), STR("ALERTS_FOR_STATE") },
+                                          { STR("alertname"), STR("A") } };
     const struct rule_spec rule = { .is_alert = true,
                                     .name = STR("A"),
                                     .expr = STR("vector(1)"),
-                                    .for_ms = cases_get_int(value, "for_seconds", 0) * 1000 };
+                                    .for_ms = cases_get_int(test_case, "for_seconds", 0) * 1000 };
     const struct rule_group_spec spec = { .name = STR("g"),
                                           .rules = &rule,
                                           .rules_count = 1,
                                           .interval_ms = 1000,
                                           .query_offset_ms = RULE_OFFSET_DEFAULT,
                                           .restores = true };
-    r.fixture.grace_ms = cases_get_int(value, "grace_seconds", 0) * 1000;
-    r.fixture.outage_tolerance_ms = cases_get_int(value, "outage_tolerance_seconds", 0) * 1000;
-    r.groups[r.groups_count++] = rule_group_new(&spec, &err);
-    put(&r, (struct labels){ state, 2 }, cases_get_int(value, "last_sample_at", 0) * 1000,
-        (double)cases_get_int(value, "stored_active_at", 0));
-    int64_t at = cases_get_int(value, "restore_at", 0);
-    for (int64_t t = at - 1; t <= at; t++) {
-        const struct rule_tick turn = { .at = t * RULE_NS_PER_SECOND,
-                                        .now = t * RULE_NS_PER_SECOND };
-        rule_group_evaluate(r.groups[0], &r.fixture, &turn);
+    run.env.grace_ms = cases_get_int(test_case, "grace_seconds", 0) * 1000;
+    run.env.outage_tolerance_ms = cases_get_int(test_case, "outage_tolerance_seconds", 0) * 1000;
+    run.groups[run.groups_count++] = rule_group_new(&spec, &err);
+
+    /* Store the sample that the server wrote before it stopped. */
+    store_sample(&run, (struct labels){ state_labels, 2 },
+                 cases_get_int(test_case, "last_sample_at", 0) * 1000,
+                 (double)cases_get_int(test_case, "stored_active_at", 0));
+
+    /* A group restores its alerts at its second evaluation. */
+    int64_t restore_s = cases_get_int(test_case, "restore_at", 0);
+    for (int64_t now_s = restore_s - 1; now_s <= restore_s; now_s++) {
+        const struct rule_tick tick = { .at = now_s * RULE_NS_PER_SECOND,
+                                        .now = now_s * RULE_NS_PER_SECOND };
+        rule_group_evaluate(run.groups[0], &run.env, &tick);
     }
+
+    /* An alert that is not restored is active from the first evaluation. */
     rule_time got = RULE_NEVER;
-    const struct rule_reader reader = { .arg = &got, .rule = see_active_at };
-    rule_group_read(r.groups[0], &reader);
-    int64_t want = cases_get_int(value, "new_active_at", at - 1);
-    got == want *RULE_NS_PER_SECOND
-        ? cases_pass()
-        : cases_fail(what, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND),
-                     (long long)want);
-    run_end(&r);
+    const struct rule_reader reader = { .arg = &got, .rule = copy_active_at };
+    rule_group_read(run.groups[0], &reader);
+    int64_t want = cases_get_int(test_case, "new_active_at", restore_s - 1);
+    if (got == want * RULE_NS_PER_SECOND)
+        cases_pass();
+    else
+        cases_fail(case_name, "active at %lld, not %lld", (long long)(got / RULE_NS_PER_SECOND),
+                   (long long)want);
+    run_end(&run);
 }
 
 int main(void)
 {
     cases_begin("rules");
-    cases_jsonl("prometheus/rule_scenarios.jsonl", scenario, NULL);
+    cases_jsonl("prometheus/rule_scenarios.jsonl", run_scenario, NULL);
     json_t *context = cases_json("prometheus/templates_context.json");
     if (context)
-        cases_jsonl("prometheus/templates.jsonl", template_case, context);
+        cases_jsonl("prometheus/templates.jsonl", run_template_case, context);
     json_decref(context);
     if (cases_are_external())
-        cases_jsonl("prometheus/for_restore.jsonl", restore_case, NULL);
+        cases_jsonl("prometheus/for_restore.jsonl", run_restore_case, NULL);
     return cases_finish();
 }

@@ -16,13 +16,13 @@ static const double TOLERANCE_S = 0.3;
 
 struct replay {
     const json_t *doc;
-    struct alert_fixture w;
+    struct alert_fixture fixture;
 };
 
 /* The n-th recorded call of a case, or NULL. */
-static const json_t *recorded(const struct replay *r, struct str name, size_t n)
+static const json_t *recorded_call(const struct replay *replay, struct str name, size_t n)
 {
-    const json_t *list = json_object_get(r->doc, "received"), *item;
+    const json_t *list = json_object_get(replay->doc, "received"), *item;
     size_t i;
     json_array_foreach (list, i, item)
         if (str_eq(cases_get_str(item, "case"), name) && n-- == 0)
@@ -30,24 +30,27 @@ static const json_t *recorded(const struct replay *r, struct str name, size_t n)
     return NULL;
 }
 
-static size_t received_before(const struct alert_fixture *w, struct str receiver)
+static size_t received_before(const struct alert_fixture *fixture, struct str receiver)
 {
     size_t n = 0;
-    for (size_t i = 0; i < w->sent_count; i++)
-        n += str_eq(w->sent[i].receiver, receiver);
+    for (size_t i = 0; i < fixture->sent_count; i++)
+        n += str_eq(fixture->sent[i].receiver, receiver);
     return n;
 }
 
-static enum send_outcome respond(void *arg, struct alert_fixture_sent *s, int64_t *delay_ms)
+static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int64_t *delay_ms)
 {
-    struct replay *r = arg;
-    const json_t *want = recorded(r, s->receiver, received_before(&r->w, s->receiver));
+    struct replay *replay = arg;
+    const json_t *want =
+        recorded_call(replay, sent->receiver, received_before(&replay->fixture, sent->receiver));
     int64_t status = cases_get_int(want, "answer", 200);
     *delay_ms = 2;
-    return status < 300 ? SEND_DONE : status >= 500 ? SEND_RETRY : SEND_FAIL;
+    if (status < 300)
+        return SEND_DONE;
+    return status >= 500 ? SEND_RETRY : SEND_FAIL;
 }
 
-/* "start -300 s" -> -300 */
+/* Converts a recorded time such as "start -300 s" to milliseconds. */
 static int64_t offset_ms(struct str text)
 {
     long long seconds = 0;
@@ -58,22 +61,24 @@ static int64_t offset_ms(struct str text)
     return seconds * 1000;
 }
 
-static void configure(struct replay *r)
+/* Configures a route and a receiver for each recorded case. */
+static void configure(struct replay *replay)
 {
     struct buf yaml = { 0 };
-    struct arena a;
+    struct arena arena;
     struct map seen = { 0 };
     const json_t *item;
     size_t i;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     struct buf receivers = { 0 };
+
     buf_c(&yaml,
           "route:\n  receiver: none\n  group_by: [case]\n  group_wait: 1s\n  group_interval: 2s\n"
           "  repeat_interval: 1h\n  routes:\n");
     buf_c(&receivers, "receivers:\n- name: none\n");
-    json_array_foreach (json_object_get(r->doc, "posted"), i, item) {
+    json_array_foreach (json_object_get(replay->doc, "posted"), i, item) {
         struct str name = cases_get_str(item, "case");
-        if (map_put(&seen, arena_str(&a, name), r))
+        if (map_put(&seen, arena_str(&arena, name), replay))
             continue;
         buf_printf(&yaml, "  - receiver: %.*s\n    matchers: ['case=\"%.*s\"']\n", STR_ARG(name),
                    STR_ARG(name));
@@ -85,20 +90,20 @@ static void configure(struct replay *r)
                    STR_ARG(name), str_eq(name, STR("noresolved")) ? "false" : "true");
     }
     buf_str(&yaml, buf_view(&receivers));
-    alert_fixture_configure(&r->w, yaml.p);
+    alert_fixture_configure(&replay->fixture, yaml.p);
     buf_deinit(&yaml);
     buf_deinit(&receivers);
     map_deinit(&seen);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
-static void post(struct replay *r, const json_t *item)
+static void post(struct replay *replay, const json_t *item)
 {
     char labels[128];
     struct str name = cases_get_str(item, "case"), n = cases_get_str(item, "n");
     (void)snprintf(labels, sizeof labels, "alertname=T,case=%.*s,n=%.*s", STR_ARG(name),
                    STR_ARG(n));
-    alert_fixture_post_at(&r->w, labels, offset_ms(cases_get_str(item, "startsAt")),
+    alert_fixture_post_at(&replay->fixture, labels, offset_ms(cases_get_str(item, "startsAt")),
                           offset_ms(cases_get_str(item, "endsAt")));
 }
 
@@ -116,7 +121,7 @@ static struct str listed_alerts(const struct alert_fixture_sent *sent)
     return text;
 }
 
-static bool same_content(const struct alert_fixture_sent *s, const json_t *want)
+static bool same_content(const struct alert_fixture_sent *sent, const json_t *want)
 {
     const json_t *list = json_object_get(want, "alerts"), *pair;
     struct buf text = { 0 };
@@ -128,54 +133,61 @@ static bool same_content(const struct alert_fixture_sent *s, const json_t *want)
         if (str_eq(str_c(json_string_value(json_array_get(pair, 1))), STR("resolved")))
             buf_c(&text, "(resolved)");
     }
-    bool ok = str_eq(listed_alerts(s), buf_view(&text)) &&
-              s->firing == str_eq(cases_get_str(want, "status"), STR("firing"));
+    bool ok = str_eq(listed_alerts(sent), buf_view(&text)) &&
+              sent->firing == str_eq(cases_get_str(want, "status"), STR("firing"));
     buf_deinit(&text);
     return ok;
 }
 
-static bool in_time(struct str name, size_t n, double at, double before, double want)
+static bool is_on_time(struct str case_name, size_t call_index, double at_s, double previous_s,
+                       double want)
 {
-    if (str_eq(name, STR("f500")) &&
-        n > 0) { /* jitter of a half to one and a half on nominal waits */
+    if (str_eq(case_name, STR("f500")) && call_index > 0) {
+        /* This receiver responds with 500, so the call is a retry with backoff and jitter. */
         double nominal = 0.5;
-        for (size_t i = 1; i < n; i++)
+        for (size_t i = 1; i < call_index; i++)
             nominal *= 1.5;
-        return at - before >= nominal * 0.5 - 0.01 && at - before <= nominal * 1.5 + 0.01;
+        return at_s - previous_s >= nominal * 0.5 - 0.01 &&
+               at_s - previous_s <= nominal * 1.5 + 0.01;
     }
-    if (str_eq(name, STR("basic")) && n > 0)
-        return at - before >= 4 - TOLERANCE_S && at - before <= 6 + TOLERANCE_S;
-    return fabs(at - want) <= TOLERANCE_S;
+    if (str_eq(case_name, STR("basic")) && call_index > 0)
+        return at_s - previous_s >= 4 - TOLERANCE_S && at_s - previous_s <= 6 + TOLERANCE_S;
+    return fabs(at_s - want) <= TOLERANCE_S;
 }
 
-static void check_case(const struct replay *r, struct str name, double end)
+/* Compares the notifications of a case with the recorded ones, in order. */
+static void check_case(const struct replay *replay, struct str case_name, double end)
 {
-    size_t n = 0;
-    double before = 0;
-    for (size_t i = 0; i < r->w.sent_count; i++) {
-        const struct alert_fixture_sent *s = &r->w.sent[i];
-        if (!str_eq(s->receiver, name))
+    size_t call_index = 0;
+    double previous_s = 0;
+    for (size_t i = 0; i < replay->fixture.sent_count; i++) {
+        const struct alert_fixture_sent *sent = &replay->fixture.sent[i];
+        if (!str_eq(sent->receiver, case_name))
             continue;
-        double at = (double)s->at_ms / 1000;
-        const json_t *want = recorded(r, name, n);
+        double at_s = (double)sent->at_ms / 1000;
+        const json_t *want = recorded_call(replay, case_name, call_index);
         if (!want) {
-            if (str_eq(name, STR("basic")) && at > end - 2)
+            if (str_eq(case_name, STR("basic")) && at_s > end - 2)
                 continue;
-            cases_fail("timing", "%.*s: call %zu at %.2f s is too many", STR_ARG(name), n + 1, at);
+            cases_fail("timing", "%.*s: call %zu at %.2f s is too many", STR_ARG(case_name),
+                       call_index + 1, at_s);
             return;
         }
         double want_at = json_number_value(json_object_get(want, "at"));
-        if (!in_time(name, n, at, before, want_at) || !same_content(s, want)) {
+        if (!is_on_time(case_name, call_index, at_s, previous_s, want_at) ||
+            !same_content(sent, want)) {
             cases_fail("timing", "%.*s: call %zu at %.2f s with %.*s, recorded at %.2f s",
-                       STR_ARG(name), n + 1, at, STR_ARG(listed_alerts(s)), want_at);
+                       STR_ARG(case_name), call_index + 1, at_s, STR_ARG(listed_alerts(sent)),
+                       want_at);
             return;
         }
-        before = at;
-        n++;
+        previous_s = at_s;
+        call_index++;
     }
-    const json_t *missing = recorded(r, name, n);
-    if (missing && !str_eq(name, STR("basic")))
-        cases_fail("timing", "%.*s: call %zu is missing", STR_ARG(name), n + 1);
+
+    const json_t *missing = recorded_call(replay, case_name, call_index);
+    if (missing && !str_eq(case_name, STR("basic")))
+        cases_fail("timing", "%.*s: call %zu is missing", STR_ARG(case_name), call_index + 1);
     else
         cases_pass();
 }
@@ -183,37 +195,38 @@ static void check_case(const struct replay *r, struct str name, double end)
 int main(void)
 {
     cases_begin("timing");
-    struct replay r = { .doc = cases_json("alertmanager/timing.json") };
-    if (!r.doc)
+    struct replay replay = { .doc = cases_json("alertmanager/timing.json") };
+    if (!replay.doc)
         return cases_finish();
-    alert_fixture_init(&r.w, 7);
-    r.w.respond = respond;
-    r.w.respond_arg = &r;
-    configure(&r);
-    const json_t *item, *posted = json_object_get(r.doc, "posted"),
-                        *received = json_object_get(r.doc, "received");
+
+    alert_fixture_init(&replay.fixture, 7);
+    replay.fixture.respond = respond;
+    replay.fixture.respond_arg = &replay;
+    configure(&replay);
+    const json_t *item, *posted = json_object_get(replay.doc, "posted"),
+                        *received = json_object_get(replay.doc, "received");
     size_t i;
     double now = 0, end = 0;
     json_array_foreach (posted, i, item) {
         double at = json_number_value(json_object_get(item, "at"));
         if (at > now)
-            alert_fixture_run(&r.w, (int64_t)lround((at - now) * 1000));
+            alert_fixture_run(&replay.fixture, (int64_t)lround((at - now) * 1000));
         now = at;
-        post(&r, item);
+        post(&replay, item);
     }
     json_array_foreach (received, i, item)
         if (json_number_value(json_object_get(item, "at")) > end)
             end = json_number_value(json_object_get(item, "at"));
     end += 0.5;
-    alert_fixture_run(&r.w, (int64_t)lround((end - now) * 1000));
+    alert_fixture_run(&replay.fixture, (int64_t)lround((end - now) * 1000));
     struct map seen = { 0 };
     json_array_foreach (posted, i, item) {
         struct str name = cases_get_str(item, "case");
-        if (!map_put(&seen, name, &r))
-            check_case(&r, name, end);
+        if (!map_put(&seen, name, &replay))
+            check_case(&replay, name, end);
     }
     map_deinit(&seen);
-    alert_fixture_deinit(&r.w);
-    json_decref((json_t *)(uintptr_t)r.doc);
+    alert_fixture_deinit(&replay.fixture);
+    json_decref((json_t *)(uintptr_t)replay.doc);
     return cases_finish();
 }

@@ -152,6 +152,7 @@ static void on_input(void *arg, unsigned events)
         loop_stop(loop);
         return;
     }
+
     buf_append(&input, piece, (size_t)n);
     for (;;) {
         size_t end = str_find_byte(buf_view(&input), '\n');
@@ -168,8 +169,8 @@ static void fail(const struct err *err)
     exit(1);
 }
 
-static void load_tls(struct gossip_io_options *o, struct fs *fs, const char *cert, const char *key,
-                     const char *ca)
+static void load_tls(struct gossip_io_options *options, struct fs *fs, const char *cert,
+                     const char *key, const char *ca)
 {
     struct err err;
     struct tls_server_spec server = { .cert_file = str_c(cert),
@@ -177,14 +178,15 @@ static void load_tls(struct gossip_io_options *o, struct fs *fs, const char *cer
                                       .client_ca_file = str_c(ca),
                                       .client_auth = TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY };
     struct http_tls_config client = { 0 };
+
     client.ca_file = str_c(ca);
     client.cert_file = str_c(cert);
     client.key_file = str_c(key);
-    o->tls_server = tls_server_load(&server, fs, &err);
-    if (!o->tls_server)
+    options->tls_server = tls_server_load(&server, fs, &err);
+    if (!options->tls_server)
         fail(&err);
-    o->tls_client = tls_client_load(&client, fs, &err);
-    if (!o->tls_client)
+    options->tls_client = tls_client_load(&client, fs, &err);
+    if (!options->tls_client)
         fail(&err);
 }
 
@@ -196,7 +198,8 @@ int main(int argc, char **argv)
     struct str peers[PEERS_MAX];
     struct err err = { 0 };
     const char *cert = NULL, *key = NULL, *ca = NULL, *key_file = NULL;
-    struct gossip_io_options o = gossip_io_options_default();
+    struct gossip_io_options options = gossip_io_options_default();
+
     crypto_init();
     clock_install_log();
     log_configure(LOG_DEBUG, LOG_LOGFMT);
@@ -205,13 +208,13 @@ int main(int argc, char **argv)
     for (int i = 1; i + 1 < argc; i += 2) {
         struct str flag = str_c(argv[i]);
         if (str_eq(flag, STR("--listen")))
-            o.bind = str_c(argv[i + 1]);
-        else if (str_eq(flag, STR("--peer")) && o.peers_count < PEERS_MAX)
-            peers[o.peers_count++] = str_c(argv[i + 1]);
+            options.bind = str_c(argv[i + 1]);
+        else if (str_eq(flag, STR("--peer")) && options.peers_count < PEERS_MAX)
+            peers[options.peers_count++] = str_c(argv[i + 1]);
         else if (str_eq(flag, STR("--name")))
-            o.name = str_c(argv[i + 1]);
+            options.name = str_c(argv[i + 1]);
         else if (str_eq(flag, STR("--label")))
-            o.label = str_c(argv[i + 1]);
+            options.label = str_c(argv[i + 1]);
         else if (str_eq(flag, STR("--key-file")))
             key_file = argv[i + 1];
         else if (str_eq(flag, STR("--tls-cert")))
@@ -223,29 +226,30 @@ int main(int argc, char **argv)
         else
             return 2;
     }
+
     loop = loop_new("gossip");
     struct fs *fs = fs_posix();
     if (key_file) {
         struct buf text = { 0 };
         if (!fs_read_file(fs, str_c(key_file), 65536, &text, &err) ||
-            !(o.keyring = gossip_keyring_parse(buf_view(&text), &err)))
+            !(options.keyring = gossip_keyring_parse(buf_view(&text), &err)))
             fail(&err);
         buf_deinit(&text);
     }
     if (cert && key && ca)
-        load_tls(&o, fs, cert, key, ca);
-    o.loop = loop;
-    o.peers = peers;
-    o.stats = &stats;
-    o.peer_stats = &peer_stats;
-    o.io_stats = &io_stats;
-    o.events = (struct gossip_node_events){ .deliver = on_deliver,
-                                            .need_state = on_need_state,
-                                            .member = on_member,
-                                            .view = on_view,
-                                            .started = on_started,
-                                            .left = on_left };
-    gossip = gossip_io_open(&o, &err);
+        load_tls(&options, fs, cert, key, ca);
+    options.loop = loop;
+    options.peers = peers;
+    options.stats = &stats;
+    options.peer_stats = &peer_stats;
+    options.io_stats = &io_stats;
+    options.events = (struct gossip_node_events){ .deliver = on_deliver,
+                                                  .need_state = on_need_state,
+                                                  .member = on_member,
+                                                  .view = on_view,
+                                                  .started = on_started,
+                                                  .left = on_left };
+    gossip = gossip_io_open(&options, &err);
     if (!gossip)
         fail(&err);
     (void)state_of(STR("nfl"));
@@ -260,13 +264,15 @@ int main(int argc, char **argv)
     loop_run(loop);
     loop_poll_free(poll);
     gossip_io_free(gossip);
-    if (o.tls_client) {
-        tls_client_release(o.tls_client);
-        tls_server_release(o.tls_server);
+
+    if (options.tls_client) {
+        tls_client_release(options.tls_client);
+        tls_server_release(options.tls_server);
     }
     loop_free(loop);
     gossip_stats_deinit(&stats);
     buf_deinit(&input);
+
     for (size_t i = 0; i < states_count; i++) {
         union {
             const char *in;

@@ -114,6 +114,7 @@ static void get(struct str path, struct str query)
                              .carrier = &responses,
                              .finish = count_response };
     arena_init(&arena, ARENA_NO_LIMIT);
+
     http_request_params(&request, &call.params);
     api_v2_handle(&call, path);
     ASSERT(responses == 1 && response.status < 500);

@@ -75,51 +75,52 @@ static struct str next_response(struct str *rest)
     return respond;
 }
 
-static void respond(struct mechanism *m, struct sd_request *a, struct str bytes)
+static void respond(struct mechanism *mechanism, struct sd_request *request, struct str bytes)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
                                                     STR_INIT("application/json") },
                                                   { STR_INIT("X-Consul-Index"), STR_INIT("7") } };
-    a->response = (struct sd_response){
+    request->response = (struct sd_response){
         .arrived = true, .status = 200, .headers = headers, .headers_count = 2
     };
-    if (a->kind == SD_REQUEST_ZOOKEEPER) {
-        a->response.node_path = str_sub(bytes, 0, 1);
-        (void)m->type->on_data(m, a, str_from(bytes, 1));
-    } else if (a->streamed) {
-        a->response.arrived = m->type->on_data(m, a, str_sub(bytes, 0, bytes.n / 2)) &&
-                              m->type->on_data(m, a, str_from(bytes, bytes.n / 2));
+    if (request->kind == SD_REQUEST_ZOOKEEPER) {
+        request->response.node_path = str_sub(bytes, 0, 1);
+        (void)mechanism->type->on_data(mechanism, request, str_from(bytes, 1));
+    } else if (request->streamed) {
+        request->response.arrived =
+            mechanism->type->on_data(mechanism, request, str_sub(bytes, 0, bytes.n / 2)) &&
+            mechanism->type->on_data(mechanism, request, str_from(bytes, bytes.n / 2));
     } else {
-        buf_str(&a->response.body, bytes);
+        buf_str(&request->response.body, bytes);
     }
-    m->type->on_response(m, a);
+    mechanism->type->on_response(mechanism, request);
 }
 
-static void land(struct mechanism *m)
+static void land(struct mechanism *mechanism)
 {
-    for (struct sd_request *a; (a = m->dropped) != NULL;) {
-        m->dropped = a->next;
-        sd_request_free(a);
+    for (struct sd_request *request; (request = mechanism->dropped) != NULL;) {
+        mechanism->dropped = request->next;
+        sd_request_free(request);
     }
 }
 
-static void play(struct mechanism *m, struct str data)
+static void play(struct mechanism *mechanism, struct str data)
 {
-    m->type->start(m);
+    mechanism->type->start(mechanism);
     for (int round = 0; round < ROUNDS_MAX && data.n; round++) {
-        land(m);
-        struct sd_request *a = m->requests;
-        if (a) {
-            m->requests = a->next;
-            respond(m, a, next_response(&data));
-        } else if (m->wake.ms != MONO_NEVER.ms) {
-            m->now = m->wake;
-            m->wake = MONO_NEVER;
-            m->type->wake(m);
+        land(mechanism);
+        struct sd_request *request = mechanism->requests;
+        if (request) {
+            mechanism->requests = request->next;
+            respond(mechanism, request, next_response(&data));
+        } else if (mechanism->wake.ms != MONO_NEVER.ms) {
+            mechanism->now = mechanism->wake;
+            mechanism->wake = MONO_NEVER;
+            mechanism->type->wake(mechanism);
         }
     }
-    mechanism_stop(m);
-    land(m);
+    mechanism_stop(mechanism);
+    land(mechanism);
 }
 
 /* State that does not depend on the input and is created once. */
@@ -131,8 +132,9 @@ static void prepare(void)
     static struct arena arena;
     static struct yaml_doc docs[ARRAY_LEN(mechanisms)];
     struct memfs *files = memfs_new();
-    struct binding b = { .arena = &arena };
+    struct binding binding = { .arena = &arena };
     struct err err = { 0 };
+
     memfs_put(files, STR("/kubeconfig"),
               STR("{current-context: x, contexts: [{name: x, context: {cluster: c, user: u}}],"
                   " clusters: [{name: c, cluster: {server: 'http://k'}}], users: [{name: u, user:"
@@ -146,7 +148,7 @@ static void prepare(void)
         const struct bind_type *type = &mechanisms[i].kind->bind;
         struct provider_config *config = arena_alloc(&arena, type->size);
         if (!yaml_parse(&docs[i], str_c(mechanisms[i].config), &err) ||
-            !bind_document(&b, type, docs[i].root, config, &err))
+            !bind_document(&binding, type, docs[i].root, config, &err))
             abort();
         configs[i] = config;
     }
@@ -160,9 +162,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *p, size_t n)
     if (!fixture.stats)
         prepare();
     size_t i = p[0] % ARRAY_LEN(mechanisms);
-    struct mechanism *m = mechanism_new(mechanisms[i].kind, configs[i], &fixture, STR("job"));
-    m->now = (mono_ms){ 1000 };
-    play(m, str_of((const char *)p + 1, n - 1));
-    mechanism_free(m);
+    struct mechanism *mechanism =
+        mechanism_new(mechanisms[i].kind, configs[i], &fixture, STR("job"));
+    mechanism->now = (mono_ms){ 1000 };
+    play(mechanism, str_of((const char *)p + 1, n - 1));
+    mechanism_free(mechanism);
     return 0;
 }

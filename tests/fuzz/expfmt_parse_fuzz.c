@@ -27,118 +27,123 @@ static void labels_are_sorted(const struct labels *ls)
         ASSERT(str_cmp(ls->v[i - 1].name, ls->v[i].name) <= 0);
 }
 
-static void look(struct expfmt_parser *p, struct arena *a)
+static void look(struct expfmt_parser *parser, struct arena *arena)
 {
     struct labels ls;
     struct err err = { 0 };
     bool duplicate;
-    arena_reset(a);
-    if (expfmt_labels(p, a, &ls, &duplicate, &err))
+    arena_reset(arena);
+    if (expfmt_labels(parser, arena, &ls, &duplicate, &err))
         labels_are_sorted(&ls);
     else
         ASSERT(err.code == ERR_INVALID);
     do {
-        if (p->has_exemplar && expfmt_exemplar(p, a, &ls, &err))
+        if (parser->has_exemplar && expfmt_exemplar(parser, arena, &ls, &err))
             labels_are_sorted(&ls);
-    } while (expfmt_next_exemplar(p));
+    } while (expfmt_next_exemplar(parser));
 }
 
 /* Parses the input once and returns the number of entries. If `expected` is NULL, this is the first
  * pass and the entries are saved. Sets *failed if an error ended the pass. */
-static size_t pass(struct expfmt_parser *p, struct seen *seen, const struct seen *expected,
+static size_t pass(struct expfmt_parser *parser, struct seen *seen, const struct seen *expected,
                    bool *failed)
 {
-    struct arena a;
+    struct arena arena;
     struct err err = { 0 };
     enum expfmt_entry entry = EXPFMT_COMMENT;
     size_t n = 0;
-    p->seed = 17;
-    arena_init(&a, 1 << 20);
+    parser->seed = 17;
+    arena_init(&arena, 1 << 20);
     *failed = false;
     while (n < ENTRIES_MAX) {
         bool hit = false;
-        enum expfmt_type type = p->type;
+        enum expfmt_type type = parser->type;
         if (expected && expected[n].entry >= EXPFMT_TYPE &&
-            expfmt_skip_known(p, expected[n].mark)) {
+            expfmt_skip_known(parser, expected[n].mark)) {
             seen[n] = expected[n];
-            p->type = expected[n].type;
+            parser->type = expected[n].type;
             n++;
             continue;
         }
-        ASSERT(type == p->type);
-        bool ok = expected ? expfmt_next_known(p, expected[n].mark, &hit, &entry, &err)
-                           : expfmt_next(p, &entry, &err);
+        ASSERT(type == parser->type);
+        bool ok = expected ? expfmt_next_known(parser, expected[n].mark, &hit, &entry, &err)
+                           : expfmt_next(parser, &entry, &err);
         *failed = !ok;
         if (!ok || entry == EXPFMT_END)
             break;
         bool series = entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM;
-        seen[n] =
-            (struct seen){ .entry = entry, .t = series && p->has_t ? p->t : 0, .type = p->type };
-        seen[n].mark = expfmt_mark(p, entry);
+        seen[n] = (struct seen){ .entry = entry,
+                                 .t = series && parser->has_t ? parser->t : 0,
+                                 .type = parser->type };
+        seen[n].mark = expfmt_mark(parser, entry);
         if (entry == EXPFMT_SERIES)
-            memcpy(&seen[n].value, &p->value, sizeof p->value);
+            memcpy(&seen[n].value, &parser->value, sizeof parser->value);
         if (series) {
-            seen[n].series = p->series;
-            look(p, &a);
+            seen[n].series = parser->series;
+            look(parser, &arena);
         }
         n++;
     }
+
     if (*failed)
         ASSERT(err.code != ERR_NONE);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return n;
 }
 
-static void convert(struct expfmt_parser *p)
+static void convert(struct expfmt_parser *parser)
 {
-    struct arena a;
+    struct arena arena;
     struct err err = { 0 };
     enum expfmt_entry entry = EXPFMT_COMMENT;
-    arena_init(&a, 1 << 20);
+    arena_init(&arena, 1 << 20);
     struct expfmt_starts starts;
     int64_t start;
+
     expfmt_starts_init(&starts);
-    expfmt_starts_begin(&starts, p);
-    for (size_t n = 0; n < ENTRIES_MAX && entry != EXPFMT_END && expfmt_next(p, &entry, &err);
+    expfmt_starts_begin(&starts, parser);
+    for (size_t n = 0; n < ENTRIES_MAX && entry != EXPFMT_END && expfmt_next(parser, &entry, &err);
          n++) {
         if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
-            (void)expfmt_start_of(&starts, p, &start);
-        ASSERT(entry != EXPFMT_HISTOGRAM || (p->h == NULL) != (p->fh == NULL));
+            (void)expfmt_start_of(&starts, parser, &start);
+        ASSERT(entry != EXPFMT_HISTOGRAM || (parser->h == NULL) != (parser->fh == NULL));
         if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
-            look(p, &a);
+            look(parser, &arena);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
     expfmt_starts_deinit(&starts);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct seen first[ENTRIES_MAX], second[ENTRIES_MAX];
-    struct expfmt_parser p = { 0 };
+    struct expfmt_parser parser = { 0 };
     bool failed, failed_again;
     if (size == 0)
         return 0;
+
     struct str text = str_of((const char *)data + 1, size - 1);
     enum expfmt_syntax syntax = (enum expfmt_syntax)(data[0] % 3);
     bool native = data[0] & 0x40, keep_classic = data[0] & 0x80;
-    expfmt_parser_init(&p, syntax, text);
-    expfmt_parser_native(&p, native, keep_classic);
+    expfmt_parser_init(&parser, syntax, text);
+    expfmt_parser_native(&parser, native, keep_classic);
     if (data[0] & 0x20) {
-        expfmt_parser_nhcb(&p, keep_classic);
-        convert(&p);
-        expfmt_parser_deinit(&p);
+        expfmt_parser_nhcb(&parser, keep_classic);
+        convert(&parser);
+        expfmt_parser_deinit(&parser);
         return 0;
     }
-    size_t n = pass(&p, first, NULL, &failed);
+
+    size_t n = pass(&parser, first, NULL, &failed);
     if (syntax != EXPFMT_SYNTAX_PROTOBUF) {
         if (n < ENTRIES_MAX)
             first[n] = (struct seen){ 0 };
-        expfmt_parser_init(&p, syntax, text);
-        ASSERT(pass(&p, second, first, &failed_again) == n && failed == failed_again);
+        expfmt_parser_init(&parser, syntax, text);
+        ASSERT(pass(&parser, second, first, &failed_again) == n && failed == failed_again);
         for (size_t i = 0; i < n; i++)
             ASSERT(first[i].entry == second[i].entry && first[i].value == second[i].value &&
                    first[i].t == second[i].t && str_eq(first[i].series, second[i].series));
     }
-    expfmt_parser_deinit(&p);
+    expfmt_parser_deinit(&parser);
     return 0;
 }

@@ -71,10 +71,11 @@ static void respond_all(void *listener)
     }
 }
 
-static void echo(void *arg, struct grpc_call *c)
+static void echo(void *arg, struct grpc_call *call)
 {
     (void)arg;
-    grpc_call_finish(c, grpc_call_send(c, c->message) ? GRPC_OK : GRPC_CANCELLED, c->method);
+    grpc_call_finish(call, grpc_call_send(call, call->message) ? GRPC_OK : GRPC_CANCELLED,
+                     call->method);
 }
 
 static void begin(void)
@@ -85,11 +86,13 @@ static void begin(void)
     struct sockaddr *place = (struct sockaddr *)&storage;
     struct addr address;
     struct err err;
+
     signal(SIGPIPE, SIG_IGN);
     mutex_init(&lock);
     server = grpc_server_start(
         &(struct grpc_server_options){ .address = STR("127.0.0.1:0"), .handle = echo }, &err);
     ASSERT(server);
+
     address = *grpc_server_address(server);
     address.port = 0;
     socklen_t size = addr_to_sockaddr(&address, &storage);

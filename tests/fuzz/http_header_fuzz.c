@@ -20,7 +20,7 @@ static const struct http_route routes[] = {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct str text = str_of((const char *)data, size);
-    struct arena a;
+    struct arena arena;
     struct err err;
     struct http_media_type media;
     struct http_params params;
@@ -28,40 +28,45 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct ip ip;
     struct ip_prefix prefix;
     struct oauth_token token;
-    struct http_route_match m;
+    struct http_route_match match;
     const char *why;
-    arena_init(&a, ARENA_NO_LIMIT);
-    (void)!http_media_type_parse(&a, text, &media, &err);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    (void)!http_media_type_parse(&arena, text, &media, &err);
     (void)http_accept_quality(text, STR("application/json"));
     (void)http_accept_encoding_quality(text, STR("gzip"));
-    if (http_basic_parse(&a, text, &user, &password)) {
-        struct buf b = { 0 };
-        http_basic_write(&b, user, password);
-        ASSERT(http_basic_parse(&a, buf_view(&b), &user, &password));
-        buf_deinit(&b);
+
+    /* Credentials and addresses that parse must parse again after they are written. */
+    if (http_basic_parse(&arena, text, &user, &password)) {
+        struct buf written = { 0 };
+        http_basic_write(&written, user, password);
+        ASSERT(http_basic_parse(&arena, buf_view(&written), &user, &password));
+        buf_deinit(&written);
     }
-    http_params_parse(&a, text, &params);
+    http_params_parse(&arena, text, &params);
     if (ip_parse(text, &ip)) {
-        struct buf b = { 0 };
+        struct buf written = { 0 };
         struct ip back;
-        ip_write(&b, &ip);
-        ASSERT(ip_parse(buf_view(&b), &back));
+        ip_write(&written, &ip);
+        ASSERT(ip_parse(buf_view(&written), &back));
         ASSERT(ip_eq(&ip, &back));
-        buf_deinit(&b);
+        buf_deinit(&written);
     }
+
+    /* The remaining functions only have to survive the input. */
     (void)!ip_prefix_parse(text, &prefix);
     (void)!host_port_split(text, &host, &port, &why);
     (void)http_proxy_wanted(text, STR("a.b.example:80"));
     (void)http_proxy_wanted(STR("10.0.0.0/8,.x,y:1"), text);
-    (void)!oauth_parse(&a, 200, STR("application/json"), text, &token, &err);
-    (void)!oauth_parse(&a, 400, STR("text/plain"), text, &token, &err);
-    struct http_request req = { .method = STR("GET"), .query = STR("q"), .arena = &a };
-    struct http_response res = { 0 };
-    enum http_route_result r =
-        http_route(HTTP_ROUTES(routes), size % 2 ? STR("GET") : STR("POST"), text, &a, &m);
-    if (r != HTTP_ROUTE_FOUND)
-        http_respond_unrouted(&res, &req, r, &m, STR("/x"));
-    buf_deinit(&res.body);
-    arena_deinit(&a);
+    (void)!oauth_parse(&arena, 200, STR("application/json"), text, &token, &err);
+    (void)!oauth_parse(&arena, 400, STR("text/plain"), text, &token, &err);
+    struct http_request request = { .method = STR("GET"), .query = STR("q"), .arena = &arena };
+    struct http_response response = { 0 };
+    enum http_route_result result =
+        http_route(HTTP_ROUTES(routes), size % 2 ? STR("GET") : STR("POST"), text, &arena, &match);
+    if (result != HTTP_ROUTE_FOUND)
+        http_respond_unrouted(&response, &request, result, &match, STR("/x"));
+    buf_deinit(&response.body);
+    arena_deinit(&arena);
     return 0;
 }

@@ -58,8 +58,8 @@ static void prepare(void)
     arena_init(&config_arena, ARENA_NO_LIMIT);
     set = default_templates_new();
     renderer = template_renderer_new(set);
-    struct binding b = { .arena = &config_arena };
-    bind_defaults(&b, &receiver_defaults_bind, &defaults);
+    struct binding binding = { .arena = &config_arena };
+    bind_defaults(&binding, &receiver_defaults_bind, &defaults);
     defaults.http_config = ARENA_NEW(&config_arena, struct http_client_config);
     http_client_config_init(defaults.http_config);
     defaults.smtp_from = STR("f@x");
@@ -69,7 +69,7 @@ static void prepare(void)
         struct err err = { 0 };
         void *config = arena_alloc(&config_arena, row->bind.size);
         bool ok = yaml_parse(&docs[i], str_c(configs[i]), &err) &&
-                  bind_document(&b, &row->bind, docs[i].root, config, &err) &&
+                  bind_document(&binding, &row->bind, docs[i].root, config, &err) &&
                   row->finish(config, &defaults, &config_arena, &err);
         if (!ok)
             log_error(err.text, LOG_STR("receiver", str_c(receiver_types[i]->name)));
@@ -106,17 +106,18 @@ static struct notification *make_notification(bool resolved)
     struct alert_spec spec = { .labels = { labels, 1 },
                                .starts_at = { 1700000000, 0 },
                                .ends_at = { 1700000500, 0 } };
-    struct notification *n = notification_new();
-    struct notification_alert *v = ARENA_NEW(&n->arena, struct notification_alert);
-    *v = (struct notification_alert){ .alert = alert_new(NULL, &spec),
-                                      .ends_at = spec.ends_at,
-                                      .resolved = resolved };
-    n->alerts = v;
-    n->alerts_count = 1;
-    n->receiver = STR("team");
-    n->group_key = STR("{}:{}");
-    n->group_labels = (struct labels){ &group, 1 };
-    return n;
+    struct notification *notification = notification_new();
+    struct notification_alert *alert = ARENA_NEW(&notification->arena, struct notification_alert);
+
+    *alert = (struct notification_alert){ .alert = alert_new(NULL, &spec),
+                                          .ends_at = spec.ends_at,
+                                          .resolved = resolved };
+    notification->alerts = alert;
+    notification->alerts_count = 1;
+    notification->receiver = STR("team");
+    notification->group_key = STR("{}:{}");
+    notification->group_labels = (struct labels){ &group, 1 };
+    return notification;
 }
 
 /* Reads the next response from the input. An input without responses simulates a request that got
@@ -130,6 +131,7 @@ static void take_response(struct str *in, struct http_header *type, struct send_
         err_set(&res->err, ERR_IO, "refused");
         return;
     }
+
     unsigned char status = (unsigned char)in->p[0], kind = (unsigned char)in->p[1];
     struct str rest = str_from(*in, 2);
     size_t end = str_find_byte(rest, '\0');
@@ -151,12 +153,12 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
         .templates = set, .hostname = STR("h"), .read_file = read_file, .environment = environment
     };
     struct arena arena;
-    struct notification *n = make_notification(resolved);
+    struct notification *notification = make_notification(resolved);
     arena_init(&arena, 256 << 20);
     struct send_attempt at = { .env = &env,
                                .type = receiver_types[kind],
                                .config = parsed[kind],
-                               .notification = n,
+                               .notification = notification,
                                .renderer = renderer,
                                .cache = send_cache_new(),
                                .arena = &arena,
@@ -178,9 +180,10 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
         take_response(&in, &type, &res);
         last = &res;
     }
+
     send_cache_free(at.cache);
     arena_deinit(&arena);
-    notification_release(n);
+    notification_release(notification);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -17,25 +17,28 @@ static uint64_t bits_of(double v)
     return u;
 }
 
-static void floats_survive(const struct columns *c)
+static void floats_survive(const struct columns *columns)
 {
-    uint8_t *bytes = mem_alloc(c->n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES + 2);
-    int64_t *t = mem_alloc((c->n + 1) * sizeof *t);
-    double *v = mem_alloc((c->n + 1) * sizeof *v);
-    struct xor_state s = { 0 };
+    uint8_t *bytes = mem_alloc(columns->n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES + 2);
+    int64_t *t = mem_alloc((columns->n + 1) * sizeof *t);
+    double *v = mem_alloc((columns->n + 1) * sizeof *v);
+    struct xor_state state = { 0 };
     struct xor_step step;
     struct err err;
-    for (size_t i = 0; i < c->n; i++) {
-        size_t n = xor_bytes(&s);
-        xor_append(&s, n ? bytes[n - 1] : 0, c->t[i], bits_of(c->v[i]), &step);
+
+    for (size_t i = 0; i < columns->n; i++) {
+        size_t n = xor_bytes(&state);
+        xor_append(&state, n ? bytes[n - 1] : 0, columns->t[i], bits_of(columns->v[i]), &step);
         memcpy(bytes + step.at, step.bytes, step.n);
-        bytes[0] = (uint8_t)(s.n >> 8);
-        bytes[1] = (uint8_t)s.n;
+        bytes[0] = (uint8_t)(state.n >> 8);
+        bytes[1] = (uint8_t)state.n;
     }
-    if (c->n) {
+
+    if (columns->n) {
         bool ascends;
-        ASSERT(xor_decode(bytes, xor_bytes(&s), t, v, &ascends, &err));
-        ASSERT(memcmp(t, c->t, c->n * sizeof *t) == 0 && memcmp(v, c->v, c->n * sizeof *v) == 0);
+        ASSERT(xor_decode(bytes, xor_bytes(&state), t, v, &ascends, &err));
+        ASSERT(memcmp(t, columns->t, columns->n * sizeof *t) == 0 &&
+               memcmp(v, columns->v, columns->n * sizeof *v) == 0);
     }
     mem_free(bytes);
     mem_free(t);
@@ -45,31 +48,32 @@ static void floats_survive(const struct columns *c)
 /* Encodes the histograms again and checks that the last chunk decodes to the last samples. */
 static void histograms_survive(const struct columns *in)
 {
-    struct histogram_chunk c = { 0 };
+    struct histogram_chunk chunk = { 0 };
     struct columns out = { 0 };
     struct err err = { 0 };
     size_t first = 0;
     for (size_t i = 0; i < in->hn; i++) {
-        struct histogram_sample s = { .t = in->ht[i], .fh = in->h[i] };
+        struct histogram_sample sample = { .t = in->ht[i], .fh = in->h[i] };
         enum reset_flag flag = FLAG_UNKNOWN;
         if (!float_histogram_check(in->h[i], &err)) {
-            histogram_chunk_deinit(&c);
+            histogram_chunk_deinit(&chunk);
             return; /* An appender would have rejected this sample. */
         }
-        if (i == 0 || !histogram_chunk_append(&c, &s, &flag)) {
-            histogram_chunk_start(&c, &s, flag);
+        if (i == 0 || !histogram_chunk_append(&chunk, &sample, &flag)) {
+            histogram_chunk_start(&chunk, &sample, flag);
             first = i;
         }
     }
+
     if (in->hn) {
-        struct str bytes = str_of((const char *)c.out.p, histogram_chunk_bytes(&c));
+        struct str bytes = str_of((const char *)chunk.out.p, histogram_chunk_bytes(&chunk));
         ASSERT(chunk_decode(CHUNK_FLOAT_HISTOGRAM, bytes, INT64_MIN, INT64_MAX, &out, &err));
         ASSERT(out.hn == in->hn - first);
         for (size_t i = 0; i < out.hn; i++)
             ASSERT(out.ht[i] == in->ht[first + i] &&
                    bits_of(out.h[i]->sum) == bits_of(in->h[first + i]->sum));
     }
-    histogram_chunk_deinit(&c);
+    histogram_chunk_deinit(&chunk);
     columns_deinit(&out);
 }
 
@@ -94,32 +98,34 @@ static void resuming_matches(struct str bytes, size_t split, const struct column
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct columns c = { 0 }, part = { 0 };
+    struct columns columns = { 0 }, part = { 0 };
     struct err err = { 0 };
     if (size == 0)
         return 0;
+
     uint8_t encoding = data[0] % 8;
     struct str bytes = str_of((const char *)data + 1, size - 1);
-    const bool decoded = chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &c, &err);
+    const bool decoded = chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &columns, &err);
     if (encoding == CHUNK_XOR)
-        resuming_matches(bytes, data[0] / 8, &c);
+        resuming_matches(bytes, data[0] / 8, &columns);
     if (!decoded) {
-        ASSERT(err.code != ERR_NONE && c.n == 0 && c.hn == 0);
-        columns_deinit(&c);
+        ASSERT(err.code != ERR_NONE && columns.n == 0 && columns.hn == 0);
+        columns_deinit(&columns);
         return 0;
     }
-    ASSERT(c.n + c.hn == chunk_samples(encoding, bytes));
-    for (size_t i = 1; i < c.n; i++)
-        ASSERT(c.t[i - 1] < c.t[i]);
-    for (size_t i = 1; i < c.hn; i++)
-        ASSERT(c.ht[i - 1] < c.ht[i]);
-    if (c.n > 2) {
-        ASSERT(chunk_decode(encoding, bytes, c.t[1], c.t[c.n - 2], &part, &err));
-        ASSERT(part.n == c.n - 2 && part.t[0] == c.t[1]);
+
+    ASSERT(columns.n + columns.hn == chunk_samples(encoding, bytes));
+    for (size_t i = 1; i < columns.n; i++)
+        ASSERT(columns.t[i - 1] < columns.t[i]);
+    for (size_t i = 1; i < columns.hn; i++)
+        ASSERT(columns.ht[i - 1] < columns.ht[i]);
+    if (columns.n > 2) {
+        ASSERT(chunk_decode(encoding, bytes, columns.t[1], columns.t[columns.n - 2], &part, &err));
+        ASSERT(part.n == columns.n - 2 && part.t[0] == columns.t[1]);
     }
-    floats_survive(&c);
-    histograms_survive(&c);
-    columns_deinit(&c);
+    floats_survive(&columns);
+    histograms_survive(&columns);
+    columns_deinit(&columns);
     columns_deinit(&part);
     return 0;
 }

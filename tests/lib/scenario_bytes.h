@@ -6,9 +6,9 @@
 #include "lib/cut.h"
 #include "lib/scenario.h"
 
-/* Returns word i, with hexadecimal escapes such as «0d0a» decoded; «» is the empty string. The body
- * of the step counts as the last word, which allows text with single quotes. After the last word,
- * the result's p is NULL. */
+/* Returns word i with its escapes decoded: «LF» is a line feed, «0d0a» is hexadecimal, and «» is
+ * the empty string. The body of the step counts as the last word, which allows text with single
+ * quotes. After the last word, the result's p is NULL. */
 static inline struct str scenario_bytes(size_t i)
 {
     struct str text = scenario_word(i);
@@ -23,7 +23,11 @@ static inline struct str scenario_bytes(size_t i)
     struct buf bytes = { 0 };
     while (text.n > 0) {
         buf_str(&bytes, cut_before(&text, "«"));
-        assert_true(hex_decode(cut_before(&text, "»"), &bytes));
+        const struct str escape = cut_before(&text, "»");
+        if (str_eq(escape, STR("LF")))
+            buf_byte(&bytes, '\n');
+        else
+            assert_true(hex_decode(escape, &bytes));
     }
     return arena_str_take(scenario_arena(), &bytes);
 }

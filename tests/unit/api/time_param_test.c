@@ -51,14 +51,15 @@ static void api_date_times_parse_and_format_like_strfmt(void **state)
         { "9999-12-31T23:59:59-00:01", NULL },
     };
     struct buf b = { 0 };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct wire_time t;
+        struct wire_time moment;
         int32_t offset_s;
         struct err err = { 0 };
-        bool ok = api_datetime_parse(str_c(cases[i][0]), &t, &offset_s, &err);
+        bool ok = api_datetime_parse(str_c(cases[i][0]), &moment, &offset_s, &err);
         buf_reset(&b);
         if (ok)
-            api_datetime_write(&b, t, offset_s);
+            api_datetime_write(&b, moment, offset_s);
         if (ok != (cases[i][1] != NULL) || (ok && !str_eq(buf_view(&b), str_c(cases[i][1]))))
             fail_msg("%s: %.*s", cases[i][0], STR_ARG(ok ? buf_view(&b) : err_text(&err)));
     }
@@ -87,25 +88,26 @@ static void api_date_times_outside_years_0_to_9999_are_rejected(void **state)
         int64_t s; /* A value of 1 means that the input is rejected. */
         int32_t offset_s;
     } cases[] = {
-        { "", 0, 0 },
-        { "0000-01-01T00:01:00+00:01", -62167219200, 60 },
-        { "0000-01-01T00:00:59+00:01", 1, 0 },
-        { "0000-01-01T00:00:59.000+0001", 1, 0 },
-        { "9999-12-31T23:58:59-00:01", 253402300799, -60 },
-        { "9999-12-31T23:59:00-00:01", 1, 0 },
+        { .text = "", .s = 0, .offset_s = 0 },
+        { .text = "0000-01-01T00:01:00+00:01", .s = -62167219200, .offset_s = 60 },
+        { .text = "0000-01-01T00:00:59+00:01", .s = 1, .offset_s = 0 },
+        { .text = "0000-01-01T00:00:59.000+0001", .s = 1, .offset_s = 0 },
+        { .text = "9999-12-31T23:58:59-00:01", .s = 253402300799, .offset_s = -60 },
+        { .text = "9999-12-31T23:59:00-00:01", .s = 1, .offset_s = 0 },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct wire_time t = { 7, 7 };
+        struct wire_time moment = { 7, 7 };
         int32_t offset_s = 7;
         struct err err = { 0 };
-        assert_int_equal(api_datetime_parse(str_c(cases[i].text), &t, &offset_s, &err),
+        assert_int_equal(api_datetime_parse(str_c(cases[i].text), &moment, &offset_s, &err),
                          cases[i].s != 1);
         if (cases[i].s == 1) {
             assert_string_equal(err.text, "year outside of range [0,9999]");
             continue;
         }
-        assert_int_equal(t.s, cases[i].s);
-        assert_int_equal(t.ns, 0);
+        assert_int_equal(moment.s, cases[i].s);
+        assert_int_equal(moment.ns, 0);
         assert_int_equal(offset_s, cases[i].offset_s);
     }
 }
@@ -136,6 +138,7 @@ static void time_parameter_accepts_rounded_seconds_or_rfc3339(void **state)
     };
     static const char *const others[] = { "",     "_",  "_1", "1_",    "1__0",      "1_.5",
                                           "1._5", "1 ", "1s", "1e999", "1970-01-01" };
+
     wall_ms ms;
     for (size_t i = 0; i < ARRAY_LEN(times); i++) {
         ms = 7;
@@ -162,21 +165,30 @@ static void duration_parameter_accepts_bounded_seconds_or_units(void **state)
         int64_t ms;
         const char *error;
     } cases[] = {
-        { "0", 0, NULL },
-        { "0.0009", 0, NULL },
-        { "1.025", 1024, NULL },
-        { "-1_0.5", -10500, NULL },
-        { "1h1ms", 3600001, NULL },
-        { "9223372036", 9223372036000, NULL },
-        { "-9223372036", -9223372036000, NULL },
-        { "9223372036.854775808", 0,
-          "cannot parse \"9223372036.854775808\" to a valid duration. It overflows int64" },
-        { "NaN", 0, "cannot parse \"NaN\" to a valid duration. It overflows int64" },
-        { "9223372037", 0, "cannot parse \"9223372037\" to a valid duration. It overflows int64" },
-        { "-Inf", 0, "cannot parse \"-Inf\" to a valid duration. It overflows int64" },
-        { "-1m", 0, "cannot parse \"-1m\" to a valid duration" },
-        { "1.5m", 0, "cannot parse \"1.5m\" to a valid duration" },
+        { .text = "0", .ms = 0 },
+        { .text = "0.0009", .ms = 0 },
+        { .text = "1.025", .ms = 1024 },
+        { .text = "-1_0.5", .ms = -10500 },
+        { .text = "1h1ms", .ms = 3600001 },
+        { .text = "9223372036", .ms = 9223372036000 },
+        { .text = "-9223372036", .ms = -9223372036000 },
+        { .text = "9223372036.854775808",
+          .ms = 0,
+          .error =
+              "cannot parse \"9223372036.854775808\" to a valid duration. It overflows int64" },
+        { .text = "NaN",
+          .ms = 0,
+          .error = "cannot parse \"NaN\" to a valid duration. It overflows int64" },
+        { .text = "9223372037",
+          .ms = 0,
+          .error = "cannot parse \"9223372037\" to a valid duration. It overflows int64" },
+        { .text = "-Inf",
+          .ms = 0,
+          .error = "cannot parse \"-Inf\" to a valid duration. It overflows int64" },
+        { .text = "-1m", .ms = 0, .error = "cannot parse \"-1m\" to a valid duration" },
+        { .text = "1.5m", .ms = 0, .error = "cannot parse \"1.5m\" to a valid duration" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         int64_t ms = 7;
         struct err err = { 0 };

@@ -18,42 +18,42 @@ static const struct str dirs[BACKUP_PARTS] = { STR_INIT("top/new/data"),
                                                STR_INIT("top/new/data/rules/"),
                                                STR_INIT("top/new/data") };
 
-static void add_text(struct backup_stream *s, struct str name, const char *text)
+static void add_text(struct backup_stream *stream, struct str name, const char *text)
 {
     struct buf bytes = { 0 };
     buf_c(&bytes, text);
-    assert_true(backup_stream_add_bytes(s, name, &bytes, &(struct err){ 0 }));
+    assert_true(backup_stream_add_bytes(stream, name, &bytes, &(struct err){ 0 }));
 }
 
 /* Returns an archive with every part. Its segment file has segment_bytes. */
 static struct buf make_archive(size_t segment_bytes)
 {
-    struct memfs *m = memfs_new();
+    struct memfs *disk = memfs_new();
     struct buf archive = { 0 }, segment = { 0 };
     struct err err = { 0 };
     for (size_t i = 0; i < segment_bytes; i++)
         buf_byte(&segment, (char)(i % 101));
-    memfs_put(m, STR("snapshot/" BLOCK "/chunks/000001"), buf_view(&segment));
-    memfs_put(m, STR("snapshot/" BLOCK "/notes.txt"), STR("not a file of the block"));
+    memfs_put(disk, STR("snapshot/" BLOCK "/chunks/000001"), buf_view(&segment));
+    memfs_put(disk, STR("snapshot/" BLOCK "/notes.txt"), STR("not a file of the block"));
 
-    struct backup_stream *s = backup_stream_new(1700000000123, STR("1.2.3"));
-    add_text(s, STR(BACKUP_NFLOG), "");
-    add_text(s, STR(BACKUP_SILENCES), "some silences");
-    add_text(s, STR(BACKUP_RULES), "some groups");
-    assert_true(backup_stream_add_blocks(s, memfs_fs(m), STR("snapshot"), &err));
+    struct backup_stream *stream = backup_stream_new(1700000000123, STR("1.2.3"));
+    add_text(stream, STR(BACKUP_NFLOG), "");
+    add_text(stream, STR(BACKUP_SILENCES), "some silences");
+    add_text(stream, STR(BACKUP_RULES), "some groups");
+    assert_true(backup_stream_add_blocks(stream, memfs_fs(disk), STR("snapshot"), &err));
     for (bool done = false; !done;)
-        assert_true(backup_stream_next(s, &archive, &done, &err));
-    backup_stream_free(s);
+        assert_true(backup_stream_next(stream, &archive, &done, &err));
+    backup_stream_free(stream);
 
-    assert_false(fs_exists(memfs_fs(m), STR("snapshot")));
+    assert_false(fs_exists(memfs_fs(disk), STR("snapshot")));
     buf_deinit(&segment);
-    memfs_free(m);
+    memfs_free(disk);
     return archive;
 }
 
-static bool begin(void *unpacker, const struct backup_manifest *m, struct err *err)
+static bool begin(void *unpacker, const struct backup_manifest *manifest, struct err *err)
 {
-    return backup_unpacker_begin(unpacker, m, err);
+    return backup_unpacker_begin(unpacker, manifest, err);
 }
 
 static bool store(void *unpacker, const struct backup_file *file, uint64_t offset, struct str bytes,
@@ -62,42 +62,43 @@ static bool store(void *unpacker, const struct backup_file *file, uint64_t offse
     return backup_unpacker_write(unpacker, file, offset, bytes, err);
 }
 
-static bool restore(struct memfs *m, struct str archive, size_t chunk_bytes, struct err *err)
+static bool restore(struct memfs *disk, struct str archive, size_t chunk_bytes, struct err *err)
 {
-    struct backup_unpacker *u = backup_unpacker_new(memfs_fs(m), dirs);
-    struct backup_reader *r = backup_reader_new(&(struct backup_visitor){ begin, store, u });
+    struct backup_unpacker *unpacker = backup_unpacker_new(memfs_fs(disk), dirs);
+    struct backup_reader *reader =
+        backup_reader_new(&(struct backup_visitor){ begin, store, unpacker });
     bool ok = true;
     for (; ok && archive.n; archive = str_from(archive, chunk_bytes))
-        ok = backup_reader_feed(r, str_sub(archive, 0, chunk_bytes), err);
-    ok = ok && backup_reader_finish(r, err) && backup_unpacker_commit(u, err);
+        ok = backup_reader_feed(reader, str_sub(archive, 0, chunk_bytes), err);
+    ok = ok && backup_reader_finish(reader, err) && backup_unpacker_commit(unpacker, err);
 
-    memfs_set_faults(m, NULL);
-    assert_true(backup_unpacker_close(u, &(struct err){ 0 }));
-    backup_reader_free(r);
+    memfs_set_faults(disk, NULL);
+    assert_true(backup_unpacker_close(unpacker, &(struct err){ 0 }));
+    backup_reader_free(reader);
     return ok;
 }
 
 static struct memfs *new_fs(void)
 {
-    struct memfs *m = memfs_new();
-    memfs_put(m, STR("top/other"), STR("x"));
-    return m;
+    struct memfs *disk = memfs_new();
+    memfs_put(disk, STR("top/other"), STR("x"));
+    return disk;
 }
 
-static void assert_rejected(struct memfs *m, struct str archive, const char *message)
+static void assert_rejected(struct memfs *disk, struct str archive, const char *message)
 {
     struct err err = { 0 };
-    assert_false(restore(m, archive, archive.n, &err));
+    assert_false(restore(disk, archive, archive.n, &err));
     if (!strstr(err.text, message))
         fail_msg("expected \"%s\" in \"%s\"", message, err.text);
-    assert_false(fs_exists(memfs_fs(m), STR("top/new")));
-    assert_int_equal(memfs_bytes(m), 1);
+    assert_false(fs_exists(memfs_fs(disk), STR("top/new")));
+    assert_int_equal(memfs_bytes(disk), 1);
 }
 
-static void assert_file(struct memfs *m, struct str path, const char *expected)
+static void assert_file(struct memfs *disk, struct str path, const char *expected)
 {
     struct buf bytes = { 0 };
-    assert_true(memfs_get(m, path, &bytes));
+    assert_true(memfs_get(disk, path, &bytes));
     assert_string_equal(buf_view(&bytes).p, expected);
     buf_deinit(&bytes);
 }
@@ -109,24 +110,24 @@ static void restored_files_survive_a_power_failure(void **state)
     (void)state;
 
     for (size_t i = 0; i < ARRAY_LEN(chunk_sizes); i++) {
-        struct memfs *m = new_fs();
+        struct memfs *disk = new_fs();
         struct buf segment = { 0 };
-        assert_true(restore(m, buf_view(&archive), chunk_sizes[i], &(struct err){ 0 }));
-        memfs_crash(m, NULL);
+        assert_true(restore(disk, buf_view(&archive), chunk_sizes[i], &(struct err){ 0 }));
+        memfs_crash(disk, NULL);
 
-        assert_file(m, STR("top/new/data/nflog"), "");
-        assert_file(m, STR("top/new/data/silences"), "some silences");
-        assert_file(m, STR("top/new/data/rules/groups"), "some groups");
-        assert_true(memfs_get(m, STR("top/new/data/" BLOCK "/chunks/000001"), &segment));
+        assert_file(disk, STR("top/new/data/nflog"), "");
+        assert_file(disk, STR("top/new/data/silences"), "some silences");
+        assert_file(disk, STR("top/new/data/rules/groups"), "some groups");
+        assert_true(memfs_get(disk, STR("top/new/data/" BLOCK "/chunks/000001"), &segment));
         assert_int_equal(segment.n, 70000);
         for (size_t k = 0; k < segment.n; k++)
             assert_true(segment.p[k] == (char)(k % 101));
-        assert_true(fs_exists(memfs_fs(m), STR("top/new/data/wal")));
-        assert_false(fs_exists(memfs_fs(m), STR("top/new/data/" BLOCK "/notes.txt")));
-        assert_false(fs_exists(memfs_fs(m), STR("top/new/data/" BACKUP_STAGING_PREFIX "tsdb")));
+        assert_true(fs_exists(memfs_fs(disk), STR("top/new/data/wal")));
+        assert_false(fs_exists(memfs_fs(disk), STR("top/new/data/" BLOCK "/notes.txt")));
+        assert_false(fs_exists(memfs_fs(disk), STR("top/new/data/" BACKUP_STAGING_PREFIX "tsdb")));
 
         buf_deinit(&segment);
-        memfs_free(m);
+        memfs_free(disk);
     }
     buf_deinit(&archive);
 }
@@ -136,49 +137,49 @@ static void change_of_any_byte_is_rejected(void **state)
     struct buf archive = make_archive(10);
     (void)state;
     for (size_t i = 0; i < archive.n; i++) {
-        struct memfs *m = new_fs();
+        struct memfs *disk = new_fs();
         archive.p[i] ^= 1;
-        assert_rejected(m, buf_view(&archive), "");
+        assert_rejected(disk, buf_view(&archive), "");
         archive.p[i] ^= 1;
-        memfs_free(m);
+        memfs_free(disk);
     }
 
-    struct memfs *m = new_fs();
+    struct memfs *disk = new_fs();
     archive.p[str_find(buf_view(&archive), STR("some groups"))] = 'S';
-    assert_rejected(m, buf_view(&archive), "\"rules/groups\" does not match its checksum");
-    memfs_free(m);
+    assert_rejected(disk, buf_view(&archive), "\"rules/groups\" does not match its checksum");
+    memfs_free(disk);
     buf_deinit(&archive);
 }
 
 static void truncation_and_trailing_data_are_rejected(void **state)
 {
     struct buf archive = make_archive(10);
-    struct memfs *m = new_fs();
+    struct memfs *disk = new_fs();
     (void)state;
     for (size_t n = 0; n < archive.n; n += 64)
-        assert_rejected(m, str_of(archive.p, n), "truncated");
-    assert_rejected(m, str_of(archive.p, archive.n - 1), "truncated");
+        assert_rejected(disk, str_of(archive.p, n), "truncated");
+    assert_rejected(disk, str_of(archive.p, archive.n - 1), "truncated");
 
     buf_byte(&archive, 0);
-    assert_rejected(m, buf_view(&archive), "follows the end");
-    memfs_free(m);
+    assert_rejected(disk, buf_view(&archive), "follows the end");
+    memfs_free(disk);
     buf_deinit(&archive);
 }
 
 static void failure_of_any_disk_operation_is_rolled_back(void **state)
 {
     struct buf archive = make_archive(10);
-    struct memfs *m = new_fs();
+    struct memfs *disk = new_fs();
     (void)state;
-    assert_true(restore(m, buf_view(&archive), archive.n, &(struct err){ 0 }));
-    const uint64_t operations = memfs_ops(m);
-    memfs_free(m);
+    assert_true(restore(disk, buf_view(&archive), archive.n, &(struct err){ 0 }));
+    const uint64_t operations = memfs_ops(disk);
+    memfs_free(disk);
 
     for (uint64_t n = 1; n < operations; n++) {
-        m = new_fs();
-        memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = n });
-        assert_rejected(m, buf_view(&archive), "");
-        memfs_free(m);
+        disk = new_fs();
+        memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = n });
+        assert_rejected(disk, buf_view(&archive), "");
+        memfs_free(disk);
     }
     buf_deinit(&archive);
 }
@@ -186,15 +187,15 @@ static void failure_of_any_disk_operation_is_rolled_back(void **state)
 static void destination_with_a_file_is_not_touched(void **state)
 {
     struct buf archive = make_archive(10);
-    struct memfs *m = new_fs();
+    struct memfs *disk = new_fs();
     struct err err = { 0 };
     (void)state;
-    memfs_put(m, STR("top/new/data/.hidden"), STR("mine"));
+    memfs_put(disk, STR("top/new/data/.hidden"), STR("mine"));
 
-    assert_false(restore(m, buf_view(&archive), archive.n, &err));
+    assert_false(restore(disk, buf_view(&archive), archive.n, &err));
     assert_int_equal(err.code, ERR_CONFLICT);
-    assert_int_equal(memfs_ops(m), 0);
-    memfs_free(m);
+    assert_int_equal(memfs_ops(disk), 0);
+    memfs_free(disk);
     buf_deinit(&archive);
 }
 
@@ -213,39 +214,39 @@ static void manifest_accepts_only_the_names_of_a_server(void **state)
         STR_INIT("tsdb/" BLOCK "/chunks/../../"),
         STR_INIT("rules/" BLOCK "/index"),
     };
-    struct arena a;
-    struct backup_manifest m = { 0 };
+    struct arena arena;
+    struct backup_manifest manifest = { 0 };
     struct err err = { 0 };
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        assert_false(backup_manifest_add(&m, &a, names[i], 0, &err));
-    assert_true(backup_manifest_add(&m, &a, STR(BACKUP_SILENCES), 0, &err));
-    assert_false(backup_manifest_add(&m, &a, STR(BACKUP_SILENCES), 0, &err));
-    assert_false(backup_manifest_add(&m, &a, STR(BACKUP_RULES), (128 << 20) + 1, &err));
-    assert_int_equal(m.files_count, 1);
-    arena_deinit(&a);
+        assert_false(backup_manifest_add(&manifest, &arena, names[i], 0, &err));
+    assert_true(backup_manifest_add(&manifest, &arena, STR(BACKUP_SILENCES), 0, &err));
+    assert_false(backup_manifest_add(&manifest, &arena, STR(BACKUP_SILENCES), 0, &err));
+    assert_false(backup_manifest_add(&manifest, &arena, STR(BACKUP_RULES), (128 << 20) + 1, &err));
+    assert_int_equal(manifest.files_count, 1);
+    arena_deinit(&arena);
 }
 
 /* The expected field is 9 GiB in the base-256 encoding of the GNU tar manual. */
 static void size_above_8_gib_is_written_in_base_256(void **state)
 {
-    struct arena a;
-    struct backup_manifest m = { .tocsin_version = STR("1") };
-    struct backup_writer w;
+    struct arena arena;
+    struct backup_manifest manifest = { .tocsin_version = STR("1") };
+    struct backup_writer writer;
     struct buf out = { 0 };
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    assert_true(backup_manifest_add(&m, &a, STR("tsdb/" BLOCK "/index"), UINT64_C(9) << 30,
-                                    &(struct err){ 0 }));
-    backup_writer_init(&w, &m, &out);
+    assert_true(backup_manifest_add(&manifest, &arena, STR("tsdb/" BLOCK "/index"),
+                                    UINT64_C(9) << 30, &(struct err){ 0 }));
+    backup_writer_init(&writer, &manifest, &out);
     assert_memory_equal(out.p + out.n - 512 + 124, "\x80\0\0\0\0\0\0\x02\x40\0\0\0", 12);
 
-    backup_writer_deinit(&w);
+    backup_writer_deinit(&writer);
     buf_deinit(&out);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 int main(void)

@@ -42,15 +42,15 @@ static const struct bind all_fields[] = {
     BIND_RELABEL(struct all, rules, "rules", ""),
 };
 
-static bool all_check(struct binding *b, void *object, struct err *err)
+static bool all_check(struct binding *binding, void *object, struct err *err)
 {
     struct all *a = object;
     if (!config_label_set_check(&a->labels, err))
         return false;
     for (size_t i = 0; i < a->labels.n; i++)
-        if (!config_label_name_ok(b, a->labels.v[i].key))
+        if (!config_label_name_ok(binding, a->labels.v[i].key))
             return err_set(err, ERR_INVALID, "not a name in this mode");
-    return match_map_check(b, &a->match, err) &&
+    return match_map_check(binding, &a->match, err) &&
            relabel_rules_check_null(a->rules, a->rules_count, "a null rule", err) &&
            relabel_rules_finish(a->rules, a->rules_count,
                                 scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8, err);
@@ -63,12 +63,12 @@ static struct {
     struct yaml_doc doc;
     struct binding binding;
     struct all all;
-} w;
+} fixture;
 
 static void begin(void)
 {
-    w.fs = memfs_new();
-    memfs_put(w.fs, STR(ZONE_DIR "/Etc/GMT-2"),
+    fixture.fs = memfs_new();
+    memfs_put(fixture.fs, STR(ZONE_DIR "/Etc/GMT-2"),
               STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
                   "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2"
                   "\0\0\34\40\0\0X\0"));
@@ -76,17 +76,17 @@ static void begin(void)
 
 static void unload(void)
 {
-    bind_cleanups_run(w.binding.cleanups);
-    if (w.binding.arena)
-        yaml_doc_deinit(&w.doc);
-    w.binding = (struct binding){ 0 };
-    w.all = (struct all){ 0 };
+    bind_cleanups_run(fixture.binding.cleanups);
+    if (fixture.binding.arena)
+        yaml_doc_deinit(&fixture.doc);
+    fixture.binding = (struct binding){ 0 };
+    fixture.all = (struct all){ 0 };
 }
 
 static void end(void)
 {
     unload();
-    memfs_free(w.fs);
+    memfs_free(fixture.fs);
 }
 
 static enum matcher_mode mode_of(struct str name)
@@ -98,17 +98,18 @@ static enum matcher_mode mode_of(struct str name)
 
 static bool read_all(struct str yaml)
 {
-    const struct config_env env = { mode_of(scenario_option("mode")),
-                                    scenario_has("no-zones") ? NULL : memfs_fs(w.fs), NULL };
+    const struct config_env env = { .matcher_mode = mode_of(scenario_option("mode")),
+                                    .fs = scenario_has("no-zones") ? NULL : memfs_fs(fixture.fs) };
     struct err err = { 0 };
     struct notices notices;
     unload();
     notices_init(&notices);
-    assert_true(yaml_parse(&w.doc, yaml, &err));
-    w.binding = (struct binding){ .arena = scenario_arena(),
-                                  .notices = &notices,
-                                  .env = scenario_has("no-env") ? NULL : &env };
-    bool ok = bind_document(&w.binding, &all_bind, w.doc.root, &w.all, &err);
+    assert_true(yaml_parse(&fixture.doc, yaml, &err));
+
+    fixture.binding = (struct binding){ .arena = scenario_arena(),
+                                        .notices = &notices,
+                                        .env = scenario_has("no-env") ? NULL : &env };
+    bool ok = bind_document(&fixture.binding, &all_bind, fixture.doc.root, &fixture.all, &err);
     if (!ok)
         scenario_print("%s", err.text);
     if (scenario_has("line"))
@@ -127,12 +128,14 @@ static void load(void)
     struct buf b = { 0 };
     if (!read_all(scenario_bytes(1)))
         return;
-    struct yaml_emitter *e = yaml_emitter_new(&b);
-    bind_emit(e, &all_bind, &w.all);
-    yaml_emit_finish(e);
-    yaml_emitter_free(e);
+
+    struct yaml_emitter *emitter = yaml_emitter_new(&b);
+    bind_emit(emitter, &all_bind, &fixture.all);
+    yaml_emit_finish(emitter);
+    yaml_emitter_free(emitter);
     buf_truncate(&b, b.n - 1);
-    const struct matchers *const lists[] = { &w.all.match.matchers, &w.all.match_re.matchers };
+    const struct matchers *const lists[] = { &fixture.all.match.matchers,
+                                             &fixture.all.match_re.matchers };
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         if (lists[i]->n) {
             buf_byte(&b, '\n');
@@ -144,16 +147,16 @@ static void load(void)
 static void within(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {
-        struct wire_time t;
+        struct wire_time moment;
         int32_t offset_s;
         struct buf b = { 0 };
-        assert_true(rfc3339_parse(scenario_word(i), &t, &offset_s));
+        assert_true(rfc3339_parse(scenario_word(i), &moment, &offset_s));
         buf_c(&b, "in:");
-        for (const struct named_interval_config *c = w.all.intervals;
-             c < w.all.intervals + w.all.intervals_count; c++)
-            for (size_t k = 0; k < c->intervals_count; k++)
-                if (time_interval_contains(&c->compiled[k], t.s))
-                    buf_printf(&b, " %.*s/%zu", STR_ARG(c->name), k);
+        for (const struct named_interval_config *config = fixture.all.intervals;
+             config < fixture.all.intervals + fixture.all.intervals_count; config++)
+            for (size_t k = 0; k < config->intervals_count; k++)
+                if (time_interval_contains(&config->compiled[k], moment.s))
+                    buf_printf(&b, " %.*s/%zu", STR_ARG(config->name), k);
         scenario_print_take(&b);
     }
 }
@@ -165,8 +168,8 @@ static void relabel(void)
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct labels out;
         struct buf b = { 0 };
-        if (relabel_apply(w.all.rules, w.all.rules_count, scenario_labels(scenario_bytes(i)),
-                          scenario_arena(), &out))
+        if (relabel_apply(fixture.all.rules, fixture.all.rules_count,
+                          scenario_labels(scenario_bytes(i)), scenario_arena(), &out))
             labels_write_prometheus(&b, out);
         else
             buf_c(&b, "dropped");

@@ -16,15 +16,16 @@ static void prometheus_duration_round_trips(void **state)
         int64_t ms;
         const char *printed;
     } cases[] = {
-        { "0", 0, "0s" },
-        { "90s", 90000, "1m30s" },
-        { "8d", 691200000, "8d" },
-        { "14d", 1209600000, "2w" },
-        { "1y1d", 31622400000, "366d" },
-        { "1w1d1h1m1s1ms", 694861001, "8d1h1m1s1ms" },
-        { "292y", INT64_C(9208512000000), "292y" },
-        { "9223372036854ms", DURATION_MS_MAX, "106751d23h47m16s854ms" },
+        { .text = "0", .ms = 0, .printed = "0s" },
+        { .text = "90s", .ms = 90000, .printed = "1m30s" },
+        { .text = "8d", .ms = 691200000, .printed = "8d" },
+        { .text = "14d", .ms = 1209600000, .printed = "2w" },
+        { .text = "1y1d", .ms = 31622400000, .printed = "366d" },
+        { .text = "1w1d1h1m1s1ms", .ms = 694861001, .printed = "8d1h1m1s1ms" },
+        { .text = "292y", .ms = INT64_C(9208512000000), .printed = "292y" },
+        { .text = "9223372036854ms", .ms = DURATION_MS_MAX, .printed = "106751d23h47m16s854ms" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err = { 0 };
         int64_t ms = -1;
@@ -53,6 +54,7 @@ static void prometheus_duration_error_quotes_input(void **state)
         { "9223372036855ms", "duration out of range" },
         { "292y200d", "duration out of range" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err = { 0 };
         int64_t ms = 7;
@@ -84,18 +86,21 @@ static void go_duration_round_trips(void **state)
         int64_t ns;
         const char *printed;
     } cases[] = {
-        { "0", 0, "0s" },
-        { "+47s", 47000000000, "47s" },
-        { "7h12m", 25920000000000, "7h12m0s" },
-        { "1.5s", 1500000000, "1.5s" },
-        { "100ms", 100000000, "100ms" },
-        { "1500us", 1500000, "1.5ms" },
-        { "7ns", 7, "7ns" },
-        { "1.5\xC2\xB5s", 1500, "1.5\xC2\xB5s" },
-        { "-.5m", -30000000000, "-30s" },
-        { "2.71666666666666666666667m", 163000000000, "2m43s" },
-        { "-2562047h47m16.854775808s", INT64_MIN, "-2562047h47m16.854775808s" },
+        { .text = "0", .ns = 0, .printed = "0s" },
+        { .text = "+47s", .ns = 47000000000, .printed = "47s" },
+        { .text = "7h12m", .ns = 25920000000000, .printed = "7h12m0s" },
+        { .text = "1.5s", .ns = 1500000000, .printed = "1.5s" },
+        { .text = "100ms", .ns = 100000000, .printed = "100ms" },
+        { .text = "1500us", .ns = 1500000, .printed = "1.5ms" },
+        { .text = "7ns", .ns = 7, .printed = "7ns" },
+        { .text = "1.5\xC2\xB5s", .ns = 1500, .printed = "1.5\xC2\xB5s" },
+        { .text = "-.5m", .ns = -30000000000, .printed = "-30s" },
+        { .text = "2.71666666666666666666667m", .ns = 163000000000, .printed = "2m43s" },
+        { .text = "-2562047h47m16.854775808s",
+          .ns = INT64_MIN,
+          .printed = "-2562047h47m16.854775808s" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err = { 0 };
         int64_t ns = -1;
@@ -120,6 +125,7 @@ static void go_duration_errors_match_go(void **state)
         { "1\xC3\xA9", "time: unknown unit \"\\xc3\\xa9\" in duration \"1\\xc3\\xa9\"" },
         { "2562047h47m16.854775808s", "time: invalid duration \"2562047h47m16.854775808s\"" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err = { 0 };
         int64_t ns;

@@ -26,7 +26,8 @@ static int64_t cut_number(struct str *s, char separator)
 {
     struct str one = STR_EMPTY;
     int64_t v = 0;
-    assert_true(str_split(s, separator, &one) && num_parse_i64(one, 10, &v));
+    assert_true(str_split(s, separator, &one));
+    assert_true(num_parse_i64(one, 10, &v));
     return v;
 }
 
@@ -42,6 +43,7 @@ static void write_part(struct buf *out, bool wide)
         buf_be32(&times, (uint32_t)at);
         buf_byte(&time_types, (char)cut_number(&one, ':'));
     }
+
     for (struct str rest = scenario_has("types") ? scenario_option("types") : STR("NONE:7");
          str_split(&rest, ',', &one);) {
         assert_true(str_split(&one, ':', &name));
@@ -50,6 +52,7 @@ static void write_part(struct buf *out, bool wide)
         buf_byte(&types, (char)names.n);
         buf_printf(&names, "%.*s%c", STR_ARG(name), 0);
     }
+
     const size_t counts[] = { types.n / 6, types.n / 6, 1, time_types.n, types.n / 6, names.n };
     buf_printf(out, "TZif%c", scenario_has("v1") ? 0 : '2');
     buf_fill(out, 0, 15);
@@ -82,13 +85,13 @@ static void format(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct str rest = scenario_word(i);
-        struct go_time t = { .t.s = cut_number(&rest, '.'), .zone = zone };
+        struct go_time moment = { .t.s = cut_number(&rest, '.'), .zone = zone };
         struct buf b = { 0 };
-        t.t.ns = (int32_t)cut_number(&rest, ':');
-        t.fixed = rest.n > 0;
-        t.offset_s = t.fixed ? (int32_t)cut_number(&rest, ':') : 0;
-        t.abbreviation = rest;
-        go_time_format(&b, scenario_bytes(1), &t);
+        moment.t.ns = (int32_t)cut_number(&rest, ':');
+        moment.fixed = rest.n > 0;
+        moment.offset_s = moment.fixed ? (int32_t)cut_number(&rest, ':') : 0;
+        moment.abbreviation = rest;
+        go_time_format(&b, scenario_bytes(1), &moment);
         scenario_print_take(&b);
     }
 }
@@ -97,13 +100,13 @@ static void parse(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct str text = scenario_bytes(i);
-        struct go_time t;
+        struct go_time moment;
         struct err err = { 0 };
         struct buf b = { 0 };
         char *exact = memcpy(test_malloc(text.n + 1), text.p, text.n);
         exact[text.n] = '0'; /* A read past the end would change the result. */
-        if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), &t, &err)) {
-            go_time_format(&b, STR("2006-01-02 15:04:05.999999999 -07:00:00 MST"), &t);
+        if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), &moment, &err)) {
+            go_time_format(&b, STR("2006-01-02 15:04:05.999999999 -07:00:00 MST"), &moment);
         } else {
             buf_str(&b, str_from(err_text(&err), strlen("parsing time ")));
         }
@@ -114,10 +117,10 @@ static void parse(void)
 
 static struct str holding_at(int64_t unix_s)
 {
-    struct zone_offset o;
-    zone_at(zone, unix_s, &o);
-    return arena_printf(scenario_arena(), "%.*s %d%s", STR_ARG(o.abbreviation), o.offset_s,
-                        o.dst ? " dst" : "");
+    struct zone_offset offset;
+    zone_at(zone, unix_s, &offset);
+    return arena_printf(scenario_arena(), "%.*s %d%s", STR_ARG(offset.abbreviation),
+                        offset.offset_s, offset.dst ? " dst" : "");
 }
 
 /* Scans the range in fifty steps and bisects each step that contains a transition. */

@@ -96,6 +96,7 @@ static void time_parse_errors_match_go(void **state)
         { "-0700", "+2500", "parsing time \"+2500\": time zone offset hour out of range" },
         { "__2", "400", "parsing time \"400\": day-of-year out of range" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct go_time t;
         struct err err = { 0 };
@@ -125,6 +126,7 @@ static void time_layout_handles_length_limit_and_invalid_month_or_day(void **sta
     struct err err = { 0 };
     buf_fill(&b, 'x', GO_TIME_LAYOUT_MAX);
     assert_true(go_time_parse(buf_view(&b), buf_view(&b), &t, &err));
+
     buf_byte(&b, 'x');
     assert_false(go_time_parse(STR("x"), buf_view(&b), &t, &err));
     assert_int_equal(err.code, ERR_LIMIT);

@@ -9,6 +9,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 #include "base/rng.h"
+#include "lib/assert_values.h"
 #include "model/labels.h"
 
 #define L(name, value) { STR_INIT(name), STR_INIT(value) }
@@ -20,9 +21,9 @@ static void normalized_labels_are_sorted_unique_and_non_empty(void **state)
                          L("a", "new"), L("b", ""),    L("d", "x") };
     struct labels ls = labels_normalize(v, ARRAY_LEN(v));
     assert_int_equal(ls.n, 2);
-    assert_true(str_eq(ls.v[0].name, STR("a")));
-    assert_true(str_eq(ls.v[0].value, STR("new")));
-    assert_true(str_eq(ls.v[1].name, STR("d")));
+    assert_str(ls.v[0].name, "a");
+    assert_str(ls.v[0].value, "new");
+    assert_str(ls.v[1].name, "d");
 }
 
 static void large_label_sets_sort_as_small_ones(void **state)
@@ -32,6 +33,7 @@ static void large_label_sets_sort_as_small_ones(void **state)
     static char names[N][4];
     struct label v[N];
     struct rng rng;
+
     rng_seed(&rng, 1);
     for (size_t i = 0; i < N; i++) {
         size_t n = 1 + (size_t)rng_below(&rng, 3);
@@ -40,6 +42,7 @@ static void large_label_sets_sort_as_small_ones(void **state)
         v[i] = (struct label){ str_of(names[i], n), str_of(names[i], n) };
         v[i].value.n = i % 7 == 0 ? 0 : n;
     }
+
     struct label copy[N];
     memcpy(copy, v, sizeof v);
     struct labels ls = labels_normalize(v, N);
@@ -89,16 +92,17 @@ static void label_set_copies_share_no_memory(void **state)
     char value[] = "one";
     struct label v[] = { { STR_INIT("a"), { value, 3 } }, { STR_INIT("b"), STR_INIT("two") } };
     struct labels heap = labels_dup((struct labels){ v, 2 });
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    struct labels copy = labels_copy(&a, (struct labels){ v, 2 });
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct labels copy = labels_copy(&arena, (struct labels){ v, 2 });
+
     value[0] = 'X';
-    assert_true(str_eq(labels_get(heap, STR("a")), STR("one")));
+    assert_str(labels_get(heap, STR("a")), "one");
     assert_true(labels_eq(heap, copy));
     assert_int_equal(labels_get(heap, STR("c")).n, 0);
     labels_free(heap);
     labels_free(labels_dup((struct labels){ NULL, 0 }));
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void label_set_text_quotes_values_and_odd_names(void **state)
@@ -120,12 +124,12 @@ static void label_set_json_is_an_object_of_strings(void **state)
     (void)state;
     struct label v[] = { L("a", "x\"y"), L("b.c", "é") };
     struct buf b = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &b);
-    jw_array(&w);
-    labels_write_json(&w, (struct labels){ v, 2 });
-    labels_write_json(&w, (struct labels){ NULL, 0 });
-    jw_array_end(&w);
+    struct json_writer writer;
+    json_writer_init(&writer, &b);
+    jw_array(&writer);
+    labels_write_json(&writer, (struct labels){ v, 2 });
+    labels_write_json(&writer, (struct labels){ NULL, 0 });
+    jw_array_end(&writer);
     assert_string_equal(b.p, "[{\"a\":\"x\\\"y\",\"b.c\":\"é\"},{}]");
     buf_deinit(&b);
 }
@@ -185,15 +189,16 @@ static void prometheus_and_alertmanager_label_orders_are_total(void **state)
         size_t n;
         int rank; /* The rank in Alertmanager's order. The table is in Prometheus's order. */
     } rows[] = {
-        { { L("", "") }, 0, 0 },
-        { { L("a", "1") }, 1, 3 },
-        { { L("a", "1"), L("b", "1") }, 2, 6 },
-        { { L("a", "1"), L("b", "2") }, 2, 7 },
-        { { L("a", "1"), L("c", "1") }, 2, 5 },
-        { { L("a", "2") }, 1, 4 },
-        { { L("b", "1") }, 1, 2 },
-        { { L("c", "1") }, 1, 1 },
+        { .v = { L("", "") }, .n = 0, .rank = 0 },
+        { .v = { L("a", "1") }, .n = 1, .rank = 3 },
+        { .v = { L("a", "1"), L("b", "1") }, .n = 2, .rank = 6 },
+        { .v = { L("a", "1"), L("b", "2") }, .n = 2, .rank = 7 },
+        { .v = { L("a", "1"), L("c", "1") }, .n = 2, .rank = 5 },
+        { .v = { L("a", "2") }, .n = 1, .rank = 4 },
+        { .v = { L("b", "1") }, .n = 1, .rank = 2 },
+        { .v = { L("c", "1") }, .n = 1, .rank = 1 },
     };
+
     for (int i = 0; i < (int)ARRAY_LEN(rows); i++)
         for (int k = 0; k < (int)ARRAY_LEN(rows); k++) {
             const struct labels a = { rows[i].v, rows[i].n }, b = { rows[k].v, rows[k].n };
@@ -218,28 +223,29 @@ static void label_set_protobuf_has_a_message_for_each_label(void **state)
 static void label_set_json_input_is_normalized_and_limited(void **state)
 {
     (void)state;
-    struct arena a;
+    struct arena arena;
     struct buf text = { 0 };
-    struct json_reader r;
+    struct json_reader reader;
     struct labels ls;
     struct err err = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     for (int n = 10000; n <= 10001; n++) {
         buf_reset(&text);
         buf_c(&text, "{\"b\":\"1\",\"a\":\"2\"");
         for (int i = 2; i < n; i++)
             buf_c(&text, ",\"c\":\"\"");
         buf_byte(&text, '}');
-        json_reader_init(&r, buf_view(&text), &a);
-        labels_read_json(&r, &a, &ls);
-        assert_int_equal(jr_finish(&r, &err), n == 10000);
+        json_reader_init(&reader, buf_view(&text), &arena);
+        labels_read_json(&reader, &arena, &ls);
+        assert_int_equal(jr_finish(&reader, &err), n == 10000);
         buf_reset(&text);
         labels_write(&text, ls);
         assert_string_equal(text.p, "{a=\"2\", b=\"1\"}");
     }
     assert_string_equal(err.text, "c: more than 10000 labels");
     buf_deinit(&text);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 int main(void)

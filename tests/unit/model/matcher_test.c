@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "base/regex/effort.h"
+#include "lib/assert_values.h"
 #include "model/matcher.h"
 #include "model/matcher_effort.h"
 #include "model/matcher_json.h"
@@ -59,6 +60,7 @@ static void matcher_treats_missing_label_as_empty_value(void **state)
         { "a=xy", true },      { "a=~x", false },    { "a=~\"x.\"", true }, { "a!~\"x.\"", false },
         { "a=xy,b=c", false }, { "", true },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct matchers ms = parse(MATCHER_UTF8, cases[i].text, NULL);
         if (matchers_match(&ms, ls) != cases[i].matches)
@@ -94,13 +96,15 @@ static void matcher_parser_falls_back_to_classic_syntax_and_warns(void **state)
     struct matchers ms = parse(MATCHER_FALLBACK, "{foo=bar", &notice);
     assert_true(notice.classic_used);
     assert_false(notice.disagreement);
-    assert_true(str_eq(notice.suggestion, STR("foo=\"bar\"")));
+    assert_str(notice.suggestion, "foo=\"bar\"");
     assert_string_equal(notice.utf8_err.text, "0:8: end of input: expected close brace");
     matchers_deinit(&ms);
+
     ms = parse(MATCHER_FALLBACK, "foo=\"\\x62\"", &notice);
     assert_true(notice.disagreement);
     assert_true(str_eq(ms.v[0].value, STR("\\x62")));
     matchers_deinit(&ms);
+
     ms = parse(MATCHER_FALLBACK, "\"foo.bar\"=~\"a|b\"", &notice);
     assert_false(notice.disagreement || notice.classic_used);
     matchers_deinit(&ms);
@@ -124,7 +128,7 @@ static void matcher_copy_outlives_source(void **state)
     matchers_deinit(&ms);
     arena_reset(&arena);
     matchers_sort(&copy);
-    assert_true(str_eq(copy.v[0].name, STR("a")));
+    assert_str(copy.v[0].name, "a");
     assert_true(matcher_matches_value(&copy.v[1], STR("yes")));
     matchers_free(&copy);
     assert_null(copy.v);
@@ -151,6 +155,7 @@ static void matcher_list_equality_compares_order_operator_name_value(void **stat
                                      { .op = MATCH_EQ, .name = STR("b"), .value = STR("1") },
                                      { .op = MATCH_EQ, .name = STR("a"), .value = STR("2") } };
     const struct matchers set = { v, 2 }, shorter = { v, 1 };
+
     assert_true(matchers_eq(&set, &set));
     assert_false(matchers_eq(&set, &shorter) || matchers_eq(&shorter, &set));
     for (size_t i = 0; i < ARRAY_LEN(other); i++) {
@@ -163,10 +168,11 @@ static void matcher_list_equality_compares_order_operator_name_value(void **stat
 static void matcher_list_over_regex_cost_limit_never_matches(void **state)
 {
     (void)state;
-    const struct label l = { STR("a"), STR("abc") };
-    const struct labels ls = { &l, 1 };
+    const struct label label = { STR("a"), STR("abc") };
+    const struct labels ls = { &label, 1 };
     struct matchers ms;
     struct err err = { 0 };
+
     assert_true(matchers_parse(&arena, MATCHER_UTF8, STR("{a=~\"a.c\",a=\"abc\",a!~\"x.z\"}"), &ms,
                                NULL, &err));
     size_t shares = REGEX_STEPS_MAX / (regex_steps(ms.v[0].re, 3) + regex_steps(ms.v[2].re, 3));
@@ -182,9 +188,9 @@ static void matcher_json_has_two_flags_for_the_operator(void **state)
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=1,b!=2,c=~3,d!~4", NULL);
     struct buf b = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &b);
-    matchers_write_json(&w, ms.v, ms.n);
+    struct json_writer writer;
+    json_writer_init(&writer, &b);
+    matchers_write_json(&writer, ms.v, ms.n);
     assert_string_equal(b.p,
                         "[{\"isEqual\":true,\"isRegex\":false,\"name\":\"a\",\"value\":\"1\"},"
                         "{\"isEqual\":false,\"isRegex\":false,\"name\":\"b\",\"value\":\"2\"},"
@@ -198,26 +204,27 @@ static void matcher_protobuf_round_trips_and_dot_matches_newline(void **state)
 {
     (void)state;
     struct matchers ms = parse(MATCHER_UTF8, "a=.,a!=.,a=~.,a!~.", NULL);
-    struct matcher m;
+    struct matcher matcher;
     struct err err = { 0 };
     struct buf b = { 0 };
+
     for (size_t i = 0; i < ms.n; i++) {
         buf_reset(&b);
         matcher_message_write(&b, 3, &ms.v[i]);
-        assert_true(matcher_message_read(str_from(buf_view(&b), 2), &m, &err) &&
-                    matcher_eq(&m, &ms.v[i]));
-        assert_int_equal(m.re != NULL, i >= 2);
-        assert_int_equal(matcher_matches_value(&m, STR("\n")),
-                         m.op == MATCH_NE || m.op == MATCH_RE);
-        matcher_deinit(&m);
-        assert_null(m.re);
+        assert_true(matcher_message_read(str_from(buf_view(&b), 2), &matcher, &err));
+        assert_true(matcher_eq(&matcher, &ms.v[i]));
+        assert_int_equal(matcher.re != NULL, i >= 2);
+        assert_int_equal(matcher_matches_value(&matcher, STR("\n")),
+                         matcher.op == MATCH_NE || matcher.op == MATCH_RE);
+        matcher_deinit(&matcher);
+        assert_null(matcher.re);
     }
     assert_string_equal(b.p, "\x1a\10\10\3\x12\1a\x1a\1.");
-    assert_false(matcher_message_read(STR("\10\4"), &m, &err));
+    assert_false(matcher_message_read(STR("\10\4"), &matcher, &err));
     assert_string_equal(err.text, "invalid matcher type");
-    assert_false(matcher_message_read(STR("\10"), &m, &err));
+    assert_false(matcher_message_read(STR("\10"), &matcher, &err));
     assert_string_equal(err.text, "proto: illegal wireType or unexpected EOF");
-    assert_false(matcher_message_read(STR("\10\2\x1a\1("), &m, &err));
+    assert_false(matcher_message_read(STR("\10\2\x1a\1("), &matcher, &err));
     buf_deinit(&b);
     matchers_deinit(&ms);
 }

@@ -76,6 +76,7 @@ static void invalid_relabel_rules_fail_with_prometheus_messages(void **state)
           NAMES_UTF8,
           "error parsing regexp: missing closing ): `^(?s:a()$`" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct relabel_rule rule = cases[i].rule;
         struct err err = { 0 };
@@ -185,6 +186,7 @@ static void relabel_case_actions_convert_each_character(void **state)
     struct label v[] = { { STR_INIT("a"), STR_INIT("stra\xC3\x9F"
                                                    "e \xC4\xB0\xC7\x86") } };
     struct labels in = { v, 1 };
+
     text_is(apply((struct relabel_rule){ ACTION("uppercase"), FROM_A, TARGET("a") }, NAMES_UTF8, in,
                   &kept),
             "{a=\"STRA\xC3\x9F"
@@ -202,6 +204,7 @@ static void relabeling_stops_at_first_drop(void **state)
                                     { TARGET("z"), REPLACEMENT("1") } };
     struct err err = { 0 };
     struct labels out;
+
     for (size_t i = 0; i < ARRAY_LEN(rules); i++)
         assert_true(relabel_rule_prepare(&rules[i], NAMES_UTF8, &err));
     assert_false(relabel_apply(rules, 2, input, &arena, &out));

@@ -57,17 +57,21 @@ static void time_interval_weekday_month_and_day_ranges_round_trip(void **state)
     struct err err = { 0 };
     struct buf b = { 0 };
     assert_true(interval_parse_weekdays(STR("Monday:FRIDAY"), &r, &err));
+
     interval_write_weekdays(&b, r);
     assert_true(interval_parse_weekdays(STR("sunday"), &r, &err));
     buf_byte(&b, ' ');
     interval_write_weekdays(&b, r);
     assert_true(interval_parse_months(STR("january:3"), &r, &err));
+
     buf_byte(&b, ' ');
     interval_write_numbers(&b, r);
     assert_true(interval_parse_days_of_month(STR("-3:-1"), &r, &err));
+
     buf_byte(&b, ' ');
     interval_write_numbers(&b, r);
     assert_true(interval_parse_times(STR("09:05"), STR("24:00"), &r, &err));
+
     buf_byte(&b, ' ');
     interval_write_minute(&b, r.begin);
     buf_byte(&b, '-');
@@ -115,6 +119,7 @@ static void time_interval_location_determines_the_day(void **state)
                                 .times = { &hour, 1, true },
                                 .zone = zone_parse(STR("X"), an_hour_east, &(struct err){ 0 }) };
     const int64_t sunday_midnight_utc = 1704585600; /* 2024-01-07 */
+
     assert_false(time_interval_contains(&iv, sunday_midnight_utc));
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 3600));
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 1));

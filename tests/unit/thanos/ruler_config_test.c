@@ -2,6 +2,7 @@
 #include "thanos/ruler_config.h"
 
 #include "config/config.h"
+#include "lib/assert_values.h"
 #include "rules/notifier/notifier.h"
 
 #include <setjmp.h>
@@ -20,9 +21,9 @@ struct fixture {
     struct err err;
 };
 
-static struct str_list list(struct arena *a, const char *one, const char *two)
+static struct str_list list(struct arena *arena, const char *one, const char *two)
 {
-    struct str *v = arena_alloc_array(a, 2, sizeof *v);
+    struct str *v = arena_alloc_array(arena, 2, sizeof *v);
     v[0] = str_c(one);
     v[1] = str_c(two);
     return (struct str_list){ v, 2 };
@@ -45,12 +46,12 @@ static void teardown(struct fixture *f)
 }
 
 /* Returns the labels of an alert after the global relabeling rules. */
-static struct labels sent(struct fixture *f, struct label *v, size_t n)
+static struct labels sent(struct fixture *f, struct label *label, size_t n)
 {
-    const struct alerting_config *c = &f->config->prometheus.alerting;
-    const struct alert_spec alert = { .labels = labels_normalize(v, n) };
+    const struct alerting_config *config = &f->config->prometheus.alerting;
+    const struct alert_spec alert = { .labels = labels_normalize(label, n) };
     struct alert_spec out = { 0 };
-    assert_int_equal(notifier_relabel(c->alert_relabel, c->alert_relabel_count,
+    assert_int_equal(notifier_relabel(config->alert_relabel, config->alert_relabel_count,
                                       f->config->global.prometheus.external, &f->arena, &alert, 1,
                                       &out),
                      1);
@@ -64,10 +65,12 @@ static void ruler_labels_are_applied_to_alerts(void **state)
     arena_init(&f.arena, ARENA_NO_LIMIT);
     const struct str_list flags = list(&f.arena, "replica=\"x\"", "ruler=`$1 $HOME \\n`");
     assert_true(ruler_labels_parse(&f.arena, &flags, &f.ruler.labels, &f.err));
+
     f.ruler.dropped = list(&f.arena, "replica", "a.b");
     load(&f);
     assert_int_equal(f.config->global.prometheus.evaluation_interval_ms, 90000);
     assert_true(labels_eq(f.config->global.prometheus.external, f.ruler.labels));
+
     struct label own[] = { { STR("alertname"), STR("A") },
                            { STR("replica"), STR("y") },
                            { STR("ruler"), STR("mine") },
@@ -75,7 +78,8 @@ static void ruler_labels_are_applied_to_alerts(void **state)
                            { STR("aXb"), STR("2") } };
     struct labels ls = sent(&f, own, ARRAY_LEN(own));
     assert_int_equal(ls.n, 3);
-    assert_true(labels_has(ls, STR("alertname")) && labels_has(ls, STR("aXb")));
+    assert_true(labels_has(ls, STR("alertname")));
+    assert_true(labels_has(ls, STR("aXb")));
     assert_true(str_eq(labels_get(ls, STR("ruler")), STR("$1 $HOME \\n"))); /* the ruler's wins */
     teardown(&f);
 }
@@ -83,17 +87,18 @@ static void ruler_labels_are_applied_to_alerts(void **state)
 static void invalid_ruler_label_flags_are_rejected(void **state)
 {
     static const char *const bad[] = { "a", "a=b", "=\"b\"", "a=\"b", "a=" };
-    struct arena a;
+    struct arena arena;
     struct labels ls;
     struct err err;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         const struct str one = str_c(bad[i]);
         const struct str_list flags = { &one, 1 };
-        assert_false(ruler_labels_parse(&a, &flags, &ls, &err));
+        assert_false(ruler_labels_parse(&arena, &flags, &ls, &err));
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void alertmanager_url_flags_are_parsed(void **state)
@@ -103,15 +108,18 @@ static void alertmanager_url_flags_are_parsed(void **state)
     struct fixture f = { 0 };
     (void)state;
     arena_init(&f.arena, ARENA_NO_LIMIT);
+
     f.ruler.alertmanager_urls = (struct str_list){ urls, ARRAY_LEN(urls) };
     f.ruler.send_timeout_ms = 10000;
     load(&f);
     const struct alertmanager_config *c = f.config->prometheus.alerting.alertmanagers;
     assert_int_equal(f.config->prometheus.alerting.alertmanagers_count, 3);
-    assert_true(str_eq(c[0].path_prefix, STR("/prefix")) && c[0].timeout_ms == 10000 &&
-                str_eq(c[0].http.basic_auth->password, STR("pw")));
-    assert_true(str_eq(c[1].scheme, STR("https")));
+    assert_str(c[0].path_prefix, "/prefix");
+    assert_true(c[0].timeout_ms == 10000);
+    assert_str(c[0].http.basic_auth->password, "pw");
+    assert_str(c[1].scheme, "https");
     assert_non_null(strstr(arena_cstr(&f.arena, buf_view(&f.text)), "port: 9093"));
+
     f.ruler.alertmanager_urls = (struct str_list){ &STR("am:9093"), 1 };
     assert_null(ruler_config_build(&f.ruler, &f.err));
     f.ruler.alertmanager_urls = (struct str_list){ &STR("/am"), 1 };
@@ -130,9 +138,10 @@ static void alertmanagers_config_file_is_parsed(void **state)
             "  static_configs: ['am:9093', 'dns+b:1']\n  file_sd_configs: [{files: ['*.json'], "
             "refresh_interval: 1m}]\n  scheme: https\n  timeout: 3s\n");
     load(&f);
-    const struct alertmanager_config *c = f.config->prometheus.alerting.alertmanagers;
-    assert_true(c->timeout_ms == 3000 && c->http.tls_config.insecure_skip_verify &&
-                str_eq(c->http.authorization->credentials, STR("secret")));
+    const struct alertmanager_config *config = f.config->prometheus.alerting.alertmanagers;
+    assert_true(config->timeout_ms == 3000);
+    assert_true(config->http.tls_config.insecure_skip_verify);
+    assert_str(config->http.authorization->credentials, "secret");
     teardown(&f);
 }
 
@@ -156,26 +165,30 @@ static void ruler_alert_source_template_is_split_at_expression(void **state)
     struct str before, after;
     struct err err;
     (void)state;
-    assert_true(ruler_template_split(STR("/a?b={{ .Expr }}&c"), &before, &after, &err) &&
-                str_eq(before, STR("/a?b=")) && str_eq(after, STR("&c")));
+    assert_true(ruler_template_split(STR("/a?b={{ .Expr }}&c"), &before, &after, &err));
+    assert_str(before, "/a?b=");
+    assert_str(after, "&c");
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         assert_false(ruler_template_split(str_c(bad[i]), &before, &after, &err));
 }
 
 static void ruler_querier_settings_are_parsed(void **state)
 {
-    struct arena a;
-    struct ruler_peers p;
+    struct arena arena;
+    struct ruler_peers peers;
     struct err err;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(ruler_querier_parse(&a, STR("dns+q:9090"), &p, &err) &&
-                str_eq(p.addresses.v[0], STR("dns+q:9090")) && str_eq(p.scheme, STR("http")));
-    assert_true(ruler_querier_parse(&a, STR("https://q/thanos"), &p, &err) &&
-                str_eq(p.path_prefix, STR("/thanos")) && str_eq(p.scheme, STR("https")));
-    assert_false(ruler_querier_parse(&a, STR("ftp://q"), &p, &err));
-    assert_false(ruler_querier_parse(&a, STR(""), &p, &err));
-    arena_deinit(&a);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    assert_true(ruler_querier_parse(&arena, STR("dns+q:9090"), &peers, &err));
+    assert_str(peers.addresses.v[0], "dns+q:9090");
+    assert_str(peers.scheme, "http");
+    assert_true(ruler_querier_parse(&arena, STR("https://q/thanos"), &peers, &err));
+    assert_str(peers.path_prefix, "/thanos");
+    assert_str(peers.scheme, "https");
+    assert_false(ruler_querier_parse(&arena, STR("ftp://q"), &peers, &err));
+    assert_false(ruler_querier_parse(&arena, STR(""), &peers, &err));
+    arena_deinit(&arena);
 }
 
 int main(void)

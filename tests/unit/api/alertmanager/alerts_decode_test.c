@@ -28,20 +28,20 @@ static int teardown(void **state)
 static struct api_rejection rejected(const char *body)
 {
     struct decoded_alerts in;
-    struct api_rejection r = { 0 };
+    struct api_rejection rejection = { 0 };
     const struct alerts_decode_options rules = { .now = now, .resolve_timeout_ms = 300000 };
-    assert_false(alerts_decode(&arena, str_c(body), &rules, &in, &r));
-    return r;
+    assert_false(alerts_decode(&arena, str_c(body), &rules, &in, &rejection));
+    return rejection;
 }
 
 static struct decoded_alerts parsed(const char *body, bool classic)
 {
     struct decoded_alerts in;
-    struct api_rejection r = { 0 };
+    struct api_rejection rejection = { 0 };
     const struct alerts_decode_options rules = { .now = now,
                                                  .resolve_timeout_ms = 300000,
                                                  .classic_names = classic };
-    assert_true(alerts_decode(&arena, str_c(body), &rules, &in, &r));
+    assert_true(alerts_decode(&arena, str_c(body), &rules, &in, &rejection));
     return in;
 }
 
@@ -57,12 +57,12 @@ static void missing_alert_times_default_to_now_and_resolve_timeout(void **state)
     struct decoded_alerts in =
         parsed("[{\"labels\":{\"b\":\"2\",\"a\":\"1\",\"empty\":\"\"}}]", false);
     assert_int_equal(in.specs_count, 1);
-    const struct alert_spec *s = &in.specs[0];
-    assert_int_equal(s->labels.n, 2);
-    assert_str(s->labels.v[0].name, "a");
-    assert_true(s->timeout);
-    assert_int_equal(s->ends_at.s, now.s + 300);
-    assert_int_equal(wire_time_cmp(s->starts_at, now), 0);
+    const struct alert_spec *spec = &in.specs[0];
+    assert_int_equal(spec->labels.n, 2);
+    assert_str(spec->labels.v[0].name, "a");
+    assert_true(spec->timeout);
+    assert_int_equal(spec->ends_at.s, now.s + 300);
+    assert_int_equal(wire_time_cmp(spec->starts_at, now), 0);
     assert_int_equal(in.firing, 1);
 }
 
@@ -82,37 +82,39 @@ static void zero_alert_time_is_missing_and_start_defaults_to_end(void **state)
 static void empty_alert_time_string_is_the_epoch(void **state)
 {
     (void)state;
-    struct wire_time t;
+    struct wire_time moment;
     int32_t offset;
     struct err err = { 0 };
-    assert_true(api_datetime_parse(STR(""), &t, &offset, &err));
-    assert_int_equal(t.s, 0);
-    assert_true(api_datetime_parse(STR("2024-01-02T03:04:05.123456789+02:30"), &t, &offset, &err));
-    assert_int_equal(t.ns, 123456789);
+    assert_true(api_datetime_parse(STR(""), &moment, &offset, &err));
+    assert_int_equal(moment.s, 0);
+    assert_true(
+        api_datetime_parse(STR("2024-01-02T03:04:05.123456789+02:30"), &moment, &offset, &err));
+    assert_int_equal(moment.ns, 123456789);
     assert_int_equal(offset, 9000);
-    assert_true(api_datetime_parse(STR("2024-01-02T03:04:05"), &t, &offset, &err));
-    assert_false(api_datetime_parse(STR("yesterday"), &t, &offset, &err));
-    assert_false(api_datetime_parse(STR("2024-02-30T00:00:00Z"), &t, &offset, &err));
-    assert_false(api_datetime_parse(STR("2024-01-02T25:00:00Z"), &t, &offset, &err));
+    assert_true(api_datetime_parse(STR("2024-01-02T03:04:05"), &moment, &offset, &err));
+    assert_false(api_datetime_parse(STR("yesterday"), &moment, &offset, &err));
+    assert_false(api_datetime_parse(STR("2024-02-30T00:00:00Z"), &moment, &offset, &err));
+    assert_false(api_datetime_parse(STR("2024-01-02T25:00:00Z"), &moment, &offset, &err));
 }
 
 static void posted_alert_schema_errors_use_go_openapi_texts(void **state)
 {
     (void)state;
-    struct api_rejection r = rejected("");
-    assert_int_equal(r.status, 422);
-    assert_int_equal(r.code, 602);
-    assert_str(r.message, "alerts in body is required");
+    struct api_rejection rejection = rejected("");
+    assert_int_equal(rejection.status, 422);
+    assert_int_equal(rejection.code, 602);
+    assert_str(rejection.message, "alerts in body is required");
     assert_int_equal(rejected(" \n").code, 602);
     assert_int_equal(
         parsed("[{\"labels\":{\"a\":\"b\"},\"labels\":{\"c\":\"d\"}}]", false).specs[0].labels.n,
         2);
     assert_int_equal(parsed("null", false).specs_count, 0); /* Go decodes null as an empty list. */
-    r = rejected("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
-    assert_str(r.message, "1.labels in body is required");
-    r = rejected("[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"not a url\"}]");
-    assert_int_equal(r.code, 601);
-    assert_str(r.message, "0.generatorURL in body must be of type uri: \"not a url\"");
+
+    rejection = rejected("[{\"labels\":{\"a\":\"b\"}},{\"annotations\":{}}]");
+    assert_str(rejection.message, "1.labels in body is required");
+    rejection = rejected("[{\"labels\":{\"a\":\"b\"},\"generatorURL\":\"not a url\"}]");
+    assert_int_equal(rejection.code, 601);
+    assert_str(rejection.message, "0.generatorURL in body must be of type uri: \"not a url\"");
     assert_int_equal(rejected("[{").status, 400);
     assert_int_equal(rejected("{}").status, 400);
     assert_int_equal(rejected("[{\"labels\":{\"a\":1}}]").status, 400);
@@ -162,6 +164,7 @@ static void alert_generator_url_is_validated_without_fragment(void **state)
                                         "http://k/?q=100%", "*", "mailto:a" };
     static const char *const bad[] = { "#x", "http://k/100%", "http://[::1", "http://[x]/",
                                        "http://k/?a\\nb" };
+
     for (size_t i = 0; i < ARRAY_LEN(good); i++)
         assert_int_equal(parsed(arena_printf(&arena, form, good[i]).p, false).specs_count, 1);
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
@@ -179,9 +182,9 @@ static void print_pairs(struct buf *b, struct labels ls)
 }
 
 /* Appends the time in milliseconds from now, and its zone offset. */
-static void describe_time(struct buf *b, struct wire_time t, int32_t offset_s)
+static void describe_time(struct buf *b, struct wire_time moment, int32_t offset_s)
 {
-    buf_printf(b, " %lld", (long long)(wire_time_to_ms(t) - wire_time_to_ms(now)));
+    buf_printf(b, " %lld", (long long)(wire_time_to_ms(moment) - wire_time_to_ms(now)));
     if (offset_s)
         buf_printf(b, "(%+d)", offset_s);
 }
@@ -193,22 +196,27 @@ static const char *describe_decoded(const char *text, bool classic)
                                                  .resolve_timeout_ms = 300000,
                                                  .classic_names = classic };
     struct decoded_alerts in = { .specs_count = 9, .firing = 9, .resolved = 9, .invalid = 9 };
-    struct api_rejection r = { 0 };
+    struct api_rejection rejection = { 0 };
     struct buf b = { 0 };
+
     for (; *text; text++)
         buf_byte(&b, *text == '\'' ? '"' : *text);
-    if (!alerts_decode(&arena, arena_str_take(&arena, &b), &rules, &in, &r))
-        return arena_printf(&arena, "%d %d %.*s", r.status, r.code, STR_ARG(r.message)).p;
+    if (!alerts_decode(&arena, arena_str_take(&arena, &b), &rules, &in, &rejection))
+        return arena_printf(&arena, "%d %d %.*s", rejection.status, rejection.code,
+                            STR_ARG(rejection.message))
+            .p;
+
     for (size_t i = 0; i < in.specs_count; i++) {
-        const struct alert_spec *s = &in.specs[i];
-        assert_int_equal(wire_time_cmp(s->updated_at, now), 0);
-        print_pairs(&b, s->labels);
-        print_pairs(&b, s->annotations);
-        buf_str(&b, s->generator_url);
-        describe_time(&b, s->starts_at, s->starts_offset_s);
-        describe_time(&b, s->ends_at, s->ends_offset_s);
-        buf_c(&b, s->timeout ? " by timeout; " : "; ");
+        const struct alert_spec *spec = &in.specs[i];
+        assert_int_equal(wire_time_cmp(spec->updated_at, now), 0);
+        print_pairs(&b, spec->labels);
+        print_pairs(&b, spec->annotations);
+        buf_str(&b, spec->generator_url);
+        describe_time(&b, spec->starts_at, spec->starts_offset_s);
+        describe_time(&b, spec->ends_at, spec->ends_offset_s);
+        buf_c(&b, spec->timeout ? " by timeout; " : "; ");
     }
+
     buf_printf(&b, "%zu firing, %zu resolved", in.firing, in.resolved);
     if (in.invalid || in.errors.n)
         buf_printf(&b, ", %zu invalid: %.*s", in.invalid, STR_ARG(in.errors));
@@ -329,14 +337,17 @@ static void alert_label_sets_are_limited_but_alert_count_is_not(void **state)
             .specs[0]
             .labels.n,
         4096);
-    struct api_rejection r =
+
+    struct api_rejection rejection =
         rejected(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
-    assert_int_equal(r.status, 400);
-    assert_true(str_ends(r.message, STR("more than 4096 pairs in one set")));
+    assert_int_equal(rejection.status, 400);
+    assert_true(str_ends(rejection.message, STR("more than 4096 pairs in one set")));
+
     for (int i = 0; i < 100; i++)
         buf_printf(&alerts, "%s{\"labels\":{\"i\":\"%d\"}}", i ? "," : "", i);
     struct decoded_alerts in = parsed(arena_printf(&arena, "[%s]", alerts.p).p, false);
     assert_int_equal(in.specs_count, 100);
+
     for (size_t i = 0; i < in.specs_count; i++)
         assert_str(labels_get(in.specs[i].labels, STR("i")), arena_printf(&arena, "%zu", i).p);
     buf_deinit(&pairs);

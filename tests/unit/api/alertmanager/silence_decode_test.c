@@ -26,13 +26,13 @@ static int teardown(void **state)
 static void assert_rejected(const char *body, int status, int code, const char *message)
 {
     struct silence_spec spec;
-    struct api_rejection r = { 0 };
-    assert_false(silence_decode(&arena, str_c(body), &spec, &r));
-    assert_int_equal(r.status, status);
-    assert_int_equal(r.code, code);
+    struct api_rejection rejection = { 0 };
+    assert_false(silence_decode(&arena, str_c(body), &spec, &rejection));
+    assert_int_equal(rejection.status, status);
+    assert_int_equal(rejection.code, code);
     if (message) {
-        assert_int_equal(r.message.n, strlen(message));
-        assert_memory_equal(r.message.p, message, r.message.n);
+        assert_int_equal(rejection.message.n, strlen(message));
+        assert_memory_equal(rejection.message.p, message, rejection.message.n);
     }
 }
 
@@ -65,14 +65,14 @@ static void complete_silence_is_decoded_with_operators(void **state)
 {
     (void)state;
     struct silence_spec spec;
-    struct api_rejection r = { 0 };
+    struct api_rejection rejection = { 0 };
     assert_true(
         silence_decode(&arena,
                        STR("{\"id\":\"x\",\"comment\":\"c\",\"createdBy\":\"me\"," TIMES
                            ",\"annotations\":{\"b\":\"2\",\"a\":\"\"},"
                            "\"matchers\":[{\"name\":\"a\",\"value\":\"b\",\"isRegex\":false},"
                            "{\"name\":\"c\",\"value\":\"d\",\"isRegex\":true,\"isEqual\":false}]}"),
-                       &spec, &r));
+                       &spec, &rejection));
     assert_int_equal(spec.sets_count, 1);
     assert_int_equal(spec.sets[0].n, 2);
     assert_int_equal(spec.sets[0].v[0].op, MATCH_EQ);
@@ -100,21 +100,27 @@ static const char *describe_decoded(const char *text)
     static const char *const ops[] = {
         [MATCH_EQ] = "=", [MATCH_NE] = "!=", [MATCH_RE] = "=~", [MATCH_NRE] = "!~"
     };
-    struct silence_spec s;
-    struct api_rejection r = { 0 };
+    struct silence_spec spec;
+    struct api_rejection rejection = { 0 };
     struct buf b = { 0 };
+
     for (; *text; text++)
         buf_byte(&b, *text == '\'' ? '"' : *text);
-    if (!silence_decode(&arena, arena_str_take(&arena, &b), &s, &r))
-        return arena_printf(&arena, "%d %d %.*s", r.status, r.code, STR_ARG(r.message)).p;
-    assert_int_equal(s.sets_count, 1);
-    buf_printf(&b, "[%.*s] %.*s by %.*s, %lld to %lld:", STR_ARG(s.id), STR_ARG(s.comment),
-               STR_ARG(s.created_by), (long long)s.starts_at.s, (long long)s.ends_at.s);
-    for (const struct matcher *m = s.sets->v; m < s.sets->v + s.sets->n; m++)
-        buf_printf(&b, " %.*s%s%.*s", STR_ARG(m->name), ops[m->op], STR_ARG(m->value));
-    for (size_t i = 0; i < s.annotations.n; i++)
-        buf_printf(&b, ", %.*s: %.*s", STR_ARG(s.annotations.v[i].name),
-                   STR_ARG(s.annotations.v[i].value));
+    if (!silence_decode(&arena, arena_str_take(&arena, &b), &spec, &rejection))
+        return arena_printf(&arena, "%d %d %.*s", rejection.status, rejection.code,
+                            STR_ARG(rejection.message))
+            .p;
+
+    assert_int_equal(spec.sets_count, 1);
+    buf_printf(&b, "[%.*s] %.*s by %.*s, %lld to %lld:", STR_ARG(spec.id), STR_ARG(spec.comment),
+               STR_ARG(spec.created_by), (long long)spec.starts_at.s, (long long)spec.ends_at.s);
+    for (const struct matcher *matcher = spec.sets->v; matcher < spec.sets->v + spec.sets->n;
+         matcher++)
+        buf_printf(&b, " %.*s%s%.*s", STR_ARG(matcher->name), ops[matcher->op],
+                   STR_ARG(matcher->value));
+    for (size_t i = 0; i < spec.annotations.n; i++)
+        buf_printf(&b, ", %.*s: %.*s", STR_ARG(spec.annotations.v[i].name),
+                   STR_ARG(spec.annotations.v[i].value));
     return arena_str_take(&arena, &b).p;
 }
 
@@ -173,6 +179,7 @@ static void null_silence_field_counts_as_missing(void **state)
           "matchers.0.value" },
         { WITH("'startsAt':null"), "startsAt" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_string_equal(describe_decoded(cases[i][0]),
                             arena_printf(&arena, "422 602 %s in body is required", cases[i][1]).p);

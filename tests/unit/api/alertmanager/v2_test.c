@@ -17,7 +17,7 @@
 #define EPOCH_MS ((int64_t)ALERT_FIXTURE_EPOCH * 1000)
 
 static struct {
-    struct alert_fixture fixture;
+    struct alert_fixture alerting;
     struct api api;
     struct api_v1 v1;
     const struct config *config;
@@ -36,30 +36,31 @@ static struct {
     struct api_node *nodes;
     size_t nodes_count;
     struct api_cluster cluster;
-} w;
+} fixture;
 
 /* ---- the backend ---- */
 
 static void put_alert(const struct alert_spec *spec)
 {
     struct dispatch_alert a = { .spec = spec };
-    alert_fixture_step(&w.fixture, &(struct dispatch_event){
-                                       .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    alert_fixture_step(
+        &fixture.alerting,
+        &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
 }
 
-static void put_alerts(const struct api_op *q)
+static void put_alerts(const struct api_op *operation)
 {
-    for (size_t i = 0; i < q->specs_count; i++) {
-        scenario_print("put %s until %llds", scenario_show(q->specs[i].labels),
-                       (long long)(q->specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
-        put_alert(&q->specs[i]);
+    for (size_t i = 0; i < operation->specs_count; i++) {
+        scenario_print("put %s until %llds", scenario_show(operation->specs[i].labels),
+                       (long long)(operation->specs[i].ends_at.s - ALERT_FIXTURE_EPOCH));
+        put_alert(&operation->specs[i]);
     }
 }
 
-static bool apply(bool planned, struct silence_changes *changes)
+static bool apply_if_planned(bool planned, struct silence_changes *changes)
 {
     if (planned) {
-        silence_store_apply(w.fixture.silences, changes);
+        silence_store_apply(fixture.alerting.silences, changes);
         silence_changes_deinit(changes);
     }
     return planned;
@@ -68,91 +69,99 @@ static bool apply(bool planned, struct silence_changes *changes)
 static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT], struct err *err)
 {
     struct silence_changes changes;
-    if (!apply(silence_store_set(w.fixture.silences, alert_fixture_wall(&w.fixture), spec, &w.ids,
-                                 id, &changes, err),
-               &changes))
+    if (!apply_if_planned(silence_store_set(fixture.alerting.silences,
+                                            alert_fixture_wall(&fixture.alerting), spec,
+                                            &fixture.ids, id, &changes, err),
+                          &changes))
         return false;
     if (!str_eq(spec->id, str_of(id, SILENCE_ID_TEXT)))
-        scenario_alias(arena_printf(scenario_arena(), "<s%d>", ++w.silences),
+        scenario_alias(arena_printf(scenario_arena(), "<s%d>", ++fixture.silences),
                        str_of(id, SILENCE_ID_TEXT));
     return true;
 }
 
 /* Builds a view in which expired alerts with the label `held` are stale, as after a restart. */
-static struct dispatch_view *view(bool groups)
+static struct dispatch_view *build_view(bool groups)
 {
-    struct dispatch_view *v =
-        dispatch_view(w.fixture.dispatcher, alert_fixture_wall(&w.fixture), groups);
-    for (size_t i = 0; v && i < v->alerts_count; i++) {
-        v->alerts[i].stale =
-            alert_label_value(v->alerts[i].alert, STR("held")).n > 0 &&
-            wire_time_cmp(v->alerts[i].ends_at, alert_fixture_at(&w.fixture, w.ahead_ms)) <= 0;
-        v->alerts[i].stale_until = wire_time_to_ms(v->alerts[i].ends_at) + 60000;
+    struct dispatch_view *view =
+        dispatch_view(fixture.alerting.dispatcher, alert_fixture_wall(&fixture.alerting), groups);
+    for (size_t i = 0; view && i < view->alerts_count; i++) {
+        view->alerts[i].stale =
+            alert_label_value(view->alerts[i].alert, STR("held")).n > 0 &&
+            wire_time_cmp(view->alerts[i].ends_at,
+                          alert_fixture_at(&fixture.alerting, fixture.ahead_ms)) <= 0;
+        view->alerts[i].stale_until = wire_time_to_ms(view->alerts[i].ends_at) + 60000;
     }
-    return v;
+    return view;
 }
 
-static void look_up(struct api_alert_route *way)
+/* Fills in the next flush of a route, and the last attempt of each of its integrations. */
+static void look_up_deliveries(struct api_alert_route *route)
 {
-    mono_ms next =
-        dispatch_next_flush(w.fixture.dispatcher, way->route, labels_fingerprint(way->group));
-    way->next_flush = mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_FIXTURE_START : 0;
-    for (struct api_nflog_entry *l = way->logged; l < way->logged + way->logged_count; l++) {
-        l->last = dispatch_last_attempt(w.fixture.dispatcher, way->group_key, l->integration,
-                                        scenario_arena());
-        for (size_t i = 0; i < w.logged_count; i++)
-            if (str_ends(l->key, w.logged[i].key))
-                l->has_alert = w.logged[i].has_alert;
+    mono_ms next = dispatch_next_flush(fixture.alerting.dispatcher, route->route,
+                                       labels_fingerprint(route->group));
+    route->next_flush =
+        mono_before(next, MONO_NEVER) ? EPOCH_MS + next.ms - ALERT_FIXTURE_START : 0;
+    for (struct api_nflog_entry *entry = route->logged; entry < route->logged + route->logged_count;
+         entry++) {
+        entry->last = dispatch_last_attempt(fixture.alerting.dispatcher, route->group_key,
+                                            entry->integration, scenario_arena());
+        for (size_t i = 0; i < fixture.logged_count; i++)
+            if (str_ends(entry->key, fixture.logged[i].key))
+                entry->has_alert = fixture.logged[i].has_alert;
     }
 }
 
-static bool respond(struct api_op *q)
+/* Performs a backend operation, as the alert thread would. */
+static bool perform_operation(struct api_op *operation)
 {
     struct silence_changes changes;
-    switch (q->type) {
+    switch (operation->type) {
     case API_PUT_ALERTS:
-        put_alerts(q);
+        put_alerts(operation);
         break;
     case API_ALERTS:
     case API_GROUPS:
-        q->view = view(q->type == API_GROUPS);
+        operation->view = build_view(operation->type == API_GROUPS);
         break;
     case API_SILENCES:
-        q->silences = silence_store_view(w.fixture.silences);
+        operation->silences = silence_store_view(fixture.alerting.silences);
         break;
     case API_SILENCE_GET:
-        q->silence = silence_store_get(w.fixture.silences, q->id);
-        return q->silence ? silence_retain(q->silence) != NULL
-                          : err_set(&q->err, ERR_NOT_FOUND, "silence not found");
+        operation->silence = silence_store_get(fixture.alerting.silences, operation->id);
+        return operation->silence ? silence_retain(operation->silence) != NULL
+                                  : err_set(&operation->err, ERR_NOT_FOUND, "silence not found");
     case API_SILENCE_SET:
-        return set_silence(&q->silence_spec, q->id_out, &q->err);
+        return set_silence(&operation->silence_spec, operation->id_out, &operation->err);
     case API_SILENCE_EXPIRE:
-        return apply(silence_store_expire(w.fixture.silences, q->now, q->id, &changes, &q->err),
-                     &changes);
+        return apply_if_planned(silence_store_expire(fixture.alerting.silences, operation->now,
+                                                     operation->id, &changes, &operation->err),
+                                &changes);
     case API_NODES:
     case API_STATUS:
-        q->cluster = w.cluster;
-        q->nodes = w.nodes;
-        q->nodes_count = w.nodes_count;
+        operation->cluster = fixture.cluster;
+        operation->nodes = fixture.nodes;
+        operation->nodes_count = fixture.nodes_count;
         break;
     case API_HISTORY:
-        q->history = history_view(w.history);
+        operation->history = history_view(fixture.history);
         break;
     case API_ATTEMPTS:
-        q->attempts = dispatch_list_attempts(w.fixture.dispatcher, q->arena);
+        operation->attempts = dispatch_list_attempts(fixture.alerting.dispatcher, operation->arena);
         break;
     case API_DELIVERIES:
-        q->history = history_view(w.history);
-        q->incidents = arena_alloc_array(q->arena, q->incident_alerts_count, sizeof *q->incidents);
-        for (size_t i = 0; i < q->incident_alerts_count; i++)
-            q->incidents[i] =
-                dispatch_read_incident(w.fixture.dispatcher, q->incident_alerts[i], q->arena);
-        for (size_t i = 0; i < q->alert_routes_count; i++)
-            look_up(q->alert_routes[i]);
-        if (q->new_alert.n)
-            (void)dispatch_would_inhibit(w.fixture.dispatcher,
-                                         alert_fixture_at(&w.fixture, w.ahead_ms), q->new_alert,
-                                         &q->inhibited_by);
+        operation->history = history_view(fixture.history);
+        operation->incidents = arena_alloc_array(operation->arena, operation->incident_alerts_count,
+                                                 sizeof *operation->incidents);
+        for (size_t i = 0; i < operation->incident_alerts_count; i++)
+            operation->incidents[i] = dispatch_read_incident(
+                fixture.alerting.dispatcher, operation->incident_alerts[i], operation->arena);
+        for (size_t i = 0; i < operation->alert_routes_count; i++)
+            look_up_deliveries(operation->alert_routes[i]);
+        if (operation->new_alert.n)
+            (void)dispatch_would_inhibit(fixture.alerting.dispatcher,
+                                         alert_fixture_at(&fixture.alerting, fixture.ahead_ms),
+                                         operation->new_alert, &operation->inhibited_by);
         break;
     case API_NFLOG:
     case API_ALERT_SNAPSHOT:
@@ -164,59 +173,64 @@ static bool respond(struct api_op *q)
     return true;
 }
 
-static void submit(void *arg, struct api_op *q)
+static void submit(void *arg, struct api_op *operation)
 {
-    const struct api_call *c = q->user;
+    const struct api_call *call = operation->user;
     (void)arg;
-    assert_int_equal(q->read_cancelled != NULL, str_eq_nocase(c->req->method, STR("GET")));
-    q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails")
-                                            : respond(q);
-    q->done(q);
+    assert_int_equal(operation->read_cancelled != NULL,
+                     str_eq_nocase(call->req->method, STR("GET")));
+    if (fixture.fails_in && --fixture.fails_in == 0)
+        operation->ok = err_set(&operation->err, fixture.failure, "the backend fails");
+    else
+        operation->ok = perform_operation(operation);
+    operation->done(operation);
 }
 
 static const struct config *running_config(void *arg)
 {
     (void)arg;
-    return w.config ? config_retain(w.config) : NULL;
+    return fixture.config ? config_retain(fixture.config) : NULL;
 }
 
 static struct rule_list *running_rules(void *arg)
 {
     (void)arg;
-    return w.rules ? rule_list_retain(w.rules) : NULL;
+    return fixture.rules ? rule_list_retain(fixture.rules) : NULL;
 }
 
-static struct labels route_labels(struct arena *a, const struct dispatch_view *v,
+static struct labels route_labels(struct arena *arena, const struct dispatch_view *view,
                                   const struct dispatch_group_row *g)
 {
-    (void)v;
-    return scenario_labels(arena_printf(a, "alerts=%zu", g->alerts_count));
+    (void)view;
+    return scenario_labels(arena_printf(arena, "alerts=%zu", g->alerts_count));
 }
 
 /* ---- Scenario steps ---- */
 
 static void configure(void)
 {
-    given_config(&w.config);
-    alert_fixture_configure(&w.fixture, scenario_more().p);
+    given_config(&fixture.config);
+    alert_fixture_configure(&fixture.alerting, scenario_more().p);
 }
 
-static struct labels named(struct str text)
+/* Parses labels. If they include n=A, <A> becomes an alias of their fingerprint. */
+static struct labels parse_and_name_labels(struct str text)
 {
-    const struct labels ls = scenario_labels(text);
+    const struct labels labels = scenario_labels(text);
     struct buf fp = { 0 };
-    fingerprint_write(&fp, labels_fingerprint(ls));
-    if (labels_has(ls, STR("n")))
-        scenario_alias(arena_printf(scenario_arena(), "<%.*s>", STR_ARG(labels_get(ls, STR("n")))),
-                       buf_view(&fp));
+    fingerprint_write(&fp, labels_fingerprint(labels));
+    if (labels_has(labels, STR("n")))
+        scenario_alias(
+            arena_printf(scenario_arena(), "<%.*s>", STR_ARG(labels_get(labels, STR("n")))),
+            buf_view(&fp));
     buf_deinit(&fp);
-    return ls;
+    return labels;
 }
 
 static struct wire_time time_option(const char *name, int64_t from_now_ms)
 {
     return scenario_has(name) ? wire_time_from_ms(EPOCH_MS + scenario_span(name, 0))
-                              : alert_fixture_at(&w.fixture, from_now_ms);
+                              : alert_fixture_at(&fixture.alerting, from_now_ms);
 }
 
 /* alert LABELS [--starts=] [--ends=] [--annotations=] [--url=] [--zone=seconds] [--count=N] */
@@ -226,13 +240,15 @@ static void alert(void)
                                .generator_url = scenario_option("url"),
                                .starts_at = time_option("starts", 0),
                                .ends_at = time_option("ends", 3600000),
-                               .updated_at = alert_fixture_wall(&w.fixture),
+                               .updated_at = alert_fixture_wall(&fixture.alerting),
                                .starts_offset_s = (int32_t)scenario_number("zone", 0) };
+
     for (int64_t i = 0; i < scenario_number("count", 1); i++) {
         struct str text = scenario_word(1);
-        spec.labels = named(scenario_has("count")
-                                ? arena_printf(scenario_arena(), "%s,i=%lld", text.p, (long long)i)
-                                : text);
+        spec.labels = parse_and_name_labels(
+            scenario_has("count")
+                ? arena_printf(scenario_arena(), "%s,i=%lld", text.p, (long long)i)
+                : text);
         put_alert(&spec);
     }
 }
@@ -249,6 +265,7 @@ static void silence(void)
                                  .ends_at = time_option("ends", 3600000),
                                  .created_by = STR("ann"),
                                  .comment = STR("why") };
+
     for (; scenario_word(spec.sets_count + 1).n; spec.sets_count++)
         assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8,
                                    scenario_word(spec.sets_count + 1), &sets[spec.sets_count], NULL,
@@ -261,30 +278,31 @@ static void silence(void)
 
 static void run(void)
 {
-    alert_fixture_run(&w.fixture, scenario_ms(scenario_word(1)));
+    alert_fixture_run(&fixture.alerting, scenario_ms(scenario_word(1)));
 }
 
 static void later(void)
 {
-    w.ahead_ms = scenario_ms(scenario_word(1));
+    fixture.ahead_ms = scenario_ms(scenario_word(1));
 }
 
 /* fail CODE [--operation=N] */
 static void fail_operation(void)
 {
-    w.failure = scenario_code(scenario_word(1));
-    w.fails_in = scenario_number("operation", 1);
+    fixture.failure = scenario_code(scenario_word(1));
+    fixture.fails_in = scenario_number("operation", 1);
 }
 
+/* Adds an event to the fetched history, as if a peer had sent it. */
 static bool merge_fetched(void *arg, const struct history_event *event)
 {
-    struct history_event named = *event;
+    struct history_event from_peer = *event;
     struct buf bytes = { 0 };
     if (arg) /* The event is being offered by history_merge(). */
         return true;
-    named.node = STR("peer");
-    history_write(&bytes, &named);
-    history_merge(w.fetched, INT64_MAX, buf_view(&bytes), merge_fetched, &named);
+    from_peer.node = STR("peer");
+    history_write(&bytes, &from_peer);
+    history_merge(fixture.fetched, INT64_MAX, buf_view(&bytes), merge_fetched, &from_peer);
     buf_deinit(&bytes);
     return true;
 }
@@ -310,9 +328,11 @@ static void outcome(void)
                                       .gap = scenario_has("gap") ? GAP_INTERRUPTED : GAP_NONE,
                                       .deliveries = &added,
                                       .deliveries_count = 1 };
+
     while (!names[added.reason] || !str_eq(scenario_word(1), str_c(names[added.reason])))
         assert_true(++added.reason < OUTCOME_REASONS);
     assert_true(num_parse_u64(scenario_word(3), 16, &record.fp));
+
     if (added.reason == REASON_NOTIFIED)
         added.notified_at = at;
     if (added.reason != REASON_NOTIFIED || scenario_has("ended"))
@@ -323,7 +343,7 @@ static void outcome(void)
         if (scenario_has("times"))
             name.integration =
                 arena_printf(scenario_arena(), "%.*s[%lld]", STR_ARG(to), (long long)i);
-        incident_add_to_history(w.history, at, &record);
+        incident_add_to_history(fixture.history, at, &record);
         incident_add_to_history(alone, at, &record);
     }
     history_visit_page(alone, /*since=*/0, merge_fetched, NULL);
@@ -335,41 +355,43 @@ static void outcome(void)
  *
  * An exclamation mark marks an alert as sent resolved. With --numbered, repetition i goes to
  * RECEIVER[i]. */
-static void event(void)
+static void add_event(void)
 {
     static const char *const kinds[HISTORY_KINDS] = { "firing",  "resolved", "sent",
                                                       "refused", "silenced", "silence-over",
                                                       "joined",  "left",     "muted",
                                                       "changed", "due" };
-    struct history_event e = { .at = EPOCH_MS + scenario_ms(scenario_word(2)),
-                               .labels = named(scenario_word(3)),
-                               .receiver = scenario_option("to"),
-                               .group = scenario_option("group"),
-                               .text = scenario_option("text"),
-                               .node = scenario_option("node"),
-                               .truncated = (uint64_t)scenario_number("cut", 0),
-                               .seconds = (double)scenario_span("took", 0) / 1000 };
+    struct history_event event = { .at = EPOCH_MS + scenario_ms(scenario_word(2)),
+                                   .labels = parse_and_name_labels(scenario_word(3)),
+                                   .receiver = scenario_option("to"),
+                                   .group = scenario_option("group"),
+                                   .text = scenario_option("text"),
+                                   .node = scenario_option("node"),
+                                   .truncated = (uint64_t)scenario_number("cut", 0),
+                                   .seconds = (double)scenario_span("took", 0) / 1000 };
     struct buf list = { 0 };
-    while (!str_eq(scenario_word(1), str_c(kinds[e.kind])))
-        assert_true(++e.kind < HISTORY_KINDS);
+
+    while (!str_eq(scenario_word(1), str_c(kinds[event.kind])))
+        assert_true(++event.kind < HISTORY_KINDS);
     for (struct str rest = scenario_option("list"), one; rest.n && str_split(&rest, ',', &one);
-         e.count++) {
+         event.count++) {
         uint64_t fp = 0;
         assert_true(num_parse_u64(str_sub(one, 0, FINGERPRINT_TEXT), 16, &fp));
         history_list_add(&list, fp, one.n > FINGERPRINT_TEXT);
-        e.resolved += one.n > FINGERPRINT_TEXT;
+        event.resolved += one.n > FINGERPRINT_TEXT;
     }
-    e.count = (uint64_t)scenario_number("count", (int64_t)e.count);
-    e.list = buf_view(&list);
-    if (e.receiver.n && !e.group.n)
-        e.group = STR("{}:{alertname=\"Down\"}");
+
+    event.count = (uint64_t)scenario_number("count", (int64_t)event.count);
+    event.list = buf_view(&list);
+    if (event.receiver.n && !event.group.n)
+        event.group = STR("{}:{alertname=\"Down\"}");
     for (int64_t i = 0; i < scenario_number("times", 1); i++) {
         if (scenario_has("numbered"))
-            e.receiver =
+            event.receiver =
                 arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
-        history_add(w.history, &e);
-        if (e.kind == HISTORY_SENT || e.kind == HISTORY_FAILED)
-            merge_fetched(NULL, &e);
+        history_add(fixture.history, &event);
+        if (event.kind == HISTORY_SENT || event.kind == HISTORY_FAILED)
+            merge_fetched(NULL, &event);
     }
     buf_deinit(&list);
 }
@@ -377,13 +399,13 @@ static void event(void)
 /* name LABELS: defines the fingerprint of an alert that appears only in event lists. */
 static void name(void)
 {
-    named(scenario_word(1));
+    parse_and_name_labels(scenario_word(1));
 }
 
 /* logged KEY-SUFFIX: sets a notification log entry that has the alert as firing. */
 static void logged(void)
 {
-    w.logged[w.logged_count++] =
+    fixture.logged[fixture.logged_count++] =
         (struct api_nflog_entry){ .key = scenario_word(1), .has_alert = true };
 }
 
@@ -391,8 +413,8 @@ static void logged(void)
  * [--problem=] [--rules=HASH] [--reload-failed] [--shard=N] */
 static void node(void)
 {
-    w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
-    w.nodes[w.nodes_count++] =
+    fixture.nodes = mem_realloc(fixture.nodes, (fixture.nodes_count + 1) * sizeof *fixture.nodes);
+    fixture.nodes[fixture.nodes_count++] =
         (struct api_node){ .name = scenario_word(1),
                            .address = arena_printf(scenario_arena(), "%s:9094", scenario_word(1).p),
                            .self = scenario_has("self"),
@@ -433,96 +455,96 @@ static void cluster(void)
                                scenario_has("sharing") ? scenario_option("sharing") : STR("active"),
                            .tcp_fallback = scenario_has("tcp") };
     misconfiguration = scenario_option("misconfiguration");
-    w.cluster = (struct api_cluster){ .name = STR("a"),
-                                      .status = STR("ready"),
-                                      .peers = peers,
-                                      .peers_count = ARRAY_LEN(peers),
-                                      .failed_count = (size_t)scenario_number("failed", 0),
-                                      .misconfigurations = &misconfiguration,
-                                      .misconfigurations_count = misconfiguration.n > 0 };
+    fixture.cluster = (struct api_cluster){ .name = STR("a"),
+                                            .status = STR("ready"),
+                                            .peers = peers,
+                                            .peers_count = ARRAY_LEN(peers),
+                                            .failed_count = (size_t)scenario_number("failed", 0),
+                                            .misconfigurations = &misconfiguration,
+                                            .misconfigurations_count = misconfiguration.n > 0 };
 }
 
 /* set [--classic] [--route-labels] [--origin=REGEX] */
 static void set(void)
 {
-    w.api.mode = scenario_has("classic") ? MATCHER_CLASSIC : MATCHER_FALLBACK;
-    w.api.route_labels = scenario_has("route-labels") ? route_labels : NULL;
+    fixture.api.mode = scenario_has("classic") ? MATCHER_CLASSIC : MATCHER_FALLBACK;
+    fixture.api.route_labels = scenario_has("route-labels") ? route_labels : NULL;
     if (scenario_has("origin"))
-        w.api.cors_origin =
+        fixture.api.cors_origin =
             regex_compile(scenario_option("origin"), REGEX_ANCHORED, &(struct err){ 0 });
 }
 
 static void rules(void)
 {
-    w.rules = given_rules();
+    fixture.rules = given_rules();
 }
 
 /* evaluate AT: evaluates the rules. AT counts from the Unix epoch, like the stored samples. */
 static void evaluate(void)
 {
-    given_rules_evaluate(w.rules, &(struct rule_env){ .storage = w.v1.query.storage },
+    given_rules_evaluate(fixture.rules, &(struct rule_env){ .storage = fixture.v1.query.storage },
                          scenario_ms(scenario_word(1)));
 }
 
 static void counters(void)
 {
-    struct metric_registry *r = metric_registry_new();
-    metric_registry_add(r, api_metrics, api_metrics_count, &w.api.stats, NULL, NULL);
-    scenario_print_metrics(r, STR_EMPTY);
-    metric_registry_free(r);
+    struct metric_registry *registry = metric_registry_new();
+    metric_registry_add(registry, api_metrics, api_metrics_count, &fixture.api.stats, NULL, NULL);
+    scenario_print_metrics(registry, STR_EMPTY);
+    metric_registry_free(registry);
 }
 
 /* GET PATH [--user=] [--pieces]. */
 static void request(void)
 {
-    struct visit v;
-    struct api_call c = visit_begin(&v);
-    c.api = &w.api;
-    c.v1 = w.rules ? &w.v1 : NULL;
-    c.user = scenario_option("user");
-    c.now = alert_fixture_at(&w.fixture, w.ahead_ms);
-    api_v2_handle(&c, v.req.path);
-    assert_null(c.config);
-    print_chunk_sizes(&v.res);
-    visit_end(&v);
+    struct visit visit;
+    struct api_call call = visit_begin(&visit);
+    call.api = &fixture.api;
+    call.v1 = fixture.rules ? &fixture.v1 : NULL;
+    call.user = scenario_option("user");
+    call.now = alert_fixture_at(&fixture.alerting, fixture.ahead_ms);
+    api_v2_handle(&call, visit.req.path);
+    assert_null(call.config);
+    print_chunk_sizes(&visit.res);
+    visit_end(&visit);
 }
 
 static void begin(void)
 {
     static const struct api_flag flags[] = { { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") },
                                              { STR_INIT("b"), STR_INIT(""), STR_INIT("x") } };
-    memset(&w, 0, sizeof w);
-    alert_fixture_init(&w.fixture, 1);
-    rng_seed(&w.ids, 2);
-    w.history = history_new(0);
-    w.fetched = history_new(0);
-    dispatch_set_history(w.fixture.dispatcher, w.fetched);
-    w.cluster.status = STR("disabled");
-    w.api = (struct api){ .backend = { .submit = submit,
-                                       .config = running_config,
-                                       .started = { ALERT_FIXTURE_EPOCH - 60, 0 } },
-                          .version = STR("0.34.0"),
-                          .revision = STR("abc"),
-                          .ack_max_age_ms = 600000,
-                          .flags = flags,
-                          .flags_count = ARRAY_LEN(flags) };
-    w.v1.query.storage = spy_store_begin();
-    w.v1.rules.list = running_rules;
+    memset(&fixture, 0, sizeof fixture);
+    alert_fixture_init(&fixture.alerting, 1);
+    rng_seed(&fixture.ids, 2);
+    fixture.history = history_new(0);
+    fixture.fetched = history_new(0);
+    dispatch_set_history(fixture.alerting.dispatcher, fixture.fetched);
+    fixture.cluster.status = STR("disabled");
+    fixture.api = (struct api){ .backend = { .submit = submit,
+                                             .config = running_config,
+                                             .started = { ALERT_FIXTURE_EPOCH - 60, 0 } },
+                                .version = STR("0.34.0"),
+                                .revision = STR("abc"),
+                                .ack_max_age_ms = 600000,
+                                .flags = flags,
+                                .flags_count = ARRAY_LEN(flags) };
+    fixture.v1.query.storage = spy_store_begin();
+    fixture.v1.rules.list = running_rules;
     scenario_alias(STR("<day>"), STR("2026-01-01T"));
     scenario_alias(STR("<version>"), STR("\"" TOCSIN_VERSION "\""));
 }
 
 static void end(void)
 {
-    regex_release(w.api.cors_origin);
-    rule_list_release(w.rules);
+    regex_release(fixture.api.cors_origin);
+    rule_list_release(fixture.rules);
     spy_store_end();
-    history_free(w.history);
-    mem_free(w.nodes);
-    alert_fixture_deinit(&w.fixture);
-    history_free(w.fetched);
-    if (w.config)
-        config_release(w.config);
+    history_free(fixture.history);
+    mem_free(fixture.nodes);
+    alert_fixture_deinit(&fixture.alerting);
+    history_free(fixture.fetched);
+    if (fixture.config)
+        config_release(fixture.config);
 }
 
 int main(void)
@@ -536,7 +558,7 @@ int main(void)
         { "run", run },
         { "later", later },
         { "fail", fail_operation },
-        { "event", event },
+        { "event", add_event },
         { "outcome", outcome },
         { "name", name },
         { "logged", logged },

@@ -11,7 +11,7 @@
 #include "base/json/writer.h"
 #include "base/mem.h"
 
-#define PIECE_BYTES 32768
+#define CHUNK_BYTES 32768
 #define ROW_BYTES   4096 /* A chunk may exceed its size by one batch of points or one label set. */
 
 static struct {
@@ -20,70 +20,74 @@ static struct {
     struct http_response res;
     struct api_v1 v1;
     struct api_call call;
-    struct promql_stats ran; /* The job's statistics when it ended. */
-} w;
+    struct promql_stats final_stats; /* The job's statistics when it ended. */
+} fixture;
 
-static void finish(struct api_call *c)
+static void finish(struct api_call *call)
 {
-    assert_null(c->job);
+    assert_null(call->job);
 }
 
-static void ended(struct api_call *c)
+static void ended(struct api_call *call)
 {
-    w.ran = c->job->query_stats;
+    fixture.final_stats = call->job->query_stats;
 }
 
-static struct api_v1_job *begin(void)
+static struct api_v1_job *begin_call(void)
 {
-    memset(&w, 0, sizeof w);
-    arena_init(&w.arena, ARENA_NO_LIMIT);
-    w.req.arena = &w.arena;
-    w.call = (struct api_call){ .req = &w.req, .res = &w.res, .v1 = &w.v1, .finish = finish };
-    v1_job(&w.call)->ended = ended;
-    return w.call.job;
+    memset(&fixture, 0, sizeof fixture);
+    arena_init(&fixture.arena, ARENA_NO_LIMIT);
+    fixture.req.arena = &fixture.arena;
+    fixture.call = (struct api_call){
+        .req = &fixture.req, .res = &fixture.res, .v1 = &fixture.v1, .finish = finish
+    };
+    v1_job(&fixture.call)->ended = ended;
+    return fixture.call.job;
 }
 
 /* Pulls into a chunk that already holds `filled` bytes. Returns the number of bytes added. */
 static size_t pull(struct buf *body, size_t filled, bool *done)
 {
-    struct buf piece = { 0 };
-    buf_printf(&piece, "%*s", (int)filled, "");
-    assert_true(w.res.pull(w.res.pull_arg, &piece, done));
-    assert_in_range(piece.n, *done ? 1 : PIECE_BYTES, PIECE_BYTES + ROW_BYTES);
-    assert_int_equal(piece.p[piece.n], 0);
-    buf_str(body, str_from(buf_view(&piece), filled));
-    size_t got = piece.n - filled;
-    buf_deinit(&piece);
+    struct buf chunk = { 0 };
+    buf_printf(&chunk, "%*s", (int)filled, "");
+    assert_true(fixture.res.pull(fixture.res.pull_arg, &chunk, done));
+    assert_in_range(chunk.n, *done ? 1 : CHUNK_BYTES, CHUNK_BYTES + ROW_BYTES);
+    assert_int_equal(chunk.p[chunk.n], 0);
+    buf_str(body, str_from(buf_view(&chunk), filled));
+    size_t got = chunk.n - filled;
+    buf_deinit(&chunk);
     return got;
 }
 
-/* Reads the whole body and ends the call. With narrow, each chunk has room for one byte and is
+/* Reads the whole body and ends the call. With one_item_per_chunk, each chunk has room for one byte and is
  * preceded by a full chunk. Returns the number of chunks. */
-static size_t end(const char *wanted, bool narrow)
+static size_t expect_body(const char *wanted, bool one_item_per_chunk)
 {
     struct buf body = { 0 };
-    size_t pieces = 0;
-    assert_int_equal(w.res.status, 200);
-    for (bool done = false; !done; pieces++) {
-        if (narrow && pieces)
-            assert_int_equal(pull(&body, PIECE_BYTES, &done), 0);
-        assert_true(pull(&body, narrow ? PIECE_BYTES - 1 : 0, &done) > 0);
+    size_t chunks = 0;
+    assert_int_equal(fixture.res.status, 200);
+
+    for (bool done = false; !done; chunks++) {
+        if (one_item_per_chunk && chunks)
+            assert_int_equal(pull(&body, CHUNK_BYTES, &done), 0);
+        assert_true(pull(&body, one_item_per_chunk ? CHUNK_BYTES - 1 : 0, &done) > 0);
     }
-    w.res.pull_end(w.res.pull_arg);
+
+    fixture.res.pull_end(fixture.res.pull_arg);
     assert_string_equal(body.p, wanted);
     buf_deinit(&body);
-    arena_deinit(&w.arena);
-    return pieces;
+    arena_deinit(&fixture.arena);
+    return chunks;
 }
 
-static struct promql_result *result(enum promql_type type, size_t series)
+static struct promql_result *empty_result(enum promql_type type, size_t series)
 {
-    struct promql_result *r = MEM_NEW(struct promql_result);
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    r->type = type;
-    r->series = arena_alloc_array(&r->arena, series, sizeof *r->series);
-    r->n = series;
-    return r;
+    struct promql_result *result = MEM_NEW(struct promql_result);
+    arena_init(&result->arena, ARENA_NO_LIMIT);
+    result->type = type;
+    result->series = arena_alloc_array(&result->arena, series, sizeof *result->series);
+    result->n = series;
+    return result;
 }
 
 struct shape {
@@ -92,77 +96,100 @@ struct shape {
     uint32_t times; /* One bit per series selects which of two timestamp arrays it uses. */
 };
 
-static struct promql_result *result_of(const struct shape *s)
+/* Builds a result whose points are 500 ms apart. Float i is i + 0.25, and histogram i has the sum i. */
+static struct promql_result *make_result(const struct shape *shape)
 {
-    struct promql_result *r = result(s->type, s->series);
-    const size_t n = s->points + s->histograms + 1;
-    int64_t *t = arena_alloc_array(&r->arena, n, sizeof *t);
-    double *v = arena_alloc_array(&r->arena, n, sizeof *v);
-    const struct float_histogram **h = arena_alloc_array(&r->arena, n, sizeof *h);
-    struct float_histogram *all = arena_alloc_array(&r->arena, n, sizeof *all);
-    for (size_t i = 0; i < n; i++) {
-        t[i] = 1700000000000 + (int64_t)i * 500;
-        v[i] = (double)i + 0.25;
-        all[i].sum = (double)i;
-        h[i] = &all[i];
+    struct promql_result *result = empty_result(shape->type, shape->series);
+    const size_t count = shape->points + shape->histograms + 1;
+    int64_t *times_ms = arena_alloc_array(&result->arena, count, sizeof *times_ms);
+    double *values = arena_alloc_array(&result->arena, count, sizeof *values);
+    const struct float_histogram **histograms =
+        arena_alloc_array(&result->arena, count, sizeof *histograms);
+    struct float_histogram *storage = arena_alloc_array(&result->arena, count, sizeof *storage);
+
+    for (size_t i = 0; i < count; i++) {
+        times_ms[i] = 1700000000000 + (int64_t)i * 500;
+        values[i] = (double)i + 0.25;
+        storage[i].sum = (double)i;
+        histograms[i] = &storage[i];
     }
-    for (size_t k = 0; k < s->series; k++) {
-        struct label *l = ARENA_NEW(&r->arena, struct label);
-        *l = (struct label){ STR("l"),
-                             arena_printf(&r->arena, "%*zu", (int)(s->label_bytes + k % 50), k) };
-        const int64_t *times = s->times >> k % 32 & 1 ? t : t + 1;
-        r->series[k] = (struct promql_series){ { l, 1 },      times, v, s->points, t + s->points, h,
-                                               s->histograms, false };
+
+    for (size_t k = 0; k < shape->series; k++) {
+        struct label *label = ARENA_NEW(&result->arena, struct label);
+        *label = (struct label){ STR("l"), arena_printf(&result->arena, "%*zu",
+                                                        (int)(shape->label_bytes + k % 50), k) };
+        const bool starts_early = (shape->times >> (k % 32)) & 1;
+        const int64_t *times = starts_early ? times_ms : times_ms + 1;
+        result->series[k] = (struct promql_series){ .labels = { label, 1 },
+                                                    .t = times,
+                                                    .v = values,
+                                                    .n = shape->points,
+                                                    .ht = times_ms + shape->points,
+                                                    .h = histograms,
+                                                    .hn = shape->histograms,
+                                                    .drop_name = false };
     }
-    return r;
+    return result;
 }
 
-static void expect_series(struct buf *out, const struct promql_series *s, bool is_matrix)
+/* Appends the JSON of a series from make_result(), independently of the code under test. */
+static void write_expected_series(struct buf *out, const struct promql_series *series,
+                                  bool is_matrix)
 {
     const char *floats = is_matrix ? ",\"values\":[" : ",\"value\":";
     const char *histograms = is_matrix ? ",\"histograms\":[" : ",\"histogram\":";
-    buf_printf(out, "{\"metric\":{\"l\":\"%.*s\"}", STR_ARG(s->labels.v[0].value));
-    for (size_t i = 0; i < s->n; i++)
-        buf_printf(out, "%s[%lld%s,\"%zu.25\"]%s", i ? "," : floats, (long long)(s->t[i] / 1000),
-                   s->t[i] % 1000 ? ".500" : "", i, is_matrix && i + 1 == s->n ? "]" : "");
-    for (size_t i = 0; i < s->hn; i++)
+    buf_printf(out, "{\"metric\":{\"l\":\"%.*s\"}", STR_ARG(series->labels.v[0].value));
+    for (size_t i = 0; i < series->n; i++)
+        buf_printf(out, "%s[%lld%s,\"%zu.25\"]%s", i ? "," : floats,
+                   (long long)(series->t[i] / 1000), series->t[i] % 1000 ? ".500" : "", i,
+                   is_matrix && i + 1 == series->n ? "]" : "");
+    for (size_t i = 0; i < series->hn; i++)
         buf_printf(out, "%s[%lld%s,{\"count\":\"0\",\"sum\":\"%zu\"}]%s", i ? "," : histograms,
-                   (long long)(s->ht[i] / 1000), s->ht[i] % 1000 ? ".500" : "", i,
-                   is_matrix && i + 1 == s->hn ? "]" : "");
+                   (long long)(series->ht[i] / 1000), series->ht[i] % 1000 ? ".500" : "", i,
+                   is_matrix && i + 1 == series->hn ? "]" : "");
     buf_c(out, "}");
 }
 
-static size_t check_result(struct promql_result *r, const struct shape *s, bool narrow)
+/* Streams the result, checks the body, and returns the number of chunks. */
+static size_t check_result(struct promql_result *result, const struct shape *shape,
+                           bool one_item_per_chunk)
 {
     struct buf wanted = { 0 };
     buf_printf(&wanted, "{\"status\":\"success\",\"data\":{\"resultType\":\"%s\",\"result\":[",
-               s->type == PROMQL_MATRIX ? "matrix" : "vector");
-    for (size_t k = 0; k < r->n; k++) {
+               shape->type == PROMQL_MATRIX ? "matrix" : "vector");
+    for (size_t k = 0; k < result->n; k++) {
         buf_c(&wanted, k ? "," : "");
-        expect_series(&wanted, &r->series[k], s->type == PROMQL_MATRIX);
+        write_expected_series(&wanted, &result->series[k], shape->type == PROMQL_MATRIX);
     }
+
     buf_c(&wanted, "]}}");
-    begin();
-    v1_respond_result(&w.call, r);
-    size_t pieces = end(wanted.p, narrow);
+    begin_call();
+    v1_respond_result(&fixture.call, result);
+    size_t chunks = expect_body(wanted.p, one_item_per_chunk);
     buf_deinit(&wanted);
-    return pieces;
+    return chunks;
 }
 
-static size_t check(const struct shape *s, bool narrow)
+static size_t check_shape(const struct shape *shape, bool one_item_per_chunk)
 {
-    return check_result(result_of(s), s, narrow);
+    return check_result(make_result(shape), shape, one_item_per_chunk);
 }
 
 static void series_of_different_lengths_can_share_their_timestamps(void **state)
 {
-    const struct shape shape = { PROMQL_MATRIX, 4, 3000, 0, 10, ~0u };
-    struct promql_result *r = result_of(&shape);
+    const struct shape shape = { .type = PROMQL_MATRIX,
+                                 .series = 4,
+                                 .points = 3000,
+                                 .histograms = 0,
+                                 .label_bytes = 10,
+                                 .times = ~0u };
+    struct promql_result *result = make_result(&shape);
     (void)state;
-    r->series[0].n = 2;
-    r->series[1].n = 5;
-    r->series[3].n = 1;
-    check_result(r, &shape, false);
+
+    result->series[0].n = 2;
+    result->series[1].n = 5;
+    result->series[3].n = 1;
+    check_result(result, &shape, /*one_item_per_chunk=*/false);
 }
 
 static void http_chunk_boundaries_do_not_change_the_api_response(void **state)
@@ -177,7 +204,7 @@ static void http_chunk_boundaries_do_not_change_the_api_response(void **state)
         { PROMQL_VECTOR, 1000, 0, 1, 10, 0 },
     };
     for (size_t i = 0; i < ARRAY_LEN(shapes); i++)
-        check(&shapes[i], false);
+        check_shape(&shapes[i], /*one_item_per_chunk=*/false);
 }
 
 /* The first chunk has the envelope. After that, labels are written with the first float, further
@@ -187,7 +214,7 @@ static void streamed_api_response_advances_unless_chunk_is_full(void **state)
     (void)state;
     static const struct {
         struct shape shape;
-        size_t pieces;
+        size_t chunks;
     } cases[] = {
         { { PROMQL_VECTOR, 3, 1, 0, 1, 0 }, 1 + 3 },
         { { PROMQL_MATRIX, 3, 1, 0, 1, 7 }, 1 + 3 },
@@ -196,8 +223,10 @@ static void streamed_api_response_advances_unless_chunk_is_full(void **state)
         { { PROMQL_MATRIX, 2, 0, 3, 1, 0 }, 1 + 2 * (1 + 3) },
         { { PROMQL_MATRIX, 2, 2, 2, 1, 0 }, 1 + 2 * (2 + 2) },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_int_equal(check(&cases[i].shape, true), cases[i].pieces);
+        assert_int_equal(check_shape(&cases[i].shape, /*one_item_per_chunk=*/true),
+                         cases[i].chunks);
 }
 
 static void api_response_list_can_be_split_between_any_elements(void **state)
@@ -207,13 +236,18 @@ static void api_response_list_can_be_split_between_any_elements(void **state)
     static const struct label pairs[] = { { STR_INIT("a"), STR_INIT("1") },
                                           { STR_INIT("b"), STR_INIT("2") } };
     struct labels series[] = { { pairs, 2 }, { pairs + 1, 1 } };
-    begin();
-    v1_respond_strs(&w.call, (struct strs){ texts, 3 }, false);
-    assert_int_equal(end("{\"status\":\"success\",\"data\":[\"a\",\"\\\"\",\"\"]}", true), 1 + 3);
-    begin();
-    v1_respond_series(&w.call, series, 2, false, NULL);
+
+    begin_call();
+    v1_respond_strs(&fixture.call, (struct strs){ texts, 3 }, false);
+    assert_int_equal(expect_body("{\"status\":\"success\",\"data\":[\"a\",\"\\\"\",\"\"]}",
+                                 /*one_item_per_chunk=*/true),
+                     1 + 3);
+
+    begin_call();
+    v1_respond_series(&fixture.call, series, 2, false, NULL);
     assert_int_equal(
-        end("{\"status\":\"success\",\"data\":[{\"a\":\"1\",\"b\":\"2\"},{\"b\":\"2\"}]}", true),
+        expect_body("{\"status\":\"success\",\"data\":[{\"a\":\"1\",\"b\":\"2\"},{\"b\":\"2\"}]}",
+                    /*one_item_per_chunk=*/true),
         1 + 2);
 }
 
@@ -226,6 +260,7 @@ static void api_timestamps_have_three_decimals_or_none(void **state)
         buf_printf(&wanted, "%.*f", ms % 1000 ? 3 : 0, (double)ms / 1000);
         assert_string_equal(got.p, wanted.p);
     }
+
     v1_write_time(&got, INT64_MIN);
     v1_write_time(&got, INT64_MAX);
     assert_string_equal(got.p, "-9223372036854775.8089223372036854775.807");
@@ -239,17 +274,17 @@ static void api_timestamps_have_three_decimals_or_none(void **state)
 static void query_warnings_beyond_ten_are_only_counted(void **state)
 {
     (void)state;
-    struct promql_result *r = result(PROMQL_VECTOR, 0);
+    struct promql_result *result = empty_result(PROMQL_VECTOR, 0);
     struct str notes[13];
     for (size_t i = 0; i < ARRAY_LEN(notes); i++)
-        notes[i] = arena_printf(&r->arena, "%zu", i);
-    r->warnings = (struct str_list){ notes, 13 };
-    r->infos = (struct str_list){ notes, 11 };
-    begin();
-    v1_respond_result(&w.call, r);
-    end(NO_SERIES "},\"warnings\":[" TEN ",\"3 more warning annotations omitted\"],"
-                  "\"infos\":[" TEN ",\"1 more info annotations omitted\"]}",
-        false);
+        notes[i] = arena_printf(&result->arena, "%zu", i);
+    result->warnings = (struct str_list){ notes, 13 };
+    result->infos = (struct str_list){ notes, 11 };
+    begin_call();
+    v1_respond_result(&fixture.call, result);
+    expect_body(NO_SERIES "},\"warnings\":[" TEN ",\"3 more warning annotations omitted\"],"
+                          "\"infos\":[" TEN ",\"1 more info annotations omitted\"]}",
+                /*one_item_per_chunk=*/false);
 }
 
 #define TIMINGS                                                                                    \
@@ -267,23 +302,36 @@ static void query_statistics_are_encoded_as_requested(void **state)
         uint64_t *per_step;
         const char *body;
     } cases[] = {
-        { "", per_step, NO_SERIES "}}" },
-        { "true", per_step, NO_SERIES TIMINGS SAMPLES },
-        { "all", NULL, NO_SERIES TIMINGS SAMPLES },
-        { "all", per_step,
-          NO_SERIES TIMINGS "\"totalQueryableSamplesPerStep\":[[100,5],[130,0],[160,6]]," SAMPLES },
+        { .requested = "", .per_step = per_step, .body = NO_SERIES "}}" },
+        { .requested = "true", .per_step = per_step, .body = NO_SERIES TIMINGS SAMPLES },
+        { .requested = "all", .body = NO_SERIES TIMINGS SAMPLES },
+        { .requested = "all",
+          .per_step = per_step,
+          .body = NO_SERIES TIMINGS
+          "\"totalQueryableSamplesPerStep\":[[100,5],[130,0],[160,6]]," SAMPLES },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct promql_result *r = result(PROMQL_VECTOR, 0);
-        struct api_v1_job *j = begin();
-        r->stats =
-            (struct promql_stats){ 8, 1, 2, 4, 11, 12, 13, 0, cases[i].per_step, 3, 100000, 30000 };
-        j->stats = str_c(cases[i].requested);
-        j->queued_s = 0.5;
-        v1_respond_result(&w.call, r);
-        assert_int_equal(w.ran.samples_total, 11);
-        assert_null(w.ran.per_step);
-        end(cases[i].body, false);
+        struct promql_result *result = empty_result(PROMQL_VECTOR, 0);
+        struct api_v1_job *job = begin_call();
+        result->stats = (struct promql_stats){ .eval_s = 8,
+                                               .sort_s = 1,
+                                               .prepare_s = 2,
+                                               .inner_s = 4,
+                                               .samples_total = 11,
+                                               .samples_peak = 12,
+                                               .samples_read = 13,
+                                               .memory_peak_bytes = 0,
+                                               .per_step = cases[i].per_step,
+                                               .steps_count = 3,
+                                               .start_ms = 100000,
+                                               .step_ms = 30000 };
+        job->stats = str_c(cases[i].requested);
+        job->queued_s = 0.5;
+        v1_respond_result(&fixture.call, result);
+        assert_int_equal(fixture.final_stats.samples_total, 11);
+        assert_null(fixture.final_stats.per_step);
+        expect_body(cases[i].body, /*one_item_per_chunk=*/false);
     }
 }
 

@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "api/prometheus/v1.h"
+#include "lib/assert_values.h"
 #include "lib/fake_memory.h"
 #include "longterm/remote/receive.h"
 #include "model/storage/memory.h"
@@ -16,14 +17,15 @@
     (API_V1_GROUP_QUERY | API_V1_GROUP_TSDB | API_V1_GROUP_INGESTION | API_V1_GROUP_RULES |        \
      API_V1_GROUP_ALERTMANAGERS | API_V1_GROUP_STATUS)
 
-static void put(struct appender *ap, const char *name, int64_t t, const struct series_metadata *m)
+static void put(struct appender *ap, const char *name, int64_t t,
+                const struct series_metadata *metadata)
 {
     struct label v[1] = { { STR("__name__"), str_c(name) } };
     struct labels ls = { v, 1 };
     series_ref ref = 0;
     assert_int_equal(append_sample(ap, &ref, &ls, t, 1), APPEND_OK);
-    if (m)
-        assert_int_equal(append_metadata(ap, ref, m), APPEND_OK);
+    if (metadata)
+        assert_int_equal(append_metadata(ap, ref, metadata), APPEND_OK);
 }
 
 static struct storage *store(void)
@@ -34,6 +36,7 @@ static struct storage *store(void)
     struct storage *st = memory_storage_new();
     struct appender *ap;
     struct err err = { 0 };
+
     assert_true(storage_appender(st, NULL, &ap, &err));
     put(ap, "x_total", NOW - 1000, &total);
     put(ap, "y_seconds_bucket", NOW - 1000, &seconds);
@@ -45,42 +48,47 @@ static struct storage *store(void)
     return st;
 }
 
-static void run_at_once(void *arg, struct api_call *c)
+static void run_at_once(void *arg, struct api_call *call)
 {
     (void)arg;
-    api_v1_work(c);
+    api_v1_work(call);
 }
 
-static void run_never(void *arg, struct api_call *c)
+static void run_never(void *arg, struct api_call *call)
 {
-    (void)arg, (void)c;
+    (void)arg, (void)call;
 }
 
-static void finish(struct api_call *c)
+static void finish(struct api_call *call)
 {
-    (void)c;
+    (void)call;
 }
 
 /* Checks a response. A body that ends with "..." is a prefix of the expected one. */
-static void check_as(struct api_v1 *v, const char *method, const char *path, const char *query,
+static void check_as(struct api_v1 *api, const char *method, const char *path, const char *query,
                      int status, const char *body)
 {
-    struct arena a;
+    struct arena arena;
     struct buf got = { 0 }, piece = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
-    const struct http_request req = { .arena = &a, .method = str_c(method), .query = str_c(query) };
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct http_request req = { .arena = &arena,
+                                      .method = str_c(method),
+                                      .query = str_c(query) };
     struct http_response res = { 0 };
-    struct api_call c = {
-        .req = &req, .res = &res, .v1 = v, .now = wire_time_from_ms(NOW), .finish = finish
+    struct api_call call = {
+        .req = &req, .res = &res, .v1 = api, .now = wire_time_from_ms(NOW), .finish = finish
     };
-    http_request_params(&req, &c.params);
-    api_v1_handle(&c, str_c(path));
+
+    http_request_params(&req, &call.params);
+    api_v1_handle(&call, str_c(path));
     assert_int_equal(res.status, status);
+
     buf_str(&got, buf_view(&res.body));
     for (bool done = !res.pull; !done; buf_reset(&piece)) {
         assert_true(res.pull(res.pull_arg, &piece, &done));
         buf_str(&got, buf_view(&piece));
     }
+
     if (res.pull_end)
         res.pull_end(res.pull_arg);
     if (str_ends(str_c(body), STR("...")))
@@ -90,22 +98,22 @@ static void check_as(struct api_v1 *v, const char *method, const char *path, con
     buf_deinit(&got);
     buf_deinit(&piece);
     buf_deinit(&res.body);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
-static void check_of(struct api_v1 *v, const char *path, const char *query, int status,
+static void check_of(struct api_v1 *api, const char *path, const char *query, int status,
                      const char *body)
 {
-    check_as(v, "GET", path, query, status, body);
+    check_as(api, "GET", path, query, status, body);
 }
 
 static void check(struct storage *st, const char *path, const char *query, int status,
                   const char *body)
 {
-    struct api_v1 v = {
+    struct api_v1 api = {
         .route_groups = RULER_GROUPS, .query.storage = st, .tsdb.storage = st, .run = run_at_once
     };
-    check_of(&v, path, query, status, body);
+    check_of(&api, path, query, status, body);
 }
 
 #define X "\"x_total\":[{\"type\":\"counter\",\"unit\":\"\",\"help\":\"Requests.\"}]"
@@ -136,8 +144,8 @@ static void ruler_serves_neither_targets_nor_wal_replay(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
         check(st, paths[i], "scrapePool=a&labels={}", 404, "404 page not found\n");
-    struct api_v1 v = { .route_groups = RULER_GROUPS, .query.storage = st, .run = run_at_once };
-    check_as(&v, "POST", "/read", "", 404, "404 page not found\n");
+    struct api_v1 api = { .route_groups = RULER_GROUPS, .query.storage = st, .run = run_at_once };
+    check_as(&api, "POST", "/read", "", 404, "404 page not found\n");
     memory_storage_free(st);
 }
 
@@ -162,6 +170,7 @@ static void unusual_api_parameters_behave_as_in_prometheus(void **state)
                             .query.storage = st,
                             .run = run_at_once,
                             .tsdb.admin_enabled = true };
+
     check(st, "/query", "query=x_total&time=1700000000&lookback_delta=0", 200,
           OK("{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"__name__\":\"x_total\"},"
              "\"value\":[1700000000,\"1\"]}]}"));
@@ -220,21 +229,22 @@ static void openapi_lists_only_served_endpoints(void **state)
           "\n  /stores:" },
         { API_V1_GROUP_STATUS | API_V1_GROUP_STORES, "\n  /stores:", "\n  /scrape_pools:" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct api_v1 v = { .route_groups = cases[i].groups };
-        struct arena a;
-        arena_init(&a, ARENA_NO_LIMIT);
-        const struct http_request req = { .arena = &a, .method = STR("GET") };
+        struct api_v1 api = { .route_groups = cases[i].groups };
+        struct arena arena;
+        arena_init(&arena, ARENA_NO_LIMIT);
+        const struct http_request req = { .arena = &arena, .method = STR("GET") };
         struct http_response res = { 0 };
-        struct api_call c = {
-            .req = &req, .res = &res, .v1 = &v, .base = STR("/x/api/v1"), .finish = finish
+        struct api_call call = {
+            .req = &req, .res = &res, .v1 = &api, .base = STR("/x/api/v1"), .finish = finish
         };
-        api_v1_handle(&c, STR("/openapi.yaml"));
-        assert_true(str_contains(buf_view(&res.body), STR("servers: [{url: '/x/api/v1'}]")));
-        assert_true(str_contains(buf_view(&res.body), str_c(cases[i].has)));
+        api_v1_handle(&call, STR("/openapi.yaml"));
+        assert_contains(buf_view(&res.body), "servers: [{url: '/x/api/v1'}]");
+        assert_contains(buf_view(&res.body), cases[i].has);
         assert_false(str_contains(buf_view(&res.body), str_c(cases[i].lacks)));
         buf_deinit(&res.body);
-        arena_deinit(&a);
+        arena_deinit(&arena);
     }
 }
 
@@ -250,10 +260,10 @@ static void delete_series_accepts_match_all_selector(void **state)
     memory_storage_free(st);
 }
 
-static bool corrupted_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
-                              struct querier **q, struct err *err)
+static bool corrupted_querier(struct storage *st, struct arena *arena, int64_t mint, int64_t maxt,
+                              struct querier **querier, struct err *err)
 {
-    (void)st, (void)a, (void)mint, (void)maxt, (void)q;
+    (void)st, (void)arena, (void)mint, (void)maxt, (void)querier;
     return err_set(err, ERR_CORRUPT, "block X: checksum mismatch");
 }
 
@@ -273,54 +283,55 @@ static void corrupt_block_is_a_query_execution_error(void **state)
 static void oversized_compressed_api_requests_are_rejected(void **state)
 {
     (void)state;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
     struct storage *st = memory_storage_new();
-    struct api_v1 v = { .route_groups = RULER_GROUPS,
-                        .query.storage = st,
-                        .run = run_at_once,
-                        .ingestion.remote_write_enabled = true,
-                        .ingestion.receiver =
-                            receiver_new(&(struct receiver_options){ .storage = st }) };
-    const struct http_request req = { .arena = &a,
+    struct api_v1 api = { .route_groups = RULER_GROUPS,
+                          .query.storage = st,
+                          .run = run_at_once,
+                          .ingestion.remote_write_enabled = true,
+                          .ingestion.receiver =
+                              receiver_new(&(struct receiver_options){ .storage = st }) };
+    const struct http_request req = { .arena = &arena,
                                       .method = STR("POST"),
                                       .body = STR("\x80\xc2\xd7\x2f\x04xx") };
     struct http_response res = { 0 };
-    struct api_call c = {
-        .req = &req, .res = &res, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
+    struct api_call call = {
+        .req = &req, .res = &res, .v1 = &api, .now = wire_time_from_ms(NOW), .finish = finish
     };
-    api_v1_handle(&c, STR("/write"));
+
+    api_v1_handle(&call, STR("/write"));
     assert_int_equal(res.status, 400);
-    assert_true(str_contains(buf_view(&res.body), STR("limit")));
+    assert_contains(buf_view(&res.body), "limit");
     buf_deinit(&res.body);
-    receiver_free(v.ingestion.receiver);
+    receiver_free(api.ingestion.receiver);
     memory_storage_free(st);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void failed_reload_is_shown_in_api_until_one_succeeds(void **state)
 {
     (void)state;
-    struct api_v1 v = {
+    struct api_v1 api = {
         .route_groups = RULER_GROUPS,
     };
-    check_of(&v, "/notifications", "", 200, OK("[]"));
-    atomic_store(&v.status.reload_failed_at, NOW + 500);
-    check_of(&v, "/notifications", "", 200,
+    check_of(&api, "/notifications", "", 200, OK("[]"));
+    atomic_store(&api.status.reload_failed_at, NOW + 500);
+    check_of(&api, "/notifications", "", 200,
              OK("[{\"text\":\"Configuration reload has "
                 "failed.\",\"date\":\"2023-11-14T22:13:20.5Z\",\"active\":true}]"));
-    check_of(&v, "/notifications/live", "", 204, "");
+    check_of(&api, "/notifications/live", "", 204, "");
 }
 
 static void wal_replay_progress_is_reported_in_segments(void **state)
 {
     (void)state;
-    const struct storage_opening replay = { 3, 9, 5 };
-    struct api_v1 v = { .route_groups = API_V1_GROUP_SERVER_STATUS,
-                        .status.replay = &replay,
-                        .is_starting = true };
-    check_of(&v, "/status/walreplay", "", 200, OK("{\"min\":3,\"max\":9,\"current\":5}"));
-    check_of(&v, "/query", "query=up", 503, "Service Unavailable");
+    const struct storage_opening replay = { .first = 3, .last = 9, .current = 5 };
+    struct api_v1 api = { .route_groups = API_V1_GROUP_SERVER_STATUS,
+                          .status.replay = &replay,
+                          .is_starting = true };
+    check_of(&api, "/status/walreplay", "", 200, OK("{\"min\":3,\"max\":9,\"current\":5}"));
+    check_of(&api, "/query", "query=up", 503, "Service Unavailable");
 }
 
 static void self_metrics_use_protobuf_json_mapping(void **state)
@@ -332,27 +343,37 @@ static void self_metrics_use_protobuf_json_mapping(void **state)
     } stats = { 0 };
     static const double bounds[] = { 0.1, 1 };
     static const struct metric_desc rows[] = {
-        { METRIC_COUNTER, 0, "x_total", "X.", "code=200", NULL, NULL, 0 },
-        { METRIC_HISTOGRAM, offsetof(__typeof__(stats), seconds), "y_seconds", "Y.", "", NULL, NULL,
-          0 },
+        { .type = METRIC_COUNTER,
+          .offset = 0,
+          .name = "x_total",
+          .help = "X.",
+          .labels = "code=200",
+          .bounds_count = 0 },
+        { .type = METRIC_HISTOGRAM,
+          .offset = offsetof(__typeof__(stats), seconds),
+          .name = "y_seconds",
+          .help = "Y.",
+          .labels = "",
+          .bounds_count = 0 },
     };
-    struct api_v1 v = { .route_groups = RULER_GROUPS, .status.registry = metric_registry_new() };
+    struct api_v1 api = { .route_groups = RULER_GROUPS, .status.registry = metric_registry_new() };
+
     histogram_init(&stats.seconds, bounds, ARRAY_LEN(bounds));
-    metric_registry_add(v.status.registry, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
+    metric_registry_add(api.status.registry, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
     counter_add(&stats.n, 7);
     histogram_observe(&stats.seconds, 0.5);
     histogram_observe(&stats.seconds, 2);
     check_of(
-        &v, "/status/self_metrics", "metric_name_pattern=x.*", 200,
+        &api, "/status/self_metrics", "metric_name_pattern=x.*", 200,
         OK("[{\"name\":\"x_total\",\"help\":\"X.\",\"type\":\"COUNTER\",\"metric\":[{\"label\":"
            "[{\"name\":\"code\",\"value\":\"200\"}],\"counter\":{\"value\":7}}]}]"));
-    check_of(&v, "/status/self_metrics", "metric_name_pattern=y_seconds", 200,
+    check_of(&api, "/status/self_metrics", "metric_name_pattern=y_seconds", 200,
              OK("[{\"name\":\"y_seconds\",\"help\":\"Y.\",\"type\":\"HISTOGRAM\",\"metric\":[{"
                 "\"histogram\":{"
                 "\"sampleCount\":\"2\",\"sampleSum\":2.5,\"bucket\":[{\"cumulativeCount\":\"0\","
                 "\"upperBound\":0.1},"
                 "{\"cumulativeCount\":\"1\",\"upperBound\":1}]}}]}]"));
-    metric_registry_free(v.status.registry);
+    metric_registry_free(api.status.registry);
 }
 
 static void api_lists_count_against_query_memory_until_sent(void **state)
@@ -363,6 +384,7 @@ static void api_lists_count_against_query_memory_until_sent(void **state)
     struct appender *ap;
     struct err err = { 0 };
     struct buf name = { 0 };
+
     assert_true(storage_appender(st, NULL, &ap, &err));
     put(ap, "small", NOW, NULL);
     for (int i = 0; i < 17; i++, buf_reset(&name)) {
@@ -370,56 +392,59 @@ static void api_lists_count_against_query_memory_until_sent(void **state)
         put(ap, name.p, NOW, NULL);
     }
     assert_true(append_commit(ap, &err));
+
     for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
-        struct arena a;
-        arena_init(&a, ARENA_NO_LIMIT);
-        struct api_v1 v = { .route_groups = RULER_GROUPS,
-                            .query.storage = st,
-                            .run = run_at_once,
-                            .memory = fake_memory_replace(48 << 20) };
-        const struct http_request req = { .arena = &a,
+        struct arena arena;
+        arena_init(&arena, ARENA_NO_LIMIT);
+        struct api_v1 api = { .route_groups = RULER_GROUPS,
+                              .query.storage = st,
+                              .run = run_at_once,
+                              .memory = fake_memory_replace(48 << 20) };
+        const struct http_request req = { .arena = &arena,
                                           .method = STR("GET"),
                                           .query = STR("match[]={__name__!=\"\"}") };
         struct http_response untaken = { 0 };
-        struct api_call c = {
-            .req = &req, .res = &untaken, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish
-        };
-        http_request_params(&req, &c.params);
-        api_v1_handle(&c, str_c(paths[i]));
-        size_t held = memory_get_usage(v.memory).transient_bytes;
+        struct api_call call = { .req = &req,
+                                 .res = &untaken,
+                                 .v1 = &api,
+                                 .now = wire_time_from_ms(NOW),
+                                 .finish = finish };
+        http_request_params(&req, &call.params);
+        api_v1_handle(&call, str_c(paths[i]));
+        size_t held = memory_get_usage(api.memory).transient_bytes;
         assert_in_range(held, 17 << 20, 18 << 20);
-        check_of(&v, paths[i], req.query.p, 422,
+        check_of(&api, paths[i], req.query.p, 422,
                  "{\"status\":\"error\",\"errorType\":\"execution\","
                  "\"error\":\"not enough memory: the request needs at least ...");
-        check_of(&v, paths[i], "match[]=small", 200,
+        check_of(&api, paths[i], "match[]=small", 200,
                  i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
-        assert_int_equal(memory_get_usage(v.memory).transient_bytes, held);
+        assert_int_equal(memory_get_usage(api.memory).transient_bytes, held);
         untaken.pull_end(untaken.pull_arg);
-        assert_int_equal(memory_get_usage(v.memory).transient_bytes, 0);
-        arena_deinit(&a);
+        assert_int_equal(memory_get_usage(api.memory).transient_bytes, 0);
+        arena_deinit(&arena);
     }
     buf_deinit(&name);
     memory_storage_free(st);
 }
 
-static void run_stopped(void *arg, struct api_call *c)
+static void run_stopped(void *arg, struct api_call *call)
 {
-    c->job->stop = PROMQL_CANCELLED;
-    run_at_once(arg, c);
+    call->job->stop = PROMQL_CANCELLED;
+    run_at_once(arg, call);
 }
 
 static void api_selects_without_results_stop_when_client_disconnects(void **state)
 {
     (void)state;
     static const char *const paths[] = { "/series", "/labels" };
-    struct api_v1 v = { .route_groups = RULER_GROUPS,
-                        .query.storage = store(),
-                        .run = run_stopped };
+    struct api_v1 api = { .route_groups = RULER_GROUPS,
+                          .query.storage = store(),
+                          .run = run_stopped };
     for (size_t i = 0; i < ARRAY_LEN(paths); i++)
-        check_of(&v, paths[i], "match[]=none", 503,
+        check_of(&api, paths[i], "match[]=none", 503,
                  "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in "
                  "query execution\"}");
-    memory_storage_free(v.query.storage);
+    memory_storage_free(api.query.storage);
 }
 
 int main(void)

@@ -12,9 +12,24 @@
 #define PACKED                                                                                     \
     "\x1f\x8b\x08\0\0\0\0\0\0\x03\x2b\x48\x4c\x4f\x05\0\x20\xb6\x0a\x14\x04\0\0\0" /* "page" */
 const struct page_asset page_assets[] = {
-    { "index.html", "text/html", "\"1\"", (const unsigned char *)PACKED, sizeof PACKED - 1, 4 },
-    { "app.js", "text/javascript", "\"2\"", (const unsigned char *)PACKED, sizeof PACKED - 1, 4 },
-    { "cut.js", "text/javascript", "\"3\"", (const unsigned char *)PACKED, 12, 4 },
+    { .name = "index.html",
+      .content_type = "text/html",
+      .etag = "\"1\"",
+      .packed = (const unsigned char *)PACKED,
+      .packed_bytes = sizeof PACKED - 1,
+      .bytes = 4 },
+    { .name = "app.js",
+      .content_type = "text/javascript",
+      .etag = "\"2\"",
+      .packed = (const unsigned char *)PACKED,
+      .packed_bytes = sizeof PACKED - 1,
+      .bytes = 4 },
+    { .name = "cut.js",
+      .content_type = "text/javascript",
+      .etag = "\"3\"",
+      .packed = (const unsigned char *)PACKED,
+      .packed_bytes = 12,
+      .bytes = 4 },
 };
 const size_t page_assets_count = ARRAY_LEN(page_assets);
 
@@ -30,17 +45,19 @@ static struct {
     struct visit held;
     struct web_call held_call;
     struct api_op *held_request;
-} w;
+} fixture;
 
-static void send_request(void *arg, struct api_op *q)
+static void send_request(void *arg, struct api_op *operation)
 {
-    if (q->type == API_RELOAD || q->type == API_COLLECT)
-        scenario_print("%s: %s", (const char *)arg, q->type == API_RELOAD ? "reload" : "collect");
-    q->ok = !scenario_has("fails") || err_set(&q->err, ERR_INVALID, "line 3 is wrong");
+    if (operation->type == API_RELOAD || operation->type == API_COLLECT)
+        scenario_print("%s: %s", (const char *)arg,
+                       operation->type == API_RELOAD ? "reload" : "collect");
+    operation->ok =
+        !scenario_has("fails") || err_set(&operation->err, ERR_INVALID, "line 3 is wrong");
     if (scenario_has("held"))
-        w.held_request = q;
+        fixture.held_request = operation;
     else
-        q->done(q);
+        operation->done(operation);
 }
 
 static const struct config *no_config(void *arg)
@@ -62,10 +79,10 @@ static void quit(void *arg)
     scenario_print("quit");
 }
 
-static void run(void *arg, struct api_call *c)
+static void run(void *arg, struct api_call *call)
 {
     (void)arg;
-    api_v1_work(c);
+    api_v1_work(call);
 }
 
 static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct buf *out,
@@ -80,49 +97,49 @@ static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct
 static void open_router(void)
 {
     struct err err = { 0 };
-    w.web.api = scenario_has("alerts") ? &w.alerts : NULL;
-    w.web.v1 = scenario_has("metrics") ? &w.v1 : NULL;
-    w.web.prefix = scenario_option("prefix");
-    w.web.lifecycle_enabled = scenario_has("lifecycle");
-    w.web.lifecycle_open = scenario_has("reload");
-    w.v1.route_groups = ROUTE_GROUPS;
+    fixture.web.api = scenario_has("alerts") ? &fixture.alerts : NULL;
+    fixture.web.v1 = scenario_has("metrics") ? &fixture.v1 : NULL;
+    fixture.web.prefix = scenario_option("prefix");
+    fixture.web.lifecycle_enabled = scenario_has("lifecycle");
+    fixture.web.lifecycle_open = scenario_has("reload");
+    fixture.v1.route_groups = ROUTE_GROUPS;
     if (scenario_has("client-rules"))
-        w.v1.route_groups |= API_V1_GROUP_RULER_CONFIG;
+        fixture.v1.route_groups |= API_V1_GROUP_RULER_CONFIG;
     assert_true(!scenario_has("login") ||
-                proxy_auth_init(&w.web.login, STR("X-User"), STR("127.0.0.1"), &err));
-    web_open(&w.web);
+                proxy_auth_init(&fixture.web.login, STR("X-User"), STR("127.0.0.1"), &err));
+    web_open(&fixture.web);
 }
 
 static void request(void)
 {
-    struct visit at_once, *v = scenario_has("held") ? &w.held : &at_once;
-    struct web_call own, *c = scenario_has("held") ? &w.held_call : &own;
+    struct visit at_once, *v = scenario_has("held") ? &fixture.held : &at_once;
+    struct web_call own, *c = scenario_has("held") ? &fixture.held_call : &own;
     *c = (struct web_call){ .call = visit_begin(v) };
     c->call.params = (struct http_params){ 0 };
-    if (web_admit(&w.web, c, v->req.body.n) == CLASS_NONE)
+    if (web_admit(&fixture.web, c, v->req.body.n) == CLASS_NONE)
         api_finish(&c->call);
     else
-        web_handle(&w.web, c);
+        web_handle(&fixture.web, c);
     if (v == &at_once)
         visit_end(v);
 }
 
 static void let_go(void)
 {
-    if (w.held_request)
-        w.held_request->done(w.held_request);
-    visit_end(&w.held);
+    if (fixture.held_request)
+        fixture.held_request->done(fixture.held_request);
+    visit_end(&fixture.held);
 }
 
 /* measured PART-OF-NAMES */
 static void measured(void)
 {
-    struct metric_registry *r = metric_registry_new();
-    metric_registry_add(r, web_metrics, web_metrics_count, &w.web.stats, NULL, NULL);
-    metric_registry_add(r, web_prometheus_metrics, web_prometheus_metrics_count,
-                        &w.web.prometheus_stats, NULL, NULL);
-    scenario_print_metrics(r, scenario_word(1));
-    metric_registry_free(r);
+    struct metric_registry *registry = metric_registry_new();
+    metric_registry_add(registry, web_metrics, web_metrics_count, &fixture.web.stats, NULL, NULL);
+    metric_registry_add(registry, web_prometheus_metrics, web_prometheus_metrics_count,
+                        &fixture.web.prometheus_stats, NULL, NULL);
+    scenario_print_metrics(registry, scenario_word(1));
+    metric_registry_free(registry);
 }
 
 static void begin(void)
@@ -130,38 +147,39 @@ static void begin(void)
     static const struct api_flag flag = { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") };
     static char alerts[] = "alerting", control[] = "control";
     struct storage *st = spy_store_begin();
-    memset(&w, 0, sizeof w);
-    w.alerts.backend =
+    memset(&fixture, 0, sizeof fixture);
+    fixture.alerts.backend =
         (struct api_backend){ .arg = alerts, .submit = send_request, .config = no_config };
-    w.control =
+    fixture.control =
         (struct api){ .backend = { .arg = control, .submit = send_request, .config = no_config },
                       .flags = &flag,
                       .flags_count = 1 };
-    w.v1 = (struct api_v1){ .route_groups = ROUTE_GROUPS,
-                            .rules.configure = client_rules,
-                            .query.storage = st,
-                            .tsdb.storage = st,
-                            .run = run,
-                            .status.version = STR("3.14.0"),
-                            .status.revision = STR("abc") };
-    w.web = (struct web){ .control = &w.control,
-                          .early_v1 = &w.v1,
-                          .get_limit = 1,
-                          .registry = metric_registry_new(),
-                          .ready = ready,
-                          .quit = quit };
-    metric_registry_add(w.web.registry, api_metrics, api_metrics_count, &w.counted, NULL, NULL);
-    metric_stats_init(web_metrics, web_metrics_count, &w.web.stats);
+    fixture.v1 = (struct api_v1){ .route_groups = ROUTE_GROUPS,
+                                  .rules.configure = client_rules,
+                                  .query.storage = st,
+                                  .tsdb.storage = st,
+                                  .run = run,
+                                  .status.version = STR("3.14.0"),
+                                  .status.revision = STR("abc") };
+    fixture.web = (struct web){ .control = &fixture.control,
+                                .early_v1 = &fixture.v1,
+                                .get_limit = 1,
+                                .registry = metric_registry_new(),
+                                .ready = ready,
+                                .quit = quit };
+    metric_registry_add(fixture.web.registry, api_metrics, api_metrics_count, &fixture.counted,
+                        NULL, NULL);
+    metric_stats_init(web_metrics, web_metrics_count, &fixture.web.stats);
     metric_stats_init(web_prometheus_metrics, web_prometheus_metrics_count,
-                      &w.web.prometheus_stats);
+                      &fixture.web.prometheus_stats);
 }
 
 static void end(void)
 {
-    metric_registry_free(w.web.registry);
-    metric_stats_deinit(web_metrics, web_metrics_count, &w.web.stats);
+    metric_registry_free(fixture.web.registry);
+    metric_stats_deinit(web_metrics, web_metrics_count, &fixture.web.stats);
     metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count,
-                        &w.web.prometheus_stats);
+                        &fixture.web.prometheus_stats);
     spy_store_end();
 }
 

@@ -16,38 +16,39 @@ struct visit {
     int finished;
 };
 
-static void finish(struct api_call *c)
+static void finish(struct api_call *call)
 {
-    ((struct visit *)c->carrier)->finished++;
+    ((struct visit *)call->carrier)->finished++;
 }
 
-static void begin(struct visit *v, struct web *w, const char *method, const char *path)
+static void begin(struct visit *visit, struct web *w, const char *method, const char *path)
 {
-    *v = (struct visit){ 0 };
-    arena_init(&v->arena, ARENA_NO_LIMIT);
-    v->req = (struct http_request){
-        .arena = &v->arena, .method = str_c(method), .target = str_c(path), .path = str_c(path)
+    *visit = (struct visit){ 0 };
+    arena_init(&visit->arena, ARENA_NO_LIMIT);
+    visit->req = (struct http_request){
+        .arena = &visit->arena, .method = str_c(method), .target = str_c(path), .path = str_c(path)
     };
-    v->call.call =
-        (struct api_call){ .req = &v->req, .res = &v->res, .carrier = v, .finish = finish };
-    assert_int_not_equal(web_admit(w, &v->call, 0), CLASS_NONE);
-    web_handle(w, &v->call);
+    visit->call.call = (struct api_call){
+        .req = &visit->req, .res = &visit->res, .carrier = visit, .finish = finish
+    };
+    assert_int_not_equal(web_admit(w, &visit->call, 0), CLASS_NONE);
+    web_handle(w, &visit->call);
 }
 
-static void end(struct visit *v)
+static void end(struct visit *visit)
 {
-    buf_deinit(&v->res.body);
-    arena_deinit(&v->arena);
+    buf_deinit(&visit->res.body);
+    arena_deinit(&visit->arena);
 }
 
 static void check(struct web *w, const char *path, int status, const char *body)
 {
-    struct visit v;
-    begin(&v, w, "GET", path);
-    assert_int_equal(v.finished, 1);
-    assert_int_equal(v.res.status, status);
-    assert_true(str_eq(buf_view(&v.res.body), str_c(body)));
-    end(&v);
+    struct visit visit;
+    begin(&visit, w, "GET", path);
+    assert_int_equal(visit.finished, 1);
+    assert_int_equal(visit.res.status, status);
+    assert_true(str_eq(buf_view(&visit.res.body), str_c(body)));
+    end(&visit);
 }
 
 static bool not_ready(void *arg, struct buf *why)
@@ -124,6 +125,7 @@ static void early_http_requests_wait_for_startup(void **state)
     begin(&waits, &f.web, "GET", "/version");
     begin(&too, &f.web, "GET", "/nothing");
     assert_int_equal(waits.finished + too.finished, 0);
+
     f.web.v1 = &f.whole;
     web_open(&f.web);
     assert_int_equal(waits.finished, 1);
@@ -156,32 +158,37 @@ static void root_url_redirects_to_route_prefix_only_for_get(void **state)
     const struct {
         const char *method, *path;
         int status;
-    } rows[] = { { "GET", "/", 302 },     { "POST", "/", 405 },
-                 { "HEAD", "/", 405 },    { "OPTIONS", "/", 200 },
-                 { "GET", "/ops", 301 },  { "POST", "/ops", 404 },
-                 { "GET", "/opsy", 404 }, { "GET", "/ops/-/healthy", 200 } };
+    } rows[] = { { .method = "GET", .path = "/", .status = 302 },
+                 { .method = "POST", .path = "/", .status = 405 },
+                 { .method = "HEAD", .path = "/", .status = 405 },
+                 { .method = "OPTIONS", .path = "/", .status = 200 },
+                 { .method = "GET", .path = "/ops", .status = 301 },
+                 { .method = "POST", .path = "/ops", .status = 404 },
+                 { .method = "GET", .path = "/opsy", .status = 404 },
+                 { .method = "GET", .path = "/ops/-/healthy", .status = 200 } };
     struct fixture f;
-    struct visit v;
+    struct visit visit;
+
     init(&f);
     f.web.prefix = STR("/ops");
     f.web.v1 = &f.whole;
     web_open(&f.web);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        begin(&v, &f.web, rows[i].method, rows[i].path);
-        assert_int_equal(v.finished, 1);
-        assert_int_equal(v.res.status, rows[i].status);
-        end(&v);
+        begin(&visit, &f.web, rows[i].method, rows[i].path);
+        assert_int_equal(visit.finished, 1);
+        assert_int_equal(visit.res.status, rows[i].status);
+        end(&visit);
     }
     deinit(&f);
 }
 
 /* ---- The Alertmanager API ---- */
 
-static void knows_no_silence(void *arg, struct api_op *q)
+static void knows_no_silence(void *arg, struct api_op *operation)
 {
     (void)arg;
-    q->ok = err_set(&q->err, ERR_NOT_FOUND, "silence not found");
-    q->done(q);
+    operation->ok = err_set(&operation->err, ERR_NOT_FOUND, "silence not found");
+    operation->done(operation);
 }
 
 static const struct config *no_config(void *arg)
@@ -205,27 +212,27 @@ static void silence_id_accepts_every_uuid_form(void **state)
                  { "/api/v2/silence/" ID "0", 422 },
                  { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
     struct fixture f;
-    struct visit v;
+    struct visit visit;
     struct api api = { .backend = { .submit = knows_no_silence, .config = no_config } };
     init(&f);
     f.web.api = &api;
     web_open(&f.web);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        begin(&v, &f.web, "DELETE", rows[i].path);
-        assert_int_equal(v.res.status, rows[i].status);
-        end(&v);
+        begin(&visit, &f.web, "DELETE", rows[i].path);
+        assert_int_equal(visit.res.status, rows[i].status);
+        end(&visit);
     }
     deinit(&f);
 }
 
 static void route_prefix_is_empty_or_has_one_leading_slash(void **state)
 {
-    struct arena a;
+    struct arena arena;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(str_eq(web_prefix(&a, STR("a/b//")), STR("/a/b")));
-    assert_int_equal(web_prefix(&a, STR("/")).n, 0);
-    arena_deinit(&a);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_true(str_eq(web_prefix(&arena, STR("a/b//")), STR("/a/b")));
+    assert_int_equal(web_prefix(&arena, STR("/")).n, 0);
+    arena_deinit(&arena);
 }
 
 static void check_role_and_class(void *arg, struct str base, const struct api_route *route)

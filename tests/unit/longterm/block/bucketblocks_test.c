@@ -2,6 +2,7 @@
  */
 #include "longterm/block/bucketblocks.h"
 
+#include "lib/assert_values.h"
 #include "lib/memfs.h"
 
 #include <setjmp.h>
@@ -15,315 +16,353 @@
 #define TWO "01HX0000000000000000000002"
 #define NOW INT64_C(1740787200000)
 
-/* A bucket that records uploads and removals, and fails selected operations. */
-struct recording_bucket {
-    struct bucket base;
-    struct bucket *under;
-    struct buf log;
-    struct str reject;
-};
+static struct memfs *disk; /* Holds block ONE below tsdb/, and the bucket's objects. */
+static struct bucket *real_bucket;
 
-static bool note(struct bucket *b, const char *what, struct str name, struct err *err)
+/* ---- A bucket that logs uploads and removals, and passes all operations to real_bucket ---- */
+
+static struct buf operations;
+static struct str failing_suffix; /* Changes to objects whose name ends with this fail. */
+
+static bool log_operation(const char *verb, struct str name, struct err *err)
 {
-    struct recording_bucket *n = container_of(b, struct recording_bucket, base);
-    if (n->reject.n && str_ends(name, n->reject))
+    if (failing_suffix.n && str_ends(name, failing_suffix))
         return err_set(err, ERR_UNAVAILABLE, "refused");
-    buf_printf(&n->log, "%s%.*s ", what, STR_ARG(str_from(name, ULID_TEXT + 1)));
+
+    const struct str name_in_block = str_from(name, ULID_TEXT + 1);
+    buf_printf(&operations, "%s %.*s\n", verb, STR_ARG(name_in_block));
     return true;
 }
-static struct bucket *under(struct bucket *b)
-{
-    return container_of(b, struct recording_bucket, base)->under;
-}
-static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
-                struct err *err)
-{
-    return bucket_get(under(b), name, at, n, out, err);
-}
-static bool get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
-                     struct err *err)
-{
-    return under(b)->ops->get_file(under(b), name, fs, into, err);
-}
-static bool stat_of(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
-{
-    return bucket_stat(under(b), name, o, err);
-}
-static bool put(struct bucket *b, struct str name, struct str bytes, struct err *err)
-{
-    return note(b, "+", name, err) && bucket_put(under(b), name, bytes, err);
-}
-static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
-                     struct err *err)
-{
-    return note(b, "+", name, err) && bucket_put_file(under(b), name, fs, path, err);
-}
-static bool take(struct bucket *b, struct str name, struct err *err)
-{
-    return note(b, "-", name, err) && bucket_remove(under(b), name, err);
-}
-static bool list(struct bucket *b, struct str directory, bool recursive, bucket_visit *visit,
-                 void *arg, struct err *err)
-{
-    return bucket_list(under(b), directory, recursive, visit, arg, err);
-}
-static const struct bucket_ops ops = { .get = get,
-                                       .get_file = get_file,
-                                       .stat = stat_of,
-                                       .put = put,
-                                       .put_file = put_file,
-                                       .remove = take,
-                                       .list = list };
 
-struct fixture {
-    struct memfs *disk;
-    struct recording_bucket n;
-    struct bucket *b;
-};
-
-static void begin(struct fixture *f)
+static bool forward_get(struct bucket *self, struct str name, uint64_t offset, uint64_t length,
+                        struct buf *out, struct err *err)
 {
+    (void)self;
+    return bucket_get(real_bucket, name, offset, length, out, err);
+}
+
+static bool forward_get_file(struct bucket *self, struct str name, struct fs *fs,
+                             struct fs_file *into, struct err *err)
+{
+    (void)self;
+    return real_bucket->ops->get_file(real_bucket, name, fs, into, err);
+}
+
+static bool forward_stat(struct bucket *self, struct str name, struct bucket_object *object,
+                         struct err *err)
+{
+    (void)self;
+    return bucket_stat(real_bucket, name, object, err);
+}
+
+static bool log_and_put(struct bucket *self, struct str name, struct str bytes, struct err *err)
+{
+    (void)self;
+    return log_operation("put", name, err) && bucket_put(real_bucket, name, bytes, err);
+}
+
+static bool log_and_put_file(struct bucket *self, struct str name, struct fs *fs, struct str path,
+                             struct err *err)
+{
+    (void)self;
+    return log_operation("put", name, err) && bucket_put_file(real_bucket, name, fs, path, err);
+}
+
+static bool log_and_remove(struct bucket *self, struct str name, struct err *err)
+{
+    (void)self;
+    return log_operation("remove", name, err) && bucket_remove(real_bucket, name, err);
+}
+
+static bool forward_list(struct bucket *self, struct str directory, bool recursive,
+                         bucket_visit *visit, void *arg, struct err *err)
+{
+    (void)self;
+    return bucket_list(real_bucket, directory, recursive, visit, arg, err);
+}
+
+static const struct bucket_ops ops = { .get = forward_get,
+                                       .get_file = forward_get_file,
+                                       .stat = forward_stat,
+                                       .put = log_and_put,
+                                       .put_file = log_and_put_file,
+                                       .remove = log_and_remove,
+                                       .list = forward_list };
+
+static struct bucket bucket;
+
+static int set_up(void **state)
+{
+    (void)state;
     static const char meta[] =
         "{\"ulid\": \"" ONE
         "\", \"minTime\": 0, \"maxTime\": 7200000, \"version\": 1, \"stats\": {\"numSamples\": 5},"
         " \"compaction\": {\"level\": 1}, \"own\": {\"a\": 1}}";
-    *f = (struct fixture){ .disk = memfs_new() };
-    f->n = (struct recording_bucket){ .base = { .ops = &ops },
-                                      .under = bucket_in_dir(memfs_fs(f->disk), STR("bucket")) };
-    f->b = &f->n.base;
-    memfs_put(f->disk, STR("tsdb/" ONE "/meta.json"), str_c(meta));
-    memfs_put(f->disk, STR("tsdb/" ONE "/index"), STR("the index"));
-    memfs_put(f->disk, STR("tsdb/" ONE "/chunks/000001"), STR("one"));
-    memfs_put(f->disk, STR("tsdb/" ONE "/chunks/000002"), STR("two"));
+    disk = memfs_new();
+    real_bucket = bucket_in_dir(memfs_fs(disk), STR("bucket"));
+    bucket = (struct bucket){ .ops = &ops };
+    failing_suffix = STR_EMPTY;
+
+    memfs_put(disk, STR("tsdb/" ONE "/meta.json"), str_c(meta));
+    memfs_put(disk, STR("tsdb/" ONE "/index"), STR("the index"));
+    memfs_put(disk, STR("tsdb/" ONE "/chunks/000001"), STR("one"));
+    memfs_put(disk, STR("tsdb/" ONE "/chunks/000002"), STR("two"));
+    return 0;
 }
 
-static void end(struct fixture *f)
+static int tear_down(void **state)
 {
-    buf_deinit(&f->n.log);
-    bucket_free(f->n.under);
-    memfs_free(f->disk);
+    (void)state;
+    buf_deinit(&operations);
+    bucket_free(real_bucket);
+    memfs_free(disk);
+    return 0;
 }
 
-static void expect_log(struct fixture *f, const char *want)
+/* Checks the uploads and removals since the last call. */
+static void expect_operations(const char *expected)
 {
-    if (!str_eq(buf_view(&f->n.log), str_c(want)))
-        fail_msg("%.*s\nnot\n%s", STR_ARG(buf_view(&f->n.log)), want);
-    buf_reset(&f->n.log);
+    assert_str(buf_view(&operations), expected);
+    buf_reset(&operations);
 }
 
 static struct ulid ulid(const char *text)
 {
-    struct ulid u;
-    assert_true(ulid_parse(str_c(text), &u));
-    return u;
+    struct ulid id;
+    assert_true(ulid_parse(str_c(text), &id));
+    return id;
 }
 
-static bool upload(struct fixture *f, struct err *err)
+static bool upload_block_one(struct err *err)
 {
     static struct label labels[] = { { STR_INIT("cluster"), STR_INIT("<a>") },
                                      { STR_INIT("replica"), STR_INIT("b") } };
-    const struct thanos_meta t = { .labels = { labels, 2 },
-                                   .source = STR("sidecar"),
-                                   .rewrites = STR_EMPTY,
-                                   .extensions = STR_EMPTY };
-    return bucket_block_upload(f->b, memfs_fs(f->disk), STR("tsdb/" ONE), &t, true, NOW, err);
+    const struct thanos_meta thanos = { .labels = { labels, 2 },
+                                        .source = STR("sidecar"),
+                                        .rewrites = STR_EMPTY,
+                                        .extensions = STR_EMPTY };
+    return bucket_block_upload(&bucket, memfs_fs(disk), STR("tsdb/" ONE), &thanos, true, NOW, err);
 }
 
 static void meta_json_is_uploaded_last_and_removed_first(void **state)
 {
     (void)state;
-    struct fixture f;
     struct err err = { 0 };
     struct ulid one = ulid(ONE);
     bool added;
-    begin(&f);
-    assert_true(upload(&f, &err));
-    expect_log(&f, "+chunks/000001 +chunks/000002 +index +meta.json ");
-    assert_true(
-        bucket_block_mark(f.b, &one, MARK_DELETION, STR_EMPTY, STR("because"), NOW, &added, &err) &&
-        added);
-    assert_true(bucket_block_mark(f.b, &one, MARK_DELETION, STR_EMPTY, STR("again"), NOW + 9000,
-                                  &added, &err) &&
-                !added);
-    expect_log(&f, "+deletion-mark.json ");
-    assert_true(bucket_block_remove(f.b, &one, &err));
-    expect_log(&f, "-meta.json -chunks/000001 -chunks/000002 -index -deletion-mark.json ");
-    assert_true(bucket_block_remove(f.b, &one, &err));
-    end(&f);
+    assert_true(upload_block_one(&err));
+    expect_operations("put chunks/000001\n"
+                      "put chunks/000002\n"
+                      "put index\n"
+                      "put meta.json\n");
+    assert_true(bucket_block_mark(&bucket, &one, MARK_DELETION, STR_EMPTY, STR("because"), NOW,
+                                  &added, &err));
+    assert_true(added);
+    assert_true(bucket_block_mark(&bucket, &one, MARK_DELETION, STR_EMPTY, STR("again"), NOW + 9000,
+                                  &added, &err));
+    assert_false(added);
+    expect_operations("put deletion-mark.json\n");
+    assert_true(bucket_block_remove(&bucket, &one, &err));
+    expect_operations("remove meta.json\n"
+                      "remove chunks/000001\n"
+                      "remove chunks/000002\n"
+                      "remove index\n"
+                      "remove deletion-mark.json\n");
+    assert_true(bucket_block_remove(&bucket, &one, &err));
 }
 
 static void failed_bucket_upload_leaves_no_partial_block(void **state)
 {
     (void)state;
-    struct fixture f;
     struct err err = { 0 };
-    bool there;
-    begin(&f);
-    f.n.reject = STR("index");
-    assert_false(upload(&f, &err));
+    bool exists;
+    failing_suffix = STR("index");
+    assert_false(upload_block_one(&err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
-    f.n.reject = STR_EMPTY;
-    assert_true(bucket_exists(f.b, STR(ONE "/chunks/000001"), &there, &err));
-    assert_false(there);
-    f.n.reject = STR("meta.json"); /* The uploader cannot know whether meta.json arrived. */
-    assert_false(upload(&f, &err));
-    assert_true(bucket_exists(f.b, STR(ONE "/index"), &there, &err) && there);
-    end(&f);
+
+    failing_suffix = STR_EMPTY;
+    assert_true(bucket_exists(&bucket, STR(ONE "/chunks/000001"), &exists, &err));
+    assert_false(exists);
+
+    failing_suffix = STR("meta.json"); /* The uploader cannot know whether meta.json arrived. */
+    assert_false(upload_block_one(&err));
+    assert_true(bucket_exists(&bucket, STR(ONE "/index"), &exists, &err));
+    assert_true(exists);
 }
 
 static void downloaded_block_equals_uploaded_block(void **state)
 {
     (void)state;
-    struct fixture f;
     struct err err = { 0 };
     struct ulid one = ulid(ONE);
     struct buf bytes = { 0 };
-    struct block_meta m;
-    struct thanos_meta t;
-    struct arena a;
+    struct block_meta meta;
+    struct thanos_meta thanos;
+    struct arena arena;
     struct str own;
     bool present;
-    begin(&f);
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(upload(&f, &err));
-    assert_true(bucket_block_download(f.b, &one, memfs_fs(f.disk), STR("down"), &err));
-    assert_true(memfs_get(f.disk, STR("down/chunks/000002"), &bytes) &&
-                str_eq(buf_view(&bytes), STR("two")));
-    assert_true(block_meta_read(memfs_fs(f.disk), STR("down"), &m, &err));
-    assert_true(block_meta_extra(&m, STR("own"), &own) && str_eq(own, STR("{\"a\": 1}")));
-    assert_true(thanos_meta_read(&m, &a, &t, &present, &err) && present);
-    assert_true(str_eq(labels_get(t.labels, STR("cluster")), STR("<a>")) &&
-                str_eq(t.source, STR("sidecar")));
-    assert_int_equal(t.files_count, 4);
-    assert_true(str_eq(t.files[0].name, STR("chunks/000001")) && t.files[0].size_bytes == 3 &&
-                t.files[0].sha256.n == 64);
-    assert_true(str_eq(t.files[3].name, STR("meta.json")) && t.files[3].size_bytes == 0);
-    assert_true(wire_time_to_ms(t.uploaded) == NOW);
-    block_meta_deinit(&m);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    assert_true(upload_block_one(&err));
+    assert_true(bucket_block_download(&bucket, &one, memfs_fs(disk), STR("down"), &err));
+    assert_true(memfs_get(disk, STR("down/chunks/000002"), &bytes));
+    assert_str(buf_view(&bytes), "two");
+    assert_true(block_meta_read(memfs_fs(disk), STR("down"), &meta, &err));
+    assert_true(block_meta_extra(&meta, STR("own"), &own));
+    assert_str(own, "{\"a\": 1}");
+    assert_true(thanos_meta_read(&meta, &arena, &thanos, &present, &err));
+    assert_true(present);
+    assert_str(labels_get(thanos.labels, STR("cluster")), "<a>");
+    assert_str(thanos.source, "sidecar");
+    assert_int_equal(thanos.files_count, 4);
+    assert_str(thanos.files[0].name, "chunks/000001");
+    assert_true(thanos.files[0].size_bytes == 3);
+    assert_true(thanos.files[0].sha256.n == 64);
+    assert_str(thanos.files[3].name, "meta.json");
+    assert_true(thanos.files[3].size_bytes == 0);
+    assert_true(wire_time_to_ms(thanos.uploaded) == NOW);
+    block_meta_deinit(&meta);
     buf_deinit(&bytes);
-    arena_deinit(&a);
-    end(&f);
+    arena_deinit(&arena);
 }
 
 static void block_without_external_labels_is_not_uploaded(void **state)
 {
     (void)state;
-    struct fixture f;
     struct err err = { 0 };
-    const struct thanos_meta t = { .source = STR("sidecar"),
-                                   .rewrites = STR_EMPTY,
-                                   .extensions = STR_EMPTY };
-    begin(&f);
+    const struct thanos_meta thanos = { .source = STR("sidecar"),
+                                        .rewrites = STR_EMPTY,
+                                        .extensions = STR_EMPTY };
     assert_false(
-        bucket_block_upload(f.b, memfs_fs(f.disk), STR("tsdb/" ONE), &t, false, NOW, &err));
+        bucket_block_upload(&bucket, memfs_fs(disk), STR("tsdb/" ONE), &thanos, false, NOW, &err));
     assert_int_equal(err.code, ERR_INVALID);
-    expect_log(&f, "");
-    end(&f);
+    expect_operations("");
 }
 
 static void bucket_sync_detects_block_states(void **state)
 {
     (void)state;
-    struct fixture f;
     struct err err = { 0 };
-    struct bucket_blocks all = { 0 };
+    struct bucket_blocks blocks = { 0 };
     struct ulid one = ulid(ONE);
-    begin(&f);
-    assert_true(upload(&f, &err) && bucket_put(f.b, STR(TWO "/index"), STR("i"), &err));
-    assert_true(bucket_put(f.b, STR("debug/metas/" TWO ".json"), STR("{}"), &err));
-    assert_true(bucket_blocks_sync(&all, f.b, NULL, NULL, &err));
-    assert_int_equal(all.n, 2);
-    struct bucket_block *first = all.v[0];
+    assert_true(upload_block_one(&err));
+    assert_true(bucket_put(&bucket, STR(TWO "/index"), STR("i"), &err));
+    assert_true(bucket_put(&bucket, STR("debug/metas/" TWO ".json"), STR("{}"), &err));
+    assert_true(bucket_blocks_sync(&blocks, &bucket, NULL, NULL, &err));
+    assert_int_equal(blocks.n, 2);
+
+    struct bucket_block *first = blocks.v[0];
     assert_int_equal(first->state, BLOCK_COMPLETE);
-    assert_true(first->meta.sources_count == 1 &&
-                ulid_eq(&first->meta.sources[0], &one)); /* though its meta.json names none */
-    assert_int_equal(all.v[1]->state, BLOCK_PARTIAL);
-    assert_true(bucket_put(f.b, STR(TWO "/meta.json"), STR("{"), &err));
-    assert_true(bucket_block_mark(f.b, &one, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE),
+
+    /* A block whose meta.json names no sources is its own source. */
+    assert_true(first->meta.sources_count == 1);
+    assert_true(ulid_eq(&first->meta.sources[0], &one));
+    assert_int_equal(blocks.v[1]->state, BLOCK_PARTIAL);
+
+    /* Block TWO gets an invalid meta.json, and block ONE a deletion mark. */
+    assert_true(bucket_put(&bucket, STR(TWO "/meta.json"), STR("{"), &err));
+    assert_true(bucket_block_mark(&bucket, &one, MARK_DELETION, STR_EMPTY, STR(MARK_DETAILS_SOURCE),
                                   NOW, NULL, &err));
-    assert_true(bucket_blocks_sync(&all, f.b, NULL, NULL, &err));
-    assert_ptr_equal(all.v[0], first);
-    assert_true(first->marked[MARK_DELETION] && first->replaced &&
-                first->marked_s[MARK_DELETION] == NOW / 1000);
-    assert_int_equal(all.v[1]->state, BLOCK_BROKEN);
-    assert_true(all.v[1]->why.n > 0);
-    assert_true(bucket_block_unmark(f.b, &one, MARK_DELETION, &err) &&
-                bucket_remove_dir(f.b, STR(TWO), &err));
-    assert_true(bucket_blocks_sync(&all, f.b, NULL, NULL, &err));
-    assert_true(all.n == 1 && !first->marked[MARK_DELETION]);
-    bucket_blocks_deinit(&all);
-    end(&f);
+    assert_true(bucket_blocks_sync(&blocks, &bucket, NULL, NULL, &err));
+    assert_ptr_equal(blocks.v[0], first);
+    assert_true(first->marked[MARK_DELETION]);
+    assert_true(first->replaced);
+    assert_true(first->marked_s[MARK_DELETION] == NOW / 1000);
+    assert_int_equal(blocks.v[1]->state, BLOCK_BROKEN);
+    assert_true(blocks.v[1]->why.n > 0);
+    assert_true(bucket_block_unmark(&bucket, &one, MARK_DELETION, &err));
+    assert_true(bucket_remove_dir(&bucket, STR(TWO), &err));
+    assert_true(bucket_blocks_sync(&blocks, &bucket, NULL, NULL, &err));
+    assert_true(blocks.n == 1);
+    assert_false(first->marked[MARK_DELETION]);
+    bucket_blocks_deinit(&blocks);
 }
 
 static void bucket_filters_select_blocks_by_time_age_and_marks(void **state)
 {
     (void)state;
-    struct bucket_block b = { .ulid = ulid(ONE),
-                              .state = BLOCK_COMPLETE,
-                              .meta = { .mint = 100, .maxt = 200 },
-                              .thanos = { .source = STR("sidecar"),
-                                          .uploaded = wire_time_from_ms(NOW) } };
-    struct block_filter f = { .mint = 0, .maxt = 1000 };
-    assert_true(block_filter_accepts(&f, &b, NOW));
-    f.maxt = 99;
-    assert_false(block_filter_accepts(&f, &b, NOW));
-    f = (struct block_filter){ .mint = 200, .maxt = 1000 }; /* the end is not part of the block */
-    assert_false(block_filter_accepts(&f, &b, NOW));
-    f = (struct block_filter){ .maxt = 1000, .delay_ms = 60000 };
-    assert_false(block_filter_accepts(&f, &b, NOW + 59999));
-    assert_true(block_filter_accepts(&f, &b, NOW + 60000));
-    b.thanos.source = STR("compactor");
-    assert_true(block_filter_accepts(&f, &b, NOW));
-    b.marked[MARK_DELETION] = true;
-    b.marked_s[MARK_DELETION] = NOW / 1000;
-    f.deletion_delay_s = 10;
-    assert_true(block_filter_accepts(&f, &b, NOW + 10000));
-    assert_false(block_filter_accepts(&f, &b, NOW + 11000));
+    struct bucket_block block = { .ulid = ulid(ONE),
+                                  .state = BLOCK_COMPLETE,
+                                  .meta = { .mint = 100, .maxt = 200 },
+                                  .thanos = { .source = STR("sidecar"),
+                                              .uploaded = wire_time_from_ms(NOW) } };
+    struct block_filter filter = { .mint = 0, .maxt = 1000 };
+
+    assert_true(block_filter_accepts(&filter, &block, NOW));
+    filter.maxt = 99;
+    assert_false(block_filter_accepts(&filter, &block, NOW));
+
+    filter =
+        (struct block_filter){ .mint = 200, .maxt = 1000 }; /* the end is not part of the block */
+    assert_false(block_filter_accepts(&filter, &block, NOW));
+
+    filter = (struct block_filter){ .maxt = 1000, .delay_ms = 60000 };
+    assert_false(block_filter_accepts(&filter, &block, NOW + 59999));
+    assert_true(block_filter_accepts(&filter, &block, NOW + 60000));
+
+    block.thanos.source = STR("compactor");
+    assert_true(block_filter_accepts(&filter, &block, NOW));
+    block.marked[MARK_DELETION] = true;
+    block.marked_s[MARK_DELETION] = NOW / 1000;
+    filter.deletion_delay_s = 10;
+    assert_true(block_filter_accepts(&filter, &block, NOW + 10000));
+    assert_false(block_filter_accepts(&filter, &block, NOW + 11000));
 }
 
 static void bucket_blocks_are_grouped_by_resolution_and_labels(void **state)
 {
     (void)state;
-    struct label a[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("a") } };
-    struct label b[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("b") } };
+    struct label labels_a[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("a") } };
+    struct label labels_b[] = { { STR("cluster"), STR("c") }, { STR("replica"), STR("b") } };
     struct ulid sources[] = { ulid(ONE), ulid(TWO) };
-    struct bucket_block x = { .ulid = ulid(ONE),
-                              .meta = { .sources = sources, .sources_count = 1 },
-                              .thanos = { .labels = { a, 2 } } };
-    struct bucket_block y = { .ulid = ulid(TWO),
-                              .meta = { .sources = sources, .sources_count = 2 },
-                              .thanos = { .labels = { b, 2 } } };
-    struct bucket_block *v[] = { &y, &x };
-    struct str replica[] = { STR("replica") }, both[] = { STR("replica"), STR("cluster") };
-    struct block_groups gs = { 0 };
-    block_groups_build(&gs, v, 2, &(struct str_list){ 0 });
-    assert_int_equal(gs.n, 2);
+    struct bucket_block smaller = { .ulid = ulid(ONE),
+                                    .meta = { .sources = sources, .sources_count = 1 },
+                                    .thanos = { .labels = { labels_a, 2 } } };
+    struct bucket_block larger = { .ulid = ulid(TWO),
+                                   .meta = { .sources = sources, .sources_count = 2 },
+                                   .thanos = { .labels = { labels_b, 2 } } };
+    struct bucket_block *blocks[] = { &larger, &smaller };
+    struct str ignore_replica[] = { STR("replica") },
+               ignore_all[] = { STR("replica"), STR("cluster") };
+    struct block_groups groups = { 0 };
+
+    block_groups_build(&groups, blocks, 2, &(struct str_list){ 0 });
+    assert_int_equal(groups.n, 2);
     struct str key = STR("0@18207539984468730714"); /* recorded from Thanos */
-    assert_true(str_eq(buf_view(&gs.v[0].key), key) || str_eq(buf_view(&gs.v[1].key), key));
-    assert_null(block_group_covers(&gs.v[0], gs.v[0].v[0]));
-    block_groups_deinit(&gs);
-    block_groups_build(&gs, v, 2, &(struct str_list){ replica, 1 });
-    assert_true(gs.n == 1 && gs.v[0].n == 2 && gs.v[0].labels.n == 1);
-    assert_ptr_equal(block_group_covers(&gs.v[0], &x), &y);
-    assert_null(block_group_covers(&gs.v[0], &y));
-    y.marked[MARK_DELETION] = true;
-    assert_null(block_group_covers(&gs.v[0], &x));
-    block_groups_deinit(&gs);
-    block_groups_build(&gs, v, 2, &(struct str_list){ both, 2 });
-    assert_true(gs.n == 1 && str_eq(labels_get(gs.v[0].labels, STR("replica")), STR("deduped")));
-    block_groups_deinit(&gs);
+    assert_true(str_eq(buf_view(&groups.v[0].key), key) || str_eq(buf_view(&groups.v[1].key), key));
+    assert_null(block_group_covers(&groups.v[0], groups.v[0].v[0]));
+    block_groups_deinit(&groups);
+
+    /* Without the replica label, both are in one group, and the larger has all sources of the smaller. */
+    block_groups_build(&groups, blocks, 2, &(struct str_list){ ignore_replica, 1 });
+    assert_true(groups.n == 1);
+    assert_true(groups.v[0].n == 2);
+    assert_true(groups.v[0].labels.n == 1);
+    assert_ptr_equal(block_group_covers(&groups.v[0], &smaller), &larger);
+    assert_null(block_group_covers(&groups.v[0], &larger));
+
+    larger.marked[MARK_DELETION] = true;
+    assert_null(block_group_covers(&groups.v[0], &smaller));
+    block_groups_deinit(&groups);
+
+    block_groups_build(&groups, blocks, 2, &(struct str_list){ ignore_all, 2 });
+    assert_true(groups.n == 1);
+    assert_str(labels_get(groups.v[0].labels, STR("replica")), "deduped");
+    block_groups_deinit(&groups);
 }
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(meta_json_is_uploaded_last_and_removed_first),
-        cmocka_unit_test(failed_bucket_upload_leaves_no_partial_block),
-        cmocka_unit_test(downloaded_block_equals_uploaded_block),
-        cmocka_unit_test(block_without_external_labels_is_not_uploaded),
-        cmocka_unit_test(bucket_sync_detects_block_states),
-        cmocka_unit_test(bucket_filters_select_blocks_by_time_age_and_marks),
-        cmocka_unit_test(bucket_blocks_are_grouped_by_resolution_and_labels),
+        TEST(meta_json_is_uploaded_last_and_removed_first),
+        TEST(failed_bucket_upload_leaves_no_partial_block),
+        TEST(downloaded_block_equals_uploaded_block),
+        TEST(block_without_external_labels_is_not_uploaded),
+        TEST(bucket_sync_detects_block_states),
+        TEST(bucket_filters_select_blocks_by_time_age_and_marks),
+        TEST(bucket_blocks_are_grouped_by_resolution_and_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -43,18 +43,19 @@ static void accepts(void)
                                  .has_regex = true,
                                  .action_text = STR("keep"),
                                  .has_action = true };
-    struct block_filter f = spy_filter();
+    struct block_filter filter = spy_filter();
     const wall_ms now = scenario_ms(scenario_word(1));
     struct buf line = { 0 };
     struct err err;
+
     assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
-    f.rules = &rule;
-    f.rules_count = label.n > 0;
-    const struct block_filter still = block_filter_at(&f, now);
+    filter.rules = &rule;
+    filter.rules_count = label.n > 0;
+    const struct block_filter still = block_filter_at(&filter, now);
     for (size_t i = 0; i < all.n; i++) {
-        assert_int_equal(block_filter_accepts(&f, all.v[i], now),
+        assert_int_equal(block_filter_accepts(&filter, all.v[i], now),
                          block_filter_accepts(&still, all.v[i], now));
-        if (block_filter_accepts(&f, all.v[i], now))
+        if (block_filter_accepts(&filter, all.v[i], now))
             buf_printf(&line, "%s%s", line.n ? " " : "", all.v[i]->ulid.text);
     }
     print_and_free(&line);
@@ -69,14 +70,14 @@ static void groups(void)
     block_groups_build(
         &gs, all.v, all.n,
         &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
-    for (const struct block_group *g = gs.v; g < gs.v + gs.n; g++) {
+    for (const struct block_group *group = gs.v; group < gs.v + gs.n; group++) {
         struct buf line = { 0 };
-        assert_ptr_equal(block_groups_find(&gs, g->labels, g->resolution_ms), g);
-        assert_null(block_groups_find(&gs, g->labels, 1));
-        buf_printf(&line, "%s %s:", g->key.p, scenario_show(g->labels));
-        for (size_t i = 0; i < g->n; i++) {
-            const struct bucket_block *cover = block_group_covers(g, g->v[i]);
-            buf_printf(&line, cover ? " %s (in %s)" : " %s%s", g->v[i]->ulid.text,
+        assert_ptr_equal(block_groups_find(&gs, group->labels, group->resolution_ms), group);
+        assert_null(block_groups_find(&gs, group->labels, 1));
+        buf_printf(&line, "%s %s:", group->key.p, scenario_show(group->labels));
+        for (size_t i = 0; i < group->n; i++) {
+            const struct bucket_block *cover = block_group_covers(group, group->v[i]);
+            buf_printf(&line, cover ? " %s (in %s)" : " %s%s", group->v[i]->ulid.text,
                        cover ? cover->ulid.text : "");
         }
         print_and_free(&line);
@@ -102,32 +103,34 @@ static void upload(void)
 /* download BLOCK, remove BLOCK, unmark BLOCK MARK */
 static void with_block(void)
 {
-    const struct ulid u = spy_ulid(scenario_word(1));
+    const struct ulid id = spy_ulid(scenario_word(1));
     struct err err;
-    print_failure(str_eq(scenario_word(0), STR("download"))
-                      ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
-                  : str_eq(scenario_word(0), STR("remove"))
-                      ? bucket_block_remove(site.bucket, &u, &err)
-                      : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
-                  &err);
+    print_failure(
+        str_eq(scenario_word(0), STR("download"))
+            ? bucket_block_download(site.bucket, &id, site.fs, STR("down"), &err)
+        : str_eq(scenario_word(0), STR("remove"))
+            ? bucket_block_remove(site.bucket, &id, &err)
+            : bucket_block_unmark(site.bucket, &id, spy_mark_kind(scenario_word(2)), &err),
+        &err);
 }
 
 /* thanos [JSON]: the member is read, and written again */
 static void thanos(void)
 {
     struct str json = scenario_more().n ? str_trim(scenario_more()) : scenario_word(1);
-    struct block_meta m = { 0 };
+    struct block_meta meta = { 0 };
     struct thanos_meta t;
     struct err err;
     bool present;
+
     if (json.n)
-        block_meta_set_extra(&m, STR("thanos"), json);
-    if (thanos_meta_read(&m, scenario_arena(), &t, &present, &err)) {
+        block_meta_set_extra(&meta, STR("thanos"), json);
+    if (thanos_meta_read(&meta, scenario_arena(), &t, &present, &err)) {
         assert_int_equal(present, json.n > 0);
-        block_meta_deinit(&m); /* what was read does not point into it */
-        m = (struct block_meta){ 0 };
-        thanos_meta_write(&m, &t);
-        assert_true(block_meta_extra(&m, STR("thanos"), &json));
+        block_meta_deinit(&meta); /* what was read does not point into it */
+        meta = (struct block_meta){ 0 };
+        thanos_meta_write(&meta, &t);
+        assert_true(block_meta_extra(&meta, STR("thanos"), &json));
         char *text = memcpy(arena_alloc(scenario_arena(), json.n + 1), json.p, json.n);
         for (char *tab; (tab = strchr(text, '\t')) != NULL;)
             *tab = ' ';
@@ -135,7 +138,7 @@ static void thanos(void)
     } else {
         scenario_print_err(&err);
     }
-    block_meta_deinit(&m);
+    block_meta_deinit(&meta);
 }
 
 static void end(void)

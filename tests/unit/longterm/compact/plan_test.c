@@ -33,39 +33,39 @@ static void read_blocks(struct set *set, const char *text)
     struct str rest = str_c(text), one, from;
     *set = (struct set){ .index = { .name = STR("index"), .size_bytes = 100 } };
     while (str_split(&rest, ' ', &one)) {
-        struct bucket_block *b = &set->blocks[set->n];
-        b->marked[MARK_NO_COMPACT] = str_ends(one, STR("!"));
-        b->meta.failed = str_ends(one, STR("x"));
+        struct bucket_block *block = &set->blocks[set->n];
+        block->marked[MARK_NO_COMPACT] = str_ends(one, STR("!"));
+        block->meta.failed = str_ends(one, STR("x"));
         one = str_trim_set(one, STR("!x"));
         str_split(&one, '-', &from);
-        b->meta.mint = hours(from) * HOUR;
-        b->meta.maxt = hours(one) * HOUR;
-        b->thanos.files = &set->index;
-        b->thanos.files_count = 1;
-        set->v[set->n++] = b;
+        block->meta.mint = hours(from) * HOUR;
+        block->meta.maxt = hours(one) * HOUR;
+        block->thanos.files = &set->index;
+        block->thanos.files_count = 1;
+        set->v[set->n++] = block;
     }
 }
 
-static void write_blocks(const struct plan *p, struct buf *out)
+static void write_blocks(const struct plan *plan, struct buf *out)
 {
     static const char *const kinds[] = { "nothing", "compact", "overlap", "too big" };
-    buf_c(out, kinds[p->kind]);
-    for (size_t i = 0; i < p->n; i++)
-        buf_printf(out, " %d-%d", (int)(p->v[i]->meta.mint / HOUR),
-                   (int)(p->v[i]->meta.maxt / HOUR));
+    buf_c(out, kinds[plan->kind]);
+    for (size_t i = 0; i < plan->n; i++)
+        buf_printf(out, " %d-%d", (int)(plan->v[i]->meta.mint / HOUR),
+                   (int)(plan->v[i]->meta.maxt / HOUR));
 }
 
-static void expect(const char *blocks, const char *want, const struct plan_options *o)
+static void expect(const char *blocks, const char *want, const struct plan_options *options)
 {
     struct set set;
     struct buf got = { 0 };
     read_blocks(&set, blocks);
-    struct plan p = plan_next(set.v, set.n, o);
-    write_blocks(&p, &got);
+    struct plan plan = plan_next(set.v, set.n, options);
+    write_blocks(&plan, &got);
     if (!str_eq(buf_view(&got), str_c(want)))
         fail_msg("%s: %.*s, not %s", blocks, STR_ARG(buf_view(&got)), want);
     buf_deinit(&got);
-    mem_free(p.v);
+    mem_free(plan.v);
 }
 
 static void block_time_windows_are_compacted_once_full_or_past(void **state)
@@ -87,6 +87,7 @@ static void block_time_windows_are_compacted_once_full_or_past(void **state)
         { "0-48 48-96 96-144 144-192 192-240 240-288 288-336 336-338",
           "compact 0-48 48-96 96-144 144-192 192-240 240-288 288-336" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
     expect("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing",
@@ -96,10 +97,11 @@ static void block_time_windows_are_compacted_once_full_or_past(void **state)
 static void no_compact_blocks_split_their_compaction_window(void **state)
 {
     (void)state;
-    const struct plan_options o = { .level_max = 4 };
-    expect("0-2 2-4! 4-6 6-8 8-10", "compact 4-6 6-8", &o);
-    expect("0-2 2-4! 4-6 6-8! 8-10", "nothing", &o);
-    expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8", &o); /* what is marked may overlap */
+    const struct plan_options options = { .level_max = 4 };
+    expect("0-2 2-4! 4-6 6-8 8-10", "compact 4-6 6-8", &options);
+    expect("0-2 2-4! 4-6 6-8! 8-10", "nothing", &options);
+    expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8",
+           &options); /* what is marked may overlap */
 }
 
 static void oversized_index_selects_block_to_mark_no_compact(void **state)
@@ -123,15 +125,20 @@ static void blocks_with_long_time_range_are_downsampled_once(void **state)
                         *v[] = { &fine };
     struct block_group coarser = { .v = v, .n = 1 };
     int64_t to_ms;
-    assert_true(plan_downsample(&raw, NULL, &to_ms) && to_ms == RESOLUTION_5M);
+
+    assert_true(plan_downsample(&raw, NULL, &to_ms));
+    assert_true(to_ms == RESOLUTION_5M);
     assert_true(plan_downsample(&raw, &coarser, &to_ms)); /* half of it is not enough */
+
     fine.meta.sources_count = 2;
     assert_false(plan_downsample(&raw, &coarser, &to_ms));
     raw.meta.maxt--;
     assert_false(plan_downsample(&raw, NULL, &to_ms));
+
     raw.meta.maxt = 240 * HOUR;
     raw.thanos.resolution_ms = RESOLUTION_5M;
-    assert_true(plan_downsample(&raw, NULL, &to_ms) && to_ms == RESOLUTION_1H);
+    assert_true(plan_downsample(&raw, NULL, &to_ms));
+    assert_true(to_ms == RESOLUTION_1H);
     raw.marked[MARK_NO_DOWNSAMPLE] = true;
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 }
@@ -151,6 +158,7 @@ static void first_block_overlap_is_compacted_first(void **state)
         { "0-2x 2-4 4-8 8-12 12-16 16-18", "compact 8-12 12-16" },
         { "0-2 2-4 4-9 9-10", "compact 0-2 2-4" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
     expect("0-1 1-2 2-4", "compact 0-1 1-2", &(struct plan_options){ .level_max = 1 });
@@ -165,9 +173,13 @@ static void block_overlap_check_returns_oldest_pair(void **state)
         const char *blocks;
         int a, b; /* -1: none */
     } rows[] = {
-        { "0-2 2-4 4-6", -1, -1 }, { "0-2 2-4 3-6", 1, 2 }, { "0-2 1-3! 2-4", -1, -1 },
-        { "0-9! 1-3 2-4", 1, 2 },  { "0-4 4-4 3-5", 0, 2 },
+        { .blocks = "0-2 2-4 4-6", .a = -1, .b = -1 },
+        { .blocks = "0-2 2-4 3-6", .a = 1, .b = 2 },
+        { .blocks = "0-2 1-3! 2-4", .a = -1, .b = -1 },
+        { .blocks = "0-9! 1-3 2-4", .a = 1, .b = 2 },
+        { .blocks = "0-4 4-4 3-5", .a = 0, .b = 2 },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct set set;
         const struct bucket_block *a = NULL, *b = NULL;
@@ -178,14 +190,14 @@ static void block_overlap_check_returns_oldest_pair(void **state)
 }
 
 /* Of a set that the test has changed: n blocks from the index `first` on. */
-static void expect_of(struct set *set, const struct plan_options *o, enum plan_kind kind,
+static void expect_of(struct set *set, const struct plan_options *options, enum plan_kind kind,
                       size_t first, size_t n)
 {
-    struct plan p = plan_next(set->v, set->n, o);
-    assert_int_equal(p.kind, kind);
-    assert_int_equal(p.n, n);
-    assert_true(n == 0 || p.v[0] == set->v[first]);
-    mem_free(p.v);
+    struct plan plan = plan_next(set->v, set->n, options);
+    assert_int_equal(plan.kind, kind);
+    assert_int_equal(plan.n, n);
+    assert_true(n == 0 || plan.v[0] == set->v[first]);
+    mem_free(plan.v);
 }
 
 static void compaction_windows_are_epoch_aligned_also_before_1970(void **state)
@@ -217,6 +229,7 @@ static void long_block_with_many_tombstones_is_compacted_alone(void **state)
         { "0-2 400-402", 0, 0, 3, false },         { "0-1 400-402", 0, 0, 1, false },
         { "0-1 400-402", 0, 0, 0, true },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct set set;
         read_blocks(&set, rows[i].blocks);
@@ -252,15 +265,15 @@ static void compaction_index_size_limit_excludes_largest_index(void **state)
 static void downsampling_needs_minimum_duration_per_resolution(void **state)
 {
     (void)state;
-    struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR },
-                              .thanos.resolution_ms = RESOLUTION_5M };
+    struct bucket_block block = { .meta = { .mint = HOUR, .maxt = 241 * HOUR },
+                                  .thanos.resolution_ms = RESOLUTION_5M };
     int64_t to_ms;
-    assert_true(plan_downsample(&b, NULL, &to_ms)); /* nothing covers a block without sources */
-    b.meta.mint++;
-    assert_false(plan_downsample(&b, NULL, &to_ms));
-    b.meta.mint = 0;
-    b.thanos.resolution_ms = RESOLUTION_1H;
-    assert_false(plan_downsample(&b, NULL, &to_ms));
+    assert_true(plan_downsample(&block, NULL, &to_ms)); /* nothing covers a block without sources */
+    block.meta.mint++;
+    assert_false(plan_downsample(&block, NULL, &to_ms));
+    block.meta.mint = 0;
+    block.thanos.resolution_ms = RESOLUTION_1H;
+    assert_false(plan_downsample(&block, NULL, &to_ms));
 }
 
 int main(void)

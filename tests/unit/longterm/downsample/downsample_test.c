@@ -41,12 +41,12 @@ static void end(struct fixture *f)
 
 static void give(struct fixture *f, const struct raw_sample *v, size_t n)
 {
-    struct raw_samples s = { 0 };
+    struct raw_samples samples = { 0 };
     struct err err;
     for (size_t i = 0; i < n; i++)
-        raw_samples_push(&s, &v[i]);
-    assert_true(raw_encode(&s, RAW_MERGE_LIMITS, chunk_list_add, &f->in, &err));
-    raw_samples_deinit(&s);
+        raw_samples_push(&samples, &v[i]);
+    assert_true(raw_encode(&samples, RAW_MERGE_LIMITS, chunk_list_add, &f->in, &err));
+    raw_samples_deinit(&samples);
 }
 
 static void run(struct fixture *f)
@@ -62,10 +62,12 @@ static void expect(struct fixture *f, size_t chunk, enum aggregate a, const int6
     struct aggr_chunk c;
     struct err err;
     columns_reset(&f->c);
-    assert_true(chunk < f->out.n && f->out.v[chunk].encoding == CHUNK_AGGR);
-    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) &&
-                aggr_part_read(&c.parts[a], &f->c, &err));
+    assert_true(chunk < f->out.n);
+    assert_true(f->out.v[chunk].encoding == CHUNK_AGGR);
+    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err));
+    assert_true(aggr_part_read(&c.parts[a], &f->c, &err));
     assert_int_equal(f->c.n, n);
+
     for (size_t i = 0; i < n; i++)
         if (f->c.t[i] != t[i] || f->c.v[i] != v[i])
             fail_msg("aggregate %d, point %zu: %lld %g, not %lld %g", (int)a, i,
@@ -88,11 +90,14 @@ static void raw_samples_downsample_to_5m_aggregates(void **state)
     };
     const int64_t windows[] = { 5 * MINUTE - 1, 6 * MINUTE },
                   counter[] = { MINUTE, 5 * MINUTE - 1, 6 * MINUTE, 6 * MINUTE };
+
     begin(&f, 0, 5 * MINUTE);
     give(&f, raw, ARRAY_LEN(raw));
     run(&f);
     assert_int_equal(f.out.n, 1);
-    assert_true(f.out.v[0].mint == windows[0] && f.out.v[0].maxt == windows[1]);
+    assert_true(f.out.v[0].mint == windows[0]);
+    assert_true(f.out.v[0].maxt == windows[1]);
+
     expect(&f, 0, AGGR_COUNT, windows, (const double[]){ 3, 1 }, 2);
     expect(&f, 0, AGGR_SUM, windows, (const double[]){ 13, 3 }, 2);
     expect(&f, 0, AGGR_MIN, windows, (const double[]){ 2, 3 }, 2);
@@ -119,6 +124,7 @@ static void aggregates_of_5m_downsample_to_1h(void **state)
     const int64_t windows[] = { 60 * MINUTE - 1, 120 * MINUTE - 1, 179 * MINUTE };
     const int64_t counter[] = { 0, windows[0], windows[1], windows[2], windows[2] };
     assert_int_equal(f.out.n, 1);
+
     expect(&f, 0, AGGR_COUNT, windows, (const double[]){ 60, 60, 60 }, 3);
     expect(&f, 0, AGGR_MIN, windows, (const double[]){ 0, 0, 20 }, 3);
     expect(&f, 0, AGGR_MAX, windows, (const double[]){ 59, 99, 79 }, 3);
@@ -152,17 +158,18 @@ static void long_downsampled_series_is_cut_between_windows(void **state)
     give(&f, v, N);
     run(&f);
     assert_true(f.out.n > 3);
+
     for (size_t i = 1; i < f.out.n; i++)
         assert_true(f.out.v[i].mint / (5 * MINUTE) > f.out.v[i - 1].maxt / (5 * MINUTE));
     mem_free(v);
     end(&f);
 }
 
-static struct raw_sample histogram(struct arena *a, int64_t t, uint64_t n, double threshold)
+static struct raw_sample histogram(struct arena *arena, int64_t t, uint64_t n, double threshold)
 {
     static const struct histogram_span spans[] = { { 0, 2 } };
-    struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
-    int64_t *deltas = arena_alloc_array(a, 2, sizeof *deltas);
+    struct int_histogram *h = ARENA_NEW(arena, struct int_histogram);
+    int64_t *deltas = arena_alloc_array(arena, 2, sizeof *deltas);
     deltas[0] = (int64_t)n; /* n in the first bucket, 2n in the second */
     deltas[1] = (int64_t)n;
     *h = (struct int_histogram){ .schema = 1,
@@ -178,8 +185,8 @@ static double last_count(struct fixture *f, size_t chunk, enum aggregate a)
     struct aggr_chunk c;
     struct err err;
     columns_reset(&f->c);
-    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err) &&
-                aggr_part_read(&c.parts[a], &f->c, &err));
+    assert_true(aggr_chunk_decode(f->out.v[chunk].bytes, &c, &err));
+    assert_true(aggr_part_read(&c.parts[a], &f->c, &err));
     assert_true(f->c.hn > 0);
     return f->c.h[f->c.hn - 1]->count;
 }
@@ -196,15 +203,20 @@ static void downsampled_histograms_have_sum_and_running_total(void **state)
     give(&f, raw, ARRAY_LEN(raw));
     run(&f);
     assert_int_equal(f.out.n, 2);
+
     expect(&f, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE - 1, 5 * MINUTE },
            (const double[]){ 5, 1 }, 2);
-    assert_true(last_count(&f, 0, AGGR_COUNTER) == 18 && last_count(&f, 0, AGGR_SUM) == 18);
-    assert_true(last_count(&f, 1, AGGR_COUNTER) == 36 && last_count(&f, 1, AGGR_SUM) == 33 + 36);
+    assert_true(last_count(&f, 0, AGGR_COUNTER) == 18);
+    assert_true(last_count(&f, 0, AGGR_SUM) == 18);
+    assert_true(last_count(&f, 1, AGGR_COUNTER) == 36);
+    assert_true(last_count(&f, 1, AGGR_SUM) == 33 + 36);
+
     begin(&hour, 5 * MINUTE, 60 * MINUTE);
     for (size_t i = 0; i < f.out.n; i++)
         assert_true(chunk_list_add(&hour.in, &f.out.v[i], &err));
     run(&hour);
     assert_int_equal(hour.out.n, 2);
+
     expect(&hour, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE }, (const double[]){ 6 }, 1);
     assert_true(last_count(&hour, 0, AGGR_SUM) == 3 * (1 + 2 + 3 + 4 + 5 + 6));
     end(&f);

@@ -16,13 +16,13 @@ struct names {
     uint64_t bytes;
 };
 
-static bool note(void *arg, const struct bucket_object *o, struct err *err)
+static bool note(void *arg, const struct bucket_object *object, struct err *err)
 {
-    struct names *n = arg;
+    struct names *names = arg;
     (void)err;
-    buf_str(&n->text, o->name);
-    buf_byte(&n->text, ' ');
-    n->bytes += o->size_bytes;
+    buf_str(&names->text, object->name);
+    buf_byte(&names->text, ' ');
+    names->bytes += object->size_bytes;
     return true;
 }
 
@@ -32,48 +32,51 @@ static void assert_str(struct str got, struct str want)
         fail_msg("got \"%.*s\", not \"%.*s\"", STR_ARG(got), STR_ARG(want));
 }
 
-static void expect_list(struct bucket *b, struct str directory, bool recursive, struct str want)
+static void expect_list(struct bucket *bucket, struct str directory, bool recursive,
+                        struct str want)
 {
-    struct names n = { 0 };
+    struct names names = { 0 };
     struct err err;
-    assert_true(bucket_list(b, directory, recursive, note, &n, &err));
-    assert_str(buf_view(&n.text), want);
-    buf_deinit(&n.text);
+    assert_true(bucket_list(bucket, directory, recursive, note, &names, &err));
+    assert_str(buf_view(&names.text), want);
+    buf_deinit(&names.text);
 }
 
-static void put(struct bucket *b, struct str name, struct str bytes)
+static void put(struct bucket *bucket, struct str name, struct str bytes)
 {
     struct err err;
-    assert_true(bucket_put(b, name, bytes, &err));
+    assert_true(bucket_put(bucket, name, bytes, &err));
 }
 
 static void filesystem_bucket_objects_are_listed_read_and_removed(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("a/bucket/"));
+    struct bucket *bucket = bucket_in_dir(memfs_fs(disk), STR("a/bucket/"));
     struct buf out = { 0 };
     struct err err;
     bool there;
-    expect_list(b, STR_EMPTY, false, STR_EMPTY);
-    put(b, STR("X/chunks/000001"), STR("0123456789"));
-    put(b, STR("X/meta.json"), STR("{}"));
-    put(b, STR("top"), STR("t"));
-    expect_list(b, STR_EMPTY, false, STR("X/ top "));
-    expect_list(b, STR("X/"), false, STR("X/chunks/ X/meta.json "));
-    expect_list(b, STR_EMPTY, true, STR("X/chunks/000001 X/meta.json top "));
-    assert_true(bucket_get(b, STR("X/chunks/000001"), 3, 4, &out, &err));
+
+    expect_list(bucket, STR_EMPTY, false, STR_EMPTY);
+    put(bucket, STR("X/chunks/000001"), STR("0123456789"));
+    put(bucket, STR("X/meta.json"), STR("{}"));
+    put(bucket, STR("top"), STR("t"));
+    expect_list(bucket, STR_EMPTY, false, STR("X/ top "));
+    expect_list(bucket, STR("X/"), false, STR("X/chunks/ X/meta.json "));
+    expect_list(bucket, STR_EMPTY, true, STR("X/chunks/000001 X/meta.json top "));
+    assert_true(bucket_get(bucket, STR("X/chunks/000001"), 3, 4, &out, &err));
     assert_str(buf_view(&out), STR("3456"));
-    assert_true(bucket_get(b, STR("X/chunks/000001"), 8, 100, &out, &err));
+    assert_true(bucket_get(bucket, STR("X/chunks/000001"), 8, 100, &out, &err));
     assert_str(buf_view(&out), STR("345689"));
-    assert_false(bucket_get(b, STR("Y/meta.json"), 0, BUCKET_TO_END, &out, &err));
+    assert_false(bucket_get(bucket, STR("Y/meta.json"), 0, BUCKET_TO_END, &out, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
-    assert_true(bucket_remove(b, STR("Y/meta.json"), &err));
-    assert_true(bucket_remove_dir(b, STR("X"), &err));
-    assert_true(bucket_exists(b, STR("X/meta.json"), &there, &err) && !there);
-    expect_list(b, STR_EMPTY, false, STR("top "));
+    assert_true(bucket_remove(bucket, STR("Y/meta.json"), &err));
+    assert_true(bucket_remove_dir(bucket, STR("X"), &err));
+    assert_true(bucket_exists(bucket, STR("X/meta.json"), &there, &err));
+    assert_false(there);
+    expect_list(bucket, STR_EMPTY, false, STR("top "));
     buf_deinit(&out);
-    bucket_free(b);
+    bucket_free(bucket);
     memfs_free(disk);
 }
 
@@ -81,15 +84,15 @@ static void bucket_prefix_is_hidden_from_caller(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("b")),
+    struct bucket *bucket = bucket_in_dir(memfs_fs(disk), STR("b")),
                   *all = bucket_in_dir(memfs_fs(disk), STR("b"));
-    buf_c(&b->prefix, "tenant/one/");
-    put(b, STR("X/meta.json"), STR("{}"));
+    buf_c(&bucket->prefix, "tenant/one/");
+    put(bucket, STR("X/meta.json"), STR("{}"));
     put(all, STR("Y"), STR("other"));
-    expect_list(b, STR_EMPTY, false, STR("X/ "));
-    expect_list(b, STR("X"), false, STR("X/meta.json "));
+    expect_list(bucket, STR_EMPTY, false, STR("X/ "));
+    expect_list(bucket, STR("X"), false, STR("X/meta.json "));
     expect_list(all, STR_EMPTY, true, STR("Y tenant/one/X/meta.json "));
-    bucket_free(b);
+    bucket_free(bucket);
     bucket_free(all);
     memfs_free(disk);
 }
@@ -98,12 +101,12 @@ static void stopped_bucket_rejects_operations(void **state)
 {
     (void)state;
     struct memfs *disk = memfs_new();
-    struct bucket *b = bucket_in_dir(memfs_fs(disk), STR("b"));
+    struct bucket *bucket = bucket_in_dir(memfs_fs(disk), STR("b"));
     struct err err;
-    bucket_stop(b);
-    assert_false(bucket_put(b, STR("X"), STR("x"), &err));
+    bucket_stop(bucket);
+    assert_false(bucket_put(bucket, STR("X"), STR("x"), &err));
     assert_int_equal(err.code, ERR_CANCELLED);
-    bucket_free(b);
+    bucket_free(bucket);
     memfs_free(disk);
 }
 
@@ -149,19 +152,20 @@ static void get(void)
     buf_deinit(&out);
 }
 
-static bool print_object(void *arg, const struct bucket_object *o, struct err *err)
+static bool print_object(void *arg, const struct bucket_object *object, struct err *err)
 {
     (void)arg;
-    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
-                   (long long)o->modified_ms);
+    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(object->name),
+                   (unsigned long long)object->size_bytes, (long long)object->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
 static void head(void)
 {
-    struct bucket_object o = { .name = scenario_word(1) };
+    struct bucket_object object = { .name = scenario_word(1) };
     struct err err;
-    print_failure(bucket_stat(in_directory, o.name, &o, &err) && print_object(NULL, &o, &err),
+    print_failure(bucket_stat(in_directory, object.name, &object, &err) &&
+                      print_object(NULL, &object, &err),
                   &err);
 }
 

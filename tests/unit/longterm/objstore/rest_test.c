@@ -15,7 +15,7 @@ static struct {
     struct s3_config s3;
     struct azure_target azure;
     struct yaml_doc doc;
-} w;
+} fixture;
 
 static bool output(bool ok, const struct err *err)
 {
@@ -31,14 +31,15 @@ static struct str input(void)
 
 static void read_config(const struct bind_type *type, void *object)
 {
-    struct binding b = { .arena = scenario_arena() };
+    struct binding binding = { .arena = scenario_arena() };
     struct err err;
-    yaml_doc_deinit(&w.doc);
-    w.doc = (struct yaml_doc){ 0 };
-    if (!yaml_parse(&w.doc, arena_printf(scenario_arena(), "{%.*s}", STR_ARG(input())), &err) ||
-        !bind_document(&b, type, w.doc.root, object, &err))
+    yaml_doc_deinit(&fixture.doc);
+    fixture.doc = (struct yaml_doc){ 0 };
+    if (!yaml_parse(&fixture.doc, arena_printf(scenario_arena(), "{%.*s}", STR_ARG(input())),
+                    &err) ||
+        !bind_document(&binding, type, fixture.doc.root, object, &err))
         fail_msg("%s", err.text);
-    w.is_azure = type == &azure_config_bind;
+    fixture.is_azure = type == &azure_config_bind;
 }
 
 /* ---- Provider selection ---- */
@@ -46,30 +47,32 @@ static void read_config(const struct bind_type *type, void *object)
 static void s3(void)
 {
     struct err err;
-    w.s3 = (struct s3_config){ 0 };
-    read_config(&s3_config_bind, &w.s3);
-    output(s3_config_check(&w.s3, &err), &err);
+    fixture.s3 = (struct s3_config){ 0 };
+    read_config(&s3_config_bind, &fixture.s3);
+    output(s3_config_check(&fixture.s3, &err), &err);
 }
 
 /* gcs CONFIG [--emulator=] */
 static void gcs(void)
 {
-    struct gcs_config c = { 0 };
-    read_config(&gcs_config_bind, &c);
-    w.s3 = s3_config_from_gcs(&c, scenario_option("emulator"));
+    struct gcs_config config = { 0 };
+    read_config(&gcs_config_bind, &config);
+    fixture.s3 = s3_config_from_gcs(&config, scenario_option("emulator"));
     scenario_print("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
-                   STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
-                   (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
+                   STR_ARG(fixture.s3.region), (unsigned long long)fixture.s3.part_size,
+                   (long long)fixture.s3.max_retries,
+                   (long long)fixture.s3.http_config.idle_conn_timeout_ms);
 }
 
 static void azure(void)
 {
-    struct azure_config c = { 0 };
+    struct azure_config config = { 0 };
     struct err err;
-    read_config(&azure_config_bind, &c);
-    if (output(azure_target_from_config(scenario_arena(), &c, &w.azure, &err), &err))
-        scenario_print("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p,
-                       STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
+    read_config(&azure_config_bind, &config);
+    if (output(azure_target_from_config(scenario_arena(), &config, &fixture.azure, &err), &err))
+        scenario_print("%s as %.*s, key \"%s\", signature \"%.*s\"", fixture.azure.url.p,
+                       STR_ARG(fixture.azure.account), fixture.azure.key.p,
+                       STR_ARG(fixture.azure.sas));
 }
 
 /* ---- Requests ---- */
@@ -82,43 +85,51 @@ static void send_request(void)
                                         STR_INIT("part"), STR_INIT("removes") };
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
                                                    .secret_key = STR_INIT("SK") };
-    const struct rest_operation requested = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds),
-                                                                        scenario_word(1)),
-                                              scenario_word(2).p,
-                                              scenario_word(3),
-                                              scenario_option("query"),
-                                              scenario_option("range"),
-                                              scenario_option("body"),
-                                              scenario_option("md5"),
-                                              scenario_option("sha256") };
-    const struct s3_target place = { &w.s3, scenario_option("region"), STR("key"),
-                                     scenario_has("signed") ? &keys : NULL, NOW };
-    struct rest_request q;
+    const struct rest_operation requested = { .kind = (enum rest_kind)str_index(
+                                                  kinds, ARRAY_LEN(kinds), scenario_word(1)),
+                                              .method = scenario_word(2).p,
+                                              .name = scenario_word(3),
+                                              .query = scenario_option("query"),
+                                              .range = scenario_option("range"),
+                                              .body = scenario_option("body"),
+                                              .md5 = scenario_option("md5"),
+                                              .sha256 = scenario_option("sha256") };
+    const struct s3_target place = { .config = &fixture.s3,
+                                     .region = scenario_option("region"),
+                                     .sse_key = STR("key"),
+                                     .credentials = scenario_has("signed") ? &keys : NULL,
+                                     .now = NOW };
+    struct rest_request request;
     struct err err;
-    if (!output(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &requested, &q, &err)
-                           : s3_request(scenario_arena(), &place, &requested, &q, &err),
+
+    if (!output(fixture.is_azure ? azure_request(scenario_arena(), &fixture.azure, NOW, &requested,
+                                                 &request, &err)
+                                 : s3_request(scenario_arena(), &place, &requested, &request, &err),
                 &err))
         return;
-    scenario_print("%s%s", q.url.p, q.url_is_secret ? " (secret)" : "");
-    for (size_t i = 0; i < q.headers_count; i++)
-        scenario_print("%.*s: %.*s", STR_ARG(q.headers[i].name), STR_ARG(q.headers[i].value));
+
+    scenario_print("%s%s", request.url.p, request.url_is_secret ? " (secret)" : "");
+    for (size_t i = 0; i < request.headers_count; i++)
+        scenario_print("%.*s: %.*s", STR_ARG(request.headers[i].name),
+                       STR_ARG(request.headers[i].value));
 }
 
 /* query [DIRECTORY] [--recursive] [--after=] */
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
-    scenario_print("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1),
-                                                        recursive, scenario_option("after"))
-                                     : s3_list_query(scenario_arena(), &w.s3, scenario_word(1),
-                                                     recursive, scenario_option("after")))
+    scenario_print("%s", (fixture.is_azure
+                              ? azure_list_query(scenario_arena(), scenario_word(1), recursive,
+                                                 scenario_option("after"))
+                              : s3_list_query(scenario_arena(), &fixture.s3, scenario_word(1),
+                                              recursive, scenario_option("after")))
                              .p);
 }
 
 /* Prints the requests of a two-part upload. */
 static void parts(void)
 {
-    if (w.is_azure)
+    if (fixture.is_azure)
         scenario_print("%s\n%s", azure_part_query(scenario_arena(), 1).p,
                        azure_join_body(scenario_arena(), 2).p);
     else
@@ -130,20 +141,20 @@ static void parts(void)
 /* Adds too many headers and prints how many were kept. */
 static void headers(void)
 {
-    struct rest_request q = { 0 };
+    struct rest_request request = { 0 };
     for (size_t i = 0; i < REST_HEADERS_MAX; i++)
-        rest_header(&q, STR("name"), STR("value"));
-    scenario_print("room for %zu more", REST_HEADERS_MAX - q.headers_count);
-    assert_int_equal(q.headers_count + SIGV4_HEADERS_MAX, REST_HEADERS_MAX);
+        rest_header(&request, STR("name"), STR("value"));
+    scenario_print("room for %zu more", REST_HEADERS_MAX - request.headers_count);
+    assert_int_equal(request.headers_count + SIGV4_HEADERS_MAX, REST_HEADERS_MAX);
 }
 
 /* ---- Responses ---- */
 
-static bool print_object(void *arg, const struct bucket_object *o, struct err *err)
+static bool print_object(void *arg, const struct bucket_object *object, struct err *err)
 {
     (void)arg;
-    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
-                   (long long)o->modified_ms);
+    scenario_print("%.*s: %llu bytes at %lld", STR_ARG(object->name),
+                   (unsigned long long)object->size_bytes, (long long)object->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
@@ -152,10 +163,10 @@ static void page(void)
 {
     struct str after = STR("untouched");
     struct err err;
-    if (output(w.is_azure
+    if (output(fixture.is_azure
                    ? azure_list_page(scenario_arena(), input(), print_object, NULL, &after, &err)
-                   : s3_list_page(scenario_arena(), &w.s3, scenario_option("directory"), input(),
-                                  print_object, NULL, &after, &err),
+                   : s3_list_page(scenario_arena(), &fixture.s3, scenario_option("directory"),
+                                  input(), print_object, NULL, &after, &err),
                &err))
         scenario_print("next: %.*s.", STR_ARG(after));
 }
@@ -203,18 +214,18 @@ static void expand(void)
 static void open_store(void)
 {
     struct err err;
-    struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
-    if (output(o != NULL, &err))
+    struct objstore *objstore = objstore_open(input(), environment, site.fs, STR("test"), &err);
+    if (output(objstore != NULL, &err))
         scenario_print("name \"%.*s\", directory \"%.*s\", prefix \"%s\"",
-                       STR_ARG(objstore_name(o)), STR_ARG(objstore_dir(o)),
-                       buf_view(&objstore_bucket(o)->prefix).p);
-    objstore_free(o);
+                       STR_ARG(objstore_name(objstore)), STR_ARG(objstore_dir(objstore)),
+                       buf_view(&objstore_bucket(objstore)->prefix).p);
+    objstore_free(objstore);
 }
 
 static void end(void)
 {
-    yaml_doc_deinit(&w.doc);
-    memset(&w, 0, sizeof w);
+    yaml_doc_deinit(&fixture.doc);
+    memset(&fixture, 0, sizeof fixture);
     spy_bucket_end();
 }
 

@@ -29,19 +29,20 @@ static struct str header(const struct rest_request *q, const char *name)
     return STR_EMPTY;
 }
 
-static struct rest_request request(struct arena *a, const struct s3_config *c, enum rest_kind kind,
-                                   const char *name)
+static struct rest_request request(struct arena *arena, const struct s3_config *c,
+                                   enum rest_kind kind, const char *name)
 {
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"),
                                                    .secret_key = STR_INIT("SK") };
-    const struct s3_target p = { .config = c,
-                                 .region = STR("eu-west-1"),
-                                 .sse_key = STR("0123456789abcdef0123456789abcdef"),
-                                 .credentials = &keys };
+    const struct s3_target target = { .config = c,
+                                      .region = STR("eu-west-1"),
+                                      .sse_key = STR("0123456789abcdef0123456789abcdef"),
+                                      .credentials = &keys };
     struct rest_request q;
     struct err err;
+
     assert_true(
-        s3_request(a, &p,
+        s3_request(arena, &target,
                    &(struct rest_operation){
                        .kind = kind, .method = "PUT", .name = str_c(name), .body = STR("body") },
                    &q, &err));
@@ -50,21 +51,24 @@ static struct rest_request request(struct arena *a, const struct s3_config *c, e
 
 static void s3_urls_encode_bucket_and_object_names(void **state)
 {
-    struct arena a;
+    struct arena arena;
     struct s3_config c = config;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_str(request(&a, &c, REST_PLAIN, "X/a b+c").url,
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_str(request(&arena, &c, REST_PLAIN, "X/a b+c").url,
                "https://metrics.s3.eu-west-1.amazonaws.com/X/a%20b%2Bc");
+
     c.endpoint = STR("s3.amazonaws.com");
-    assert_str(request(&a, &c, REST_PLAIN, "X").url,
+    assert_str(request(&arena, &c, REST_PLAIN, "X").url,
                "https://metrics.s3.dualstack.eu-west-1.amazonaws.com/X");
+
     c.endpoint = STR("minio:9000");
     c.insecure = true;
-    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://minio:9000/metrics/X");
+    assert_str(request(&arena, &c, REST_PLAIN, "X").url, "http://minio:9000/metrics/X");
+
     c.bucket_lookup_type = STR("virtual-hosted");
-    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://metrics.minio:9000/X");
-    arena_deinit(&a);
+    assert_str(request(&arena, &c, REST_PLAIN, "X").url, "http://metrics.minio:9000/X");
+    arena_deinit(&arena);
 }
 
 static void s3_objects_are_stored_as_configured(void **state)
@@ -72,34 +76,36 @@ static void s3_objects_are_stored_as_configured(void **state)
     static const struct str_pair metadata[] = { { STR_INIT("X-Amz-Storage-Class"),
                                                   STR_INIT("STANDARD_IA") },
                                                 { STR_INIT("team"), STR_INIT("ops") } };
-    struct arena a;
+    struct arena arena;
     struct s3_config c = config;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     c.put_user_metadata = (struct str_map){ metadata, 2 };
     c.sse_config.type = STR("SSE-S3");
     c.send_content_md5 = true;
-    struct rest_request q = request(&a, &c, REST_CREATES, "X");
+    struct rest_request q = request(&arena, &c, REST_CREATES, "X");
     assert_str(header(&q, "x-amz-storage-class"), "STANDARD_IA");
     assert_str(header(&q, "x-amz-meta-team"), "ops");
     assert_str(header(&q, "x-amz-server-side-encryption"), "AES256");
     assert_str(header(&q, "content-md5"), "hBotaJrYa9FhFEdFPCLG/A==");
     assert_true(str_contains(header(&q, "authorization"), STR("/eu-west-1/s3/aws4_request")));
-    assert_int_equal(header(&(struct rest_request[]){ request(&a, &c, REST_READS, "X") }[0],
+    assert_int_equal(header(&(struct rest_request[]){ request(&arena, &c, REST_READS, "X") }[0],
                             "x-amz-server-side-encryption")
                          .n,
                      0);
+
     c.sse_config.type = STR("SSE-C");
-    q = request(&a, &c, REST_READS, "X");
+    q = request(&arena, &c, REST_READS, "X");
     assert_str(header(&q, "x-amz-server-side-encryption-customer-key"),
                "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=");
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
-static bool note(void *arg, const struct bucket_object *o, struct err *err)
+static bool note(void *arg, const struct bucket_object *object, struct err *err)
 {
     (void)err;
-    buf_printf(arg, "%.*s=%llu ", STR_ARG(o->name), (unsigned long long)o->size_bytes);
+    buf_printf(arg, "%.*s=%llu ", STR_ARG(object->name), (unsigned long long)object->size_bytes);
     return true;
 }
 
@@ -113,43 +119,46 @@ static void s3_listing_is_paginated(void **state)
         "<Contents><Key>X/meta.json</Key><Size>12</Size></Contents><Contents><Key>X/z%20z</"
         "Key><Size>3</Size></Contents>"
         "<CommonPrefixes><Prefix>X/chunks/</Prefix></CommonPrefixes></ListBucketResult>";
-    struct arena a;
+    struct arena arena;
     struct buf seen = { 0 };
     struct str after;
     struct err err;
     struct s3_config c = config;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
+
     assert_str(
-        s3_list_query(&a, &c, STR("X/"), false, STR("a+b=")),
+        s3_list_query(&arena, &c, STR("X/"), false, STR("a+b=")),
         "continuation-token=a%2Bb%3D&delimiter=%2F&encoding-type=url&list-type=2&prefix=X%2F");
-    assert_true(s3_list_page(&a, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
+    assert_true(s3_list_page(&arena, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
     assert_str(buf_view(&seen), "X/chunks/=0 X/meta.json=12 X/z z=3 ");
     assert_str(after, "a+b=");
+
     c.list_objects_version = STR("v1");
-    assert_true(s3_list_page(&a, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
+    assert_true(s3_list_page(&arena, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
     assert_str(after, "X/z z");
-    assert_false(s3_list_page(&a, &c, STR("X/"), STR("<html></html>"), note, &seen, &after, &err));
+    assert_false(
+        s3_list_page(&arena, &c, STR("X/"), STR("<html></html>"), note, &seen, &after, &err));
     buf_deinit(&seen);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void s3_error_response_reports_cause(void **state)
 {
-    struct arena a;
+    struct arena arena;
     struct err err;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_false(rest_response_error(&a, 404, STR_EMPTY, &err));
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_false(rest_response_error(&arena, 404, STR_EMPTY, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
     assert_false(rest_response_error(
-        &a, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"),
+        &arena, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"),
         &err));
     assert_int_equal(err.code, ERR_IO);
     assert_string_equal(err.text, "NoSuchBucket: no bucket");
-    assert_false(rest_response_error(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
+    assert_false(rest_response_error(&arena, 503, STR("<Error><Code>SlowDown</Code>"), &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 /* ---- objstore.yml ---- */
@@ -162,12 +171,12 @@ static struct str environment(const char *name)
 static void expect_config(struct fs *fs, const char *text, const char *error_text)
 {
     struct err err = { 0 };
-    struct objstore *o = objstore_open(str_c(text), environment, fs, STR("test"), &err);
-    if (!error_text && !o)
+    struct objstore *objstore = objstore_open(str_c(text), environment, fs, STR("test"), &err);
+    if (!error_text && !objstore)
         fail_msg("%s: %s", text, err.text);
-    if (error_text && (o || !str_contains(err_text(&err), str_c(error_text))))
+    if (error_text && (objstore || !str_contains(err_text(&err), str_c(error_text))))
         fail_msg("%s: \"%s\", not \"%s\"", text, err.text, error_text);
-    objstore_free(o);
+    objstore_free(objstore);
 }
 
 #define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
@@ -209,31 +218,32 @@ static void s3_bucket_config_is_parsed_and_validated(void **state)
 
 static void s3_acl_header_is_not_user_metadata(void **state)
 {
-    struct arena a;
+    struct arena arena;
     struct s3_config c = config;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     c.put_user_metadata = (struct str_map){
         .v = &(struct str_pair){ STR("X-Amz-Acl"), STR("bucket-owner-full-control") }, .n = 1
     };
-    const struct rest_request q = request(&a, &c, REST_CREATES, "X");
+    const struct rest_request q = request(&arena, &c, REST_CREATES, "X");
     assert_str(header(&q, "X-Amz-Acl"), "bucket-owner-full-control");
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 static void s3_region_is_parsed_from_success_or_error_response(void **state)
 {
-    struct arena a;
+    struct arena arena;
     (void)state;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_str(s3_region_in(&a, STR("<LocationConstraint/>")), "us-east-1");
-    assert_str(s3_region_in(&a, STR("<LocationConstraint>EU</LocationConstraint>")), "eu-west-1");
+    arena_init(&arena, ARENA_NO_LIMIT);
+    assert_str(s3_region_in(&arena, STR("<LocationConstraint/>")), "us-east-1");
+    assert_str(s3_region_in(&arena, STR("<LocationConstraint>EU</LocationConstraint>")),
+               "eu-west-1");
     assert_str(
         s3_region_in(
-            &a,
+            &arena,
             STR("<Error><Code>AuthorizationHeaderMalformed</Code><Region>fr-par</Region></Error>")),
         "fr-par");
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 int main(void)

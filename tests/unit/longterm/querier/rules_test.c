@@ -2,6 +2,7 @@
  * sidecar. */
 #include "longterm/querier/rules.h"
 
+#include "lib/assert_values.h"
 #include "longterm/storeapi/metadata_apis.h"
 
 #include <math.h>
@@ -22,32 +23,34 @@ struct seen {
 
 static bool receive(void *arg, struct str message)
 {
-    struct seen *s = arg;
+    struct seen *seen = arg;
     struct str warning;
     struct err err;
-    s->last = arena_str(&s->arena, message);
-    assert_true(metadata_api_response_read(&s->arena, METADATA_API_RULES, message,
-                                           &s->groups[s->n++], &warning, &err));
+    seen->last = arena_str(&seen->arena, message);
+    assert_true(metadata_api_response_read(&seen->arena, METADATA_API_RULES, message,
+                                           &seen->groups[seen->n++], &warning, &err));
     return true;
 }
 
-static void add(struct seen *s, const char *replica, const char *groups)
+static void add(struct seen *seen, const char *replica, const char *groups)
 {
-    const struct label l = { STR("replica"), str_c(replica) };
+    const struct label label = { STR("replica"), str_c(replica) };
     struct err err;
-    if (!metadata_api_send(METADATA_API_RULES, arena_printf(&s->arena, "{\"groups\":[%s]}", groups),
-                           (struct labels){ &l, 1 }, receive, s, &err))
+    if (!metadata_api_send(METADATA_API_RULES,
+                           arena_printf(&seen->arena, "{\"groups\":[%s]}", groups),
+                           (struct labels){ &label, 1 }, receive, seen, &err))
         fail_msg("%s", err.text);
 }
 
-static const char *write(struct seen *s, const struct view_rules_filter *filter, bool alerts_only)
+static const char *write(struct seen *seen, const struct view_rules_filter *filter,
+                         bool alerts_only)
 {
-    struct json_writer w;
-    buf_reset(&s->out);
-    json_writer_init(&w, &s->out);
-    view_rules_write(&s->arena, s->groups, s->n, filter, alerts_only, &w);
-    buf_byte(&s->out, '\0');
-    return s->out.p;
+    struct json_writer writer;
+    buf_reset(&seen->out);
+    json_writer_init(&writer, &seen->out);
+    view_rules_write(&seen->arena, seen->groups, seen->n, filter, alerts_only, &writer);
+    buf_byte(&seen->out, '\0');
+    return seen->out.p;
 }
 
 #define HEAD                                                                                       \
@@ -59,22 +62,23 @@ static void querier_merges_the_rules_of_replicas(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct view_rules_filter apart = { 0 }, joined = { .replica_labels = { own, 1 } };
-    struct seen s = { 0 };
+    struct seen seen = { 0 };
     (void)state;
-    arena_init(&s.arena, ARENA_NO_LIMIT);
+    arena_init(&seen.arena, ARENA_NO_LIMIT);
     const char *group = "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"rules\":[{\"name\":\"r\","
                         "\"query\":\"1\",\"health\":\"ok\",\"type\":\"recording\"}]}";
-    add(&s, "b", group);
-    add(&s, "a", group);
+
+    add(&seen, "b", group);
+    add(&seen, "a", group);
     assert_string_equal(
-        write(&s, &joined, false),
+        write(&seen, &joined, false),
         "{\"groups\":[" HEAD
         "{\"name\":\"r\",\"query\":\"1\",\"labels\":{},\"health\":\"ok\",\"evaluationTime\":0,"
         "\"lastEvaluation\":\"0001-01-01T00:00:00Z\",\"type\":\"recording\"}]}]}");
-    assert_true(str_contains(str_c(write(&s, &apart, false)), STR("{\"replica\":\"a\"}")));
-    assert_true(str_contains(str_c(write(&s, &apart, false)), STR("{\"replica\":\"b\"}")));
-    buf_deinit(&s.out);
-    arena_deinit(&s.arena);
+    assert_contains(str_c(write(&seen, &apart, false)), "{\"replica\":\"a\"}");
+    assert_contains(str_c(write(&seen, &apart, false)), "{\"replica\":\"b\"}");
+    buf_deinit(&seen.out);
+    arena_deinit(&seen.arena);
 }
 
 static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
@@ -82,48 +86,51 @@ static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
     static const struct str own[] = { STR_INIT("replica") }, names[] = { STR_INIT("Other") };
     const struct view_rules_filter joined = { .replica_labels = { own, 1 } },
                                    other = { .names = { names, 1 } };
-    struct seen s = { 0 };
+    struct seen seen = { 0 };
     (void)state;
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    add(&s, "a",
+    arena_init(&seen.arena, ARENA_NO_LIMIT);
+
+    add(&seen, "a",
         "{\"name\":\"g\",\"rules\":[{\"state\":\"pending\",\"name\":\"A\",\"alerts\":[{\"value\":"
         "\"1\",\"state\":\"pending\"}],\"type\":\"alerting\"}]}");
-    add(&s, "b",
+    add(&seen, "b",
         "{\"name\":\"g\",\"rules\":[{\"state\":\"firing\",\"name\":\"A\",\"alerts\":[{\"value\":"
         "\"2\",\"state\":\"firing\"}],\"type\":\"alerting\"}]},"
         "{\"name\":\"empty\",\"rules\":[]}");
-    assert_true(str_contains(str_c(write(&s, &joined, true)), STR("\"value\":\"2\"")));
-    assert_false(str_contains(str_c(write(&s, &joined, true)), STR("\"value\":\"1\"")));
-    assert_true(str_contains(str_c(write(&s, &joined, false)), STR("\"empty\"")));
-    assert_string_equal(write(&s, &other, false), "{\"groups\":[]}");
-    buf_deinit(&s.out);
-    arena_deinit(&s.arena);
+    assert_contains(str_c(write(&seen, &joined, true)), "\"value\":\"2\"");
+    assert_false(str_contains(str_c(write(&seen, &joined, true)), STR("\"value\":\"1\"")));
+    assert_contains(str_c(write(&seen, &joined, false)), "\"empty\"");
+    assert_string_equal(write(&seen, &other, false), "{\"groups\":[]}");
+    buf_deinit(&seen.out);
+    arena_deinit(&seen.arena);
 }
 
 static void rules_responses_may_be_odd_truncated_or_warnings(void **state)
 {
     const struct view_rules_filter all = { 0 };
-    struct seen s = { 0 };
+    struct seen seen = { 0 };
     (void)state;
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    add(&s, "a",
+    arena_init(&seen.arena, ARENA_NO_LIMIT);
+    add(&seen, "a",
         "{\"name\":\"g\",\"file\":\"f\",\"rules\":[{\"name\":\"A\",\"lastEvaluation\":\"2025-03-"
         "15T16:00:01.5Z\",\"alerts\":[{\"labels\":{\"a\":\"b\"}}],\"type\":\"alerting\"}]}");
-    ((Thanos__RuleGroup *)s.groups[0])->interval = NAN;
-    assert_true(str_contains(str_c(write(&s, &all, false)), STR("\"interval\":0,")));
+    ((Thanos__RuleGroup *)seen.groups[0])->interval = NAN;
+    assert_contains(str_c(write(&seen, &all, false)), "\"interval\":0,");
 
     struct str warning;
     struct err err;
-    for (size_t cut = 1; cut < s.last.n; cut++) {
-        assert_false(metadata_api_response_read(&s.arena, METADATA_API_RULES,
-                                                str_sub(s.last, 0, cut), s.groups, &warning, &err));
+    for (size_t cut = 1; cut < seen.last.n; cut++) {
+        assert_false(metadata_api_response_read(&seen.arena, METADATA_API_RULES,
+                                                str_sub(seen.last, 0, cut), seen.groups, &warning,
+                                                &err));
         assert_int_equal(err.code, ERR_INVALID);
     }
-    assert_true(metadata_api_response_read(&s.arena, METADATA_API_RULES, STR("\x12\x01w"), s.groups,
-                                           &warning, &err));
-    assert_true(!s.groups[0] && str_eq(warning, STR("w")));
-    buf_deinit(&s.out);
-    arena_deinit(&s.arena);
+    assert_true(metadata_api_response_read(&seen.arena, METADATA_API_RULES, STR("\x12\x01w"),
+                                           seen.groups, &warning, &err));
+    assert_false(seen.groups[0]);
+    assert_str(warning, "w");
+    buf_deinit(&seen.out);
+    arena_deinit(&seen.arena);
 }
 
 int main(void)

@@ -25,42 +25,50 @@ struct fixture {
     struct shipper *s;
 };
 
-static struct fixture *fixture_of(struct bucket *b)
+static struct fixture *fixture_of(struct bucket *bucket)
 {
-    return container_of(b, struct fixture, base);
+    return container_of(bucket, struct fixture, base);
 }
-static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
+
+static bool get(struct bucket *bucket, struct str name, uint64_t at, uint64_t n, struct buf *out,
                 struct err *err)
 {
-    return bucket_get(fixture_of(b)->under, name, at, n, out, err);
+    return bucket_get(fixture_of(bucket)->under, name, at, n, out, err);
 }
-static bool stat_of(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
+
+static bool stat_of(struct bucket *bucket, struct str name, struct bucket_object *object,
+                    struct err *err)
 {
-    return bucket_stat(fixture_of(b)->under, name, o, err);
+    return bucket_stat(fixture_of(bucket)->under, name, object, err);
 }
-static bool put(struct bucket *b, struct str name, struct str bytes, struct err *err)
+
+static bool put(struct bucket *bucket, struct str name, struct str bytes, struct err *err)
 {
-    return bucket_put(fixture_of(b)->under, name, bytes, err);
+    return bucket_put(fixture_of(bucket)->under, name, bytes, err);
 }
-static bool put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+
+static bool put_file(struct bucket *bucket, struct str name, struct fs *fs, struct str path,
                      struct err *err)
 {
-    struct fixture *f = fixture_of(b);
+    struct fixture *f = fixture_of(bucket);
     if (f->vanish.n && !fs_remove_tree(memfs_fs(f->disk), f->vanish, err))
         return false;
     if (f->reject.n && str_starts(name, f->reject))
         return err_set(err, ERR_UNAVAILABLE, "refused");
     return bucket_put_file(f->under, name, fs, path, err);
 }
-static bool take(struct bucket *b, struct str name, struct err *err)
+
+static bool take(struct bucket *bucket, struct str name, struct err *err)
 {
-    return bucket_remove(fixture_of(b)->under, name, err);
+    return bucket_remove(fixture_of(bucket)->under, name, err);
 }
-static bool list(struct bucket *b, struct str directory, bool recursive, bucket_visit *visit,
+
+static bool list(struct bucket *bucket, struct str directory, bool recursive, bucket_visit *visit,
                  void *arg, struct err *err)
 {
-    return bucket_list(fixture_of(b)->under, directory, recursive, visit, arg, err);
+    return bucket_list(fixture_of(bucket)->under, directory, recursive, visit, arg, err);
 }
+
 static const struct bucket_ops ops = {
     .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
 };
@@ -135,9 +143,9 @@ static bool arrived(struct fixture *f, const char *name)
 
 static bool needs(struct fixture *f, const char *name)
 {
-    struct ulid u;
-    assert_true(ulid_parse(str_c(name), &u));
-    return shipper_needs(f->s, &u);
+    struct ulid id;
+    assert_true(ulid_parse(str_c(name), &id));
+    return shipper_needs(f->s, &id);
 }
 
 static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
@@ -148,19 +156,24 @@ static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
     struct buf text = { 0 };
     begin(&f);
     assert_int_equal(ship(&f, &err), 2);
-    assert_true(arrived(&f, ONE) && arrived(&f, TWO) && !needs(&f, ONE));
+    assert_true(arrived(&f, ONE));
+    assert_true(arrived(&f, TWO));
+    assert_false(needs(&f, ONE));
     assert_true(memfs_get(f.disk, STR("tsdb/thanos.shipper.json"), &text));
     assert_string_equal(text.p, "{\n\t\"version\": 1,\n\t\"uploaded\": [\n\t\t\"" TWO
                                 "\",\n\t\t\"" ONE "\"\n\t]\n}\n");
     assert_false(fs_exists(memfs_fs(f.disk), STR("tsdb/thanos/upload/" ONE)));
+
     struct ulid one, big;
-    assert_true(ulid_parse(STR(ONE), &one) && ulid_parse(STR(BIG), &big));
+    assert_true(ulid_parse(STR(ONE), &one));
+    assert_true(ulid_parse(STR(BIG), &big));
     assert_false(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &one) ||
                  shipper_list_lacks(f.o.fs, STR("none"), &big));
     assert_true(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &big));
     /* The compactor has removed it since. */
     assert_true(bucket_remove_dir(f.under, STR(ONE), &err));
     shipper_free(f.s);
+
     f.s = NULL;
     assert_int_equal(ship(&f, &err), 0);
     assert_false(arrived(&f, ONE));
@@ -238,10 +251,17 @@ static void compacted_block_is_uploaded_if_bucket_lacks_its_data(void **state)
         const char *sources;
         bool goes;
     } rows[] = {
-        { 4, 10, "\"01HX0000000000000000000008\"", true },
-        { 0, 4, "\"" ONE "\", \"" TWO "\"", false },                     /* it is there already */
-        { 0, 10, "\"" ONE "\", \"01HX0000000000000000000008\"", false }, /* it would overlap */
+        { .from_h = 4, .to_h = 10, .sources = "\"01HX0000000000000000000008\"", .goes = true },
+        { .from_h = 0,
+          .to_h = 4,
+          .sources = "\"" ONE "\", \"" TWO "\"",
+          .goes = false }, /* it is there already */
+        { .from_h = 0,
+          .to_h = 10,
+          .sources = "\"" ONE "\", \"01HX0000000000000000000008\"",
+          .goes = false }, /* it would overlap */
     };
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct fixture f;
         struct err err = { 0 };

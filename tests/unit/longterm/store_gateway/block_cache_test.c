@@ -12,22 +12,22 @@ static struct {
     struct querier *held[8];
     size_t held_count;
     struct cached_block *one;
-} w;
+} fixture;
 
 static void let_go(void)
 {
-    while (w.held_count)
-        querier_close(w.held[--w.held_count]);
+    while (fixture.held_count)
+        querier_close(fixture.held[--fixture.held_count]);
 }
 
 static void end_process(void)
 {
     let_go();
-    if (w.registry)
-        metric_registry_free(w.registry);
-    bucket_store_free(w.s);
-    cached_block_close(w.one, true);
-    memset(&w, 0, sizeof w);
+    if (fixture.registry)
+        metric_registry_free(fixture.registry);
+    bucket_store_free(fixture.s);
+    cached_block_close(fixture.one, true);
+    memset(&fixture, 0, sizeof fixture);
 }
 
 /* Simulates a new process. Accepts the filter options, --bytes-max=N and --parallel. */
@@ -36,14 +36,14 @@ static void store(void)
     static char reads[] = "reads";
     char directory[] = "kept";
     end_process();
-    w.registry = metric_registry_new();
-    w.s = bucket_store_new(
+    fixture.registry = metric_registry_new();
+    fixture.s = bucket_store_new(
         &(struct bucket_store_options){ .bucket = site.bucket,
                                         .fs = site.fs,
                                         .dir = str_c(directory),
                                         .filter = spy_filter(),
                                         .dir_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
-                                        .registry = w.registry,
+                                        .registry = fixture.registry,
                                         .parallel = scenario_has("parallel") ? spy_parallel : NULL,
                                         .parallel_arg = reads });
     directory[0] = '?';
@@ -53,16 +53,18 @@ static void store(void)
 static void sync_store(void)
 {
     struct err err;
-    if (!bucket_store_sync(w.s, scenario_word(1).n ? scenario_ms(scenario_word(1)) : 0, &err))
+    if (!bucket_store_sync(fixture.s, scenario_word(1).n ? scenario_ms(scenario_word(1)) : 0, &err))
         scenario_print_err(&err);
 }
 
 static void info(void)
 {
-    const struct store_source source = bucket_store_source(w.s);
+    const struct store_source source = bucket_store_source(fixture.s);
     struct store_info i;
     source.info(source.arg, scenario_arena(), &i);
-    assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
+    assert_true(str_eq(i.component, STR("store")));
+    assert_true(i.has_store);
+    assert_true(i.strips_replicas);
     scenario_print("%s[%lld, %lld]", i.is_unready ? "starting " : "", (long long)i.mint,
                    (long long)i.maxt);
     for (size_t k = 0; k < i.spans_count; k++)
@@ -80,26 +82,29 @@ static struct matchers matchers_of(const char *option)
     return ms;
 }
 
-static void print_samples(struct querier *q)
+static void print_samples(struct querier *querier)
 {
     struct matchers ms = matchers_of("read");
     struct series_set *set;
     struct series *series = NULL;
     struct labels first = { 0 };
-    struct columns c = { 0 };
+    struct columns columns = { 0 };
     struct err err;
-    bool ok = querier_select(q, &ms, NULL, &set, &err);
+    bool ok = querier_select(querier, &ms, NULL, &set, &err);
+
     while (ok && (ok = series_set_next(set, &series, &err)) && series) {
         first = first.n ? first : series->labels;
-        ok = series_read(series, q->mint, q->maxt, &c, &err);
+        ok = series_read(series, querier->mint, querier->maxt, &columns, &err);
     }
+
     if (scenario_has("first"))
         scenario_print("the first series' list of labels is %s now", scenario_show(first));
     if (ok)
-        scenario_print("%zu samples, the last is %.0f", c.n, c.n ? c.v[c.n - 1] : 0);
+        scenario_print("%zu samples, the last is %.0f", columns.n,
+                       columns.n ? columns.v[columns.n - 1] : 0);
     else
         scenario_print_err(&err);
-    columns_deinit(&c);
+    columns_deinit(&columns);
     matchers_deinit(&ms);
 }
 
@@ -107,20 +112,21 @@ static void print_samples(struct querier *q)
  * [--read=MATCHERS [--first]] [--hold] */
 static void send_request(void)
 {
-    const struct store_source source = bucket_store_source(w.s);
-    struct store_request q = { .kind = scenario_has("names") ? STORE_METHOD_LABEL_NAMES
-                                                             : STORE_METHOD_SERIES,
-                               .mint = scenario_ms(scenario_word(1)),
-                               .maxt = scenario_ms(scenario_word(2)),
-                               .resolution_ms = scenario_span("resolution", 0),
-                               .matchers = matchers_of("match"),
-                               .abort = scenario_has("abort"),
-                               .borrows_labels = scenario_has("borrows") };
+    const struct store_source source = bucket_store_source(fixture.s);
+    struct store_request request = { .kind = scenario_has("names") ? STORE_METHOD_LABEL_NAMES
+                                                                   : STORE_METHOD_SERIES,
+                                     .mint = scenario_ms(scenario_word(1)),
+                                     .maxt = scenario_ms(scenario_word(2)),
+                                     .resolution_ms = scenario_span("resolution", 0),
+                                     .matchers = matchers_of("match"),
+                                     .abort = scenario_has("abort"),
+                                     .borrows_labels = scenario_has("borrows") };
     struct store_part *parts;
     struct strs warnings = { 0 };
     struct err err;
     size_t n = 0;
-    if (!source.open(source.arg, scenario_arena(), &q, &parts, &n, &warnings, &err))
+
+    if (!source.open(source.arg, scenario_arena(), &request, &parts, &n, &warnings, &err))
         scenario_print_err(&err);
     for (size_t i = 0; i < warnings.n; i++)
         scenario_print("warning: %.*s", STR_ARG(warnings.v[i]));
@@ -131,11 +137,11 @@ static void send_request(void)
         if (scenario_has("read"))
             print_samples(one);
         if (scenario_has("hold"))
-            w.held[w.held_count++] = one;
+            fixture.held[fixture.held_count++] = one;
         else
             querier_close(one);
     }
-    store_request_deinit(&q);
+    store_request_deinit(&request);
 }
 
 /* Prints the blocks that have files in the cache directory. */
@@ -153,10 +159,10 @@ static void kept(void)
 /* open BLOCK: opens one block without a store. */
 static void open_block(void)
 {
-    const struct ulid u = spy_ulid(scenario_word(1));
+    const struct ulid id = spy_ulid(scenario_word(1));
     struct err err;
-    w.one = cached_block_open(site.bucket, site.fs, STR("kept"), &u, &err);
-    assert_non_null(w.one);
+    fixture.one = cached_block_open(site.bucket, site.fs, STR("kept"), &id, &err);
+    assert_non_null(fixture.one);
 }
 
 /* need FILE PAGE BYTES [--from=N]: requests a range that starts N bytes into the page, as a chunk
@@ -168,28 +174,31 @@ static void need(void)
     struct err err;
     char last = 0;
     size_t got;
-    assert_true(num_parse_u64(scenario_word(1), 10, &file) &&
-                num_parse_u64(scenario_word(2), 10, &page) &&
-                num_parse_u64(scenario_word(3), 10, &n));
+
+    assert_true(num_parse_u64(scenario_word(1), 10, &file));
+    assert_true(num_parse_u64(scenario_word(2), 10, &page));
+    assert_true(num_parse_u64(scenario_word(3), 10, &n));
+
     const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0),
-                   before = w.one->bytes;
-    if (!w.one->block->chunks.fetch(w.one, (size_t)file, at, n, &err)) {
+                   before = fixture.one->bytes;
+    if (!fixture.one->block->chunks.fetch(fixture.one, (size_t)file, at, n, &err)) {
         scenario_print_err(&err);
     } else {
         assert_true(site.fs->open(
-            site.fs, arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->dir.p, (int)file + 1),
+            site.fs,
+            arena_printf(scenario_arena(), "%s/chunks/%06d", fixture.one->dir.p, (int)file + 1),
             FS_READ, &copy, &err));
-        assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) &&
-                    (got == 0 || last == 'x'));
+        assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err));
+        assert_true((got == 0 || last == 'x'));
         site.fs->close(site.fs, copy);
     }
-    if (w.one->bytes != before)
-        scenario_print("%g pages more", (double)(w.one->bytes - before) / FETCH_PAGE_BYTES);
+    if (fixture.one->bytes != before)
+        scenario_print("%g pages more", (double)(fixture.one->bytes - before) / FETCH_PAGE_BYTES);
 }
 
 static void counters(void)
 {
-    scenario_print_metrics(w.registry, STR_EMPTY);
+    scenario_print_metrics(fixture.registry, STR_EMPTY);
 }
 
 static void end(void)

@@ -25,29 +25,30 @@ static size_t blocks_kept(struct fs *fs)
 }
 
 /* Simulates one process that queries the first blocks in turn. */
-static void serve(struct bucket *b, struct fs *fs, uint64_t bytes_max, int64_t blocks)
+static void serve(struct bucket *bucket, struct fs *fs, uint64_t bytes_max, int64_t blocks)
 {
-    struct bucket_store *s = bucket_store_new(
-        &(struct bucket_store_options){ .bucket = b,
+    struct bucket_store *store = bucket_store_new(
+        &(struct bucket_store_options){ .bucket = bucket,
                                         .fs = fs,
                                         .dir = STR("kept"),
                                         .dir_bytes_max = bytes_max,
                                         .filter = { .mint = INT64_MIN, .maxt = INT64_MAX } });
-    struct arena a;
+    struct arena arena;
     struct err err;
-    arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(bucket_store_sync(s, 2 * BLOCKS * WIDTH_MS, &err));
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    assert_true(bucket_store_sync(store, 2 * BLOCKS * WIDTH_MS, &err));
     for (int64_t t = 1; t < blocks * WIDTH_MS; t += WIDTH_MS) {
         struct store_part *parts;
         size_t n;
-        assert_true(bucket_store_source(s).open(s, &a,
-                                                &(struct store_request){ .mint = t, .maxt = t },
-                                                &parts, &n, &(struct strs){ 0 }, &err));
+        assert_true(bucket_store_source(store).open(store, &arena,
+                                                    &(struct store_request){ .mint = t, .maxt = t },
+                                                    &parts, &n, &(struct strs){ 0 }, &err));
         assert_int_equal(n, 1);
         querier_close(parts->querier);
     }
-    arena_deinit(&a);
-    bucket_store_free(s);
+    arena_deinit(&arena);
+    bucket_store_free(store);
 }
 
 static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **state)
@@ -55,14 +56,15 @@ static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **s
     static const struct label server = { STR_INIT("server"), STR_INIT("a") };
     struct memfs *disk = memfs_new();
     struct fs *fs = memfs_fs(disk);
-    struct bucket *b = bucket_in_dir(fs, STR("bucket"));
+    struct bucket *bucket = bucket_in_dir(fs, STR("bucket"));
     struct rng rng;
     struct err err;
     (void)state;
+
     rng_seed(&rng, 1);
     for (int64_t t = 0; t < BLOCKS * WIDTH_MS; t += WIDTH_MS) {
-        const struct ulid u = ulid_new(t, &rng);
-        assert_true(give_block(b, fs, &u,
+        const struct ulid id = ulid_new(t, &rng);
+        assert_true(give_block(bucket, fs, &id,
                                &(struct given_block){ .labels = { &server, 1 },
                                                       .mint = t,
                                                       .maxt = t + WIDTH_MS,
@@ -70,14 +72,16 @@ static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **s
                                                       .series = 1 },
                                &err));
     }
-    serve(b, fs, 1, BLOCKS);
+
+    serve(bucket, fs, 1, BLOCKS);
     assert_int_equal(blocks_kept(fs), 1);
-    serve(b, fs, 1 << 20, BLOCKS);
-    serve(b, fs, 1 << 20, 0);
+    serve(bucket, fs, 1 << 20, BLOCKS);
+    serve(bucket, fs, 1 << 20, 0);
     assert_int_equal(blocks_kept(fs), BLOCKS);
-    serve(b, fs, 1, 0);
+
+    serve(bucket, fs, 1, 0);
     assert_int_equal(blocks_kept(fs), 0);
-    bucket_free(b);
+    bucket_free(bucket);
     memfs_free(disk);
 }
 
@@ -89,10 +93,12 @@ static size_t count_served(struct bucket_store *store)
     struct store_part *parts;
     size_t count;
     arena_init(&arena, ARENA_NO_LIMIT);
+
     assert_true(bucket_store_sync(store, 2 * BLOCKS * WIDTH_MS, &err));
     assert_true(bucket_store_source(store).open(store, &arena,
                                                 &(struct store_request){ .maxt = INT32_MAX },
                                                 &parts, &count, &(struct strs){ 0 }, &err));
+
     for (size_t i = 0; i < count; i++)
         querier_close(parts[i].querier);
     arena_deinit(&arena);
@@ -112,6 +118,7 @@ static void store_with_an_owner_holds_only_its_blocks(void **state)
     struct rng rng;
     struct err err;
     (void)state;
+
     rng_seed(&rng, 1);
     for (size_t i = 0; i < ARRAY_LEN(blocks); i++) {
         const struct ulid ulid = ulid_new(0, &rng);

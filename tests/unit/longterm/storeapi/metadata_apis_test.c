@@ -17,6 +17,7 @@ struct received {
     struct buf last;
     int n, wanted;
 };
+
 static bool receive(void *arg, struct str message)
 {
     struct received *h = arg;
@@ -32,12 +33,12 @@ static struct pb_field find_field(struct str message, const char *path)
     struct str rest = str_c(path), part;
     while (str_split(&rest, '.', &part)) {
         struct pb_reader pb;
-        struct pb_field f;
+        struct pb_field field;
         bool there = false;
         pb_reader_init(&pb, found.bytes);
-        while (pb_next(&pb, &f))
-            if (f.number == (uint32_t)(part.p[0] - '0')) {
-                found = f;
+        while (pb_next(&pb, &field))
+            if (field.number == (uint32_t)(part.p[0] - '0')) {
+                found = field;
                 there = true;
             }
         if (!there)
@@ -82,12 +83,14 @@ static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
     assert_int_equal(find_field(buf_view(&h.last), "1.8").value,
                      1); /* Prometheus reports no strategy, which means ABORT. */
     assert_int_equal(find_field(buf_view(&h.last), "1.6.2").value, 500000000);
+
     send_all(METADATA_API_TARGETS,
              "{\"activeTargets\": [{\"labels\": {\"cluster\": \"other\"}, \"health\": \"up\"}], "
              "\"droppedTargets\": null}",
              &h, 1);
     EXPECT("1.1.2.1.2", "c"); /* the external one wins */
     assert_int_equal(find_field(buf_view(&h.last), "1.1.9").value, 1);
+
     send_all(METADATA_API_METADATA,
              "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}", &h, 1);
     EXPECT("1.1.1", "up");
@@ -99,6 +102,7 @@ static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
     assert_int_equal(find_field(buf_view(&h.last), "1.2.3").value, INT64_C(1600096945479));
     assert_true(
         pb_f64(&(struct pb_field){ .value = find_field(buf_view(&h.last), "1.2.2").value }) == 6);
+
     send_all(METADATA_API_STATISTICS,
              "{\"headStats\": {\"numSeries\": 5}, \"seriesCountByMetricName\": [{\"name\": \"up\", "
              "\"value\": 2}]}",
@@ -142,6 +146,7 @@ static void thanos_grpc_requests_are_converted_to_http_paths(void **state)
     struct buf b = { 0 };
     struct err err;
     (void)state;
+
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_reset(&b);
         assert_true(metadata_api_path(rows[i].topic, rows[i].message, &b, &err));

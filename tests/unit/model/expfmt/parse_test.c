@@ -18,29 +18,29 @@
 
 #include <stdio.h>
 
-/* Describes one entry: "S <series> <value> [time] [# <exemplar> <value>]", "T family type", "H
- * family text" and so on. */
-static void describe_entry(struct expfmt_parser *p, enum expfmt_entry e, struct buf *out)
+/* Appends the kind and the content of an entry, followed by "|". */
+static void describe_entry(struct expfmt_parser *parser, enum expfmt_entry entry, struct buf *out)
 {
-    switch (e) {
+    switch (entry) {
     case EXPFMT_SERIES:
-        buf_printf(out, "S %.*s %g", STR_ARG(p->series), p->value);
-        if (p->has_t)
-            buf_printf(out, " %lld", (long long)p->t);
-        if (p->has_exemplar)
-            buf_printf(out, " # %.*s %g", STR_ARG(p->exemplar.labels), p->exemplar.value);
+        buf_printf(out, "series %.*s %g", STR_ARG(parser->series), parser->value);
+        if (parser->has_t)
+            buf_printf(out, " %lld", (long long)parser->t);
+        if (parser->has_exemplar)
+            buf_printf(out, " # %.*s %g", STR_ARG(parser->exemplar.labels), parser->exemplar.value);
         break;
     case EXPFMT_TYPE:
-        buf_printf(out, "T %.*s %.*s", STR_ARG(p->family), STR_ARG(expfmt_type_text(p->type)));
+        buf_printf(out, "type %.*s %.*s", STR_ARG(parser->family),
+                   STR_ARG(expfmt_type_text(parser->type)));
         break;
     case EXPFMT_HELP:
-        buf_printf(out, "H %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta));
+        buf_printf(out, "help %.*s %.*s", STR_ARG(parser->family), STR_ARG(parser->meta));
         break;
     case EXPFMT_UNIT:
-        buf_printf(out, "U %.*s %.*s", STR_ARG(p->family), STR_ARG(p->meta));
+        buf_printf(out, "unit %.*s %.*s", STR_ARG(parser->family), STR_ARG(parser->meta));
         break;
     case EXPFMT_COMMENT:
-        buf_c(out, "C");
+        buf_c(out, "comment");
         break;
     case EXPFMT_HISTOGRAM:
     case EXPFMT_END:
@@ -49,22 +49,23 @@ static void describe_entry(struct expfmt_parser *p, enum expfmt_entry e, struct 
     buf_byte(out, '|');
 }
 
-static void expect(enum expfmt_syntax syntax, const char *page, const char *want)
+static void expect_entries(enum expfmt_syntax syntax, const char *body, const char *want)
 {
-    struct expfmt_parser p = { 0 };
+    struct expfmt_parser parser = { 0 };
     struct buf out = { 0 };
     struct err err = { 0 };
-    enum expfmt_entry e = EXPFMT_COMMENT;
+    enum expfmt_entry entry = EXPFMT_COMMENT;
     bool ok = true;
-    expfmt_parser_init(&p, syntax, str_c(page));
-    while (e != EXPFMT_END && (ok = expfmt_next(&p, &e, &err)))
-        if (e != EXPFMT_END)
-            describe_entry(&p, e, &out);
+
+    expfmt_parser_init(&parser, syntax, str_c(body));
+    while (entry != EXPFMT_END && (ok = expfmt_next(&parser, &entry, &err)))
+        if (entry != EXPFMT_END)
+            describe_entry(&parser, entry, &out);
     if (!ok)
-        buf_printf(&out, "! %s", err.text);
+        buf_printf(&out, "error: %s", err.text);
     buf_byte(&out, '\0');
     assert_string_equal(out.p, want);
-    expfmt_parser_deinit(&p);
+    expfmt_parser_deinit(&parser);
     buf_deinit(&out);
 }
 
@@ -72,36 +73,42 @@ static void exposition_text_format_allows_blanks_between_tokens(void **state)
 {
     (void)state;
     const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT;
-    expect(text, "a 1\nb{x=\"1\" , } 2.5 7\n", "S a 1|S b{x=\"1\" , } 2.5 7|");
-    expect(text, "# HELP a x\\\\y\\nz\n# TYPE a counter\n# any\na 1 ",
-           "H a x\\y\nz|T a counter|C|S a 1|");
-    expect(text, "# HELP \"a.b\" text\n# TYPE \"q\\\"\" gauge\n{\"a.b\",c=\"d\"} 3\n",
-           "H a.b text|T q\" gauge|S {\"a.b\",c=\"d\"} 3|");
-    expect(text, "a{x=\"}\\\"\"} NaN\n", "S a{x=\"}\\\"\"} nan|");
-    expect(text, "a 1\na 0x1\n",
-           "S a 1|! strconv.ParseFloat: parsing \"0x1\": invalid syntax while parsing: \"a 0x1\"");
-    expect(text, "# TYPE a gauge\r\n", "! invalid metric type \"gauge\\r\"");
-    expect(text, "# HELP a \xe9\n", "! help text \"\\xe9\" is not a valid utf8 string");
-    expect(text, "a{x=1} 1\n",
-           "! expected label value, got \"1\" (\"INVALID\") while parsing: \"a{x=1\"");
-    expect(text, "# TYPE 1 gauge\n",
-           "! expected metric name after comment, got \"1\" (\"INVALID\") while parsing: \"# TYPE "
-           "1\"");
+    expect_entries(text, "a 1\nb{x=\"1\" , } 2.5 7\n", "series a 1|series b{x=\"1\" , } 2.5 7|");
+    expect_entries(text, "# HELP a x\\\\y\\nz\n# TYPE a counter\n# any\na 1 ",
+                   "help a x\\y\nz|type a counter|comment|series a 1|");
+    expect_entries(text, "# HELP \"a.b\" text\n# TYPE \"q\\\"\" gauge\n{\"a.b\",c=\"d\"} 3\n",
+                   "help a.b text|type q\" gauge|series {\"a.b\",c=\"d\"} 3|");
+    expect_entries(text, "a{x=\"}\\\"\"} NaN\n", "series a{x=\"}\\\"\"} nan|");
+    expect_entries(text, "a 1\na 0x1\n",
+                   "series a 1|error: strconv.ParseFloat: parsing \"0x1\": invalid syntax while "
+                   "parsing: \"a 0x1\"");
+    expect_entries(text, "# TYPE a gauge\r\n", "error: invalid metric type \"gauge\\r\"");
+    expect_entries(text, "# HELP a \xe9\n",
+                   "error: help text \"\\xe9\" is not a valid utf8 string");
+    expect_entries(text, "a{x=1} 1\n",
+                   "error: expected label value, got \"1\" (\"INVALID\") while parsing: \"a{x=1\"");
+    expect_entries(text, "# TYPE 1 gauge\n",
+                   "error: expected metric name after comment, got \"1\" (\"INVALID\") while "
+                   "parsing: \"# TYPE "
+                   "1\"");
 }
 
 static void openmetrics_rejects_extra_tokens(void **state)
 {
     (void)state;
-    const enum expfmt_syntax om = EXPFMT_SYNTAX_OPENMETRICS;
-    expect(om,
-           "# TYPE a_s counter\n# UNIT a_s s\n# HELP a_s b\na_s_total{x=\"1\"} 2 1.5 # {t=\"i\"} "
-           "0.5 1\n# EOF\n",
-           "T a_s counter|U a_s s|H a_s b|S a_s_total{x=\"1\"} 2 1500 # {t=\"i\"} 0.5|");
+    const enum expfmt_syntax openmetrics = EXPFMT_SYNTAX_OPENMETRICS;
+    expect_entries(
+        openmetrics,
+        "# TYPE a_s counter\n# UNIT a_s s\n# HELP a_s b\na_s_total{x=\"1\"} 2 1.5 # {t=\"i\"} "
+        "0.5 1\n# EOF\n",
+        "type a_s counter|unit a_s s|help a_s b|series a_s_total{x=\"1\"} 2 1500 # {t=\"i\"} 0.5|");
 
     /* The timestamp is in nanoseconds by mistake. The store rejects it later. */
-    expect(om, "a 1 1790000000000000000\n# EOF\n", "S a 1 9200000000000000000|");
-    expect(om, "a 1\n", "S a 1|! data does not end with # EOF");
-    expect(om, "a 1\n# EOF\nb 2\n", "S a 1|! unexpected data after # EOF");
+    expect_entries(openmetrics, "a 1 1790000000000000000\n# EOF\n",
+                   "series a 1 9200000000000000000|");
+    expect_entries(openmetrics, "a 1\n", "series a 1|error: data does not end with # EOF");
+    expect_entries(openmetrics, "a 1\n# EOF\nb 2\n",
+                   "series a 1|error: unexpected data after # EOF");
 }
 
 static void openmetrics_validates_every_token(void **state)
@@ -136,142 +143,166 @@ static void openmetrics_validates_every_token(void **state)
         "# HELP a \xff\n",
         "a{b=\"\\\xff\"} 1\n",
     };
+
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        struct expfmt_parser p = { 0 };
-        struct buf page = { 0 };
+        struct expfmt_parser parser = { 0 };
+        struct buf body = { 0 };
         struct err err = { 0 };
-        enum expfmt_entry e;
-        buf_printf(&page, "%s# EOF\n", bad[i]);
-        expfmt_parser_init(&p, EXPFMT_SYNTAX_OPENMETRICS, buf_view(&page));
-        if (expfmt_next(&p, &e, &err) || err.code != ERR_INVALID)
+        enum expfmt_entry entry;
+        buf_printf(&body, "%s# EOF\n", bad[i]);
+        expfmt_parser_init(&parser, EXPFMT_SYNTAX_OPENMETRICS, buf_view(&body));
+        if (expfmt_next(&parser, &entry, &err) || err.code != ERR_INVALID)
             fail_msg("taken: %s", bad[i]);
-        expfmt_parser_deinit(&p);
-        buf_deinit(&page);
+        expfmt_parser_deinit(&parser);
+        buf_deinit(&body);
     }
 }
 
 static void scraped_labels_are_sorted_and_duplicates_reported(void **state)
 {
     (void)state;
-    struct expfmt_parser p = { 0 };
-    struct arena a;
-    struct labels ls;
+    struct expfmt_parser parser = { 0 };
+    struct arena arena;
+    struct labels labels;
     struct err err = { 0 };
-    enum expfmt_entry e;
-    bool twice;
-    arena_init(&a, ARENA_NO_LIMIT);
-    expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT,
+    enum expfmt_entry entry;
+    bool has_duplicate;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    expfmt_parser_init(&parser, EXPFMT_SYNTAX_TEXT,
                        STR("m{z=\"1\",b=\"x\\ny\",empty=\"\"} 1\nm{a=\"1\",a=\"2\"} 1\n"));
-    assert_true(expfmt_next(&p, &e, &err) && expfmt_labels(&p, &a, &ls, &twice, &err));
-    assert_false(twice);
-    assert_int_equal(ls.n, 3);
-    assert_true(str_eq(ls.v[0].name, STR("__name__")) && str_eq(ls.v[1].value, STR("x\ny")) &&
-                str_eq(ls.v[2].name, STR("z")));
-    assert_true(expfmt_next(&p, &e, &err) && expfmt_labels(&p, &a, &ls, &twice, &err));
-    assert_true(twice);
-    expfmt_parser_deinit(&p);
-    arena_deinit(&a);
+    assert_true(expfmt_next(&parser, &entry, &err));
+    assert_true(expfmt_labels(&parser, &arena, &labels, &has_duplicate, &err));
+    assert_false(has_duplicate);
+    assert_int_equal(labels.n, 3);
+    assert_true(str_eq(labels.v[0].name, STR("__name__")));
+    assert_true(str_eq(labels.v[1].value, STR("x\ny")));
+    assert_true(str_eq(labels.v[2].name, STR("z")));
+    assert_true(expfmt_next(&parser, &entry, &err));
+    assert_true(expfmt_labels(&parser, &arena, &labels, &has_duplicate, &err));
+    assert_true(has_duplicate);
+    expfmt_parser_deinit(&parser);
+    arena_deinit(&arena);
 }
 
 static void cached_exposition_line_is_recognized_by_its_hash(void **state)
 {
     (void)state;
-    struct expfmt_parser p = { 0 };
+    struct expfmt_parser parser = { 0 };
     struct err err = { 0 };
-    enum expfmt_entry e;
+    enum expfmt_entry entry;
     bool hit;
-    expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT, STR("m{a=\"1\"} 1\nm{a=\"1\"} 2\nm{a=\"2\"} 3\n"));
-    assert_true(expfmt_next(&p, &e, &err));
-    struct expfmt_mark known = expfmt_mark(&p, e);
-    assert_true(expfmt_next_known(&p, known, &hit, &e, &err));
-    assert_true(hit && p.value == 2);
-    assert_true(expfmt_next_known(&p, known, &hit, &e, &err));
-    assert_true(!hit && p.value == 3);
-    expfmt_parser_deinit(&p);
+
+    expfmt_parser_init(&parser, EXPFMT_SYNTAX_TEXT,
+                       STR("m{a=\"1\"} 1\nm{a=\"1\"} 2\nm{a=\"2\"} 3\n"));
+    assert_true(expfmt_next(&parser, &entry, &err));
+
+    struct expfmt_mark known = expfmt_mark(&parser, entry);
+    assert_true(expfmt_next_known(&parser, known, &hit, &entry, &err));
+    assert_true(hit);
+    assert_true(parser.value == 2);
+    assert_true(expfmt_next_known(&parser, known, &hit, &entry, &err));
+    assert_false(hit);
+    assert_true(parser.value == 3);
+    expfmt_parser_deinit(&parser);
 }
 
 static void exposition_fast_path_values_are_correctly_rounded(void **state)
 {
     (void)state;
-    struct expfmt_parser p = { 0 };
-    struct buf page = { 0 };
+    struct expfmt_parser parser = { 0 };
+    struct buf body = { 0 };
     struct err err;
-    enum expfmt_entry e;
+    enum expfmt_entry entry;
     struct rng r;
+
     rng_seed(&r, 1);
     for (int i = 0; i < 100000; i++) {
         double wanted;
-        buf_reset(&page);
-        buf_c(&page, i % 3 ? "m " : "m -");
+        buf_reset(&body);
+
+        /* Write up to 18 random digits, with or without a sign, a point and an exponent. */
+        buf_c(&body, i % 3 ? "m " : "m -");
         for (uint64_t digits = 1 + rng_u64(&r) % 18, dot = rng_u64(&r) % 20, k = 0; k < digits; k++)
-            buf_printf(&page, "%c%s", (int)('0' + rng_u64(&r) % 10), k == dot ? "." : "");
+            buf_printf(&body, "%c%s", (int)('0' + rng_u64(&r) % 10), k == dot ? "." : "");
         if (i % 2)
-            buf_printf(&page, "e%+03d", (int)(rng_u64(&r) % 80) - 40);
-        assert_true(num_parse_f64(str_from(buf_view(&page), 2), &wanted, NULL));
-        buf_fill(&page, '\n', 64);
-        expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT, buf_view(&page));
-        assert_true(expfmt_next(&p, &e, &err));
-        assert_memory_equal(&p.value, &wanted, sizeof wanted);
+            buf_printf(&body, "e%+03d", (int)(rng_u64(&r) % 80) - 40);
+        assert_true(num_parse_f64(str_from(buf_view(&body), 2), &wanted, NULL));
+        buf_fill(&body, '\n', 64);
+        expfmt_parser_init(&parser, EXPFMT_SYNTAX_TEXT, buf_view(&body));
+        assert_true(expfmt_next(&parser, &entry, &err));
+        assert_memory_equal(&parser.value, &wanted, sizeof wanted);
     }
-    buf_deinit(&page);
-    expfmt_parser_deinit(&p);
+    buf_deinit(&body);
+    expfmt_parser_deinit(&parser);
 }
 
-static struct expfmt_parser parser_of(enum expfmt_syntax syntax, struct str page)
+/* Parses an exact copy of the body, so that the sanitizer detects reads beyond its end. */
+static struct expfmt_parser parser_of(enum expfmt_syntax syntax, struct str body)
 {
-    struct expfmt_parser p = { 0 };
-    expfmt_parser_init(&p, syntax, str_of(mem_dup(page.p, page.n), page.n));
-    return p;
+    struct expfmt_parser parser = { 0 };
+    expfmt_parser_init(&parser, syntax, str_of(mem_dup(body.p, body.n), body.n));
+    return parser;
 }
 
-static void parser_end(struct expfmt_parser *p)
+static void parser_end(struct expfmt_parser *parser)
 {
-    mem_free((void *)(uintptr_t)p->text.p);
-    expfmt_parser_deinit(p);
+    mem_free((void *)(uintptr_t)parser->text.p);
+    expfmt_parser_deinit(parser);
 }
 
-/* Returns the mark of the entry that follows `others` earlier entries. */
-static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, int others,
+/* Returns the mark of an entry: the hash and length by which the next scrape recognizes its line. */
+static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str body, int index,
                                   bool type_and_unit)
 {
-    struct expfmt_parser p = parser_of(syntax, page);
+    struct expfmt_parser parser = parser_of(syntax, body);
     struct err err;
-    enum expfmt_entry e = EXPFMT_END;
-    p.type_and_unit = type_and_unit;
-    for (int i = 0; i <= others; i++)
-        assert_true(expfmt_next(&p, &e, &err));
-    const struct expfmt_mark mark = expfmt_mark(&p, e);
-    parser_end(&p);
+    enum expfmt_entry entry = EXPFMT_END;
+    parser.type_and_unit = type_and_unit;
+    for (int i = 0; i <= index; i++)
+        assert_true(expfmt_next(&parser, &entry, &err));
+    const struct expfmt_mark mark = expfmt_mark(&parser, entry);
+    parser_end(&parser);
     return mark;
 }
 
 static void cached_exposition_comment_matches_only_in_same_format(void **state)
 {
     (void)state;
-    const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, om = EXPFMT_SYNTAX_OPENMETRICS;
+    const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, openmetrics = EXPFMT_SYNTAX_OPENMETRICS;
     const struct {
         enum expfmt_syntax syntax;
-        struct str page;
-        size_t passed;
+        struct str body;
+        size_t skipped_bytes;
     } cases[] = {
-        { text, STR("# HELP a b\n"), 11 }, { om, STR("# HELP a b\nc"), 11 },
-        { text, STR("# HELP a b"), 0 },    { text, STR("# HELP a bc\n"), 0 },
-        { text, STR("# HELP a c\n"), 0 },
+        { .syntax = text, .body = STR("# HELP a b\n"), .skipped_bytes = 11 },
+        { .syntax = openmetrics, .body = STR("# HELP a b\nc"), .skipped_bytes = 11 },
+        { .syntax = text, .body = STR("# HELP a b"), .skipped_bytes = 0 },
+        { .syntax = text, .body = STR("# HELP a bc\n"), .skipped_bytes = 0 },
+        { .syntax = text, .body = STR("# HELP a c\n"), .skipped_bytes = 0 },
     };
+
+    /* Each case runs twice: after a scrape in the text format, and after one in OpenMetrics. */
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
-        struct expfmt_parser p = parser_of(cases[i / 2].syntax, cases[i / 2].page);
-        const enum expfmt_syntax before = i % 2 ? om : text;
-        const size_t passed = before == p.syntax ? cases[i / 2].passed : 0;
-        assert_int_equal(expfmt_skip_known(&p, mark_of(before, STR("x 1\n# HELP a b\n"), 1, true)),
-                         passed > 0);
-        assert_int_equal(p.at, passed);
-        parser_end(&p);
+        struct expfmt_parser parser = parser_of(cases[i / 2].syntax, cases[i / 2].body);
+        const enum expfmt_syntax before = i % 2 ? openmetrics : text;
+        const size_t skipped_bytes = before == parser.syntax ? cases[i / 2].skipped_bytes : 0;
+        assert_int_equal(expfmt_skip_known(&parser, mark_of(before, STR("x 1\n# HELP a b\n"),
+                                                            /*index=*/1, /*type_and_unit=*/true)),
+                         skipped_bytes > 0);
+        assert_int_equal(parser.at, skipped_bytes);
+        parser_end(&parser);
     }
-    assert_int_equal(mark_of(text, STR("# HELP a b"), 0, false).n, 0);
-    assert_int_equal(mark_of(text, STR("#\n"), 0, false).n, 1);
-    assert_int_equal(mark_of(om, STR("# UNIT a_s s\n"), 0, false).n, 12);
-    assert_int_equal(mark_of(om, STR("# UNIT a_s s\n"), 0, true).n, 0);
-    assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), 0, false).n, 0);
+    assert_int_equal(mark_of(text, STR("# HELP a b"), /*index=*/0, /*type_and_unit=*/false).n, 0);
+    assert_int_equal(mark_of(text, STR("#\n"), /*index=*/0, /*type_and_unit=*/false).n, 1);
+    assert_int_equal(
+        mark_of(openmetrics, STR("# UNIT a_s s\n"), /*index=*/0, /*type_and_unit=*/false).n, 12);
+    assert_int_equal(
+        mark_of(openmetrics, STR("# UNIT a_s s\n"), /*index=*/0, /*type_and_unit=*/true).n, 0);
+    assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), /*index=*/0,
+                             /*type_and_unit=*/false)
+                         .n,
+                     0);
 }
 
 static void cached_exposition_line_matches_only_if_value_follows(void **state)
@@ -282,19 +313,26 @@ static void cached_exposition_line_matches_only_if_value_follows(void **state)
         bool hit;
     } cases[] = { { "m 1", true },   { "m   1 2", true }, { "m  {a=\"1\"} 1", false },
                   { "mm 1", false }, { "n 1", false },    { "m\t1", false } };
-    const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
+    const struct expfmt_mark known =
+        mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), /*index=*/0, /*type_and_unit=*/false);
+
+    /* Each case runs twice: at the end of the body, and followed by 64 more bytes. */
     for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
-        struct buf page = { 0 };
+        struct buf body = { 0 };
         struct err err;
-        enum expfmt_entry e;
+        enum expfmt_entry entry;
         bool hit;
-        buf_printf(&page, "x 0 5\n%s\n%*s", cases[i / 2].line, i % 2 ? 64 : 0, "");
-        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
-        assert_true(expfmt_next(&p, &e, &err) && expfmt_next_known(&p, known, &hit, &e, &err));
-        assert_true(hit == cases[i / 2].hit && e == EXPFMT_SERIES && p.value == 1 &&
-                    p.entry_at == 6 && p.has_t == (i / 2 == 1));
-        parser_end(&p);
-        buf_deinit(&page);
+        buf_printf(&body, "x 0 5\n%s\n%*s", cases[i / 2].line, i % 2 ? 64 : 0, "");
+        struct expfmt_parser parser = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&body));
+        assert_true(expfmt_next(&parser, &entry, &err));
+        assert_true(expfmt_next_known(&parser, known, &hit, &entry, &err));
+        assert_true(hit == cases[i / 2].hit);
+        assert_true(entry == EXPFMT_SERIES);
+        assert_true(parser.value == 1);
+        assert_true(parser.entry_at == 6);
+        assert_true(parser.has_t == (i / 2 == 1));
+        parser_end(&parser);
+        buf_deinit(&body);
     }
 }
 
@@ -307,103 +345,112 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         double value; /* 0 if the line must not be skipped. */
         int64_t t;    /* 0 if the line has no timestamp. */
     } cases[] = {
-        { "m 7", 17, 7, 0 },
-        { "m 7", 16, 0, 0 },
-        { "m 1234567890123456", 17, 1234567890123456, 0 },
-        { "m 12345678901234567", 64, 0, 0 },
-        { "m -1.5", 45, -1.5, 0 },
-        { "m -1.5", 44, 0, 0 },
-        { "m 1234567.12345678", 64, 1234567.12345678, 0 },
-        { "m 12345678.12345678", 64, 0, 0 },
-        { "m 2e+22", 64, 2e22, 0 },
-        { "m 2e+23", 64, 0, 0 },
-        { "m 0.2e-21", 64, 2e-22, 0 },
-        { "m 0.2e-22", 64, 0, 0 },
-        { "m 2e+1", 64, 0, 0 },
-        { "m 2e101", 64, 0, 0 },
-        { "m -", 64, 0, 0 },
-        { "m ", 64, 0, 0 },
-        { "m 1 2", 64, 1, 2 },
-        { "m 1.5e+03 1700000000123", 64, 1500, 1700000000123 },
-        { "m 1 12345678901234567", 64, 0, 0 },
-        { "m 1 -2", 64, 0, 0 },
-        { "m 1 2.5", 64, 0, 0 },
-        { "m 1 2 ", 64, 0, 0 },
-        { "m 1 ", 64, 0, 0 },
-        { "m  1", 64, 0, 0 },
-        { "m:12", 64, 0, 0 },
-        { "n 1", 64, 0, 0 },
-        { "n 1.5", 64, 0, 0 },
+        { .line = "m 7", .room = 17, .value = 7, .t = 0 },
+        { .line = "m 7", .room = 16, .value = 0, .t = 0 },
+        { .line = "m 1234567890123456", .room = 17, .value = 1234567890123456, .t = 0 },
+        { .line = "m 12345678901234567", .room = 64, .value = 0, .t = 0 },
+        { .line = "m -1.5", .room = 45, .value = -1.5, .t = 0 },
+        { .line = "m -1.5", .room = 44, .value = 0, .t = 0 },
+        { .line = "m 1234567.12345678", .room = 64, .value = 1234567.12345678, .t = 0 },
+        { .line = "m 12345678.12345678", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 2e+22", .room = 64, .value = 2e22, .t = 0 },
+        { .line = "m 2e+23", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 0.2e-21", .room = 64, .value = 2e-22, .t = 0 },
+        { .line = "m 0.2e-22", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 2e+1", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 2e101", .room = 64, .value = 0, .t = 0 },
+        { .line = "m -", .room = 64, .value = 0, .t = 0 },
+        { .line = "m ", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 1 2", .room = 64, .value = 1, .t = 2 },
+        { .line = "m 1.5e+03 1700000000123", .room = 64, .value = 1500, .t = 1700000000123 },
+        { .line = "m 1 12345678901234567", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 1 -2", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 1 2.5", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 1 2 ", .room = 64, .value = 0, .t = 0 },
+        { .line = "m 1 ", .room = 64, .value = 0, .t = 0 },
+        { .line = "m  1", .room = 64, .value = 0, .t = 0 },
+        { .line = "m:12", .room = 64, .value = 0, .t = 0 },
+        { .line = "n 1", .room = 64, .value = 0, .t = 0 },
+        { .line = "n 1.5", .room = 64, .value = 0, .t = 0 },
     };
-    const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
+    const struct expfmt_mark known =
+        mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), /*index=*/0, /*type_and_unit=*/false);
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        const size_t n = strlen(cases[i].line);
-        struct buf page = { 0 };
+        const size_t line_bytes = strlen(cases[i].line);
+        struct buf body = { 0 };
         struct expfmt_plain_sample sample = { 0 };
-        buf_printf(&page, "\n%s", cases[i].line);
-        buf_fill(&page, '\n', cases[i].room + 2 - n);
-        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
-        p.at = 1;
-        const bool passed = expfmt_skip_plain(&p, known, &sample);
-        if (passed != (cases[i].value != 0) || (passed && sample.value != cases[i].value) ||
-            (passed && (sample.has_t ? sample.t : 0) != cases[i].t) || p.at != (passed ? n + 2 : 1))
+        buf_printf(&body, "\n%s", cases[i].line);
+        buf_fill(&body, '\n', cases[i].room + 2 - line_bytes);
+        struct expfmt_parser parser = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&body));
+        parser.at = 1;
+        const bool is_skipped = expfmt_skip_plain(&parser, known, &sample);
+        if (is_skipped != (cases[i].value != 0) || (is_skipped && sample.value != cases[i].value) ||
+            (is_skipped && (sample.has_t ? sample.t : 0) != cases[i].t) ||
+            parser.at != (is_skipped ? line_bytes + 2 : 1))
             fail_msg("%s in %zu", cases[i].line, cases[i].room);
-        parser_end(&p);
-        buf_deinit(&page);
+        parser_end(&parser);
+        buf_deinit(&body);
     }
 }
 
 static void exposition_label_count_and_error_length_are_limited(void **state)
 {
     (void)state;
-    struct buf page = { 0 };
+    struct buf body = { 0 };
     struct err err;
-    enum expfmt_entry e;
+    enum expfmt_entry entry;
     for (int line = 0; line < 2; line++) {
-        buf_c(&page, "m{");
+        buf_c(&body, "m{");
         for (int i = 0; i < EXPFMT_LABELS_MAX + line; i++)
-            buf_c(&page, "a=\"\",");
-        buf_c(&page, "} 1\n");
+            buf_c(&body, "a=\"\",");
+        buf_c(&body, "} 1\n");
     }
-    struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
-    assert_true(expfmt_next(&p, &e, &err) && !expfmt_next(&p, &e, &err) && err.code == ERR_LIMIT);
+
+    struct expfmt_parser parser = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&body));
+    assert_true(expfmt_next(&parser, &entry, &err));
+    assert_false(expfmt_next(&parser, &entry, &err));
+    assert_true(err.code == ERR_LIMIT);
     assert_string_equal(err.text, "more than 4096 labels");
-    parser_end(&p);
+    parser_end(&parser);
+
     char line[256], wanted[512];
     snprintf(line, sizeof line, "m %0200dz", 0);
-    snprintf(wanted, sizeof wanted,
-             "! strconv.ParseFloat: parsing \"%0128d\": invalid syntax while parsing: \"m %0126d\"",
-             0, 0);
-    expect(EXPFMT_SYNTAX_TEXT, line, wanted);
-    buf_deinit(&page);
+    snprintf(
+        wanted, sizeof wanted,
+        "error: strconv.ParseFloat: parsing \"%0128d\": invalid syntax while parsing: \"m %0126d\"",
+        0, 0);
+    expect_entries(EXPFMT_SYNTAX_TEXT, line, wanted);
+    buf_deinit(&body);
 }
 
 /* Counts the allocations for a body that consists of `head` and repetitions of `pair`. */
 static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct str pair, int times)
 {
-    struct expfmt_parser p = { 0 };
+    struct expfmt_parser parser = { 0 };
     struct expfmt_starts starts;
-    struct buf page = { 0 };
+    struct buf body = { 0 };
     struct err err;
-    enum expfmt_entry e = EXPFMT_COMMENT;
-    buf_str(&page, head);
+    enum expfmt_entry entry = EXPFMT_COMMENT;
+
+    buf_str(&body, head);
     while (times--)
-        buf_str(&page, pair);
-    buf_c(&page, syntax == EXPFMT_SYNTAX_OPENMETRICS ? "# EOF\n" : "");
+        buf_str(&body, pair);
+    buf_c(&body, syntax == EXPFMT_SYNTAX_OPENMETRICS ? "# EOF\n" : "");
     const uint64_t before = alloc_count();
     expfmt_starts_init(&starts);
-    expfmt_parser_init(&p, syntax, buf_view(&page));
-    expfmt_parser_nhcb(&p, false);
-    expfmt_starts_begin(&starts, &p);
-    while (e != EXPFMT_END)
-        assert_true(expfmt_next(&p, &e, &err));
+    expfmt_parser_init(&parser, syntax, buf_view(&body));
+    expfmt_parser_nhcb(&parser, false);
+    expfmt_starts_begin(&starts, &parser);
+    while (entry != EXPFMT_END)
+        assert_true(expfmt_next(&parser, &entry, &err));
     const uint64_t n = alloc_count() - before;
     const size_t times_bytes = starts.times.used_bytes;
-    expfmt_starts_begin(&starts, &p);
+    expfmt_starts_begin(&starts, &parser);
     assert_int_equal(starts.times.used_bytes, times_bytes);
     expfmt_starts_deinit(&starts);
-    expfmt_parser_deinit(&p);
-    buf_deinit(&page);
+    expfmt_parser_deinit(&parser);
+    buf_deinit(&body);
     return n;
 }
 
@@ -418,6 +465,7 @@ static void exposition_parser_allocations_do_not_grow_with_body_size(void **stat
           STR_INIT("h_count{a=\"1\"} 1\nh_count{a=\"2\"} 1\n") },
         { EXPFMT_SYNTAX_PROTOBUF, STR_INIT(""), STR_INIT("\x07\x0a\x01m\x22\x00\x22\x00") },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_int_equal(allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2),
                          allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2000));
@@ -426,26 +474,29 @@ static void exposition_parser_allocations_do_not_grow_with_body_size(void **stat
 static void scraped_histogram_allocation_depends_on_field_counts(void **state)
 {
     (void)state;
-    struct buf page = { 0 };
+    struct buf body = { 0 };
     struct err err;
-    enum expfmt_entry e = EXPFMT_COMMENT;
-    const size_t family = pb_begin_delimited(&page);
-    pb_write_str(&page, 1, STR("h"));
-    pb_write_u64(&page, 3, 4);
-    const size_t metric = pb_begin(&page, 4), histogram = pb_begin(&page, 7),
-                 unknown = pb_begin(&page, 20);
-    buf_fill(&page, 0, 1 << 20);
-    pb_end(&page, unknown);
-    pb_end(&page, histogram);
-    pb_end(&page, metric);
-    pb_end(&page, family);
-    struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_PROTOBUF, buf_view(&page));
+    enum expfmt_entry entry = EXPFMT_COMMENT;
+
+    /* A MetricFamily of type histogram, whose one histogram has an unknown field of 1 MiB. */
+    const size_t family = pb_begin_delimited(&body);
+    pb_write_str(&body, 1, STR("h"));
+    pb_write_u64(&body, 3, 4);
+    const size_t metric = pb_begin(&body, 4), histogram = pb_begin(&body, 7),
+                 unknown = pb_begin(&body, 20);
+    buf_fill(&body, 0, 1 << 20);
+    pb_end(&body, unknown);
+    pb_end(&body, histogram);
+    pb_end(&body, metric);
+    pb_end(&body, family);
+
+    struct expfmt_parser parser = parser_of(EXPFMT_SYNTAX_PROTOBUF, buf_view(&body));
     const size_t before = alloc_live_bytes();
-    while (e != EXPFMT_SERIES)
-        assert_true(expfmt_next(&p, &e, &err) && e != EXPFMT_END);
-    assert_true(alloc_live_bytes() < before + page.n);
-    parser_end(&p);
-    buf_deinit(&page);
+    while (entry != EXPFMT_SERIES)
+        assert_true(expfmt_next(&parser, &entry, &err) && entry != EXPFMT_END);
+    assert_true(alloc_live_bytes() < before + body.n);
+    parser_end(&parser);
+    buf_deinit(&body);
 }
 
 static void exposition_line_hash_collision_yields_a_parse_error(void **state)
@@ -456,17 +507,19 @@ static void exposition_line_hash_collision_yields_a_parse_error(void **state)
         { "m{abc=} 1\n",
           "expected label value, got \"}\" (\"INVALID\") while parsing: \"m{abc=}\"" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, str_c(cases[i][0]));
-        const struct expfmt_mark mark = { str_hash(str_of(cases[i][0], 7), p.seed), 7 };
-        struct labels ls;
+        struct expfmt_parser parser = parser_of(EXPFMT_SYNTAX_TEXT, str_c(cases[i][0]));
+        const struct expfmt_mark mark = { str_hash(str_of(cases[i][0], 7), parser.seed), 7 };
+        struct labels labels;
         struct err err;
-        enum expfmt_entry e;
-        bool hit, twice;
-        assert_true(expfmt_next_known(&p, mark, &hit, &e, &err) && hit);
-        assert_false(expfmt_labels(&p, NULL, &ls, &twice, &err));
+        enum expfmt_entry entry;
+        bool hit, has_duplicate;
+        assert_true(expfmt_next_known(&parser, mark, &hit, &entry, &err));
+        assert_true(hit);
+        assert_false(expfmt_labels(&parser, NULL, &labels, &has_duplicate, &err));
         assert_string_equal(err.text, cases[i][1]);
-        parser_end(&p);
+        parser_end(&parser);
     }
 }
 

@@ -146,6 +146,7 @@ static void accept_header_selects_metrics_format(void **state)
         { ";;,=,q=;q=x", EXPFMT_TEXT_0_0_4,
           "text/plain; version=0.0.4; charset=utf-8; escaping=underscores" },
     };
+
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct expfmt_choice choice = expfmt_negotiate(str_c(cases[i].accept));
         assert_int_equal(choice.format, cases[i].format);
@@ -168,6 +169,7 @@ static void exposed_series_sort_by_label_count_and_have_quantiles(void **state)
     struct stats stats = { 0 };
     struct metric_registry *registry = metric_registry_new();
     struct buf out = { 0 };
+
     metric_stats_init(mixed, ARRAY_LEN(mixed), &stats);
     metric_registry_add(registry, mixed, ARRAY_LEN(mixed), &stats, NULL, NULL);
     expfmt_write(&out, registry);

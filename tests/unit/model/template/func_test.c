@@ -15,10 +15,10 @@ static const struct template_sample samples[] = {
     { { b_labels, 2 }, { .kind = TVAL_FLOAT, .v.f = 2 } }
 };
 
-static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out,
+static bool query(void *arg, struct tval_call *call, struct str expr, struct tval *out,
                   struct err *err)
 {
-    (void)arg, (void)c;
+    (void)arg, (void)call;
     if (str_eq(expr, STR("bad")))
         return err_set(err, ERR_INVALID, "no such query");
     *out = tval_ref(&template_vector_class, samples, str_eq(expr, STR("none")) ? 0 : 2);
@@ -34,12 +34,12 @@ static void template_case_conversion_follows_unicode(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ \"žluť ß\" | toUpper }}{{ \"ŽÉ\" | toLower }}", "ŽLUŤ ßžé", NULL },
-        { "{{ title \"foo_bar a.b c:d e-f a/b 1abc it's x1y FOO\" }}",
-          "Foo_bar A.b C:d E-F A/B 1Abc It's X1y Foo", NULL },
-        { "{{ title \"v1.0R q.0R a..b x:1Y ΣΑΣ straße ǆx ﬁn\" }}",
-          "V1.0r Q.0r A..B X:1y Σας Straße ǅx Fin", NULL },
-        { "[{{ \"\\u2003 a \\n\" | trimSpace }}]", "[a]", NULL },
+        { .text = "{{ \"žluť ß\" | toUpper }}{{ \"ŽÉ\" | toLower }}", .want = "ŽLUŤ ßžé" },
+        { .text = "{{ title \"foo_bar a.b c:d e-f a/b 1abc it's x1y FOO\" }}",
+          .want = "Foo_bar A.b C:d E-F A/B 1Abc It's X1y Foo" },
+        { .text = "{{ title \"v1.0R q.0R a..b x:1Y ΣΑΣ straße ǆx ﬁn\" }}",
+          .want = "V1.0r Q.0r A..B X:1y Σας Straße ǅx Fin" },
+        { .text = "[{{ \"\\u2003 a \\n\" | trimSpace }}]", .want = "[a]" },
     };
     CHECK_TEXTS(rows, &run);
 }
@@ -48,12 +48,13 @@ static void template_regular_expressions_match_and_replace(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ match \"^a.c$\" \"abc\" }}{{ reReplaceAll \"a(x*)b\" \"${1}W\" \"-ab-axxb-\" }}",
-          "true-W-xxW-", NULL },
-        { "{{ match \"(\" \"\" }}", NULL,
-          "error calling match: error parsing regexp: missing closing ): `(`" },
-        { "{{ reReplaceAll \"(\" \"\" \"\" }}", NULL,
-          "regexp: Compile(`(`): error parsing regexp" },
+        { .text =
+              "{{ match \"^a.c$\" \"abc\" }}{{ reReplaceAll \"a(x*)b\" \"${1}W\" \"-ab-axxb-\" }}",
+          .want = "true-W-xxW-" },
+        { .text = "{{ match \"(\" \"\" }}",
+          .error = "error calling match: error parsing regexp: missing closing ): `(`" },
+        { .text = "{{ reReplaceAll \"(\" \"\" \"\" }}",
+          .error = "regexp: Compile(`(`): error parsing regexp" },
     };
     CHECK_TEXTS(rows, &run);
 }
@@ -62,18 +63,20 @@ static void template_lists_and_dicts_are_values(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ $l := append (list 1) \"x\" }}{{ $l }}{{ len $l }}{{ slice $l 1 }}", "[1 x]2[x]",
-          NULL },
-        { "{{ dict \"b\" 2 \"a\" 1 \"b\" 3 }}", "map[a:1 b:3]", NULL },
-        { "{{ dict \"a\" }}", NULL, "dict requires an even number of arguments" },
-        { "{{ dict 1 2 }}", NULL, "dict keys must be strings" },
-        { "{{ append (stringSlice \"a\") 1 }}", NULL, "expected []interface {}; got []string" },
-        { "{{ join \"-\" (stringSlice \"a\" \"b\") }}{{ (stringSlice \"a\" \"b\").Join \"+\" }}",
-          "a-ba+b", NULL },
-        { "{{ toJson (dict \"a\" (list 1 1.5 nil \"<\")) }}", "{\"a\":[1,1.5,null,\"\\u003c\"]}",
-          NULL },
-        { "{{ \"a?\" | base64encode }}{{ \"YT8=\" | base64decode }}", "YT8=a?", NULL },
-        { "{{ \"YT8\" | base64decode }}", NULL, "illegal base64 data at input byte 0" },
+        { .text = "{{ $l := append (list 1) \"x\" }}{{ $l }}{{ len $l }}{{ slice $l 1 }}",
+          .want = "[1 x]2[x]" },
+        { .text = "{{ dict \"b\" 2 \"a\" 1 \"b\" 3 }}", .want = "map[a:1 b:3]" },
+        { .text = "{{ dict \"a\" }}", .error = "dict requires an even number of arguments" },
+        { .text = "{{ dict 1 2 }}", .error = "dict keys must be strings" },
+        { .text = "{{ append (stringSlice \"a\") 1 }}",
+          .error = "expected []interface {}; got []string" },
+        { .text = "{{ join \"-\" (stringSlice \"a\" \"b\") }}"
+                  "{{ (stringSlice \"a\" \"b\").Join \"+\" }}",
+          .want = "a-ba+b" },
+        { .text = "{{ toJson (dict \"a\" (list 1 1.5 nil \"<\")) }}",
+          .want = "{\"a\":[1,1.5,null,\"\\u003c\"]}" },
+        { .text = "{{ \"a?\" | base64encode }}{{ \"YT8=\" | base64decode }}", .want = "YT8=a?" },
+        { .text = "{{ \"YT8\" | base64decode }}", .error = "illegal base64 data at input byte 0" },
     };
     CHECK_TEXTS(rows, &run);
 }
@@ -82,30 +85,31 @@ static void template_time_methods_match_go(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ now }} {{ now.Unix }} {{ now.Month }} {{ printf \"%d\" now.Month }} {{ now.Weekday "
-          "}}",
-          "2023-11-14 22:13:20.5 +0000 UTC 1700000000 November 11 Tuesday", NULL },
-        { "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:00:00+02:00\" }}{{ $t "
-          "}} {{ $t.UTC.Day }}"
-          " {{ ($t.AddDate 1 0 0).Format \"2006-01-02\" }} {{ ($t.Add 3600000000000).Hour }}",
-          "2024-02-29 23:00:00 +0200 +0200 29 2025-03-01 0", NULL },
-        { "{{ since (mustToDate \"2006-01-02\" \"2023-11-14\") }}", "22h13m20.5s", NULL },
-        { "{{ (toDate \"2006\" \"x\").IsZero }}", "true", NULL },
-        { "{{ mustToDate \"2006\" \"x\" }}", NULL,
-          "parsing time \"x\" as \"2006\": cannot parse \"x\" as \"2006\"" },
-        { "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:00:00+02:00\" }}{{ "
-          "$t.GoString }} "
-          "{{ printf \"%#v\" $t.UTC }}",
-          "time.Date(2024, time.February, 29, 23, 0, 0, 0, time.Location(\"\")) "
-          "time.Date(2024, time.February, 29, 21, 0, 0, 0, time.UTC)",
-          NULL },
-        { "{{ printf \"%d %t\" now.UTC now.UTC }}",
-          "{500000000 63835596800 0} {%!t(uint64=500000000) %!t(int64=63835596800) "
-          "%!t(*time.Location=<nil>)}",
-          NULL },
-        { "{{ printf \"%T %T\" now.Unix now.Year }} {{ gt now.Unix 5 }}", "int64 int true", NULL },
-        { "{{ now.AddDate now.Unix 0 0 }}", NULL, "wrong type for value; expected int; got int64" },
-        { "{{ tz \"No/Where\" now }}", NULL, "unknown time zone No/Where" },
+        { .text = "{{ now }} {{ now.Unix }} {{ now.Month }} {{ printf \"%d\" now.Month }} "
+                  "{{ now.Weekday }}",
+          .want = "2023-11-14 22:13:20.5 +0000 UTC 1700000000 November 11 Tuesday" },
+        { .text =
+              "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:00:00+02:00\" }}"
+              "{{ $t }} {{ $t.UTC.Day }} {{ ($t.AddDate 1 0 0).Format \"2006-01-02\" }} "
+              "{{ ($t.Add 3600000000000).Hour }}",
+          .want = "2024-02-29 23:00:00 +0200 +0200 29 2025-03-01 0" },
+        { .text = "{{ since (mustToDate \"2006-01-02\" \"2023-11-14\") }}", .want = "22h13m20.5s" },
+        { .text = "{{ (toDate \"2006\" \"x\").IsZero }}", .want = "true" },
+        { .text = "{{ mustToDate \"2006\" \"x\" }}",
+          .error = "parsing time \"x\" as \"2006\": cannot parse \"x\" as \"2006\"" },
+        { .text =
+              "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:00:00+02:00\" }}"
+              "{{ $t.GoString }} {{ printf \"%#v\" $t.UTC }}",
+          .want = "time.Date(2024, time.February, 29, 23, 0, 0, 0, time.Location(\"\")) "
+                  "time.Date(2024, time.February, 29, 21, 0, 0, 0, time.UTC)" },
+        { .text = "{{ printf \"%d %t\" now.UTC now.UTC }}",
+          .want = "{500000000 63835596800 0} {%!t(uint64=500000000) %!t(int64=63835596800) "
+                  "%!t(*time.Location=<nil>)}" },
+        { .text = "{{ printf \"%T %T\" now.Unix now.Year }} {{ gt now.Unix 5 }}",
+          .want = "int64 int true" },
+        { .text = "{{ now.AddDate now.Unix 0 0 }}",
+          .error = "wrong type for value; expected int; got int64" },
+        { .text = "{{ tz \"No/Where\" now }}", .error = "unknown time zone No/Where" },
     };
     CHECK_TEXTS(rows, &run);
 }
@@ -114,21 +118,23 @@ static void template_humanize_functions_format_numbers(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ humanizeDuration 90000 }}|{{ humanizeDuration -61 }}|{{ humanizeDuration 0.0015 "
-          "}}|{{ humanizeDuration \"1.25\" }}",
-          "1d 1h 0m 0s|-1m 1s|1.5ms|1.25s", NULL },
-        { "{{ humanizeDuration \"soon\" }}", NULL,
-          "strconv.ParseFloat: parsing \"soon\": invalid syntax" },
+        { .text = "{{ humanizeDuration 90000 }}|{{ humanizeDuration -61 }}|"
+                  "{{ humanizeDuration 0.0015 }}|{{ humanizeDuration \"1.25\" }}",
+          .want = "1d 1h 0m 0s|-1m 1s|1.5ms|1.25s" },
+        { .text = "{{ humanizeDuration \"soon\" }}",
+          .error = "strconv.ParseFloat: parsing \"soon\": invalid syntax" },
     };
+
     CHECK_TEXTS(rows, &run);
     static const struct rendering prometheus[] = {
-        { "{{ humanize 48276190 }}|{{ humanize 0.0012 }}|{{ humanize1024 1536 }}|{{ "
-          "humanizePercentage 0.12345 }}",
-          "48.28M|1.2m|1.5ki|12.35%", NULL },
-        { "{{ (toTime 5400).Unix | humanizeDuration }}", "1h 30m 0s", NULL },
-        { "{{ humanizeTimestamp 1709218367.375 }}", "2024-02-29 14:52:47.375 +0000 UTC", NULL },
-        { "{{ toDuration 1.5 }} {{ now }} {{ parseDuration \"1m30s\" }}",
-          "1.5s 1.7000000005e+09 90", NULL },
+        { .text = "{{ humanize 48276190 }}|{{ humanize 0.0012 }}|{{ humanize1024 1536 }}|"
+                  "{{ humanizePercentage 0.12345 }}",
+          .want = "48.28M|1.2m|1.5ki|12.35%" },
+        { .text = "{{ (toTime 5400).Unix | humanizeDuration }}", .want = "1h 30m 0s" },
+        { .text = "{{ humanizeTimestamp 1709218367.375 }}",
+          .want = "2024-02-29 14:52:47.375 +0000 UTC" },
+        { .text = "{{ toDuration 1.5 }} {{ now }} {{ parseDuration \"1m30s\" }}",
+          .want = "1.5s 1.7000000005e+09 90" },
     };
     for (size_t i = 0; i < ARRAY_LEN(prometheus); i++)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &prometheus[i]);
@@ -138,23 +144,28 @@ static void template_functions_run_queries_and_build_links(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ range query \"x\" }}{{ .Labels.job }}={{ .Value }};{{ end }}", "b=1.5;a=2;", NULL },
-        { "{{ range sortByLabel \"job\" (query \"x\") }}{{ .Labels.job }}{{ end }}", "ab", NULL },
-        { "{{ query \"x\" | first | value }}{{ query \"x\" | first | label \"job\" }}", "1.5b",
-          NULL },
-        { "{{ strvalue (index (query \"x\") 1) }}", "sv", NULL },
-        { "{{ query \"none\" | first }}", NULL, "first() called on vector with no elements" },
-        { "{{ query \"bad\" }}", NULL, "error calling query: no such query" },
-        { "{{ args 1 \"x\" }}", "map[arg0:1 arg1:x]", NULL },
-        { "{{ graphLink \"a b\" }} {{ tableLink \"c\" }}",
-          "/graph?g0.expr=a+b&g0.tab=0 /graph?g0.expr=c&g0.tab=1", NULL },
-        { "{{ externalURL }}{{ pathPrefix }}", "http://p/x/x", NULL },
-        { "{{ stripDomain \"[fe80::7%bond0.42]:9100\" }} {{ stripDomain \"web%1.example\" }}",
-          "[fe80::7%bond0.42]:9100 web%1", NULL },
-        { "{{ stripPort \"[::1]:80\" }} {{ stripDomain \"a.b.c:80\" }} {{ stripDomain "
-          "\"10.0.0.1:80\" }}",
-          "::1 a:80 10.0.0.1:80", NULL },
-        { "{{ title \"aBC dE db.example.org 1h5m\" }}", "ABC DE Db.example.org 1H5m", NULL },
+        { .text = "{{ range query \"x\" }}{{ .Labels.job }}={{ .Value }};{{ end }}",
+          .want = "b=1.5;a=2;" },
+        { .text = "{{ range sortByLabel \"job\" (query \"x\") }}{{ .Labels.job }}{{ end }}",
+          .want = "ab" },
+        { .text = "{{ query \"x\" | first | value }}{{ query \"x\" | first | label \"job\" }}",
+          .want = "1.5b" },
+        { .text = "{{ strvalue (index (query \"x\") 1) }}", .want = "sv" },
+        { .text = "{{ query \"none\" | first }}",
+          .error = "first() called on vector with no elements" },
+        { .text = "{{ query \"bad\" }}", .error = "error calling query: no such query" },
+        { .text = "{{ args 1 \"x\" }}", .want = "map[arg0:1 arg1:x]" },
+        { .text = "{{ graphLink \"a b\" }} {{ tableLink \"c\" }}",
+          .want = "/graph?g0.expr=a+b&g0.tab=0 /graph?g0.expr=c&g0.tab=1" },
+        { .text = "{{ externalURL }}{{ pathPrefix }}", .want = "http://p/x/x" },
+        { .text =
+              "{{ stripDomain \"[fe80::7%bond0.42]:9100\" }} {{ stripDomain \"web%1.example\" }}",
+          .want = "[fe80::7%bond0.42]:9100 web%1" },
+        { .text = "{{ stripPort \"[::1]:80\" }} {{ stripDomain \"a.b.c:80\" }} "
+                  "{{ stripDomain \"10.0.0.1:80\" }}",
+          .want = "::1 a:80 10.0.0.1:80" },
+        { .text = "{{ title \"aBC dE db.example.org 1h5m\" }}",
+          .want = "ABC DE Db.example.org 1H5m" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
@@ -163,10 +174,11 @@ static void template_functions_run_queries_and_build_links(void **state)
 static void alertmanager_and_prometheus_template_functions_are_separate(void **state)
 {
     (void)state;
-    static const struct rendering only_prometheus = { "{{ humanize 1 }}", NULL,
-                                                      "function \"humanize\" not defined" };
-    static const struct rendering only_alertmanager = { "{{ list 1 }}", NULL,
-                                                        "function \"list\" not defined" };
+    static const struct rendering only_prometheus = { .text = "{{ humanize 1 }}",
+                                                      .error =
+                                                          "function \"humanize\" not defined" };
+    static const struct rendering only_alertmanager = { .text = "{{ list 1 }}",
+                                                        .error = "function \"list\" not defined" };
     check_rendering(TEMPLATE_ALERTMANAGER, false, &run, &only_prometheus);
     check_rendering(TEMPLATE_PROMETHEUS, false, &run, &only_alertmanager);
 }
@@ -176,16 +188,17 @@ static void template_accumulating_loop_shares_memory(void **state)
     (void)state;
     static const struct template_run small = { .memory_bytes_max = 256 * 1024 };
     static const struct rendering rows[] = {
-        { "{{ $s := \"\" }}{{ $l := list }}{{ range 500 }}{{ $s = printf \"%s%40d\" $s . }}{{ $l = "
-          "append $l . }}{{ end }}"
-          "{{ len $s }} {{ slice $s 19997 }} {{ len $l }} {{ index $l 499 }}",
-          "20000 499 500 499", NULL },
+        { .text = "{{ $s := \"\" }}{{ $l := list }}{{ range 500 }}"
+                  "{{ $s = printf \"%s%40d\" $s . }}{{ $l = append $l . }}{{ end }}"
+                  "{{ len $s }} {{ slice $s 19997 }} {{ len $l }} {{ index $l 499 }}",
+          .want = "20000 499 500 499" },
         /* Values that share a prefix in memory remain unchanged. */
-        { "{{ $s := printf \"%2000d\" 1 }}{{ $a := print $s \"a\" }}{{ $b := print $a \"b\" }}{{ "
-          "$c := print $a \"c\" }}"
-          "{{ range list $s $a $b $c (print $s) }}{{ trimSpace . }} {{ end }}",
-          "1 1a 1ab 1ac 1 ", NULL },
-        { "{{ range 500 }}{{ $s := printf \"%-2000d\" . }}{{ end }}", NULL, "too much memory" },
+        { .text = "{{ $s := printf \"%2000d\" 1 }}{{ $a := print $s \"a\" }}"
+                  "{{ $b := print $a \"b\" }}{{ $c := print $a \"c\" }}"
+                  "{{ range list $s $a $b $c (print $s) }}{{ trimSpace . }} {{ end }}",
+          .want = "1 1a 1ab 1ac 1 " },
+        { .text = "{{ range 500 }}{{ $s := printf \"%-2000d\" . }}{{ end }}",
+          .error = "too much memory" },
     };
     CHECK_TEXTS(rows, &small);
 }
@@ -195,23 +208,25 @@ static void template_times_and_durations_compare_round_and_count(void **state)
     (void)state;
 #define T "{{ $t := mustToDate \"2006-01-02T15:04:05Z07:00\" \"2024-02-29T23:10:35.75+02:00\" }}"
     static const struct rendering rows[] = {
-        { T "{{ $t.UnixMilli }} {{ $t.UnixMicro }} {{ $t.UnixNano }} {{ $t.YearDay }} {{ $t.Second "
-            "}} {{ $t.Nanosecond }} {{ $t.IsDST }}",
-          "1709241035750 1709241035750000 1709241035750000000 60 35 750000000 false", NULL },
-        { T "{{ $u := $t.Add 1 }}{{ $t.Before $u }} {{ $t.After $u }} {{ $t.Before $t }} {{ "
-            "$t.Equal $t.UTC }} {{ $t.Compare $u }} {{ $u.Compare $t }}",
-          "true false false true -1 1", NULL },
-        { T "{{ $t.Truncate 60000000000 }}, {{ $t.Round 60000000000 }}, {{ $t.Truncate "
-            "25200000000000 }}, {{ ($t.Round 0).Equal $t }}",
-          "2024-02-29 23:10:00 +0200 +0200, 2024-02-29 23:11:00 +0200 +0200, 2024-02-29 21:00:00 "
-          "+0200 +0200, true",
-          NULL },
-        { T "{{ $d := $t.Sub ($t.Add 90500000000) }}{{ $d.Minutes }} {{ $d.Seconds }} {{ "
-            "$d.Milliseconds }} {{ $d.Microseconds }} {{ $d.Nanoseconds }}"
-            " {{ $d.Abs }} {{ $d.Truncate 1000000000 }} {{ $d.Round 1000000000 }} {{ $d.Abs.Round "
-            "60000000000 }}",
-          "-1.5083333333333333 -90.5 -90500 -90500000 -90500000000 1m30.5s -1m30s -1m31s 2m0s",
-          NULL },
+        { .text = T
+          "{{ $t.UnixMilli }} {{ $t.UnixMicro }} {{ $t.UnixNano }} {{ $t.YearDay }} {{ $t.Second "
+          "}} {{ $t.Nanosecond }} {{ $t.IsDST }}",
+          .want = "1709241035750 1709241035750000 1709241035750000000 60 35 750000000 false" },
+        { .text = T "{{ $u := $t.Add 1 }}{{ $t.Before $u }} {{ $t.After $u }} {{ $t.Before $t }} "
+                    "{{ $t.Equal $t.UTC }} {{ $t.Compare $u }} {{ $u.Compare $t }}",
+          .want = "true false false true -1 1" },
+        { .text = T "{{ $t.Truncate 60000000000 }}, {{ $t.Round 60000000000 }}, "
+                    "{{ $t.Truncate 25200000000000 }}, {{ ($t.Round 0).Equal $t }}",
+          .want = "2024-02-29 23:10:00 +0200 +0200, 2024-02-29 23:11:00 +0200 +0200, 2024-02-29 "
+                  "21:00:00 "
+                  "+0200 +0200, true" },
+        { .text = T
+          "{{ $d := $t.Sub ($t.Add 90500000000) }}{{ $d.Minutes }} {{ $d.Seconds }} {{ "
+          "$d.Milliseconds }} {{ $d.Microseconds }} {{ $d.Nanoseconds }}"
+          " {{ $d.Abs }} {{ $d.Truncate 1000000000 }} {{ $d.Round 1000000000 }} {{ $d.Abs.Round "
+          "60000000000 }}",
+          .want = "-1.5083333333333333 -90.5 -90500 -90500000 -90500000000 1m30.5s -1m30s -1m31s "
+                  "2m0s" },
     };
 #undef T
     CHECK_TEXTS(rows, &run);
@@ -222,10 +237,10 @@ static void template_without_callbacks_has_no_queries_and_uses_utc(void **state)
     (void)state;
     static const struct template_run bare;
     static const struct rendering no_query = {
-        "{{ query \"x\" }}", NULL, "error calling query: queries are not possible here"
+        .text = "{{ query \"x\" }}", .error = "error calling query: queries are not possible here"
     };
-    static const struct rendering local = { "{{ tz \"Local\" now }}",
-                                            "1970-01-01 00:00:00 +0000 UTC", NULL };
+    static const struct rendering local = { .text = "{{ tz \"Local\" now }}",
+                                            .want = "1970-01-01 00:00:00 +0000 UTC" };
     check_rendering(TEMPLATE_PROMETHEUS, false, &bare, &no_query);
     check_rendering(TEMPLATE_ALERTMANAGER, false, &bare, &local);
 }
@@ -234,10 +249,10 @@ static void overflowing_template_duration_is_rejected(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ toDuration 9223372036.854775808 }}", NULL,
-          "cannot be represented as a nanoseconds duration since it overflows int64" },
-        { "{{ toDuration \"NaN\" }}", NULL, "value is NaN or Inf" },
-        { "{{ humanizeDuration 1e19 }}", "106751991167300d 15h 30m 7s", NULL },
+        { .text = "{{ toDuration 9223372036.854775808 }}",
+          .error = "cannot be represented as a nanoseconds duration since it overflows int64" },
+        { .text = "{{ toDuration \"NaN\" }}", .error = "value is NaN or Inf" },
+        { .text = "{{ humanizeDuration 1e19 }}", .want = "106751991167300d 15h 30m 7s" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);

@@ -19,29 +19,30 @@ static void html_template_values_are_escaped_by_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "<p>{{ \"<b>&'\\\"+\" }}</p>", "<p>&lt;b&gt;&amp;&#39;&#34;&#43;</p>", NULL },
-        { "<p title={{ \"a b\" }} id={{ \"\" }}>", "<p title=a&#32;b id=ZgotmplZ>", NULL },
-        { "<a href=\"{{ \"javascript:x\" }}\">", "<a href=\"#ZgotmplZ\">", NULL },
-        { "<a href=\"/x?q={{ \"a b&c\" }}\">", "<a href=\"/x?q=a%20b%26c\">", NULL },
-        { "<a href=\"{{ \"http://h/a b?c=d&e\" }}\">", "<a href=\"http://h/a%20b?c=d&amp;e\">",
-          NULL },
-        { "<a onclick=\"f({{ \"a\" }})\">", "<a onclick=\"f(&#34;a&#34;)\">", NULL },
-        { "<script>x = {{ 3 }}; y = \"{{ \"</script>\" }}\"</script>",
-          "<script>x =  3 ; y = \"\\u003c\\/script\\u003e\"</script>", NULL },
-        { "<script>x = `${ {{ 1 }} }{{ \"$\" }}`</script>",
-          "<script>x = `${  1  }\\u0024`</script>", NULL },
-        { "<script>/a{{ \"\" }}/</script>", "<script>/a(?:)/</script>", NULL },
-        { "<style>a { b: {{ \"expression(1)\" }} }</style>", "<style>a { b: ZgotmplZ }</style>",
-          NULL },
-        { "<p style=\"background: url('{{ \"javascript:x\" }}')\">",
-          "<p style=\"background: url('#ZgotmplZ')\">", NULL },
-        { "<img srcset=\"{{ \"/a.png 2x, javascript:x\" }}\">",
-          "<img srcset=\"/a.png 2x,#ZgotmplZ\">", NULL },
-        { "<{{ \"p\" }} {{ \"onclick\" }}=x>", "&lt;p onclick=x>", NULL },
-        { "<p {{ \"onclick\" }}=\"x\">", "<p ZgotmplZ=\"x\">", NULL },
-        { "<textarea>{{ \"</textarea>\" }}</textarea>", "<textarea>&lt;/textarea&gt;</textarea>",
-          NULL },
-        { "{{ print nil }}|{{ .x }}|", "&lt;nil&gt;||", NULL },
+        { .text = "<p>{{ \"<b>&'\\\"+\" }}</p>", .want = "<p>&lt;b&gt;&amp;&#39;&#34;&#43;</p>" },
+        { .text = "<p title={{ \"a b\" }} id={{ \"\" }}>",
+          .want = "<p title=a&#32;b id=ZgotmplZ>" },
+        { .text = "<a href=\"{{ \"javascript:x\" }}\">", .want = "<a href=\"#ZgotmplZ\">" },
+        { .text = "<a href=\"/x?q={{ \"a b&c\" }}\">", .want = "<a href=\"/x?q=a%20b%26c\">" },
+        { .text = "<a href=\"{{ \"http://h/a b?c=d&e\" }}\">",
+          .want = "<a href=\"http://h/a%20b?c=d&amp;e\">" },
+        { .text = "<a onclick=\"f({{ \"a\" }})\">", .want = "<a onclick=\"f(&#34;a&#34;)\">" },
+        { .text = "<script>x = {{ 3 }}; y = \"{{ \"</script>\" }}\"</script>",
+          .want = "<script>x =  3 ; y = \"\\u003c\\/script\\u003e\"</script>" },
+        { .text = "<script>x = `${ {{ 1 }} }{{ \"$\" }}`</script>",
+          .want = "<script>x = `${  1  }\\u0024`</script>" },
+        { .text = "<script>/a{{ \"\" }}/</script>", .want = "<script>/a(?:)/</script>" },
+        { .text = "<style>a { b: {{ \"expression(1)\" }} }</style>",
+          .want = "<style>a { b: ZgotmplZ }</style>" },
+        { .text = "<p style=\"background: url('{{ \"javascript:x\" }}')\">",
+          .want = "<p style=\"background: url('#ZgotmplZ')\">" },
+        { .text = "<img srcset=\"{{ \"/a.png 2x, javascript:x\" }}\">",
+          .want = "<img srcset=\"/a.png 2x,#ZgotmplZ\">" },
+        { .text = "<{{ \"p\" }} {{ \"onclick\" }}=x>", .want = "&lt;p onclick=x>" },
+        { .text = "<p {{ \"onclick\" }}=\"x\">", .want = "<p ZgotmplZ=\"x\">" },
+        { .text = "<textarea>{{ \"</textarea>\" }}</textarea>",
+          .want = "<textarea>&lt;/textarea&gt;</textarea>" },
+        { .text = "{{ print nil }}|{{ .x }}|", .want = "&lt;nil&gt;||" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -50,10 +51,10 @@ static void html_template_trusts_safe_strings_in_matching_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ \"<b>\" | safeHtml }}<p title=\"{{ \"<b>x</b>&amp;\" | safeHtml }}\">",
-          "<b><p title=\"x&amp;\">", NULL },
-        { "<a href=\"{{ \"javascript:x\" | safeUrl }}\">{{ \"<\" | safeUrl }}",
-          "<a href=\"javascript:x\">&lt;", NULL },
+        { .text = "{{ \"<b>\" | safeHtml }}<p title=\"{{ \"<b>x</b>&amp;\" | safeHtml }}\">",
+          .want = "<b><p title=\"x&amp;\">" },
+        { .text = "<a href=\"{{ \"javascript:x\" | safeUrl }}\">{{ \"<\" | safeUrl }}",
+          .want = "<a href=\"javascript:x\">&lt;" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -62,9 +63,9 @@ static void html_template_literal_text_is_cleaned(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "a<!-- c {{ 1 }} -->b a < b", "ab a &lt; b", NULL },
-        { "<style>/* c */a</style><script>/* c\n */x // d\n</script>",
-          "<style> a</style><script>\nx \n</script>", NULL },
+        { .text = "a<!-- c {{ 1 }} -->b a < b", .want = "ab a &lt; b" },
+        { .text = "<style>/* c */a</style><script>/* c\n */x // d\n</script>",
+          .want = "<style> a</style><script>\nx \n</script>" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -73,11 +74,11 @@ static void malformed_html_template_fails_without_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "x{{ 1 }}<a href=\"", NULL, "ends in a non-text context" },
-        { "{{ define `t` }}{{ if 0 }}<a{{ end }}{{ end }}x{{ template `t` }}", NULL,
-          "different contexts" },
-        { "x{{ 1 }}<a b\"c>", NULL, "unexpected character in an HTML tag" },
-        { "x<script>/[{{ 1 }}]/</script>", NULL, "cannot be escaped" },
+        { .text = "x{{ 1 }}<a href=\"", .error = "ends in a non-text context" },
+        { .text = "{{ define `t` }}{{ if 0 }}<a{{ end }}{{ end }}x{{ template `t` }}",
+          .error = "different contexts" },
+        { .text = "x{{ 1 }}<a b\"c>", .error = "unexpected character in an HTML tag" },
+        { .text = "x<script>/[{{ 1 }}]/</script>", .error = "cannot be escaped" },
     };
     check(rows, ARRAY_LEN(rows));
 
@@ -90,6 +91,7 @@ static void malformed_html_template_fails_without_output(void **state)
             template_render_html(renderer, &run, str_c(rows[i].text), &out, &(struct err){ 0 }));
         assert_string_equal(out.p, "before");
     }
+
     buf_deinit(&out);
     template_renderer_free(renderer);
     template_set_release(set);
@@ -99,13 +101,12 @@ static void html_template_is_escaped_for_each_calling_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ define \"t\" }}{{ . }}{{ end }}{{ template \"t\" \"<\" }}<a href=\"/?{{ template "
-          "\"t\" \"<\" }}\">"
-          "<script>{{ template \"t\" \"<\" }}</script>",
-          "&lt;<a href=\"/?%3c\"><script>\"\\u003c\"</script>", NULL },
-        { "{{ define \"r\" }}{{ if . }}<b>{{ template \"r\" false }}</b>{{ end }}{{ end }}{{ "
-          "template \"r\" true }}",
-          "<b></b>", NULL },
+        { .text = "{{ define \"t\" }}{{ . }}{{ end }}{{ template \"t\" \"<\" }}<a href=\"/?"
+                  "{{ template \"t\" \"<\" }}\"><script>{{ template \"t\" \"<\" }}</script>",
+          .want = "&lt;<a href=\"/?%3c\"><script>\"\\u003c\"</script>" },
+        { .text = "{{ define \"r\" }}{{ if . }}<b>{{ template \"r\" false }}</b>{{ end }}"
+                  "{{ end }}{{ template \"r\" true }}",
+          .want = "<b></b>" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -114,8 +115,8 @@ static void html_template_does_not_escape_twice_after_an_escaper(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ \"<\" | html }}{{ html \"<\" 1 }}", "&lt;&lt;1", NULL },
-        { "<a href=\"/?{{ \"a b\" | urlquery }}\">", "<a href=\"/?a&#43;b\">", NULL },
+        { .text = "{{ \"<\" | html }}{{ html \"<\" 1 }}", .want = "&lt;&lt;1" },
+        { .text = "<a href=\"/?{{ \"a b\" | urlquery }}\">", .want = "<a href=\"/?a&#43;b\">" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -124,14 +125,13 @@ static void html_template_repeated_text_is_edited_for_each_context(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "{{ define `t` }}<!--a-->{{ end }}{{ range 2 }}{{ template `t` }}<b c='{{ template `t` "
-          "}}'>"
-          "<title>{{ template `t` }}</title>{{ end }}",
-          "<b c='<!--a-->'><title>&lt;!--a--></title><b c='<!--a-->'><title>&lt;!--a--></title>",
-          NULL },
+        { .text = "{{ define `t` }}<!--a-->{{ end }}{{ range 2 }}{{ template `t` }}<b c='"
+                  "{{ template `t` }}'><title>{{ template `t` }}</title>{{ end }}",
+          .want = "<b c='<!--a-->'><title>&lt;!--a--></title><b "
+                  "c='<!--a-->'><title>&lt;!--a--></title>" },
         /* The text "=" follows more different names than the cache keeps. */
-        { "<b{{ range 12 }} {{ if eq . 11 }}on{{ end }}x{{ . }}={{ `a` }}{{ end }}>",
-          "<b x0=a x1=a x2=a x3=a x4=a x5=a x6=a x7=a x8=a x9=a x10=a onx11=&#34;a&#34;>", NULL },
+        { .text = "<b{{ range 12 }} {{ if eq . 11 }}on{{ end }}x{{ . }}={{ `a` }}{{ end }}>",
+          .want = "<b x0=a x1=a x2=a x3=a x4=a x5=a x6=a x7=a x8=a x9=a x10=a onx11=&#34;a&#34;>" },
     };
     check(rows, ARRAY_LEN(rows));
 }
@@ -141,11 +141,11 @@ static void html_text_without_output_counts_toward_step_limit(void **state)
     (void)state;
     struct buf text = { 0 };
     buf_printf(&text, "{{ range 10000 }}<!--%0100000d-->{{ end }}", 0);
-    check(&(struct rendering){ text.p, NULL, "the template takes too many steps" }, 1);
+    check(&(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
     buf_reset(&text);
     buf_printf(&text, "{{ $l := list `a:%0100000d` }}{{ range 10000 }}<a href='{{ $l }}'>{{ end }}",
                0);
-    check(&(struct rendering){ text.p, NULL, "the template takes too many steps" }, 1);
+    check(&(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
     buf_deinit(&text);
 }
 

@@ -30,10 +30,10 @@ static void pair_count(const void *self, struct tval *out)
     *out = tval_int(((const struct pair *)self)->count);
 }
 
-static bool pair_scale(struct tval_call *c, const struct tval *self, const struct tval *args,
+static bool pair_scale(struct tval_call *call, const struct tval *self, const struct tval *args,
                        size_t args_count, struct tval *out, struct err *err)
 {
-    (void)c, (void)args_count;
+    (void)call, (void)args_count;
     *out = tval_float((double)((const struct pair *)self->v.ref.p)->count * args[0].v.f);
     return args[1].v.b || err_set(err, ERR_INVALID, "not now");
 }
@@ -49,11 +49,16 @@ static void level_string(const struct tval *self, struct buf *out)
 }
 
 static const struct tval_field pair_fields[] = {
-    { STR_INIT("Name"), STR_INIT("name"), pair_name, TVAL_TEXT(struct pair, name) },
-    { STR_INIT("Hidden"), STR_INIT(""), pair_count, 0 },
-    { STR_INIT("Count"), STR_INIT("count"), pair_count, 0 },
+    { .name = STR_INIT("Name"),
+      .json = STR_INIT("name"),
+      .get = pair_name,
+      .text = TVAL_TEXT(struct pair, name) },
+    { .name = STR_INIT("Hidden"), .json = STR_INIT(""), .get = pair_count, .text = 0 },
+    { .name = STR_INIT("Count"), .json = STR_INIT("count"), .get = pair_count, .text = 0 },
 };
-static const struct tval_field box_fields[] = { { STR_INIT("V"), STR_INIT("V"), box_value, 0 } };
+static const struct tval_field box_fields[] = {
+    { .name = STR_INIT("V"), .json = STR_INIT("V"), .get = box_value, .text = 0 }
+};
 static const struct tval_method pair_methods[] = { { STR_INIT("Scale"), "fb", pair_scale } };
 #define PAIR                                                                                       \
     .kind = TVAL_STRUCT, .fields = pair_fields, .fields_count = 3, .methods = pair_methods,        \
@@ -75,6 +80,7 @@ static struct tval data(void)
     };
     static struct tval boxed[5];
     static char ascii[128];
+
     for (size_t i = 0; i < sizeof ascii; i++)
         ascii[i] = (char)i;
     boxed[0] = tval_labels((struct labels){ two, 2 });
@@ -127,15 +133,15 @@ static struct zone *find_zone(void *arg, struct str name)
 
 /* Returns one sample per letter of the query, with the letter as label k and its position as the
  * value. */
-static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out,
+static bool query(void *arg, struct tval_call *call, struct str expr, struct tval *out,
                   struct err *err)
 {
-    struct template_sample *v = arena_alloc_array(c->arena, expr.n, sizeof *v);
+    struct template_sample *v = arena_alloc_array(call->arena, expr.n, sizeof *v);
     (void)arg;
     for (size_t i = 0; i < expr.n; i++) {
-        struct label *l = ARENA_NEW(c->arena, struct label);
-        *l = (struct label){ STR("k"), str_sub(expr, i, 1) };
-        v[i] = (struct template_sample){ { l, 1 }, tval_float((double)i) };
+        struct label *label = ARENA_NEW(call->arena, struct label);
+        *label = (struct label){ STR("k"), str_sub(expr, i, 1) };
+        v[i] = (struct template_sample){ { label, 1 }, tval_float((double)i) };
     }
     *out = tval_ref(&template_vector_class, v, expr.n);
     return !str_eq(expr, STR("?")) || err_set(err, ERR_INVALID, "no query");
@@ -152,6 +158,7 @@ static void begin(void)
                            "\0\0\16\20\0\0"
                            "CET\0"));
     }
+
     buf_c(&tzif, "\nCET-1CEST,M3.5.0,M10.5.0/3\n");
     central = zone_parse(STR("Europe/Central"), buf_view(&tzif), &(struct err){ 0 });
     buf_deinit(&tzif);
@@ -176,9 +183,9 @@ static bool render(struct template_set *in, bool html, struct str text, struct b
     const struct template_run run = { .data = data(),
                                       .now = { 1720000000, 250000000 },
                                       .hooks = &hooks };
-    struct template_renderer *r = template_renderer_new(in);
-    bool ok = (html ? template_render_html : template_render_text)(r, &run, text, out, err);
-    template_renderer_free(r);
+    struct template_renderer *renderer = template_renderer_new(in);
+    bool ok = (html ? template_render_html : template_render_text)(renderer, &run, text, out, err);
+    template_renderer_free(renderer);
     return ok;
 }
 

@@ -32,25 +32,25 @@ struct reload_fixture {
     struct err answer;
 };
 
-static bool load(void *arg, struct config **c, struct err *err)
+static bool load(void *arg, struct config **config, struct err *err)
 {
     struct reload_fixture *fixture = arg;
     const struct config_options options = { .path = STR("x.yml"), .tsdb_path_given = true };
     if (fixture->unreadable)
         return err_set(err, ERR_INVALID, "line 3: no");
-    return config_load(STR("global: {}\n"), &options, c, NULL, err);
+    return config_load(STR("global: {}\n"), &options, config, NULL, err);
 }
 
-static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
+static bool prepare(void *arg, const struct config *config, void **prepared, struct err *err)
 {
-    struct part *p = arg;
-    (void)c;
-    if (p->w->refuses == p->index)
-        return err_set(err, ERR_INVALID, "part %zu refuses", p->index);
+    struct part *part = arg;
+    (void)config;
+    if (part->w->refuses == part->index)
+        return err_set(err, ERR_INVALID, "part %zu refuses", part->index);
     int *version = MEM_NEW(int);
-    *version = p->w->version;
+    *version = part->w->version;
     *prepared = version;
-    p->prepared++;
+    part->prepared++;
     return true;
 }
 
@@ -67,38 +67,38 @@ static void commit_late(void *arg)
 
 static void commit(void *arg, void *prepared, struct reload_commit *rc)
 {
-    struct part *p = arg;
+    struct part *part = arg;
     for (size_t i = 0; i < PARTS; i++) /* No participant commits before all have prepared. */
-        assert_int_equal(p->w->parts[i].prepared - p->w->parts[i].dropped,
-                         p->prepared - p->dropped);
-    p->in_force = *(int *)prepared;
+        assert_int_equal(part->w->parts[i].prepared - part->w->parts[i].dropped,
+                         part->prepared - part->dropped);
+    part->in_force = *(int *)prepared;
     mem_free(prepared);
-    p->commit = rc;
-    p->later = (struct loop_call){ .run = commit_late, .arg = p };
-    if (p->late)
-        loop_post(p->w->loop, &p->later);
+    part->commit = rc;
+    part->later = (struct loop_call){ .run = commit_late, .arg = part };
+    if (part->late)
+        loop_post(part->w->loop, &part->later);
     else
         reload_committed(rc);
 }
 
 static void ended(void *arg, bool ok, wall_ms at)
 {
-    struct part *p = arg;
+    struct part *part = arg;
     assert_true(at > 0);
-    ok ? p->ended_ok++ : p->ended_bad++;
+    ok ? part->ended_ok++ : part->ended_bad++;
 }
 
-static void done(struct api_op *q)
+static void done(struct api_op *operation)
 {
-    struct reload_fixture *fixture = q->user;
-    q->ok ? fixture->answered_ok++ : fixture->answered_bad++;
-    fixture->answer = q->err;
+    struct reload_fixture *fixture = operation->user;
+    operation->ok ? fixture->answered_ok++ : fixture->answered_bad++;
+    fixture->answer = operation->err;
 }
 
 static void start(struct reload_fixture *fixture)
 {
     struct err err = { 0 };
-    struct config *c = NULL;
+    struct config *config = NULL;
     *fixture = (struct reload_fixture){ .loop = loop_new("main"), .refuses = PARTS, .version = 1 };
     const struct reload_options options = {
         .loop = fixture->loop, .load = load, .arg = fixture, .path = STR("x.yml")
@@ -108,22 +108,22 @@ static void start(struct reload_fixture *fixture)
         fixture->parts[i].w = fixture;
         fixture->parts[i].index = i;
         fixture->parts[i].late = i % 2 == 1;
-        const struct reload_participant p = { .arg = &fixture->parts[i],
-                                              .prepare = prepare,
-                                              .commit = commit,
-                                              .drop = drop,
-                                              .ended = ended };
-        reload_add(fixture->reload, &p);
+        const struct reload_participant participant = { .arg = &fixture->parts[i],
+                                                        .prepare = prepare,
+                                                        .commit = commit,
+                                                        .drop = drop,
+                                                        .ended = ended };
+        reload_add(fixture->reload, &participant);
     }
-    assert_true(load(fixture, &c, &err));
-    assert_true(reload_first(fixture->reload, c, &err));
+    assert_true(load(fixture, &config, &err));
+    assert_true(reload_first(fixture->reload, config, &err));
 }
 
-static void request_reload(struct reload_fixture *fixture, struct api_op *q)
+static void request_reload(struct reload_fixture *fixture, struct api_op *operation)
 {
     int before = fixture->answered_ok + fixture->answered_bad;
-    *q = (struct api_op){ .type = API_RELOAD, .done = done, .user = fixture };
-    reload_request(fixture->reload, q);
+    *operation = (struct api_op){ .type = API_RELOAD, .done = done, .user = fixture };
+    reload_request(fixture->reload, operation);
     while (fixture->answered_ok + fixture->answered_bad == before)
         loop_run_once(fixture->loop, 1000);
 }
@@ -137,14 +137,14 @@ static void end(struct reload_fixture *fixture)
 static void reload_rejected_by_any_component_changes_nothing(void **state)
 {
     struct reload_fixture fixture;
-    struct api_op q;
+    struct api_op operation;
     (void)state;
     start(&fixture);
     for (fixture.refuses = 0; fixture.refuses < PARTS; fixture.refuses++) {
         const struct config *before = reload_config(fixture.reload);
         fixture.version++;
-        request_reload(&fixture, &q);
-        assert_false(q.ok);
+        request_reload(&fixture, &operation);
+        assert_false(operation.ok);
         assert_non_null(strstr(fixture.answer.text, "refuses"));
         for (size_t i = 0; i < PARTS; i++) {
             assert_int_equal(fixture.parts[i].in_force, 1);
@@ -157,8 +157,9 @@ static void reload_rejected_by_any_component_changes_nothing(void **state)
         config_release(before);
         config_release(after);
     }
-    request_reload(&fixture, &q); /* All participants accept this reload. */
-    assert_true(q.ok);
+
+    request_reload(&fixture, &operation); /* All participants accept this reload. */
+    assert_true(operation.ok);
     for (size_t i = 0; i < PARTS; i++)
         assert_int_equal(fixture.parts[i].in_force, fixture.version);
     end(&fixture);
@@ -167,12 +168,12 @@ static void reload_rejected_by_any_component_changes_nothing(void **state)
 static void reload_of_unreadable_config_reaches_no_component(void **state)
 {
     struct reload_fixture fixture;
-    struct api_op q;
+    struct api_op operation;
     (void)state;
     start(&fixture);
     fixture.unreadable = true;
-    request_reload(&fixture, &q);
-    assert_false(q.ok);
+    request_reload(&fixture, &operation);
+    assert_false(operation.ok);
     assert_non_null(strstr(fixture.answer.text, "line 3"));
     assert_int_equal(fixture.parts[0].prepared, 1);
     end(&fixture);
@@ -189,6 +190,7 @@ static void shutdown_fails_pending_reloads_and_prevents_new_ones(void **state)
     reload_request(fixture.reload, &after);
     assert_int_equal(fixture.answered_bad, 2);
     assert_int_equal(fixture.answer.code, ERR_UNAVAILABLE);
+
     loop_run_once(fixture.loop, 0);
     assert_int_equal(fixture.parts[0].prepared, 1);
     end(&fixture);

@@ -38,10 +38,12 @@ static void api_queries_run_in_order_and_never_block_rule_queries(void **state)
     struct err err = { 0 };
     struct job jobs[4];
     struct query_watchdog *watchdog = query_watchdog_new();
+
     assert_true(query_pool_start(&(struct query_pool_options){ .watchdog = watchdog,
                                                                .concurrency = 1,
                                                                .rule_concurrency = 1 },
                                  &pool, &err));
+
     held = true;
     for (size_t i = 0; i < 4; i++) {
         jobs[i] = (struct job){
@@ -49,6 +51,7 @@ static void api_queries_run_in_order_and_never_block_rule_queries(void **state)
         };
         query_pool_submit(pool, &jobs[i].base);
     }
+
     while (ran < 1)
         sched_yield();
     held = false;
@@ -144,6 +147,7 @@ static void assert_runs_beside(void (*blocker)(struct query_job *job), struct jo
                                           .is_rule = true } };
         query_pool_submit(pool, &jobs[i].base);
     }
+
     last->base.stop = &last->stop;
     query_pool_submit(pool, &last->base);
     await_jobs(1);
