@@ -118,6 +118,13 @@ def normal(section):
     return lines[:1] + sorted(lines[1:], key=lambda x: (-int(x[0]) if x[0].isdigit() else 0, x))
 
 
+def test_label_values_of_a_directory_are_limited_to_the_selectors():
+    _, directory, _ = directories()
+    selectors = ['--match={le="0.5"}', "--match=g", "--match=h_bucket", "--match=absent"]
+    command = [TOCSINCTL, "query", "labels", "__name__", f"--storage.tsdb.path={directory}"]
+    assert subprocess.check_output(command + selectors, text=True).split() == ["g", "h_bucket"]
+
+
 def test_openmetrics_import_and_dump_round_trip():
     _, ours, _ = directories()
     text = ctl("dump-openmetrics", ours)

@@ -538,13 +538,31 @@ static bool list_values(struct ctl *ctl, const struct query_flags *flags,
                         const struct promtool_query *query, struct querier *querier,
                         struct json_writer *writer)
 {
-    (void)flags;
-    struct strs values = { 0 };
-    bool ok = querier_label_values(querier, query->expr, /*matchers=*/NULL, /*limit=*/0, &values,
-                                   &ctl->err);
-    for (size_t i = 0; ok && i < values.n; i++)
-        jw_str(writer, values.v[i]);
-    return ok;
+    struct strs all = { 0 };
+    size_t capacity = 0;
+    if (flags->selectors.n == 0 && !querier_label_values(querier, query->expr, /*matchers=*/NULL,
+                                                         /*limit=*/0, &all, &ctl->err))
+        return false;
+
+    for (size_t i = 0; i < flags->selectors.n; i++) {
+        struct matchers matchers;
+        struct strs values = { 0 };
+        if (!promql_parse_selector(ctl->arena, flags->selectors.v[i], &matchers, &ctl->err))
+            return false;
+        const bool ok =
+            querier_label_values(querier, query->expr, &matchers, /*limit=*/0, &values, &ctl->err);
+        matchers_deinit(&matchers);
+        if (!ok)
+            return false;
+        ARENA_RESERVE(ctl->arena, all.v, capacity, all.n + values.n);
+        for (size_t k = 0; k < values.n; k++)
+            all.v[all.n++] = values.v[k];
+        all.n = str_sort_unique(all.v, all.n, /*limit=*/0);
+    }
+
+    for (size_t i = 0; i < all.n; i++)
+        jw_str(writer, all.v[i]);
+    return true;
 }
 
 static bool list_directory(struct ctl *ctl, const struct query_flags *flags,
