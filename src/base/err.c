@@ -43,8 +43,11 @@ bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap)
     char text[ERR_TEXT_MAX]; /* Format into a copy, because an argument may point into *err. */
     format(text, sizeof text, fmt, ap);
     err->code = code;
+    err->cause = ERR_CAUSE_NONE;
     err->line = 0;
     err->column = 0;
+    err->position_bytes = 0;
+    err->hint = NULL;
     memcpy(err->text, text, strlen(text) + 1);
     return false;
 }
@@ -77,6 +80,7 @@ static void prepend_context(struct err *err, const char *context)
     if (n >= (int)sizeof text)
         trim_partial_rune(text, sizeof text - 1);
     memcpy(err->text, text, strlen(text) + 1);
+    err->position_bytes = 0;
 }
 
 bool err_copy(struct err *err, const struct err *from)
@@ -93,6 +97,38 @@ bool err_wrap(struct err *err, const char *fmt, ...)
     format(context, sizeof context, fmt, ap);
     va_end(ap);
     prepend_context(err, context);
+    return false;
+}
+
+bool err_wrap_position(struct err *err, const char *fmt, ...)
+{
+    char position[ERR_TEXT_MAX];
+    va_list ap;
+    va_start(ap, fmt);
+    format(position, sizeof position, fmt, ap);
+    va_end(ap);
+    prepend_context(err, position);
+    err->position_bytes = strlen(position);
+    return false;
+}
+
+bool err_wrap_line(struct err *err, uint32_t line)
+{
+    if (line == 0)
+        return false;
+    err->line = line;
+    return err_wrap_position(err, "line %u", line);
+}
+
+bool err_add_cause(struct err *err, enum err_cause cause)
+{
+    err->cause = cause;
+    return false;
+}
+
+bool err_add_hint(struct err *err, const char *hint)
+{
+    err->hint = hint;
     return false;
 }
 
@@ -131,6 +167,11 @@ bool err_errno(struct err *err, int errnum, const char *fmt, ...)
     else
         err_set(err, errno_code(errnum), "errno %d", errnum);
 
+    if (errnum == ECONNREFUSED)
+        err->cause = ERR_CAUSE_REFUSED;
+    else if (errnum == ECONNRESET || errnum == EPIPE)
+        err->cause = ERR_CAUSE_CLOSED;
+
     if (context[0])
         prepend_context(err, context);
     return false;
@@ -139,4 +180,14 @@ bool err_errno(struct err *err, int errnum, const char *fmt, ...)
 struct str err_text(const struct err *err)
 {
     return str_c(err->text);
+}
+
+struct str err_position(const struct err *err)
+{
+    return str_sub(err_text(err), 0, err->position_bytes);
+}
+
+struct str err_without_position(const struct err *err)
+{
+    return str_from(err_text(err), err->position_bytes ? err->position_bytes + strlen(": ") : 0);
 }

@@ -7,7 +7,8 @@
  * returns it, never both.
  *
  * Messages are in lower case, have no final period and quote the offending value. Messages that
- * clients can see use upstream's wording.
+ * clients can see use upstream's wording. Code that reacts to an error reads its fields, and does
+ * not search its text.
  *
  * All functions that set an error return false, which allows `return err_set(...)`. They may be
  * called on any thread. */
@@ -32,15 +33,37 @@ enum err_code {
     ERR_CANCELLED,
 };
 
+/* Distinguishes errors that have the same code. Most have no cause. Add a value only if a caller
+ * tests for it. */
+enum err_cause {
+    ERR_CAUSE_NONE = 0,
+
+    ERR_CAUSE_SYNTAX,     /* A text was rejected before it was evaluated. */
+    ERR_CAUSE_CALL,       /* A function that the text calls has failed. */
+    ERR_CAUSE_COMPARISON, /* The text compares operands that cannot be compared. */
+    ERR_CAUSE_TRUNCATED,  /* The input ends too early. */
+
+    ERR_CAUSE_REFUSED, /* The peer refused the connection. */
+    ERR_CAUSE_CLOSED,  /* The peer closed or reset the connection. */
+    ERR_CAUSE_NOT_HTTP,
+    ERR_CAUSE_NOT_TLS,
+    ERR_CAUSE_UNKNOWN_CA,
+    ERR_CAUSE_BAD_CERTIFICATE, /* A certificate was rejected for any other reason. */
+};
+
 #define ERR_TEXT_MAX 1024
 
 struct err {
     enum err_code code;
+    enum err_cause cause;
     uint32_t line, column; /* Position in the input, starting at 1, or 0 if unknown. */
+    size_t position_bytes; /* The length of the position at the start of text, or 0. */
+    const char *hint;      /* A static sentence that says how to correct the error, or NULL. */
     char text[ERR_TEXT_MAX];
 };
 
-/* Set the code and the message, which is truncated to fit. Arguments may point into *err. */
+/* Set the code and the message, which is truncated to fit, and clear the other fields. Arguments
+ * may point into *err. */
 bool err_set(struct err *err, enum err_code code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap) PRINTF_LIKE(3, 0);
 
@@ -48,18 +71,35 @@ bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap) 
 bool err_set_at(struct err *err, enum err_code code, uint32_t line, uint32_t column,
                 const char *fmt, ...) PRINTF_LIKE(5, 6);
 
-/* Prepends the formatted text and ": " to the existing message. */
+/* Prepends the formatted text and ": " to the existing message. The cause and the hint remain. */
 bool err_wrap(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Like err_wrap(), for a text that states a position in the input, such as "file:3:7". Until
+ * further context is added, err_position() and err_without_position() return the two parts. */
+bool err_wrap_position(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Sets err->line and prepends the position "line 3". Does nothing if line is 0. */
+bool err_wrap_line(struct err *err, uint32_t line);
+
+/* Add a cause or a hint to an error that is already set. */
+bool err_add_cause(struct err *err, enum err_cause cause);
+bool err_add_hint(struct err *err, const char *hint);
 
 /* Copies *from to *err. */
 bool err_copy(struct err *err, const struct err *from);
 
 /* Sets the message to "<formatted text>: <description of errnum>", worded as in Go. ENOENT maps to
  * ERR_NOT_FOUND, EEXIST to ERR_CONFLICT, ETIMEDOUT to ERR_TIMEOUT and ECANCELED to ERR_CANCELLED.
- * ENOSPC, EDQUOT and EFBIG map to ERR_LIMIT, and all others to ERR_IO. */
+ * ENOSPC, EDQUOT and EFBIG map to ERR_LIMIT, and all others to ERR_IO. A refused or closed
+ * connection also sets the cause. */
 bool err_errno(struct err *err, int errnum, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* Returns the message. The slice points into *err. */
 struct str err_text(const struct err *err);
+
+/* Return the position at the start of the message, which may be empty, and the text that follows
+ * it. The slices point into *err. */
+struct str err_position(const struct err *err);
+struct str err_without_position(const struct err *err);
 
 #endif

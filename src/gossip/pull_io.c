@@ -47,15 +47,22 @@ static void pull_free(struct pull *pull)
     mem_free(pull);
 }
 
-static void fail_pull(struct pull *pull, const char *reason)
+/* Reports the failure with the address of the peer, and frees the pull. */
+static void fail_pull_with_cause(struct pull *pull, const char *reason, enum err_cause cause)
 {
     struct buf address = { 0 };
     struct err err = { 0 };
     addr_write(&address, &pull->address);
     err_set(&err, ERR_UNAVAILABLE, "peer %.*s: %s", STR_ARG(buf_view(&address)), reason);
+    err_add_cause(&err, cause);
     buf_deinit(&address);
     pull->puller->options.done(pull->puller->options.arg, /*pulled=*/NULL, &err);
     pull_free(pull);
+}
+
+static void fail_pull(struct pull *pull, const char *reason)
+{
+    fail_pull_with_cause(pull, reason, ERR_CAUSE_NONE);
 }
 
 static void finish_pull(struct pull *pull)
@@ -124,7 +131,7 @@ static void on_closed(void *arg, const struct err *why)
     else if (why->code == ERR_TIMEOUT)
         fail_pull(arg, "timed out; check that this is the gossip port and that it is reachable");
     else
-        fail_pull(arg, why->text);
+        fail_pull_with_cause(arg, why->text, why->cause);
 }
 
 static mono_ms next_deadline(const struct gossip_puller *puller)

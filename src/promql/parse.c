@@ -31,11 +31,12 @@ void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...)
 
     uint32_t line, column;
     promql_position(p->expr->text, at, &line, &column);
-    if (p->expr->text.n == 0)
+    if (p->expr->text.n == 0) {
         err_set(p->err, ERR_INVALID, "unknown position: parse error: %s", message);
-    else
-        err_set_at(p->err, ERR_INVALID, line, column, "%u:%u: parse error: %s", line, column,
-                   message);
+    } else {
+        err_set_at(p->err, ERR_INVALID, line, column, "parse error: %s", message);
+        err_wrap_position(p->err, "%u:%u", line, column);
+    }
     return NULL;
 }
 

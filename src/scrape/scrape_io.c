@@ -585,7 +585,7 @@ static bool gzip_error(struct scrape *scrape, struct str body, const struct err 
 {
     static const char magic[2] = { '\x1f', '\x8b' };
     bool is_gzip = body.n >= sizeof magic && memcmp(body.p, magic, sizeof magic) == 0;
-    if (body.n < GZIP_HEADER_BYTES || (is_gzip && str_ends(err_text(err), STR("unexpected EOF"))))
+    if (body.n < GZIP_HEADER_BYTES || (is_gzip && err->cause == ERR_CAUSE_TRUNCATED))
         return err_set(&scrape->run.err, ERR_INVALID, body.n ? "unexpected EOF" : "EOF");
     return err_set(&scrape->run.err, ERR_INVALID, "%s",
                    is_gzip ? err->text : "gzip: invalid header");

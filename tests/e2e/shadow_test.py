@@ -137,6 +137,7 @@ def test_report_shows_matches_and_differences():
     production.kill()
     changed.restart()
     wait_for("the gap", lambda: "refused" in report(changed)["gaps"][-1]["reason"], 30, 0.1)
+    assert "check that production listens for gossip" in report(changed)["gaps"][-1]["reason"]
     assert before in findings(changed, "missing")
 
 

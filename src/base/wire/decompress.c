@@ -127,9 +127,8 @@ static const char *isal_fault(int rc)
 {
     switch (rc) {
     case ISAL_DECOMP_OK:
+    case ISAL_END_INPUT: /* check_step() reports the lack of progress. */
         return NULL;
-    case ISAL_END_INPUT:
-        return "unexpected EOF";
     case ISAL_INVALID_WRAPPER:
     case ISAL_UNSUPPORTED_METHOD:
         return "incorrect header check";
@@ -151,7 +150,8 @@ static struct step isal_header(struct inflate_state *stream, struct str in)
     stream->avail_in = (uint32_t)in.n;
     const int rc = in.n ? isal_read_gzip_header(stream, &header) : ISAL_END_INPUT;
     stream->crc_flag = ISAL_GZIP_NO_HDR_VER;
-    return (struct step){ .read = in.n - stream->avail_in, .fault = isal_fault(rc) };
+    return (struct step){ .read = rc == ISAL_DECOMP_OK ? in.n - stream->avail_in : 0,
+                          .fault = isal_fault(rc) };
 }
 
 static struct step isal_step(struct decompressor *decompressor, char *out, size_t room)
@@ -159,7 +159,7 @@ static struct step isal_step(struct decompressor *decompressor, char *out, size_
     struct inflate_state *stream = decompressor->isal;
     const struct step header =
         decompressor->in_member ? (struct step){ 0 } : isal_header(stream, decompressor->rest);
-    if (header.fault)
+    if (!decompressor->in_member && header.read == 0) /* The header is invalid or incomplete. */
         return header;
 
     const struct str in = str_sub(str_from(decompressor->rest, header.read), 0, ISAL_INPUT_BYTES);
@@ -205,8 +205,10 @@ static bool check_step(const struct decompressor *decompressor, const struct ste
                        name, decompressor->limit_bytes);
     if (step->fault)
         return err_set(err, ERR_INVALID, "%s: %s", name, step->fault);
-    return step->ended || step->read + step->written > 0 ||
-           err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
+    if (step->ended || step->read + step->written > 0)
+        return true;
+    err_set(err, ERR_INVALID, "%s: unexpected EOF", name);
+    return err_add_cause(err, ERR_CAUSE_TRUNCATED);
 }
 
 enum decompress_state decompressor_step(struct decompressor *decompressor, size_t slice_bytes,

@@ -212,7 +212,7 @@ static void record_failure(struct shadow_thread *shadow, const struct err *cause
     /* A single Alertmanager often runs without gossip, which the error alone does not suggest. */
     struct err explained = *cause;
     const struct err *err = &explained;
-    if (str_contains(err_text(cause), STR("connection refused")))
+    if (cause->cause == ERR_CAUSE_REFUSED)
         err_set(&explained, cause->code,
                 "%s; check that production listens for gossip, which the Prometheus Operator "
                 "enables for one replica only with forceEnableClusterMode",

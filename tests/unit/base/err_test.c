@@ -111,9 +111,40 @@ static void errno_maps_to_error_code_and_prefix_is_optional(void **state)
     assert_true(copy.code == ERR_CORRUPT && copy.column == 2 && strcmp(copy.text, "x") == 0);
 }
 
+static void position_is_separate_until_context_is_added(void **state)
+{
+    (void)state;
+    struct err err;
+    err_set(&err, ERR_INVALID, "key: wrong");
+    err_wrap_position(&err, "a: b.yml:%d", 3);
+    assert_true(str_eq(err_position(&err), STR("a: b.yml:3")));
+    assert_true(str_eq(err_without_position(&err), STR("key: wrong")));
+
+    err_wrap(&err, "load");
+    assert_int_equal(err_position(&err).n, 0);
+    assert_true(str_eq(err_without_position(&err), STR("load: a: b.yml:3: key: wrong")));
+}
+
+static void cause_and_hint_last_until_the_next_error(void **state)
+{
+    (void)state;
+    struct err err;
+    err_errno(&err, ECONNREFUSED, "connect");
+    err_add_hint(&err, "Start the server.");
+    err_wrap(&err, "request");
+    assert_int_equal(err.cause, ERR_CAUSE_REFUSED);
+    assert_string_equal(err.hint, "Start the server.");
+
+    err_set(&err, ERR_INVALID, "invalid name \"connection refused\"");
+    assert_int_equal(err.cause, ERR_CAUSE_NONE);
+    assert_null(err.hint);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(position_is_separate_until_context_is_added),
+        cmocka_unit_test(cause_and_hint_last_until_the_next_error),
         cmocka_unit_test(wrapped_error_message_lists_outer_context_first),
         cmocka_unit_test(error_position_survives_wrapping_and_is_cleared_by_set),
         cmocka_unit_test(system_errors_use_go_wording),

@@ -213,9 +213,10 @@ static bool read_inputs(struct test *test)
         ok = add_input(test, line, &by_labels, &err);
     }
 
-    /* Replace the line number in "1:48: parse error: ...". */
-    if (!ok && str_starts(err_text(&err), STR("1:")))
-        add_failure(test->failures, "%zu%s", line_number, err.text + 1);
+    /* The parser saw a single line, so only the column of its position is meaningful. */
+    if (!ok && err_position(&err).n)
+        add_failure(test->failures, "%zu:%u: %.*s", line_number, err.column,
+                    STR_ARG(err_without_position(&err)));
     else if (!ok)
         add_failure(test->failures, "%zu: %s", line_number, err.text);
 

@@ -233,6 +233,7 @@ static void gzip_member_is_checked_from_header_to_trailer(void **state)
     for (size_t n = 0; n < plain.n; n++) {
         assert_false(sliced_gzip_decode(str_of(plain.p, n), 100, &out, &err));
         assert_string_equal(err.text, "gzip: unexpected EOF");
+        assert_int_equal(err.cause, ERR_CAUSE_TRUNCATED);
     }
 
     for (size_t i = plain.n - TRAILER_BYTES; i < plain.n; i++) {
