@@ -4,7 +4,6 @@
 #include "base/glob.h"
 #include "config/lint_int.h"
 #include "config/listed_targets.h"
-#include "config/template_error.h"
 #include "model/duration.h"
 #include "rules/rule_file.h"
 
@@ -23,9 +22,8 @@ static void check_rule_templates(struct arena *arena, struct config_finding find
         struct err err = { 0 };
         if (rule_template_try(templates.v[i].value, &err))
             continue;
-        const struct str error = template_error_reword(arena, err_text(&err));
-        finding.message = arena_printf(arena, "rendering %s %s fails: %.*s", noun,
-                                       bind_quote(templates.v[i].name).text, STR_ARG(error));
+        finding.message = arena_printf(arena, "rendering %s %s fails: %s", noun,
+                                       bind_quote(templates.v[i].name).text, err.text);
         options->report(options->arg, &finding);
     }
 }

@@ -104,9 +104,9 @@ static bool render_sample(struct sampler *sampler, const struct group *group, st
                                       .route_labels = labels,
                                       .external_url = value };
 
-    const struct template_run run = { .data = render_data_value(&data),
-                                      .now = now,
-                                      .hooks = &sampler->hooks };
+    const struct template_run run = {
+        .data = render_data_value(&data), .now = now, .hooks = &sampler->hooks, .plain_errors = true
+    };
     const struct str text = sampler->template->text;
     struct buf out = { 0 };
     const bool ok = sampler->template->is_html
@@ -120,8 +120,8 @@ static bool render_sample(struct sampler *sampler, const struct group *group, st
 static bool check_value(struct sampler *sampler, const struct group *group, struct str value,
                         struct err *err)
 {
-    return render_sample(sampler, group, value, err) ||
-           str_contains(err_text(err), STR(">: error calling "));
+    return render_sample(sampler, group, value, err) || err->cause == ERR_CAUSE_CALL ||
+           err->cause == ERR_CAUSE_COMPARISON;
 }
 
 static bool check_literals(struct sampler *sampler, const struct group *group, struct err *err)

@@ -7,7 +7,6 @@
 #include "config/lint_int.h"
 
 #include "config/lint_samples.h"
-#include "config/template_error.h"
 #include "config/template_files.h"
 #include "dispatch/notify/default_templates.h"
 #include "dispatch/notify/render_data.h"
@@ -178,15 +177,13 @@ static struct result *examine(struct checker *checker, struct lint_template temp
         const char *sample;
         if (!lint_samples_render(checker->renderer, &template, checker->options->zone, &sample,
                                  &err))
-            add_problem(
-                &examination,
-                (struct problem){
-                    .kind = FINDING_FAILING_TEMPLATE,
-                    .message = template_error_reword(
-                        &checker->arena, arena_printf(&checker->arena, "rendering fails for %s: %s",
-                                                      sample, err.text)),
-                    .remedy = "correct the template, and try it with tocsinctl template "
-                              "render" });
+            add_problem(&examination,
+                        (struct problem){
+                            .kind = FINDING_FAILING_TEMPLATE,
+                            .message = arena_printf(&checker->arena, "rendering fails for %s: %s",
+                                                    sample, err.text),
+                            .remedy = "correct the template, and try it with tocsinctl template "
+                                      "render" });
     }
     arena_deinit(&examination.scratch);
     return examination.result;

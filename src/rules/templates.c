@@ -58,6 +58,7 @@ static const struct tval_field histogram_fields[] = {
     { STR_INIT("Sum"), STR_INIT("Sum"), get_sum, 0 },
 };
 static const struct tval_class histogram_class = { .name = STR_INIT("*histogram.FloatHistogram"),
+                                                   .description = "a histogram",
                                                    .kind = TVAL_STRUCT,
                                                    .pointer = true,
                                                    .string = print_histogram,
@@ -79,6 +80,7 @@ static const struct tval_field data_fields[] = {
 static const struct tval_class data_class = {
     .name = STR_INIT("struct { Labels map[string]string; ExternalLabels map[string]string; "
                      "ExternalURL string; Value interface {} }"),
+    .description = "the data of a rule",
     .kind = TVAL_STRUCT,
     .fields = data_fields,
     .fields_count = ARRAY_LEN(data_fields),
@@ -207,8 +209,7 @@ static struct str render(struct rule_eval *eval, const struct alert_data *data, 
     bool failed = !ok && !rule_is_cancelled(env);
     rule_stats_record_expansion(eval->group, failed);
     if (failed) {
-        const char *phase =
-            str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
+        const char *phase = err.cause == ERR_CAUSE_SYNTAX ? "parsing" : "executing";
         err_wrap(&err, "error %s template %.*s", phase, STR_ARG(run.name));
         rule_report(eval, "Expanding alert template failed", &err, NULL);
         buf_reset(&out);
@@ -271,9 +272,7 @@ static bool query_sample(void *arg, struct tval_call *call, struct str text, str
  * comparison fails only because of its types, as in `gt $value 1`. */
 static bool depends_on_data(const struct err *err)
 {
-    const struct str text = err_text(err);
-    return err->code != ERR_INVALID || (str_contains(text, STR(": error calling ")) &&
-                                        !str_contains(text, STR(" for comparison")));
+    return err->code != ERR_INVALID || err->cause == ERR_CAUSE_CALL;
 }
 
 bool rule_template_try(struct str text, struct err *err)
@@ -292,7 +291,8 @@ bool rule_template_try(struct str text, struct err *err)
     const struct template_hooks hooks = { .arg = &sample, .query = query_sample };
     const struct template_run run = { .data = tval_ref(&data_class, &data, 0),
                                       .hooks = &hooks,
-                                      .steps_max = ALLOWANCE_STEPS };
+                                      .steps_max = ALLOWANCE_STEPS,
+                                      .plain_errors = true };
     struct template_set *functions = template_set_new(TEMPLATE_PROMETHEUS);
     struct template_renderer *renderer = template_renderer_new(functions);
     struct buf source = { 0 }, out = { 0 };

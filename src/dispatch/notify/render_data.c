@@ -40,6 +40,7 @@ static const struct tval_field pair_fields[] = {
     { STR_INIT("Value"), STR_INIT("Value"), pair_value, TVAL_TEXT(struct label, value) },
 };
 static const struct tval_class pair_class = { .name = STR_INIT("template.Pair"),
+                                              .description = "a name and value pair",
                                               .kind = TVAL_STRUCT,
                                               .fields = pair_fields,
                                               .fields_count = ARRAY_LEN(pair_fields) };
@@ -143,6 +144,7 @@ static const struct tval_method pairs_methods[] = {
     { STR_INIT("String"), "", text_method },
 };
 static const struct tval_class pairs_class = { .name = STR_INIT("template.Pairs"),
+                                               .description = "a list of name and value pairs",
                                                .kind = TVAL_LIST,
                                                .stride = sizeof(struct label),
                                                .at = pairs_at,
@@ -187,6 +189,7 @@ static const struct tval_method kv_methods[] = {
     { STR_INIT("String"), "", text_method },
 };
 static const struct tval_class kv_class = { .name = STR_INIT("template.KV"),
+                                            .description = "a set of labels",
                                             .kind = TVAL_MAP,
                                             .at = tval_labels_at,
                                             .get = tval_labels_get,
@@ -266,6 +269,7 @@ static const struct tval_field alert_fields[] = {
       TVAL_TEXT(struct render_alert, fingerprint) },
 };
 static const struct tval_class alert_class = { .name = STR_INIT("template.Alert"),
+                                               .description = "an alert",
                                                .kind = TVAL_STRUCT,
                                                .fields = alert_fields,
                                                .fields_count = ARRAY_LEN(alert_fields) };
@@ -277,6 +281,7 @@ static void alerts_at(const struct tval *self, size_t i, struct str *key, struct
 }
 
 static const struct tval_class alert_list_class = { .name = STR_INIT("[]template.Alert"),
+                                                    .description = "a list of alerts",
                                                     .kind = TVAL_LIST,
                                                     .stride = sizeof(struct render_alert *),
                                                     .at = alerts_at };
@@ -312,6 +317,7 @@ static const struct tval_method alerts_methods[] = {
     { STR_INIT("Resolved"), "", alerts_resolved },
 };
 static const struct tval_class alerts_class = { .name = STR_INIT("template.Alerts"),
+                                                .description = "a list of alerts",
                                                 .kind = TVAL_LIST,
                                                 .stride = sizeof(struct render_alert *),
                                                 .at = alerts_at,
@@ -468,6 +474,7 @@ static const struct tval_field data_fields[] = {
       TVAL_TEXT(struct render_data, external_url) },
 };
 static const struct tval_class data_class = { .name = STR_INIT("*template.Data"),
+                                              .description = "the notification",
                                               .kind = TVAL_STRUCT,
                                               .pointer = true,
                                               .fields = data_fields,
@@ -583,9 +590,11 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *are
                      &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
     struct template_hooks hooks = { .zone = zone, .route_labels = raw };
-    struct template_run run = {
-        .data = render_data_value(&data), .now = notification->now, .arena = arena, .hooks = &hooks
-    };
+    struct template_run run = { .data = render_data_value(&data),
+                                .now = notification->now,
+                                .arena = arena,
+                                .hooks = &hooks,
+                                .plain_errors = true };
 
     struct label *v = arena_alloc_array(arena, raw.n, sizeof *v);
     size_t count = 0;

@@ -104,10 +104,7 @@ static bool is_secret(const struct send_attempt *attempt, struct str text)
  * quote the source or a value that was computed from it. */
 static void hide_template_error(struct err *err)
 {
-    const struct str text = err_text(err), prefix = STR("template: ");
-    const size_t end = str_find(str_from(text, prefix.n), STR(": "));
-    const bool has_position = str_starts(text, prefix) && end != STR_NPOS;
-    const struct str position = has_position ? str_sub(text, 0, prefix.n + end) : STR("template");
+    const struct str position = err_position(err).n ? err_position(err) : STR("template");
     err_set(err, err->code, "%.*s: the secret value cannot be rendered", STR_ARG(position));
 }
 
@@ -127,7 +124,8 @@ static struct str render_template(struct send_render *render, struct str text, b
     struct template_run run = { .data = render_data_value(&data),
                                 .now = render->attempt->now,
                                 .hooks = &render->hooks,
-                                .output_bytes_max = render->bytes_left };
+                                .output_bytes_max = render->bytes_left,
+                                .plain_errors = true };
 
     for (;;) {
         render->failed = !(html ? template_render_html : template_render_text)(

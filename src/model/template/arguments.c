@@ -52,8 +52,8 @@ static bool convert_literal(struct tval *value, const struct parameter_type *typ
 
 /* Converts a value that does not have the type of its parameter. `literal` is its source text, or
  * empty if the value was computed. */
-static bool convert(struct tval *value, const struct parameter_type *type, struct str literal,
-                    struct err *err)
+static bool convert(const struct tval_call *call, struct tval *value,
+                    const struct parameter_type *type, struct str literal, struct err *err)
 {
     if (tval_is_nil(value) && type->kind == TVAL_LIST) {
         *value = tval_ref(type->class, NULL, 0);
@@ -62,21 +62,21 @@ static bool convert(struct tval *value, const struct parameter_type *type, struc
     if (literal.n > 0 && convert_literal(value, type))
         return true;
 
-    struct str wanted = tval_type_name(&(struct tval){ .kind = type->kind, .class = type->class });
+    const char *wanted =
+        tval_call_type(call, &(struct tval){ .kind = type->kind, .class = type->class });
     if (tval_is_nil(value) && literal.n > 0)
-        return tval_call_fail(err, "cannot assign nil to %.*s", STR_ARG(wanted));
+        return tval_call_fail(err, "cannot assign nil to %s", wanted);
     if (tval_is_nil(value))
-        return tval_call_fail(err, "invalid value; expected %.*s", STR_ARG(wanted));
+        return tval_call_fail(err, "invalid value; expected %s", wanted);
     if (literal.n > 0 && type->literal)
         return tval_call_fail(err, "expected %s; found %.*s", type->literal, STR_ARG(literal));
-    struct str found = tval_type_name(value);
-    return tval_call_fail(err, "wrong type for value; expected %.*s; got %.*s", STR_ARG(wanted),
-                          STR_ARG(found));
+    return tval_call_fail(err, "wrong type for value; expected %s; got %s", wanted,
+                          tval_call_type(call, value));
 }
 
-bool arguments_bind(struct str name, const char *params, const struct call_site *site,
-                    struct str source, struct tval *args, size_t count, const struct span **culprit,
-                    struct err *err)
+bool arguments_bind(const struct tval_call *call, struct str name, const char *params,
+                    const struct call_site *site, struct str source, struct tval *args,
+                    size_t count, const struct span **culprit, struct err *err)
 {
     size_t required = 0;
     while (params[required] && params[required + 1] != '*')
@@ -102,7 +102,7 @@ bool arguments_bind(struct str name, const char *params, const struct call_site 
         struct span span = argument->span;
         struct str literal =
             str_sub(source, span.start, argument->literal ? span.end - span.start : 0);
-        if (!convert(&args[i], type, literal, err)) {
+        if (!convert(call, &args[i], type, literal, err)) {
             *culprit = argument == &piped ? &site->name_span : &argument->span;
             return false;
         }

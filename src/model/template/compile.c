@@ -1022,7 +1022,7 @@ bool program_compile(struct arena *arena, unsigned flavours, struct str file, st
     } else {
         size_t column;
         uint32_t line = program_locate(program, compiler.at, &column);
-        err_wrap(err, "template: %.*s:%u", STR_ARG(file), line);
+        err_wrap_position(err, "template: %.*s:%u", STR_ARG(file), line);
         err->line = line;
     }
 

@@ -36,6 +36,36 @@ bool tval_call_fail(struct err *err, const char *fmt, ...)
     return false;
 }
 
+static const char *describe_type(const struct tval_call *call, const struct tval *value,
+                                 const char *go_prefix)
+{
+    static const char *const scalars[] = {
+        [TVAL_NONE] = "a missing value",
+        [TVAL_NIL] = "an empty value",
+        [TVAL_BOOL] = "a boolean",
+        [TVAL_INT] = "an integer",
+        [TVAL_UINT] = "a byte",
+        [TVAL_FLOAT] = "a number",
+        [TVAL_COMPLEX] = "a complex number",
+        [TVAL_STR] = "a string",
+    };
+    const struct str go_name = tval_type_name(value);
+    const char *description = value->class ? value->class->description : scalars[value->kind];
+    if (description && tval_call_run(call)->plain_errors)
+        return description;
+    return arena_printf(call->arena, "%s%.*s", go_prefix, STR_ARG(go_name)).p;
+}
+
+const char *tval_call_type(const struct tval_call *call, const struct tval *value)
+{
+    return describe_type(call, value, "");
+}
+
+const char *tval_call_type_phrase(const struct tval_call *call, const struct tval *value)
+{
+    return describe_type(call, value, "type ");
+}
+
 const struct template_run *tval_call_run(const struct tval_call *call)
 {
     return tval_call_state(call)->run;

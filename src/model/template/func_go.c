@@ -123,18 +123,21 @@ static enum relation compare_values(const struct tval *a, const struct tval *b)
 }
 
 /* Sets *out to whether one of the relations in `accepted` holds between a and b. */
-static bool test_relation(const struct tval *a, const struct tval *b, unsigned accepted,
-                          struct tval *out, struct err *err)
+static bool test_relation(const struct tval_call *call, const struct tval *a, const struct tval *b,
+                          unsigned accepted, struct tval *out, struct err *err)
 {
     enum relation relation = compare_values(a, b);
 
-    if (relation == INCOMPATIBLE)
-        return tval_call_fail(err, "incompatible types for comparison: %.*s and %.*s",
-                              STR_ARG(tval_type_name(a)), STR_ARG(tval_type_name(b)));
+    if (relation == INCOMPATIBLE) {
+        tval_call_fail(err, "incompatible types for comparison: %s and %s", tval_call_type(call, a),
+                       tval_call_type(call, b));
+        return err_add_cause(err, ERR_CAUSE_COMPARISON);
+    }
     if (relation == OPAQUE) {
         struct buf shown = { .limit_bytes = ERR_TEXT_MAX };
-        tval_format_printf(&shown, STR("%s: %[1]T"), b, 1);
-        tval_call_fail(err, "non-comparable type %.*s", STR_ARG(buf_view(&shown)));
+        tval_format_printf(&shown, STR("%s"), b, 1);
+        tval_call_fail(err, "non-comparable type %.*s: %s", STR_ARG(buf_view(&shown)),
+                       tval_call_type(call, b));
         buf_deinit(&shown);
         return false;
     }
@@ -143,54 +146,58 @@ static bool test_relation(const struct tval *a, const struct tval *b, unsigned a
     return true;
 }
 
-/* As test_relation(), for two arguments that must be numbers or strings. */
-static bool test_order(const struct tval *args, unsigned accepted, struct tval *out,
-                       struct err *err)
+/* As test_relation(call, ), for two arguments that must be numbers or strings. */
+static bool test_order(const struct tval_call *call, const struct tval *args, unsigned accepted,
+                       struct tval *out, struct err *err)
 {
     enum tval_kind kind = args[0].kind;
     bool unordered_kind = kind == args[1].kind && (kind == TVAL_BOOL || kind == TVAL_COMPLEX);
 
-    if (unordered_kind || !is_scalar(&args[0]) || !is_scalar(&args[1]))
-        return tval_call_fail(err, "invalid type for comparison");
-    return test_relation(&args[0], &args[1], accepted, out, err);
+    if (unordered_kind || !is_scalar(&args[0]) || !is_scalar(&args[1])) {
+        tval_call_fail(err, "invalid type for comparison");
+        return err_add_cause(err, ERR_CAUSE_COMPARISON);
+    }
+    return test_relation(call, &args[0], &args[1], accepted, out, err);
 }
 
 FUNC(equals_any)
 {
-    if (args_count < 2)
-        return tval_call_fail(err, "missing argument for comparison");
+    if (args_count < 2) {
+        tval_call_fail(err, "missing argument for comparison");
+        return err_add_cause(err, ERR_CAUSE_COMPARISON);
+    }
 
     *out = tval_bool(false);
     for (size_t i = 1; i < args_count && !out->v.b; i++)
-        if (!test_relation(&args[0], &args[i], EQUAL, out, err))
+        if (!test_relation(call, &args[0], &args[i], EQUAL, out, err))
             return false;
     return true;
 }
 
 FUNC(differs)
 {
-    return test_relation(&args[0], &args[1], LESS | GREATER | UNORDERED, out, err);
+    return test_relation(call, &args[0], &args[1], LESS | GREATER | UNORDERED, out, err);
 }
 
 FUNC(is_less)
 {
-    return test_order(args, LESS, out, err);
+    return test_order(call, args, LESS, out, err);
 }
 
 FUNC(is_at_most)
 {
-    return test_order(args, LESS | EQUAL, out, err);
+    return test_order(call, args, LESS | EQUAL, out, err);
 }
 
 /* In Go, gt and ge are true if an operand is NaN. */
 FUNC(is_greater)
 {
-    return test_order(args, GREATER | UNORDERED, out, err);
+    return test_order(call, args, GREATER | UNORDERED, out, err);
 }
 
 FUNC(is_at_least)
 {
-    return test_order(args, GREATER | EQUAL | UNORDERED, out, err);
+    return test_order(call, args, GREATER | EQUAL | UNORDERED, out, err);
 }
 
 FUNC(negate)
@@ -217,7 +224,7 @@ FUNC(length)
     if (tval_is_nil(&args[0]))
         return tval_call_fail(err, "len of untyped nil");
     if (args[0].kind != TVAL_STR && !is_collection(&args[0]))
-        return tval_call_fail(err, "len of type %.*s", STR_ARG(tval_type_name(&args[0])));
+        return tval_call_fail(err, "len of %s", tval_call_type_phrase(call, &args[0]));
 
     *out = tval_int((int64_t)size_of(&args[0]));
     return true;
@@ -225,8 +232,8 @@ FUNC(length)
 
 /* Checks that `position` is an integer from 0 to the size of the sequence, inclusive. It is
  * compared as unsigned, which also rejects negative values. */
-static bool check_position(const struct tval *sequence, const struct tval *position,
-                           struct err *err)
+static bool check_position(const struct tval_call *call, const struct tval *sequence,
+                           const struct tval *position, struct err *err)
 {
     if (is_integer(position))
         return position->v.u <= size_of(sequence) ||
@@ -234,33 +241,32 @@ static bool check_position(const struct tval *sequence, const struct tval *posit
 
     if (tval_is_nil(position))
         return tval_call_fail(err, "cannot index slice/array with nil");
-    return tval_call_fail(err, "cannot index slice/array with type %.*s",
-                          STR_ARG(tval_type_name(position)));
+    return tval_call_fail(err, "cannot index slice/array with %s",
+                          tval_call_type_phrase(call, position));
 }
 
-static bool get_map_entry(const struct tval *map, const struct tval *key, struct tval *out,
-                          struct err *err)
+static bool get_map_entry(const struct tval_call *call, const struct tval *map,
+                          const struct tval *key, struct tval *out, struct err *err)
 {
     if (tval_is_nil(key))
         return tval_call_fail(err, "value is nil; should be of type string");
     if (key->kind != TVAL_STR || key->class)
-        return tval_call_fail(err, "value has type %.*s; should be string",
-                              STR_ARG(tval_type_name(key)));
+        return tval_call_fail(err, "value has %s; should be string",
+                              tval_call_type_phrase(call, key));
 
     if (!map->class->get(map, key->v.s, out))
         *out = map->class->nil_missing ? tval_nil() : tval_str(STR_EMPTY);
     return true;
 }
 
-static bool get_element(const struct tval *sequence, const struct tval *position, struct tval *out,
-                        struct err *err)
+static bool get_element(const struct tval_call *call, const struct tval *sequence,
+                        const struct tval *position, struct tval *out, struct err *err)
 {
     if (tval_is_nil(sequence))
         return tval_call_fail(err, "index of nil pointer");
     if (!is_sequence(sequence))
-        return tval_call_fail(err, "can't index item of type %.*s",
-                              STR_ARG(tval_type_name(sequence)));
-    if (!check_position(sequence, position, err))
+        return tval_call_fail(err, "can't index item of %s", tval_call_type_phrase(call, sequence));
+    if (!check_position(call, sequence, position, err))
         return false;
 
     /* Users search for this message, which `index .Alerts 0` produces for an empty list. */
@@ -286,8 +292,8 @@ FUNC(follow_path)
     *out = args[0];
     for (size_t i = 1; i < args_count; i++) {
         const struct tval parent = *out;
-        const bool ok = parent.kind == TVAL_MAP ? get_map_entry(&parent, &args[i], out, err)
-                                                : get_element(&parent, &args[i], out, err);
+        const bool ok = parent.kind == TVAL_MAP ? get_map_entry(call, &parent, &args[i], out, err)
+                                                : get_element(call, &parent, &args[i], out, err);
         if (!ok)
             return false;
     }
@@ -304,15 +310,14 @@ FUNC(subsequence)
     if (tval_is_nil(sequence))
         return tval_call_fail(err, "slice of untyped nil");
     if (!is_sequence(sequence))
-        return tval_call_fail(err, "can't slice item of type %.*s",
-                              STR_ARG(tval_type_name(sequence)));
+        return tval_call_fail(err, "can't slice item of %s", tval_call_type_phrase(call, sequence));
     if (count > 3)
         return tval_call_fail(err, "too many slice indexes: %zu", count);
     if (count == 3 && sequence->kind == TVAL_STR)
         return tval_call_fail(err, "cannot 3-index slice a string");
 
     for (size_t i = 0; i < count; i++) {
-        if (!check_position(sequence, &positions[i], err))
+        if (!check_position(call, sequence, &positions[i], err))
             return false;
         if (i > 0 && positions[i - 1].v.i > positions[i].v.i)
             return tval_call_fail(err, "invalid slice index: %" PRId64 " > %" PRId64,
@@ -336,7 +341,7 @@ FUNC(reject_call)
 {
     if (tval_is_nil(&args[0]))
         return tval_call_fail(err, "call of nil");
-    return tval_call_fail(err, "non-function of type %.*s", STR_ARG(tval_type_name(&args[0])));
+    return tval_call_fail(err, "non-function of %s", tval_call_type_phrase(call, &args[0]));
 }
 
 /* ---- printing and escaping ---- */

@@ -39,6 +39,11 @@ const struct func *func_find(unsigned flavours, struct str name);
 /* Sets an ERR_INVALID error and returns false. */
 bool tval_call_fail(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
+/* Return the type of a value for an error message, as "float64" and "type float64" respectively.
+ * With template_run.plain_errors, both return "a number". The text lasts for the rendering. */
+const char *tval_call_type(const struct tval_call *call, const struct tval *value);
+const char *tval_call_type_phrase(const struct tval_call *call, const struct tval *value);
+
 /* These functions finish a buffer from tval_call_buf(). tval_call_buf_end() returns its memory for
  * reuse; buf_deinit() is also allowed. tval_call_result() first makes a string of the contents, or
  * fails with ERR_LIMIT if the buffer overflowed. */

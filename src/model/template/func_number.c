@@ -20,7 +20,8 @@ static bool parse_text(struct str text, double *value, struct err *err)
     return false;
 }
 
-static bool to_float(const struct tval *arg, double *value, struct err *err)
+static bool to_float(const struct tval_call *call, const struct tval *arg, double *value,
+                     struct err *err)
 {
     if (arg->class == &tval_duration_class)
         *value = (double)(arg->v.i / 1000000000) + (double)(arg->v.i % 1000000000) / 1e9;
@@ -31,7 +32,7 @@ static bool to_float(const struct tval *arg, double *value, struct err *err)
     else if (!arg->class && arg->kind == TVAL_STR)
         return parse_text(arg->v.s, value, err);
     else
-        return tval_call_fail(err, "can't convert %.*s to float", STR_ARG(tval_type_name(arg)));
+        return tval_call_fail(err, "can't convert %s to float", tval_call_type(call, arg));
     return true;
 }
 
@@ -92,14 +93,14 @@ static bool write_prefixed(struct tval_call *call, double value, const struct pr
 FUNC(humanize)
 {
     double value;
-    return to_float(&args[0], &value, err) &&
+    return to_float(call, &args[0], &value, err) &&
            write_prefixed(call, value, &decimal_prefixes, "", out, err);
 }
 
 FUNC(humanize1024)
 {
     double value;
-    return to_float(&args[0], &value, err) &&
+    return to_float(call, &args[0], &value, err) &&
            write_prefixed(call, value, &binary_prefixes, "", out, err);
 }
 
@@ -113,7 +114,7 @@ FUNC(humanize_duration)
     } units[] = { { 86400, "d " }, { 3600, "h " }, { 60, "m " }, { 1, "s" } };
 
     double value;
-    if (!to_float(&args[0], &value, err))
+    if (!to_float(call, &args[0], &value, err))
         return false;
     if (!isfinite(value) || fabs(value) < 60)
         return write_prefixed(call, value, &decimal_prefixes, "s", out, err);
@@ -137,7 +138,8 @@ FUNC(humanize_duration)
 FUNC(humanize_percentage)
 {
     double value;
-    return to_float(&args[0], &value, err) && write_short(call, value * 100, "", "%", out, err);
+    return to_float(call, &args[0], &value, err) &&
+           write_short(call, value * 100, "", "%", out, err);
 }
 
 /* Converts seconds to nanoseconds, or fails if the result does not fit. The error names `what`. */
@@ -173,7 +175,7 @@ FUNC(humanize_timestamp)
 {
     double value;
     struct tval time;
-    if (!to_float(&args[0], &value, err))
+    if (!to_float(call, &args[0], &value, err))
         return false;
 
     if (isnan(value) || isinf(value))
@@ -190,14 +192,14 @@ FUNC(humanize_timestamp)
 FUNC(to_time)
 {
     double value;
-    return to_float(&args[0], &value, err) && time_from_seconds(value, out, err);
+    return to_float(call, &args[0], &value, err) && time_from_seconds(value, out, err);
 }
 
 FUNC(to_duration)
 {
     double value;
     int64_t ns = 0;
-    if (!to_float(&args[0], &value, err) || !to_nanoseconds(value, "duration", &ns, err))
+    if (!to_float(call, &args[0], &value, err) || !to_nanoseconds(value, "duration", &ns, err))
         return false;
     *out = tval_duration(ns);
     return true;

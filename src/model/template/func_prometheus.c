@@ -31,11 +31,13 @@ static const struct tval_field sample_fields[] = {
     { STR_INIT("Value"), STR_INIT("Value"), sample_value, 0 },
 };
 const struct tval_class template_sample_class = { .name = STR_INIT("*template.sample"),
+                                                  .description = "a sample",
                                                   .kind = TVAL_STRUCT,
                                                   .pointer = true,
                                                   .fields = sample_fields,
                                                   .fields_count = ARRAY_LEN(sample_fields) };
 const struct tval_class template_vector_class = { .name = STR_INIT("template.queryResult"),
+                                                  .description = "a query result",
                                                   .kind = TVAL_LIST,
                                                   .stride = sizeof(struct template_sample),
                                                   .at = vector_at };

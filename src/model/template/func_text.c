@@ -160,8 +160,8 @@ bool func_join(struct tval_call *call, const struct tval *args, size_t args_coun
     (void)args_count;
     const struct tval *list = &args[1];
     if (list->kind != TVAL_LIST && !tval_is_nil(list))
-        return tval_call_fail(err, "join expects a slice or array, got %.*s",
-                              STR_ARG(tval_type_name(list)));
+        return tval_call_fail(err, "join expects a slice or array, got %s",
+                              tval_call_type(call, list));
 
     tval_call_buf(call, &result);
     const size_t count = list->kind == TVAL_LIST ? list->v.ref.n : 0;

@@ -266,7 +266,8 @@ bool template_render_source(struct render_state *state, struct str text, struct 
 
     renderer->running++;
     struct compiled *compiled = find_compiled(renderer, state->run->name, text, err);
-    bool ok = compiled && vm_run(state, &compiled->text, out, err);
+    bool ok =
+        compiled ? vm_run(state, &compiled->text, out, err) : err_add_cause(err, ERR_CAUSE_SYNTAX);
     renderer->running--;
     return ok;
 }

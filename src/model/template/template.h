@@ -10,7 +10,8 @@
  * text of a configuration is compiled once.
  *
  * Errors have Go's format: `template: :1:3: executing "" at <.X>: can't evaluate field X in type
- * ...`.
+ * ...`, because they become annotations and the output of amtool. With template_run.plain_errors,
+ * they read `template: :1:3: at <.X>: can't evaluate field X in the notification`.
  *
  * value.h describes the data of a template, program_int.h the compiled form, and html_int.h the
  * escaping of HTML. */
@@ -98,6 +99,7 @@ struct template_run {
     const struct template_hooks *hooks;
     size_t output_bytes_max, memory_bytes_max;
     uint64_t steps_max;
+    bool plain_errors; /* Errors describe values instead of naming their Go types. */
 };
 
 /* Renders text, which may call the templates of the renderer's set, and appends the result to
@@ -106,7 +108,8 @@ struct template_run {
  *
  * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of
  * a hook. A syntax error or malformed HTML leaves `out` unchanged. After any other error, `out`
- * keeps what was written before it. */
+ * keeps what was written before it. The cause is ERR_CAUSE_SYNTAX if the text does not compile,
+ * ERR_CAUSE_COMPARISON if a comparison fails, and ERR_CAUSE_CALL if another function fails. */
 MUST_CHECK bool template_render_text(struct template_renderer *renderer,
                                      const struct template_run *run, struct str text,
                                      struct buf *out, struct err *err);

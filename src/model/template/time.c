@@ -417,6 +417,7 @@ static const struct tval_method time_methods[] = {
     { STR_INIT("YearDay"), "", time_yearday },
 };
 const struct tval_class tval_time_class = { .name = STR_INIT("time.Time"),
+                                            .description = "a time",
                                             .kind = TVAL_TIME,
                                             .methods = time_methods,
                                             .methods_count = ARRAY_LEN(time_methods),
@@ -520,6 +521,7 @@ static const struct tval_method duration_methods[] = {
     { STR_INIT("Truncate"), "d", duration_truncate },
 };
 const struct tval_class tval_duration_class = { .name = STR_INIT("time.Duration"),
+                                                .description = "a duration",
                                                 .kind = TVAL_INT,
                                                 .methods = duration_methods,
                                                 .methods_count = ARRAY_LEN(duration_methods),
@@ -556,16 +558,19 @@ static void zone_string(const struct tval *self, struct buf *out)
 static const struct tval_method string_method[] = { { STR_INIT("String"), "",
                                                       call_string_method } };
 const struct tval_class tval_month_class = { .name = STR_INIT("time.Month"),
+                                             .description = "a month",
                                              .kind = TVAL_INT,
                                              .methods = string_method,
                                              .methods_count = 1,
                                              .string = month_string };
 const struct tval_class tval_weekday_class = { .name = STR_INIT("time.Weekday"),
+                                               .description = "a weekday",
                                                .kind = TVAL_INT,
                                                .methods = string_method,
                                                .methods_count = 1,
                                                .string = weekday_string };
 const struct tval_class tval_zone_class = { .name = STR_INIT("*time.Location"),
+                                            .description = "a time zone",
                                             .kind = TVAL_STRUCT,
                                             .pointer = true,
                                             .methods = string_method,

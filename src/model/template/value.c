@@ -79,6 +79,7 @@ static const struct tval_method strs_methods[] = { { STR_INIT("Join"), "s", strs
 
 const struct tval_class tval_strs_class = {
     .name = STR_INIT("[]string"),
+    .description = "a list of strings",
     .kind = TVAL_LIST,
     .stride = sizeof(struct str),
     .at = strs_at,
@@ -86,22 +87,31 @@ const struct tval_class tval_strs_class = {
     .methods_count = ARRAY_LEN(strs_methods),
 };
 const struct tval_class tval_list_class = { .name = STR_INIT("[]interface {}"),
+                                            .description = "a list",
                                             .kind = TVAL_LIST,
                                             .stride = sizeof(struct tval),
                                             .at = list_at };
 const struct tval_class tval_dict_class = { .name = STR_INIT("map[string]interface {}"),
+                                            .description = "a map",
                                             .kind = TVAL_MAP,
                                             .nil_missing = true,
                                             .at = dict_at,
                                             .get = dict_get };
 const struct tval_class tval_labels_class = { .name = STR_INIT("map[string]string"),
+                                              .description = "a set of labels",
                                               .kind = TVAL_MAP,
                                               .at = tval_labels_at,
                                               .get = tval_labels_get };
 
-const struct tval_class tval_int64_class = { .name = STR_INIT("int64"), .kind = TVAL_INT };
-const struct tval_class tval_html_class = { .name = STR_INIT("template.HTML"), .kind = TVAL_STR };
-const struct tval_class tval_url_class = { .name = STR_INIT("template.URL"), .kind = TVAL_STR };
+const struct tval_class tval_int64_class = { .name = STR_INIT("int64"),
+                                             .description = "an integer",
+                                             .kind = TVAL_INT };
+const struct tval_class tval_html_class = { .name = STR_INIT("template.HTML"),
+                                            .description = "HTML text",
+                                            .kind = TVAL_STR };
+const struct tval_class tval_url_class = { .name = STR_INIT("template.URL"),
+                                           .description = "a URL",
+                                           .kind = TVAL_STR };
 
 /* ---- truth and names ---- */
 

@@ -137,6 +137,9 @@ struct tval_class {
 
     /* Implements fmt.Stringer. It may be NULL. */
     void (*string)(const struct tval *self, struct buf *out);
+
+    /* What plain errors call a value, as in "a set of labels". If it is NULL, they use the name. */
+    const char *description;
 };
 
 extern const struct tval_class tval_html_class; /* template.HTML, a TVAL_STR */

@@ -131,16 +131,24 @@ static inline const struct tval_field *find_field(const struct tval_class *class
 
 static bool no_such_member(struct machine *machine, const struct tval *value, struct str name)
 {
-    struct str type = tval_type_name(value);
-    return tval_call_fail(machine->err, "can't evaluate field %.*s in type %.*s", STR_ARG(name),
-                          STR_ARG(type));
+    return tval_call_fail(machine->err, "can't evaluate field %.*s in %s", STR_ARG(name),
+                          tval_call_type_phrase(&machine->state->call, value));
+}
+
+/* Adds the name of a function or method to its error. Returns false. */
+static bool call_failed(struct machine *machine, struct str name)
+{
+    if (machine->err->cause != ERR_CAUSE_COMPARISON)
+        err_add_cause(machine->err, ERR_CAUSE_CALL);
+    return err_wrap(machine->err, "error calling %.*s", STR_ARG(name));
 }
 
 static bool bind_arguments(struct machine *machine, struct str name, const char *params,
                            const struct call_site *site, struct tval *args, size_t count)
 {
-    return arguments_bind(name, params, site, machine->definition->program->text, args, count,
-                          &machine->culprit, machine->err);
+    return arguments_bind(&machine->state->call, name, params, site,
+                          machine->definition->program->text, args, count, &machine->culprit,
+                          machine->err);
 }
 
 /* Calls a method. site is NULL if the method is used like a field. *out may be *receiver. */
@@ -154,7 +162,7 @@ static bool call_method(struct machine *machine, const struct tval_method *metho
 
     struct tval result = { 0 };
     if (!method->call(&machine->state->call, receiver, args, count, &result, machine->err))
-        return err_wrap(machine->err, "error calling %.*s", STR_ARG(method->name));
+        return call_failed(machine, method->name);
     *out = result;
     return check_memory(machine, /*extra_bytes=*/0);
 }
@@ -250,7 +258,7 @@ static bool execute_call(struct machine *machine, const struct call_site *site,
     struct tval result = { 0 };
     if (!site->func->call(&machine->state->call, operands.args, operands.count, &result,
                           machine->err))
-        return err_wrap(machine->err, "error calling %.*s", STR_ARG(site->name));
+        return call_failed(machine, site->name);
     *operands.bottom = result;
     return check_memory(machine, /*extra_bytes=*/0);
 }
@@ -534,8 +542,11 @@ static void add_position(const struct machine *machine)
         utf8_prefix(str_sub(program->text, span->start, span->end - span->start), QUOTED_RUNES_MAX);
     struct str name = go_quote_in(machine->state->call.arena, machine->definition->name);
 
-    err_wrap(machine->err, "template: %.*s:%u:%zu: executing %.*s at <%.*s>",
-             STR_ARG(program->file), line, column, STR_ARG(name), STR_ARG(source));
+    if (machine->state->run->plain_errors && machine->definition->name.n == 0)
+        err_wrap(machine->err, "at <%.*s>", STR_ARG(source));
+    else
+        err_wrap(machine->err, "executing %.*s at <%.*s>", STR_ARG(name), STR_ARG(source));
+    err_wrap_position(machine->err, "template: %.*s:%u:%zu", STR_ARG(program->file), line, column);
 }
 
 bool vm_run(struct render_state *state, const struct linked_text *text, struct buf *out,
@@ -565,11 +576,11 @@ bool vm_run(struct render_state *state, const struct linked_text *text, struct b
     if (!enter_template(&machine, text->main, /*frame=*/0, &state->run->data) ||
         !execute(&machine)) {
         if (!machine.culprit)
-            return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
+            return err_wrap_position(err, "template: %.*s", STR_ARG(text->main->name));
         add_position(&machine);
         return false;
     }
     if (machine.html && !html_writer_finish(machine.html, err))
-        return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
+        return err_wrap_position(err, "template: %.*s", STR_ARG(text->main->name));
     return true;
 }

@@ -75,8 +75,8 @@ MUST_CHECK bool template_render_source(struct render_state *state, struct str te
  * args has `count` values: the arguments of site, then the piped value if there is one. site is
  * NULL for a method that is used like a field. On failure, err is ERR_INVALID without a position,
  * and *culprit is the offending part of site, or unchanged without a site. */
-MUST_CHECK bool arguments_bind(struct str name, const char *params, const struct call_site *site,
-                               struct str source, struct tval *args, size_t count,
-                               const struct span **culprit, struct err *err);
+MUST_CHECK bool arguments_bind(const struct tval_call *call, struct str name, const char *params,
+                               const struct call_site *site, struct str source, struct tval *args,
+                               size_t count, const struct span **culprit, struct err *err);
 
 #endif

@@ -5,7 +5,6 @@
 #include "alert/naming.h"
 #include "base/minmax.h"
 #include "base/url/url.h"
-#include "config/template_error.h"
 #include "io/os/clock_io.h"
 #include "model/duration.h"
 
@@ -70,7 +69,7 @@ static bool print_events(struct ctl *ctl, const json_t *events)
 
         ctl_table_date(ctl, &table, &time);
         ctl_table_cell(&table, replica.n ? ctl_one_line(ctl->arena, replica) : STR("-"));
-        ctl_table_cell(&table, template_error_reword(ctl->arena, js_str(event, "text")));
+        ctl_table_cell(&table, js_str(event, "text"));
     }
     ctl_table_print(ctl, &table);
     return true;

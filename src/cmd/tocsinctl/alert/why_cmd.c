@@ -3,7 +3,6 @@
 #include "cmd/tocsinctl/alert/alerts_int.h"
 
 #include "base/utf8.h"
-#include "config/template_error.h"
 
 /* The alert table needs one request per alert. These limits restrict the requests to the first
  * alerts, which are the most urgent ones on a terminal, and bound the delay. */
@@ -89,7 +88,7 @@ static void print_with_dates(struct ctl *ctl, struct str text)
         consumed = is_time ? length : 1;
     }
 
-    print_line(ctl, template_error_reword(ctl->arena, buf_view(&line)));
+    print_line(ctl, buf_view(&line));
     buf_deinit(&line);
 }
 

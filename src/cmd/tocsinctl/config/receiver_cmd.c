@@ -3,7 +3,6 @@
 #include "cmd/tocsinctl/commands_int.h"
 #include "cmd/tocsinctl/config/config_int.h"
 
-#include "config/template_error.h"
 #include "model/duration.h"
 
 /* ---- Names ---- */
@@ -184,8 +183,8 @@ static bool print_integration(struct ctl *ctl, const struct receiver_test_flags 
     const struct str template_error = js_str(integration, "templateError");
     buf_printf(&ctl->out, "%.*s: %.*s\n", STR_ARG(js_str(integration, "name")),
                STR_ARG(js_str(integration, "result")));
-    print_text(&ctl->out, STR("Error"), template_error_reword(ctl->arena, error));
-    print_text(&ctl->out, STR("Template error"), template_error_reword(ctl->arena, template_error));
+    print_text(&ctl->out, STR("Error"), error);
+    print_text(&ctl->out, STR("Template error"), template_error);
     if (flags->resolved && json_is_false(js_at(integration, "sendResolved")))
         buf_c(&ctl->out, "  Note: send_resolved is false, so real resolutions are not sent.\n");
 

@@ -50,7 +50,8 @@ static bool render(struct ctl *ctl, const struct render_flags *flags, struct tem
     const struct template_hooks hooks = { .route_labels = data.route_labels, .zone = zones_hook };
     const struct template_run run = { .data = render_data_value(&data),
                                       .now = clock_wall(),
-                                      .hooks = &hooks };
+                                      .hooks = &hooks,
+                                      .plain_errors = ctl->persona == CTL_TOCSINCTL };
     bool ok;
     if (str_eq(flags->type, STR("html")))
         ok = template_render_html(renderer, &run, flags->text, &ctl->out, &ctl->err);

@@ -8,7 +8,6 @@
 
 #include "base/spelling.h"
 #include "base/yaml/bind.h"
-#include "config/template_error.h"
 
 #define MISSPELLING_EDITS_MAX 2
 #define NAMES_LISTED_MAX      25
@@ -148,7 +147,7 @@ static struct str reword(struct arena *arena, struct str message, struct str *hi
 
     if (hint->n == 0 && is_closed_plain_connection(message))
         *hint = STR(USE_HTTPS);
-    return template_error_reword(arena, message);
+    return message;
 }
 
 void ctl_print_error(struct ctl *ctl)

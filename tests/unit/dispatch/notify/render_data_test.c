@@ -253,8 +253,7 @@ static void route_label_templates_are_rendered_once(void **state)
     assert_int_equal(labels.n, 2);
     assert_str(labels_get(labels, STR("n")), "2 unknown");
     assert_str(labels_get(labels, STR("plain")), "text");
-    assert_true(
-        str_starts(buf_view(&failures), STR("bad: template: :1:3: executing \"\" at <.X>")));
+    assert_true(str_starts(buf_view(&failures), STR("bad: template: :1:3: at <.X>")));
     buf_deinit(&failures);
 }
 

@@ -263,8 +263,8 @@ static void first_notification_template_error_is_reported(void **state)
     assert_str(send_text(&render, STR("x{{ .Nope }}")), "x");
     assert_str(send_text(&render, STR("later")), "");
     assert_int_equal(send_template_failed(&why, &render, "title: "), SEND_FAIL);
-    assert_string_equal(why.err.text, "title: template: :1:4: executing \"\" at <.Nope>: can't "
-                                      "evaluate field Nope in type *template.Data");
+    assert_string_equal(why.err.text, "title: template: :1:4: at <.Nope>: can't "
+                                      "evaluate field Nope in the notification");
 }
 
 /* All fields of a notification share SEND_TEXT_BYTES_MAX (16 MiB) of template output. */
@@ -424,7 +424,7 @@ static void custom_payload_fails_at_first_failing_template(void **state)
 {
     (void)state;
     static const char broken[] =
-        "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
+        "template: :1:3: at <.X>: can't evaluate field X in the notification";
 
     assert_str(render_payload("'{{ .X }}': 1"), broken);
     assert_str(render_payload("a: [1, '{{ .X }}']"), broken);
