@@ -79,9 +79,9 @@ static void check_rules(struct str path, struct str text, struct rule_file_optio
         review_rules(path, &file, options);
 
     for (size_t i = 0; i < file.errors_count; i++) {
-        const struct config_finding finding =
-            config_finding_from_error(FINDING_INVALID_RULE, path, file.errors[i],
-                                      "correct it; one invalid rule fails the reload of all rules");
+        const struct config_finding finding = config_finding_from_bind_error(
+            FINDING_INVALID_RULE, path, &file.errors[i],
+            "correct it; one invalid rule fails the reload of all rules");
         options->report(options->arg, &finding);
     }
     if (file.doc.has_more_documents)
@@ -122,7 +122,7 @@ static void follow_rule_file(const struct config *config, struct str path,
     if (fs_read_file(options->fs, path, YAML_BYTES_MAX, &text, &err))
         check_rules(path, buf_view(&text), file_options, options);
     else
-        config_report_errors(path, err_text(&err), options->report, options->arg);
+        config_report_errors(path, /*errors=*/NULL, &err, options->report, options->arg);
     buf_deinit(&text);
 }
 

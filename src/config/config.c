@@ -802,8 +802,11 @@ bool config_load_files(const struct config_input *inputs, size_t count,
         return true;
     }
 
-    if (options->lints_on_failure)
+    if (options->report) {
         config_lint(config, options->fs, record_finding, &binding);
+        config_report_errors(options->path, &binding.errors, err, options->report,
+                             options->report_arg);
+    }
     if (options->errors)
         bind_errors_write(&binding.errors, SIZE_MAX, options->errors);
     config_free(config);

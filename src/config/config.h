@@ -23,6 +23,7 @@
 #include "base/yaml/doc.h"
 #include "base/yaml/notice.h"
 #include "config/event_recorder_config.h"
+#include "config/finding.h"
 #include "config/global_config.h"
 #include "config/prometheus_config.h"
 #include "config/sources.h"
@@ -60,7 +61,10 @@ struct config_options {
 
     /* If set, a failed load appends all its errors, one per line. A struct err holds only a few. */
     struct buf *errors;
-    bool lints_on_failure; /* The errors of a failed load include the findings of config_lint(). */
+
+    /* If set, a failed load reports each of its errors, and the findings of config_lint(). */
+    config_finding_fn *report;
+    void *report_arg;
 
     /* Resolves $NAME in external labels and returns an empty string if it is unset. If the callback
      * is NULL, all variables are unset. */
@@ -102,6 +106,9 @@ struct config_extensions {
     struct str alerting, metrics;
     struct str unresolved; /* One line for each setting that was left out for an undefined name. */
     struct str main_dump;  /* The result of config_dump() before `alerting` was added. */
+
+    /* The mistakes for which the file was rejected, or else its undefined names. */
+    struct bind_errors errors;
 };
 
 struct config {

@@ -408,6 +408,7 @@ static bool extend(struct loader *loader, struct config *config, struct err *err
     struct err unresolved = { 0 };
     if (!bind_errors_check(&loader->binding.errors, &unresolved))
         config->extensions.unresolved = arena_str(&config->arena, err_text(&unresolved));
+    config->extensions.errors = loader->binding.errors;
     loader->binding.errors = (struct bind_errors){ 0 };
 
     if (!check_combination(loader, config, err))
@@ -421,6 +422,8 @@ bool config_extend(struct config *config, const struct config_input *input, stru
 {
     struct loader loader = { .binding = { .arena = &config->arena, .cleanups = config->cleanups } };
     const bool ok = loader_read(&loader, config, input, err) && extend(&loader, config, err);
+    if (!ok)
+        config->extensions.errors = loader.binding.errors;
     config->cleanups = loader.binding.cleanups;
     loader_deinit(&loader);
     return ok;

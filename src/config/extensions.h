@@ -16,7 +16,7 @@ extern const struct bind_type config_extensions_bind;
  *
  * A name that the configuration does not define is no error. Its setting is left out and described
  * in config->extensions.unresolved. Any other mistake fails with ERR_INVALID, after which the
- * configuration may only be released. */
+ * caller may only read config->extensions.errors and release the configuration. */
 MUST_CHECK bool config_extend(struct config *config, const struct config_input *input,
                               struct err *err);
 

@@ -1,8 +1,6 @@
 /* The names of findings, their text form, and their conversion from the errors of parsers. */
 #include "config/finding.h"
 
-#include "base/num.h"
-
 static const char *const names[FINDING_KINDS] = {
     [FINDING_INVALID_FILE] = "invalid-file",
     [FINDING_INVALID_RULE] = "invalid-rule",
@@ -61,36 +59,50 @@ void config_finding_write(struct buf *out, const struct config_finding *finding)
 }
 
 struct config_finding config_finding_from_error(enum finding_kind kind, struct str file,
-                                                struct str error, const char *remedy)
+                                                const struct err *err, const char *remedy)
 {
     struct config_finding finding = {
-        .kind = kind, .file = file, .message = error, .remedy = remedy
+        .kind = kind, .file = file, .message = err_text(err), .remedy = remedy
     };
-    const size_t end = str_find(error, STR(": "));
-    if (end == STR_NPOS)
-        return finding;
-
-    /* The place is "line 3", "file:3" or "file". */
-    const struct str place = str_sub(error, 0, end);
-    const size_t colon = str_rfind_byte(place, ':');
-    uint64_t line = 0;
-    if (colon != STR_NPOS && num_parse_u64(str_from(place, colon + 1), 10, &line))
-        finding.file = str_sub(place, 0, colon);
-    else if (!str_eq(place, file) && !(str_starts(place, STR("line ")) &&
-                                       num_parse_u64(str_from(place, strlen("line ")), 10, &line)))
-        return finding;
-
-    finding.line = line <= UINT32_MAX ? (uint32_t)line : 0;
-    finding.message = str_from(error, end + strlen(": "));
+    if (file.n && err_position(err).n) {
+        finding.line = err->line;
+        finding.message = err_without_position(err);
+    }
     return finding;
 }
 
-void config_report_errors(struct str file, struct str errors, config_finding_fn *report, void *arg)
+struct config_finding config_finding_from_bind_error(enum finding_kind kind, struct str file,
+                                                     const struct bind_error *error,
+                                                     const char *remedy)
 {
-    struct str line;
-    while (str_split(&errors, '\n', &line)) {
-        const struct config_finding finding = config_finding_from_error(
-            FINDING_INVALID_FILE, file, line, "correct the file, and run the check again");
+    return (struct config_finding){ .kind = kind,
+                                    .file = error->file.n ? error->file : file,
+                                    .line = error->line,
+                                    .field = error->key,
+                                    .message = error->message,
+                                    .remedy = remedy };
+}
+
+void config_report_errors(struct str file, const struct bind_errors *errors, const struct err *err,
+                          config_finding_fn *report, void *arg)
+{
+    const char *remedy = "correct the file, and run the check again";
+    if (!errors || errors->count == 0) {
+        const struct config_finding finding =
+            config_finding_from_error(FINDING_INVALID_FILE, file, err, remedy);
         report(arg, &finding);
+        return;
+    }
+
+    for (size_t i = 0; i < errors->count; i++) {
+        const struct config_finding finding =
+            config_finding_from_bind_error(FINDING_INVALID_FILE, file, &errors->v[i], remedy);
+        if (!bind_errors_is_repeat(errors, i))
+            report(arg, &finding);
+    }
+    if (errors->total > errors->count) {
+        struct err omitted;
+        err_set(&omitted, ERR_LIMIT, "and %zu more", errors->total - errors->count);
+        config_report_errors(file, /*errors=*/NULL, &omitted, report, arg);
     }
 }

@@ -8,6 +8,7 @@
 
 #include "base/buf.h"
 #include "base/str.h"
+#include "base/yaml/bind.h"
 
 #include <stdint.h>
 
@@ -66,13 +67,17 @@ typedef void config_finding_fn(void *arg, const struct config_finding *finding);
  * final newline. Further lines of the message are indented between the two. */
 void config_finding_write(struct buf *out, const struct config_finding *finding);
 
-/* Returns the finding for one message of a parser (see struct bind_errors). The place is taken from
- * the start of the message if it has one, and is `file` otherwise. The result borrows both
- * strings. */
+/* Return the finding for an error about `file`. The file that a bind_error names takes precedence.
+ * The result borrows the strings of the arguments. */
 struct config_finding config_finding_from_error(enum finding_kind kind, struct str file,
-                                                struct str error, const char *remedy);
+                                                const struct err *err, const char *remedy);
+struct config_finding config_finding_from_bind_error(enum finding_kind kind, struct str file,
+                                                     const struct bind_error *error,
+                                                     const char *remedy);
 
-/* Reports each line of a parser's error text as FINDING_INVALID_FILE. */
-void config_report_errors(struct str file, struct str errors, config_finding_fn *report, void *arg);
+/* Reports why a file failed to load, as FINDING_INVALID_FILE: each of `errors`, or `err` if that
+ * list is NULL or empty. */
+void config_report_errors(struct str file, const struct bind_errors *errors, const struct err *err,
+                          config_finding_fn *report, void *arg);
 
 #endif

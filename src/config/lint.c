@@ -69,12 +69,8 @@ void config_lint_template_file(struct str path, struct str text, config_finding_
     if (parse_template(path, text, &err))
         return;
 
-    /* The message of a syntax error begins with "template: file:line: ". */
-    struct str error = err_text(&err);
-    if (str_starts(error, STR("template: ")))
-        error = str_from(error, strlen("template: "));
     const struct config_finding finding = config_finding_from_error(
-        FINDING_INVALID_TEMPLATE, path, error, "correct the syntax of the template");
+        FINDING_INVALID_TEMPLATE, path, &err, "correct the syntax of the template");
     report(arg, &finding);
 }
 

@@ -347,7 +347,7 @@ bool rule_file_parse(struct rule_file *file, struct str text,
     map_deinit(&names);
     drop_nulls(file);
 
-    file->errors = check.binding.errors.messages;
+    file->errors = check.binding.errors.v;
     file->errors_count = check.binding.errors.count;
     return file->errors_count == 0;
 }

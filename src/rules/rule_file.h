@@ -45,7 +45,7 @@ struct rule_file_group {
 struct rule_file {
     struct rule_file_group *groups;
     size_t groups_count;
-    struct str *errors; /* As in "line 5: groups[0].rules[1].expr: text". */
+    const struct bind_error *errors;
     size_t errors_count;
     struct arena arena;
     struct yaml_doc doc;

@@ -114,7 +114,7 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
         notices_init(inputs[i].notices);
     }
 
-    struct buf errors = { 0 };
+    size_t printed_errors = 0;
     const struct config_options options = {
         .matcher_mode = features_matcher_mode(&app->process.features),
         .fs = mode == LOAD_SHALLOW ? NULL : fs,
@@ -123,8 +123,8 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
         .extra_scrape_metrics = feature_on(&app->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
         .tsdb_path_given = app->options.tsdb.path_given || app->components == CONFIG_PROMETHEUS,
         .excluded = app->components == CONFIG_BOTH ? CONFIG_BOTH ^ component : CONFIG_NEITHER,
-        .errors = &errors,
-        .lints_on_failure = app->options.config_check,
+        .report = app->options.config_check ? check_print_finding : NULL,
+        .report_arg = &printed_errors,
         .environment = env_get
     };
     struct config *config = NULL;
@@ -140,9 +140,10 @@ static bool load(const struct app *app, struct fs *fs, enum config_scope compone
         config_release(config);
     }
 
-    if (!ok && app->options.config_check)
-        check_print_load_errors(errors.n ? buf_view(&errors) : err_text(err), err);
-    buf_deinit(&errors);
+    if (printed_errors > 0)
+        check_fail_with_count(printed_errors, err);
+    else if (!ok && app->options.config_check)
+        check_print_load_errors(/*errors=*/NULL, err);
     for (size_t i = 0; i < count; i++) {
         if (mode == LOAD_LOGGED)
             app_log_notices(inputs[i].notices, inputs[i].path);
@@ -196,7 +197,7 @@ bool app_extend(const struct app *app, struct fs *fs, struct config *config, str
         ok = config_extend_strictly(config, &input, err);
         app_log_notices(&notices, input.path);
         if (!ok)
-            check_print_load_errors(err_text(err), err);
+            check_print_load_errors(&config->extensions.errors, err);
     } else {
         ok = config_extend(config, &input, err);
     }

@@ -27,14 +27,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
-/* Sets the error that follows the printed ones, and returns false. */
-static bool fail_with_count(size_t count, struct err *err)
+bool check_fail_with_count(size_t count, struct err *err)
 {
     return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count,
                    count == 1 ? "" : "s");
 }
 
-static void print_finding(void *errors, const struct config_finding *finding)
+void check_print_finding(void *errors, const struct config_finding *finding)
 {
     struct buf text = { 0 };
     config_finding_write(&text, finding);
@@ -44,11 +43,11 @@ static void print_finding(void *errors, const struct config_finding *finding)
         ++*(size_t *)errors;
 }
 
-void check_print_load_errors(struct str errors, struct err *err)
+void check_print_load_errors(const struct bind_errors *errors, struct err *err)
 {
     size_t count = 0;
-    config_report_errors(/*file=*/STR_EMPTY, errors, print_finding, &count);
-    fail_with_count(count, err);
+    config_report_errors(/*file=*/STR_EMPTY, errors, err, check_print_finding, &count);
+    check_fail_with_count(count, err);
 }
 
 /* Checks only the syntax. Whether an address is local and free is known only when it is bound. */
@@ -241,11 +240,11 @@ static bool check_files(const struct config *config, const struct options *flags
         .lookback_ms = flags->query.lookback_delta_ms,
         .zone = zones_hook,
         .environment = env_get,
-        .report = print_finding,
+        .report = check_print_finding,
         .arg = &errors,
     };
     config_check_files(config, &options);
-    return errors == 0 || fail_with_count(errors, err);
+    return errors == 0 || check_fail_with_count(errors, err);
 }
 
 /* Prints the sections of the Prometheus component, and checks its files and its bucket. */
@@ -351,7 +350,7 @@ static bool report_main_process(const struct config *config, const struct option
     const struct web_access_paths paths = { flags->web.config_file, flags->web.access_file };
     struct web_access *web = web_access_open(fs_posix(), paths, err);
     if (!web) {
-        check_print_load_errors(err_text(err), err);
+        check_print_load_errors(/*errors=*/NULL, err);
         return false;
     }
     print_addresses(flags, config->has_alertmanager, config->prometheus.present,

@@ -19,8 +19,14 @@ MUST_CHECK bool check_flags(const struct config *config, const struct options *f
 /* Checks the log files and certificates that the Prometheus sections name. It creates nothing. */
 MUST_CHECK bool check_metrics_files(const struct config *config, struct err *err);
 
-/* Prints each line of `errors` to stderr as a finding, and then sets err to their count. */
-void check_print_load_errors(struct str errors, struct err *err);
+/* A config_finding_fn that prints to stderr. It counts errors in the size_t at `errors`. */
+void check_print_finding(void *errors, const struct config_finding *finding);
+
+/* Sets the error that follows `count` printed ones, and returns false. */
+bool check_fail_with_count(size_t count, struct err *err);
+
+/* Prints `errors` as findings, or err if that list is NULL or empty. Sets err to their count. */
+void check_print_load_errors(const struct bind_errors *errors, struct err *err);
 
 /* Validates templates, rule files and the other files that the loaded configuration refers to, and
  * prints the components, sections and listen addresses to stdout. Returns false and sets err if a

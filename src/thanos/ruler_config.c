@@ -59,8 +59,7 @@ static bool read_list(struct arena *a, const struct bind_type *type, const struc
     if (!list || bind_is_null(list))
         return true;
     if (list->kind != YAML_SEQUENCE)
-        return err_set_at(err, ERR_INVALID, list->line, 0, "line %u: a list is expected",
-                          list->line);
+        return err_set_at(err, ERR_INVALID, list->line, 0, "a list is expected");
     out->v = arena_alloc_array(a, list->n, sizeof *out->v);
     for (; out->n < list->n; out->n++) {
         struct ruler_peers *peers = &out->v[out->n];
@@ -86,13 +85,12 @@ static bool read_alertmanagers(struct arena *a, const struct yaml_node *root,
                                struct ruler_peers_list *out, struct err *err)
 {
     if (root && !bind_is_null(root) && root->kind != YAML_MAPPING)
-        return err_set_at(err, ERR_INVALID, root->line, 0,
-                          "line %u: a section `alertmanagers` is expected", root->line);
+        return err_set_at(err, ERR_INVALID, root->line, 0, "a section `alertmanagers` is expected");
     for (size_t i = 0; root && i < root->n; i++)
         if (!str_eq(root->pairs[i].key->text, STR("alertmanagers")))
             return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0,
-                              "line %u: unknown key %.*s, expected alertmanagers",
-                              root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
+                              "unknown key %.*s, expected alertmanagers",
+                              STR_ARG(root->pairs[i].key->text));
 
     if (!read_list(a, &alertmanager_bind, yaml_get(root, STR("alertmanagers")), out, err))
         return false;
@@ -210,8 +208,8 @@ bool ruler_template_split(struct str text, struct str *before, struct str *after
 bool ruler_input_error(const struct ruler_input *input, struct err *err)
 {
     /* Errors of the parser and the binder state their lines themselves. */
-    if (err->line && !str_contains(err_text(err), STR("line ")))
-        err_wrap(err, "line %u", err->line);
+    if (err_position(err).n == 0)
+        err_wrap_line(err, err->line);
     return err_wrap(err, "%.*s", STR_ARG(input->name));
 }
 

@@ -65,7 +65,7 @@ static void run_rules(const json_t *value, size_t line, void *arg)
     if (read_case(value, path, &text)) {
         bool ok = rule_file_parse(&f, buf_view(&text), &options);
         for (size_t i = 0; i < f.errors_count; i++)
-            buf_printf(&message, "%.*s\n", STR_ARG(f.errors[i]));
+            buf_printf(&message, "%.*s\n", STR_ARG(f.errors[i].text));
         check(value, path, ok, buf_view(&message));
         rule_file_deinit(&f);
     }

@@ -169,6 +169,15 @@ def test_unreadable_file_is_an_error_and_the_others_are_still_checked(tmp_path):
     )
 
 
+@pytest.mark.parametrize("start", ["scrape_configs: []", "http_server_config: {}", "silences: []"])
+def test_each_of_many_errors_has_its_file_line_and_key(tmp_path, start):
+    name, lines = "copy: 2.yml", range(2, 62)
+    (tmp_path / name).write_text(start + "".join(f"\nwrong_{line}: 1" for line in lines))
+    report = json.loads(run([TOCSINCTL, "-o", "json", "check", name], cwd=tmp_path)[1])
+    places = [(f["file"], f["line"], f["message"]) for f in report["findings"]]
+    assert places == [(name, line, f"wrong_{line}: unknown key") for line in lines]
+
+
 def manifest(kind, **members):
     """Returns a resource on one line."""
     return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "n"}, **members})

@@ -11,7 +11,7 @@ struct rule_list *given_rules(void)
     struct err err = { 0 };
     if (!rule_file_parse(&file, scenario_more(),
                          &(struct rule_file_options){ .names = NAMES_UTF8, .of_ruler = true }))
-        fail_msg("%.*s", STR_ARG(file.errors[0]));
+        fail_msg("%.*s", STR_ARG(file.errors[0].text));
 
     struct rule_list *list =
         mem_alloc(sizeof *list + file.groups_count * sizeof(struct rule_group *));

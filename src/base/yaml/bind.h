@@ -85,13 +85,21 @@ enum bind_result {
     BIND_FAIL, /* An error was recorded in the binding. */
 };
 
-/* Each message has the form "file:3: route.routes[2].group_wait: text". Without a file name it
- * begins with "line 3: ". A line or key path that is unknown is left out. */
+/* One mistake in a document. A part that is unknown is empty or 0. */
+struct bind_error {
+    struct str file;
+    uint32_t line;
+    struct str key; /* The path from the root, as in "route.routes[2].group_wait". */
+    struct str message;
+
+    /* All known parts, as "file:3: key: message". Without a file, it begins with "line 3: ". */
+    struct str text;
+};
+
 struct bind_errors {
-    struct str *messages; /* In the binding's arena. */
+    struct bind_error *v; /* In the binding's arena, as are the strings. */
     size_t count;
     size_t total; /* Includes the errors beyond BIND_ERRORS_MAX. */
-    uint32_t first_line;
 };
 
 /* A resource that freeing the arena does not release, such as a reference held by a value. */
@@ -386,6 +394,9 @@ bool bind_failed(const struct binding *binding, const void *object);
 
 /* Returns true if bind_failed() holds for one of `count` objects of `size` bytes. */
 bool bind_any_failed(const struct binding *binding, const void *objects, size_t count, size_t size);
+
+/* Returns true if error i equals the one before it. YAML merges can repeat a mistake. */
+bool bind_errors_is_repeat(const struct bind_errors *errors, size_t i);
 
 /* Appends the messages, separated by newlines, as long as out stays within bytes_max. The first is
  * always written. A last line counts the errors that were left out. */

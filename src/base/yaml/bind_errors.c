@@ -13,37 +13,41 @@ struct bind_failure {
     const struct bind_failure *next;
 };
 
+/* Appends "file:3", "file", "line 3" or nothing, depending on what is known. */
+static void write_position(struct buf *out, struct str file, uint32_t line)
+{
+    buf_str(out, file);
+    if (line)
+        buf_printf(out, "%s%u", file.n ? ":" : "line ", line);
+}
+
 void bind_error_add(struct binding *binding, uint32_t line, struct str path, struct str text)
 {
     struct bind_errors *errors = &binding->errors;
     errors->total++;
     if (errors->count == BIND_ERRORS_MAX)
         return;
-    if (errors->count == 0) {
-        errors->messages =
-            arena_alloc_array(binding->arena, BIND_ERRORS_MAX, sizeof *errors->messages);
-        errors->first_line = line;
-    }
+    if (errors->count == 0)
+        errors->v = arena_alloc_array(binding->arena, BIND_ERRORS_MAX, sizeof *errors->v);
 
     struct buf message = { 0 };
-    if (binding->file.n && line)
-        buf_printf(&message, "%.*s:%u: ", STR_ARG(binding->file), line);
-    else if (binding->file.n)
-        buf_printf(&message, "%.*s: ", STR_ARG(binding->file));
-    else if (line)
-        buf_printf(&message, "line %u: ", line);
+    write_position(&message, binding->file, line);
+    buf_c(&message, message.n ? ": " : "");
     if (path.n)
         buf_printf(&message, "%.*s: ", STR_ARG(path));
     buf_str(&message, text);
-    errors->messages[errors->count++] = arena_str_take(binding->arena, &message);
+    errors->v[errors->count++] = (struct bind_error){
+        .file = arena_str(binding->arena, binding->file),
+        .line = line,
+        .key = arena_str(binding->arena, path),
+        .message = arena_str(binding->arena, text),
+        .text = arena_str_take(binding->arena, &message),
+    };
 }
 
 void bind_error_add_syntax(struct binding *binding, const struct err *syntax_error)
 {
-    struct str text = err_text(syntax_error);
-    if (syntax_error->line) /* Skip "line 3: ". */
-        text = str_from(text, str_find(text, STR(": ")) + strlen(": "));
-    bind_error_add(binding, syntax_error->line, STR_EMPTY, text);
+    bind_error_add(binding, syntax_error->line, STR_EMPTY, err_without_position(syntax_error));
 }
 
 static void write_path(struct buf *out, const struct bind_step *step)
@@ -120,13 +124,18 @@ bool bind_any_failed(const struct binding *binding, const void *objects, size_t 
     return false;
 }
 
+bool bind_errors_is_repeat(const struct bind_errors *errors, size_t i)
+{
+    return i > 0 && str_eq(errors->v[i].text, errors->v[i - 1].text);
+}
+
 void bind_errors_write(const struct bind_errors *errors, size_t bytes_max, struct buf *out)
 {
     size_t written = 0;
     for (; written < errors->count; written++) {
-        const struct str message = errors->messages[written];
-        if (written > 0 && str_eq(message, errors->messages[written - 1]))
-            continue; /* Merges can repeat a mistake. */
+        const struct str message = errors->v[written].text;
+        if (bind_errors_is_repeat(errors, written))
+            continue;
         if (written > 0 && out->n + message.n >= bytes_max)
             break;
         buf_c(out, written > 0 ? "\n" : "");
@@ -143,8 +152,12 @@ bool bind_errors_check(const struct bind_errors *errors, struct err *err)
 
     struct buf text = { 0 };
     bind_errors_write(errors, ERR_TEXT_MAX - CONTEXT_BYTES, &text);
-    err_set_at(err, ERR_INVALID, errors->first_line, /*column=*/0, "%.*s",
-               STR_ARG(buf_view(&text)));
+    err_set_at(err, ERR_INVALID, errors->v[0].line, /*column=*/0, "%.*s", STR_ARG(buf_view(&text)));
+
+    /* The text begins with the position of the first error. */
+    buf_reset(&text);
+    write_position(&text, errors->v[0].file, errors->v[0].line);
+    err->position_bytes = text.n;
     buf_deinit(&text);
     return false;
 }

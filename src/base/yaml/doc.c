@@ -579,9 +579,8 @@ static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, stru
 
 static bool add_position(struct err *err)
 {
-    if (err->line)
-        return err_wrap(err, "line %u: invalid YAML", err->line);
-    return err_wrap(err, "invalid YAML");
+    err_wrap(err, "invalid YAML");
+    return err_wrap_line(err, err->line);
 }
 
 bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)

@@ -64,6 +64,11 @@ void notice_write(struct buf *out, const struct notice *notice)
 {
     if (notice->line)
         buf_printf(out, "line %u: ", notice->line);
+    notice_write_message(out, notice);
+}
+
+void notice_write_message(struct buf *out, const struct notice *notice)
+{
     buf_str(out, notice->text);
     for (size_t i = 0; i < notice->fields_count; i++) {
         buf_printf(out, " %s=", notice->fields[i].key);

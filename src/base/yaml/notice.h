@@ -55,4 +55,7 @@ void notice_add(struct notices *notices, enum notice_kind kind, uint32_t line,
 /* Appends a notice in the form "line 3: text key=value", without a newline. */
 void notice_write(struct buf *out, const struct notice *notice);
 
+/* Like notice_write(), without the line. */
+void notice_write_message(struct buf *out, const struct notice *notice);
+
 #endif

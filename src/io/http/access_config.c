@@ -329,9 +329,7 @@ static bool check_grants(const struct access_grant *grants, size_t count, const 
 
         if (problem) {
             err_set(err, ERR_INVALID, "access_control.%s[%zu]: %s", field, i, problem);
-            if (grant->line) /* A null entry has no line. */
-                err_wrap(err, "line %u", grant->line);
-            return false;
+            return err_wrap_line(err, grant->line);
         }
     }
     return true;
@@ -352,8 +350,10 @@ static bool check_proxy(const struct access_proxy *proxy, struct err *err)
               any_has_scope(proxy->groups, proxy->groups_count)))
         problem = "default_roles other than read would bypass the scopes of users and groups";
 
-    if (problem)
-        return err_set(err, ERR_INVALID, "line %u: access_control.proxy: %s", proxy->line, problem);
+    if (problem) {
+        err_set(err, ERR_INVALID, "access_control.proxy: %s", problem);
+        return err_wrap_line(err, proxy->line);
+    }
     return check_grants(proxy->users, proxy->users_count, "proxy.users", err) &&
            check_grants(proxy->groups, proxy->groups_count, "proxy.groups", err);
 }
@@ -383,12 +383,13 @@ bool access_config_check_credentials(const struct web_config *config, struct not
     if (!control)
         return true;
 
-    if (control->certificates_count && !verifies_clients(config))
-        return err_set(err, ERR_INVALID,
-                       "line %u: access_control.client_certificates: tls_server_config needs a "
-                       "client CA, and the client_auth_type VerifyClientCertIfGiven or "
-                       "RequireAndVerifyClientCert",
-                       control->certificates[0].line);
+    if (control->certificates_count && !verifies_clients(config)) {
+        err_set(err, ERR_INVALID,
+                "access_control.client_certificates: tls_server_config needs a "
+                "client CA, and the client_auth_type VerifyClientCertIfGiven or "
+                "RequireAndVerifyClientCert");
+        return err_wrap_line(err, control->certificates[0].line);
+    }
 
     for (size_t i = 0; i < control->users_count; i++)
         if (!str_map_has(&config->users, control->users[i].name))
@@ -434,30 +435,33 @@ bool access_config_check(struct access_policy *policy, const struct yaml_node *r
     if (!root)
         return true;
 
-    if (!policy->control && yaml_get(root, STR("access_control")))
-        return err_set(err, ERR_INVALID,
-                       "line %u: access_control: the section is empty; list the clients, or remove "
-                       "it to disable roles",
-                       line_of(root, STR("access_control")));
+    if (!policy->control && yaml_get(root, STR("access_control"))) {
+        err_set(err, ERR_INVALID,
+                "access_control: the section is empty; list the clients, or remove "
+                "it to disable roles");
+        return err_wrap_line(err, line_of(root, STR("access_control")));
+    }
     if (policy->control && !check_control(policy->control, err))
         return false;
 
     for (size_t i = 0; i < policy->allowed_origins.n; i++)
-        if (!is_origin(policy->allowed_origins.v[i]))
-            return err_set(err, ERR_INVALID,
-                           "line %u: allowed_origins: %s must be * or have the form "
-                           "scheme://host[:port], without a path or the default port",
-                           line_of(root, STR("allowed_origins")),
-                           bind_quote(policy->allowed_origins.v[i]).text);
+        if (!is_origin(policy->allowed_origins.v[i])) {
+            err_set(err, ERR_INVALID,
+                    "allowed_origins: %s must be * or have the form "
+                    "scheme://host[:port], without a path or the default port",
+                    bind_quote(policy->allowed_origins.v[i]).text);
+            return err_wrap_line(err, line_of(root, STR("allowed_origins")));
+        }
 
     /* A matcher such as team=db would be taken for a label name, and no silence would be valid. */
     const struct str_list labels = policy->silences.required_matchers;
     for (size_t i = 0; i < labels.n; i++)
         if (labels.v[i].n == 0 || str_contains(labels.v[i], STR("=")) ||
-            str_contains(labels.v[i], STR("!~")))
-            return err_set(err, ERR_INVALID,
-                           "line %u: silence_policy.required_matchers: %s must be a label name",
-                           line_of(root, STR("silence_policy")), bind_quote(labels.v[i]).text);
+            str_contains(labels.v[i], STR("!~"))) {
+            err_set(err, ERR_INVALID, "silence_policy.required_matchers: %s must be a label name",
+                    bind_quote(labels.v[i]).text);
+            return err_wrap_line(err, line_of(root, STR("silence_policy")));
+        }
 
     if (policy->control && !yaml_get(root, STR("audit_log")))
         policy->audit_log = true;

@@ -376,6 +376,7 @@ bool web_config_parse(struct arena *arena, struct str text, struct str base,
         out->tls_enabled = !bind_failed(&binding, &out->tls) && tls_is_configured(&out->tls);
         if (out->tls_enabled && !tls_check(&out->tls, &problem))
             report_section(&binding, root, STR("tls_server_config"), &problem);
+        out->errors = binding.errors;
         ok = bind_errors_check(&binding.errors, err);
     }
     ok = ok && access_config_check(&out->access, root, err) &&
@@ -413,6 +414,7 @@ bool web_access_file_parse(struct arena *arena, struct str text, struct notices 
     bool ok = parse_file(&binding, text, &web_access_file_bind, out, &root, &doc, err);
     if (root) {
         check_users(&binding, root, &out->users);
+        out->errors = binding.errors;
         ok = bind_errors_check(&binding.errors, err);
     }
     if (ok && (!root || bind_is_null(root)))

@@ -56,6 +56,8 @@ struct web_config {
     struct web_rate_limit rate_limit;
     struct access_policy access; /* The keys that tocsin adds to the format. */
     struct str access_key;       /* One of those keys that the file contains, or empty. */
+
+    struct bind_errors errors; /* The mistakes in keys and values, if parsing failed. */
 };
 
 /* Parses a web configuration. base is the file's directory, and *out is allocated in the arena. An
@@ -67,6 +69,8 @@ MUST_CHECK bool web_config_parse(struct arena *arena, struct str text, struct st
 struct web_access_file {
     struct str_map users; /* Maps user names to bcrypt hashes. */
     struct access_policy policy;
+
+    struct bind_errors errors; /* The mistakes in keys and values, if parsing failed. */
 };
 
 /* Parses an access file, and allocates *out in the arena. An empty text is invalid, because it is

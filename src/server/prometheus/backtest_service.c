@@ -63,7 +63,7 @@ static bool parse_rules(const struct run *run, struct rule_file *file, struct er
     const struct rule_file_options options = { .names = is_legacy ? NAMES_LEGACY : NAMES_UTF8,
                                                .features = run->input.query.features };
     if (!rule_file_parse(file, run->rules, &options))
-        return err_set(err, ERR_INVALID, "rules: %.*s", STR_ARG(file->errors[0]));
+        return err_set(err, ERR_INVALID, "rules: %.*s", STR_ARG(file->errors[0].text));
     return run->rules.n == 0 || file->groups_count > 0 ||
            err_set(err, ERR_INVALID, "rules: the file has no groups");
 }

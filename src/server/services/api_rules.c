@@ -274,7 +274,7 @@ static bool set_group(struct api_rules *rules, const struct api_v1_ruler_request
 
     bool ok = rule_file_parse(&file, request->body, &options);
     for (size_t i = 0; i < file.errors_count; i++)
-        buf_printf(&text, "%s%.*s", i ? ", " : "", STR_ARG(file.errors[i]));
+        buf_printf(&text, "%s%.*s", i ? ", " : "", STR_ARG(file.errors[i].text));
 
     if (ok) {
         rule_file_write_group(&file, /*group=*/0, &text);

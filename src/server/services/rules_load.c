@@ -60,7 +60,7 @@ static bool load_text(struct rules_loaded *loaded, struct str path, struct str t
     if (err.code != ERR_NONE)
         report_error(loaded, path, err_text(&err));
     for (size_t i = 0; i < file.errors_count; i++)
-        report_error(loaded, path, file.errors[i]);
+        report_error(loaded, path, file.errors[i].text);
     rule_file_deinit(&file);
     return ok;
 }

@@ -185,7 +185,7 @@ static void check(void)
     struct buf text = { 0 };
     bool ok = rule_file_parse(&f, scenario_more(), &options);
     for (size_t i = 0; i < f.errors_count; i++)
-        scenario_print("%.*s", STR_ARG(f.errors[i]));
+        scenario_print("%.*s", STR_ARG(f.errors[i].text));
     for (size_t i = 0; ok && i < f.groups_count; i++)
         rule_file_write_group(&f, i, &text);
     if (text.n)

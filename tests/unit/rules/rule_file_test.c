@@ -17,7 +17,7 @@ static void rejects(const char *text, const char *want)
     struct buf message = { 0 };
     assert_false(rule_file_parse(&f, str_c(text), &options));
     for (size_t i = 0; i < f.errors_count; i++)
-        buf_printf(&message, "%s%.*s", i ? "|" : "", STR_ARG(f.errors[i]));
+        buf_printf(&message, "%s%.*s", i ? "|" : "", STR_ARG(f.errors[i].text));
     buf_byte(&message, '\0');
     assert_string_equal(message.p, want);
     buf_deinit(&message);

@@ -123,9 +123,10 @@ static void add_finding(void *arg, const struct config_finding *finding)
     check->findings[check->findings_count++] = copy;
 }
 
-static void add_errors(struct check *check, struct str path, const struct err *err)
+static void add_errors(struct check *check, struct str path, const struct bind_errors *errors,
+                       const struct err *err)
 {
-    config_report_errors(path, err_text(err), add_finding, check);
+    config_report_errors(path, errors, err, add_finding, check);
 }
 
 /* Adds the notices of a loader as warnings, and frees them. */
@@ -133,13 +134,16 @@ static void take_notices(struct check *check, struct str path, struct notices *n
 {
     for (size_t i = 0; i < notices->n; i++) {
         struct buf text = { 0 };
-        notice_write(&text, &notices->v[i]);
-        const struct config_finding finding =
-            notices->v[i].kind == NOTICE_INACTIVE
-                ? config_finding_from_error(FINDING_IGNORED_SETTING, path, buf_view(&text),
-                                            "remove the setting, unless another program needs it")
-                : config_finding_from_error(FINDING_QUESTIONABLE_SETTING, path, buf_view(&text),
-                                            "change the setting, unless this is what you intend");
+        notice_write_message(&text, &notices->v[i]);
+        const bool is_ignored = notices->v[i].kind == NOTICE_INACTIVE;
+        const struct config_finding finding = {
+            .kind = is_ignored ? FINDING_IGNORED_SETTING : FINDING_QUESTIONABLE_SETTING,
+            .file = path,
+            .line = notices->v[i].line,
+            .message = buf_view(&text),
+            .remedy = is_ignored ? "remove the setting, unless another program needs it"
+                                 : "change the setting, unless this is what you intend",
+        };
         add_finding(check, &finding);
         buf_deinit(&text);
     }
@@ -183,7 +187,7 @@ static void add_document(void *arg, const struct document *document)
     }
 
     if (document->kind == FILE_UNKNOWN)
-        config_report_errors(document->path, document->note, add_finding, check);
+        add_errors(check, document->path, /*errors=*/NULL, document->error);
     if (document->rules)
         config_check_rule_resource(document->path, document->rules, &check->options);
     add_file(check, (struct file){ .path = document->path,
@@ -285,7 +289,7 @@ static bool extend(struct check *check, struct config *config, struct str path)
                                             .notices = &notices };
         const bool ok = config_extend_strictly(config, &input, &err);
         if (!ok)
-            add_errors(check, file->path, &err);
+            add_errors(check, file->path, &config->extensions.errors, &err);
         take_notices(check, file->path, &notices);
         file->is_checked = true;
         return ok;
@@ -310,7 +314,7 @@ static void run_route_tests(struct check *check, const struct config *config, st
             routing_init(&routing, ctl->arena, config, tree);
             route_tests_check(&routing, file->path, file->text, add_finding, check);
         } else {
-            add_errors(check, path, &err);
+            add_errors(check, path, /*errors=*/NULL, &err);
         }
         route_tree_release(tree);
         file->is_checked = true;
@@ -347,18 +351,13 @@ static void mount_values(struct check *check, const struct file *config, struct 
 static void check_config(struct check *check, struct file file)
 {
     struct notices notices;
-    struct buf errors = { 0 };
     struct err err = { 0 };
     notices_init(&notices);
     const struct config_options options = {
-        .path = file.path, .fs = &check->paths.fs, .errors = &errors, .lints_on_failure = true
+        .path = file.path, .fs = &check->paths.fs, .report = add_finding, .report_arg = check
     };
     struct config *config = ctl_load_config_text(check->ctl, file.text, options, &notices, &err);
-    if (!config)
-        config_report_errors(file.path, errors.n ? buf_view(&errors) : err_text(&err), add_finding,
-                             check);
     take_notices(check, file.path, &notices);
-    buf_deinit(&errors);
 
     if (config && extend(check, config, file.path)) {
         if (file.resource.n) {
@@ -380,7 +379,7 @@ bool check_web_config(struct ctl *ctl, struct fs *fs, struct str path, struct st
     struct web_config web = { 0 };
     if (!web_config_parse(ctl->arena, text, fs_dir_of(path), notices, &web, err))
         return false;
-    if (!web.tls_enabled || !fs)
+    if (!web.tls_enabled)
         return true;
 
     struct tls_server *tls = web_tls_load(fs, &web.tls, err);
@@ -416,24 +415,49 @@ static void check_web_rollback(struct check *check, const struct file *file)
     yaml_doc_deinit(&doc);
 }
 
-static bool check_silences(struct ctl *ctl, const struct file *file, struct err *err)
+/* Checks a web configuration, without its certificates, or an access file. */
+static void check_web_file(struct check *check, const struct file *file)
+{
+    struct arena *arena = check->ctl->arena;
+    struct web_config web;
+    struct web_access_file access;
+    struct notices notices;
+    struct err err = { 0 };
+    notices_init(&notices);
+
+    const bool is_web = file->kind == FILE_WEB;
+    const bool ok =
+        is_web ? web_config_parse(arena, file->text, fs_dir_of(file->path), &notices, &web, &err)
+               : web_access_file_parse(arena, file->text, &notices, &access, &err);
+    if (!ok)
+        add_errors(check, file->path, is_web ? &web.errors : &access.errors, &err);
+    else if (check->options.rollback)
+        check_web_rollback(check, file);
+    take_notices(check, file->path, &notices);
+}
+
+static void check_silences(struct check *check, const struct file *file)
 {
     struct silence_file silences;
-    const bool ok = silence_file_parse(&silences, file->path, file->text, ctl->matcher_mode, err);
+    struct err err = { 0 };
+    if (!silence_file_parse(&silences, file->path, file->text, check->ctl->matcher_mode, &err))
+        add_errors(check, file->path, &silences.errors, &err);
     silence_file_deinit(&silences);
-    return ok;
 }
 
 /* Checks the syntax of an extensions file against a configuration that defines none of its
  * names. */
-static bool check_extensions_alone(struct ctl *ctl, const struct file *file, struct err *err)
+static bool check_extensions_alone(struct check *check, const struct file *file)
 {
-    struct config *config = ctl_load_config_text(
-        ctl, STR("scrape_configs: []"), (struct config_options){ 0 }, /*notices=*/NULL, err);
-    const bool ok =
-        config &&
-        config_extend(config, &(struct config_input){ .path = file->path, .text = file->text },
-                      err);
+    struct err err = { 0 };
+    struct config *config =
+        ctl_load_config_text(check->ctl, STR("scrape_configs: []"), (struct config_options){ 0 },
+                             /*notices=*/NULL, &err);
+    ASSERT(config);
+    const struct config_input input = { .path = file->path, .text = file->text };
+    const bool ok = config_extend(config, &input, &err);
+    if (!ok)
+        add_errors(check, file->path, &config->extensions.errors, &err);
     config_release(config);
     return ok;
 }
@@ -450,13 +474,6 @@ static void add_not_checked(struct check *check, const struct file *file, struct
 /* Checks a file that is not a configuration, as far as that did not happen together with one. */
 static void check_other(struct check *check, const struct file *file)
 {
-    struct ctl *ctl = check->ctl;
-    struct notices notices;
-    struct web_access_file access;
-    struct err err = { 0 };
-    bool ok = true;
-    notices_init(&notices);
-
     switch (file->is_checked ? FILE_CONFIG : file->kind) {
     case FILE_RULES:
         config_check_rule_file(file->path, file->text, &check->options);
@@ -465,20 +482,17 @@ static void check_other(struct check *check, const struct file *file)
         config_lint_template_file(file->path, file->text, add_finding, check);
         break;
     case FILE_RULE_TESTS:
-        rule_tests_check(ctl, file->path, file->text, add_finding, check);
+        rule_tests_check(check->ctl, file->path, file->text, add_finding, check);
         break;
     case FILE_WEB:
-        ok = check_web_config(ctl, /*fs=*/NULL, file->path, file->text, &notices, &err);
-        break;
     case FILE_ACCESS:
-        ok = web_access_file_parse(ctl->arena, file->text, &notices, &access, &err);
+        check_web_file(check, file);
         break;
     case FILE_SILENCES:
-        ok = check_silences(ctl, file, &err);
+        check_silences(check, file);
         break;
     case FILE_EXTENSIONS:
-        ok = check_extensions_alone(ctl, file, &err);
-        if (ok)
+        if (check_extensions_alone(check, file))
             add_not_checked(check, file, STR("the names of receivers and jobs were not checked"));
         break;
     case FILE_ROUTE_TESTS:
@@ -491,12 +505,6 @@ static void check_other(struct check *check, const struct file *file)
     case FILE_KINDS:
         break;
     }
-
-    if (!ok)
-        add_errors(check, file->path, &err);
-    else if (check->options.rollback && (file->kind == FILE_WEB || file->kind == FILE_ACCESS))
-        check_web_rollback(check, file);
-    take_notices(check, file->path, &notices);
 }
 
 /* ---- Output ---- */

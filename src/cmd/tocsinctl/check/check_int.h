@@ -51,7 +51,8 @@ struct document {
     struct str path; /* For a value, it has the form "secret.yaml:7[key]", with the key's line. */
     struct str key, resource; /* Empty except for a value. The latter identifies its resource. */
     struct str text; /* Empty lines replace any earlier documents, which keeps the line numbers. */
-    struct str note; /* The error for FILE_UNKNOWN, or why FILE_OTHER is skipped. */
+    struct str note; /* Why FILE_OTHER is skipped. */
+    const struct err *error;       /* Why FILE_UNKNOWN cannot be parsed. It is in the arena. */
     const struct yaml_node *rules; /* The spec of a PrometheusRule, which has no text, or NULL. */
 };
 
@@ -89,7 +90,7 @@ void path_map_mount(struct path_map *map, struct str directory, const struct doc
  * there. The longest FROM that matches applies. */
 struct str path_map_apply(const struct path_map *map, struct str path);
 
-/* Parses a web configuration, and loads its certificates through fs unless that is NULL. */
+/* Parses a web configuration, and loads its certificates through fs. */
 MUST_CHECK bool check_web_config(struct ctl *ctl, struct fs *fs, struct str path, struct str text,
                                  struct notices *notices, struct err *err);
 

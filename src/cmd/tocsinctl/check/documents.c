@@ -15,14 +15,21 @@ struct walk {
     void *arg;
 };
 
-/* Sets the kind and the note of a document from its text. */
+static void set_error(const struct walk *walk, struct document *document, const struct err *err)
+{
+    struct err *copy = ARENA_NEW(walk->arena, struct err);
+    *copy = *err;
+    document->error = copy;
+}
+
+/* Sets the kind of a document from its text, and its error or note. */
 static void recognize(const struct walk *walk, struct document *document, enum file_origin origin)
 {
     struct err err = { 0 };
     const struct str name = document->key.n ? document->key : walk->path;
     document->kind = file_kind_of(name, document->text, origin, &err);
     if (document->kind == FILE_UNKNOWN)
-        document->note = arena_str(walk->arena, err_text(&err));
+        set_error(walk, document, &err);
     else if (document->kind == FILE_OTHER)
         document->note = STR("not a file that tocsin reads");
 }
@@ -69,8 +76,11 @@ static void visit_value(const struct walk *walk, const struct yaml_pair *pair,
     if (is_decoded) {
         recognize(walk, &document, FILE_EMBEDDED);
     } else {
+        static const struct err invalid = { .code = ERR_INVALID,
+                                            .text = "the value is not valid base64" };
         document.kind = file_name_is_checkable(document.key) ? FILE_UNKNOWN : FILE_OTHER;
-        document.note = STR("the value is not valid base64");
+        document.note = err_text(&invalid);
+        document.error = &invalid;
     }
     walk->visit(walk->arg, &document);
 }

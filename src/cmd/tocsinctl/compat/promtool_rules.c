@@ -104,7 +104,7 @@ static void check_text(struct ctl *ctl, const struct rule_check_flags *flags, st
     } else {
         promtool_eprintf(ctl, "  FAILED:\n");
         for (size_t i = 0; i < file.errors_count; i++)
-            promtool_eprintf(ctl, "%.*s%.*s\n", STR_ARG(prefix), STR_ARG(file.errors[i]));
+            promtool_eprintf(ctl, "%.*s%.*s\n", STR_ARG(prefix), STR_ARG(file.errors[i].text));
         outcome->failed = true;
         outcome->errors = true;
     }

@@ -96,12 +96,14 @@ bool silence_file_parse(struct silence_file *file, struct str path, struct str t
     struct binding binding = { .arena = &file->arena, .env = &env, .file = path };
     if (!yaml_parse_v3(&file->doc, text, err)) {
         bind_error_add_syntax(&binding, err);
-        return bind_errors_check(&binding.errors, err);
+        file->errors = binding.errors;
+        return bind_errors_check(&file->errors, err);
     }
 
     struct document document = { 0 };
     const bool is_bound = bind_document(&binding, &document_bind, file->doc.root, &document, err);
     file->cleanups = binding.cleanups;
+    file->errors = binding.errors;
     if (!is_bound)
         return false;
 
@@ -114,7 +116,8 @@ bool silence_file_parse(struct silence_file *file, struct str path, struct str t
                        STR("the list is missing; write [] to expire all silences of the owner"));
     if (file->doc.has_more_documents)
         bind_error_add(&binding, /*line=*/0, STR_EMPTY, STR("expected only one YAML document"));
-    return bind_errors_check(&binding.errors, err);
+    file->errors = binding.errors;
+    return bind_errors_check(&file->errors, err);
 }
 
 void silence_file_deinit(struct silence_file *file)

@@ -20,6 +20,8 @@ struct silence_file {
     struct yaml_doc doc;
     struct arena arena;
     struct bind_cleanup *cleanups;
+
+    struct bind_errors errors; /* The mistakes in keys and values, if parsing failed. */
 };
 
 /* Parses and validates text, within the limits of yaml_parse(). Errors name the path, the line and

@@ -147,7 +147,10 @@ struct runner {
     struct routing *routing;
     struct arena *arena;
     struct str path;
-    struct buf failures; /* One line for each unmet expectation of the current test. */
+
+    /* The unmet expectations of the current test, in the arena. */
+    struct config_finding *failures;
+    size_t failures_count, failures_capacity;
 
     /* The alert that is being checked. */
     const struct test_alert *alert;
@@ -165,18 +168,31 @@ static void add_name(struct arena *arena, struct names *names, struct str name)
     names->v[names->n++] = name;
 }
 
-static void write_names(struct buf *out, const struct str *names, size_t count)
+static struct str format_names(struct arena *arena, struct str_list names)
 {
-    buf_byte(out, '[');
-    buf_join(out, (struct str_list){ names, count }, ", ");
-    buf_byte(out, ']');
+    struct buf text = { 0 };
+    buf_byte(&text, '[');
+    buf_join(&text, names, ", ");
+    buf_byte(&text, ']');
+    return arena_str_take(arena, &text);
 }
 
-static void begin_failure(struct runner *runner, const char *key)
+static void add_failure(struct runner *runner, const char *key, struct str expected,
+                        struct str actual)
 {
-    buf_printf(&runner->failures, "  %.*s:%u: ", STR_ARG(runner->path), runner->alert->line);
-    labels_write(&runner->failures, runner->labels);
-    buf_printf(&runner->failures, ": %s is ", key);
+    struct buf message = { 0 };
+    labels_write(&message, runner->labels);
+    buf_printf(&message, ": %s is %.*s, got %.*s", key, STR_ARG(expected), STR_ARG(actual));
+
+    ARENA_RESERVE(runner->arena, runner->failures, runner->failures_capacity,
+                  runner->failures_count + 1);
+    runner->failures[runner->failures_count++] = (struct config_finding){
+        .kind = FINDING_FAILING_TEST,
+        .file = runner->path,
+        .line = runner->alert->line,
+        .message = arena_str_take(runner->arena, &message),
+        .remedy = "correct the routes, or the expectation of the test",
+    };
 }
 
 static void expect_names(struct runner *runner, const char *key, struct str_list expected,
@@ -185,14 +201,9 @@ static void expect_names(struct runner *runner, const char *key, struct str_list
     bool is_equal = expected.n == count;
     for (size_t i = 0; is_equal && i < count; i++)
         is_equal = str_eq(expected.v[i], actual[i]);
-    if (is_equal)
-        return;
-
-    begin_failure(runner, key);
-    write_names(&runner->failures, expected.v, expected.n);
-    buf_c(&runner->failures, ", got ");
-    write_names(&runner->failures, actual, count);
-    buf_byte(&runner->failures, '\n');
+    if (!is_equal)
+        add_failure(runner, key, format_names(runner->arena, expected),
+                    format_names(runner->arena, (struct str_list){ actual, count }));
 }
 
 static void check_alert(struct runner *runner, const struct test *test, bool is_inhibited)
@@ -229,10 +240,9 @@ static void check_alert(struct runner *runner, const struct test *test, bool is_
      * nothing. */
     expect_names(runner, "expected_muted", alert->muted.all ? receivers : alert->muted.receivers,
                  muted.v, muted.n);
-    if (is_inhibited != (alert->inhibited == TRISTATE_TRUE)) {
-        begin_failure(runner, "expected_inhibited");
-        buf_c(&runner->failures, is_inhibited ? "false, got true\n" : "true, got false\n");
-    }
+    if (is_inhibited != (alert->inhibited == TRISTATE_TRUE))
+        add_failure(runner, "expected_inhibited", str_c(is_inhibited ? "false" : "true"),
+                    str_c(is_inhibited ? "true" : "false"));
 }
 
 static struct labels labels_of(struct arena *arena, const struct str_map *map)
@@ -251,7 +261,7 @@ static void run_test(struct runner *runner, const struct test *test)
     const bool *inhibited =
         routing_find_inhibited(runner->routing, runner->arena, alerts, test->alerts_count);
 
-    buf_reset(&runner->failures);
+    runner->failures_count = 0;
     for (size_t i = 0; i < test->alerts_count; i++) {
         runner->alert = &test->alerts[i];
         runner->labels = alerts[i];
@@ -275,15 +285,16 @@ bool route_tests_run(struct routing *routing, struct str path, struct str text, 
         const struct test *test = &suite.tests[i];
         const struct str name = test->name.n ? test->name : arena_printf(&arena, "tests[%zu]", i);
         run_test(&runner, test);
-        buf_printf(out, "%s %.*s\n", runner.failures.n ? "FAIL" : "PASS", STR_ARG(name));
-        buf_str(out, buf_view(&runner.failures));
-        if (runner.failures.n)
+        buf_printf(out, "%s %.*s\n", runner.failures_count ? "FAIL" : "PASS", STR_ARG(name));
+        for (size_t k = 0; k < runner.failures_count; k++)
+            buf_printf(out, "  %.*s:%u: %.*s\n", STR_ARG(path), runner.failures[k].line,
+                       STR_ARG(runner.failures[k].message));
+        if (runner.failures_count)
             totals->failed++;
         else
             totals->passed++;
     }
 
-    buf_deinit(&runner.failures);
     yaml_doc_deinit(&doc);
     arena_deinit(&arena);
     return ok;
@@ -300,21 +311,15 @@ void route_tests_check(struct routing *routing, struct str path, struct str text
     struct err err = { 0 };
     const bool ok = read_suite(&binding, &doc, text, &suite, &err);
     if (!ok)
-        config_report_errors(path, err_text(&err), report, arg);
+        config_report_errors(path, &binding.errors, &err, report, arg);
 
     struct runner runner = { .routing = routing, .arena = &arena, .path = path };
     for (size_t i = 0; ok && routing && i < suite.tests_count; i++) {
         run_test(&runner, &suite.tests[i]);
-        struct str rest = buf_view(&runner.failures), line;
-        while (rest.n && str_split(&rest, '\n', &line)) {
-            const struct config_finding finding =
-                config_finding_from_error(FINDING_FAILING_TEST, path, str_trim(line),
-                                          "correct the routes, or the expectation of the test");
-            report(arg, &finding);
-        }
+        for (size_t k = 0; k < runner.failures_count; k++)
+            report(arg, &runner.failures[k]);
     }
 
-    buf_deinit(&runner.failures);
     yaml_doc_deinit(&doc);
     arena_deinit(&arena);
 }

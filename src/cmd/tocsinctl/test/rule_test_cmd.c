@@ -282,7 +282,7 @@ static bool report_rule_errors(struct failures *failures, const struct loaded_fi
         const struct rule_file *file = &files->v[i].rules;
         for (size_t k = 0; k < file->errors_count; k++)
             add_failure(failures, "%.*s: %.*s", STR_ARG(files->v[i].path),
-                        STR_ARG(file->errors[k]));
+                        STR_ARG(file->errors[k].text));
         ok &= files->v[i].ok;
     }
     return ok;
@@ -965,7 +965,7 @@ void rule_tests_check(struct ctl *ctl, struct str path, struct str text, config_
     bool ok = yaml_parse(&doc, text, &err) && test_file_bind(ctl->arena, doc.root, &file, &err) &&
               load_files(ctl, flags, fs_dir_of(path), file.rule_files, &rules, &err);
     if (!ok)
-        config_report_errors(path, err_text(&err), report, arg);
+        config_report_errors(path, &file.errors, &err, report, arg);
 
     const struct config_check_options options = { .promql_features = ctl->promql_features,
                                                   .report = report,

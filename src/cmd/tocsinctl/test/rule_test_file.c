@@ -92,8 +92,10 @@ bool test_file_bind(struct arena *arena, const struct yaml_node *root, struct te
 {
     struct binding b = { .arena = arena };
     *out = (struct test_file){ .interval_ms = 0 };
-    if (!bind_document(&b, &file_bind, root, out, err))
+    if (!bind_document(&b, &file_bind, root, out, err)) {
+        out->errors = b.errors;
         return false;
+    }
 
     if (out->interval_ms == 0)
         out->interval_ms = INTERVAL_DEFAULT_MS;

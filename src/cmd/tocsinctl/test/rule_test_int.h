@@ -57,6 +57,8 @@ struct test_file {
     struct test_group *tests;
     size_t tests_count;
     bool fuzzy;
+
+    struct bind_errors errors; /* The mistakes in keys and values, if parsing failed. */
 };
 
 /* Decodes a test file and fills in the default intervals. The result points into the arena and the

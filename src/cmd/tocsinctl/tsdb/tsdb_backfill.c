@@ -216,7 +216,7 @@ static bool load_rules(struct backfill *backfill)
         if (ok && !rule_file_parse(&backfill->files[backfill->files_count++], text, &options))
             ok = err_set(&ctl->err, ERR_INVALID, "rule importer parse error: %.*s: %.*s",
                          STR_ARG(backfill->flags->files.v[i]),
-                         STR_ARG(backfill->files[i].errors[0]));
+                         STR_ARG(backfill->files[i].errors[0].text));
     }
     return ok;
 }

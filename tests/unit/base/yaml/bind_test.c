@@ -361,7 +361,7 @@ static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
         arena_reset(&f.arena);
         struct binding b = { .arena = &f.arena };
         bool known = bind_read_object(&b, &small_bind, &map, &f.thing.inlined) == BIND_OK;
-        bool has_hint = !known && str_contains(b.errors.messages[0], STR("did you mean"));
+        bool has_hint = !known && str_contains(b.errors.v[0].message, STR("did you mean"));
         if (has_hint != (!known && is_within(key.text, STR("inner"), 2)))
             fail_msg("%.*s", STR_ARG(key.text));
     }
