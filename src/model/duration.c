@@ -51,8 +51,10 @@ static bool reject_term(struct str text, struct str symbol, struct err *err)
 
     if (text.n == 0)
         return err_set(err, ERR_INVALID, "empty duration string");
-    if (known || symbol.n == 0)
-        return err_set(err, ERR_INVALID, "not a valid duration string: %s", go_quoted(text).text);
+    if (known || symbol.n == 0) {
+        err_set(err, ERR_INVALID, "not a valid duration string: %s", go_quoted(text).text);
+        return err_add_hint(err, "A duration needs a unit, as in 90m, 2h or 7d.");
+    }
     return err_set(err, ERR_INVALID, "unknown unit %s in duration %s", go_quoted(symbol).text,
                    go_quoted(text).text);
 }

@@ -60,8 +60,11 @@ static bool parse_item(struct matcher_list *list, struct str text, struct err *e
 
     enum match_op op;
     size_t op_length = match_op_parse_prefix(rest, &op);
-    if (name.n == 0 || op_length == 0)
-        return err_set(err, ERR_INVALID, "bad matcher format: %.*s", STR_ARG(text));
+    if (name.n == 0 || op_length == 0) {
+        err_set(err, ERR_INVALID, "bad matcher format: %.*s", STR_ARG(text));
+        return err_add_hint(err, "A matcher has the form name=value. Put a value or comment that "
+                                 "contains spaces in quotes.");
+    }
 
     struct str source = str_trim_set(str_from(rest, op_length), BLANKS), value;
     if (!utf8_valid(source))

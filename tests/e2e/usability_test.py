@@ -117,6 +117,8 @@ def test_common_command_line_errors_get_a_hint(ctl):
         ("silence add A", "with --comment"),
         ("silence add -c x", "Add an alert name"),
         ("silence add A -c two words", "in quotes"),
+        ("alert query A b", "name=value"),
+        ("silence query A b", "name=value"),
         ("silence add A -c x -d 2", "needs a unit"),
         ("silence add A -c x --end=tomorrow", "Write a time"),
         ("silence expire", "silence list"),
@@ -131,6 +133,12 @@ def test_common_command_line_errors_get_a_hint(ctl):
     ):
         code, _, errors = ctl(*command.split(), url=url)
         assert code == 1 and hint in errors.splitlines()[-1], (command, errors)
+
+
+def test_error_quotes_the_input_unchanged(ctl):
+    errors = ctl("template", "render", "--template.glob=x", "--template.text={{.float64}}")[2]
+    assert "can't evaluate field float64 in the notification" in errors
+    assert "'--query error: x'" in ctl("--query error: x")[2]
 
 
 def test_upstream_wording_is_kept_only_under_upstream_names(ctl):

@@ -210,6 +210,21 @@ struct str_list ctl_matcher_texts(struct ctl *ctl, struct str_list texts)
     return (struct str_list){ .v = rewritten, .n = texts.n };
 }
 
+struct str_list ctl_filter_texts(struct ctl *ctl, struct str_list arguments)
+{
+    const struct str_list texts = ctl_matcher_texts(ctl, arguments);
+    for (size_t i = 0; i < texts.n && !ctl->filter_hint; i++) {
+        struct matcher matcher;
+        struct err err = { 0 };
+        if (matcher_parse(ctl->arena, ctl->matcher_mode, texts.v[i], &matcher, /*notice=*/NULL,
+                          &err))
+            matcher_deinit(&matcher);
+        else
+            ctl->filter_hint = err.hint;
+    }
+    return texts;
+}
+
 /* Logs a warning to stderr if only the classic matcher parser accepted the input, or if the two
  * parsers disagreed about it. */
 static void log_matcher_notice(struct str input, const struct matcher_notice *notice)
@@ -299,7 +314,7 @@ bool ctl_parse_flag_time(struct ctl *ctl, struct str text, struct go_time *t)
         return true;
     if (ctl->persona == CTL_TOCSINCTL)
         err_set(&ctl->err, ERR_INVALID, "\"%.*s\" is not an RFC 3339 time", STR_ARG(text));
-    return false;
+    return err_add_hint(&ctl->err, "Write a time as in 2030-01-31T18:00:00Z.");
 }
 
 static bool read_standard_input(struct buf *out, struct err *err)
@@ -467,7 +482,8 @@ static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, 
                                  .values = &ctl->flags,
                                  .source = default_for,
                                  .source_arg = defaults,
-                                 .rejects_typos = ctl->persona == CTL_TOCSINCTL };
+                                 .rejects_typos = ctl->persona == CTL_TOCSINCTL,
+                                 .plain_errors = ctl->persona == CTL_TOCSINCTL };
     ctl->line = &line;
 
     if (handle_completion(ctl, argc, argv))

@@ -59,10 +59,11 @@ struct ctl {
     const void *group_flags; /* That of its parent, such as `query` for `query range`. */
     struct buf out;          /* Output that has not been written to stdout yet. */
     struct err err;
-    struct str hint;    /* How to correct the error, or empty. Only tocsinctl prints it. */
-    bool no_blank_line; /* No blank line follows the error message. */
-    bool wraps_output;  /* ctl->out is prose, whose long lines are wrapped on a terminal. */
-    bool usage_error;   /* The error is about the command line. */
+    struct str hint;         /* If set, it replaces err.hint. Only tocsinctl prints a hint. */
+    const char *filter_hint; /* The hint for status 400, or NULL. See ctl_filter_texts(). */
+    bool no_blank_line;      /* No blank line follows the error message. */
+    bool wraps_output;       /* ctl->out is prose, whose long lines are wrapped on a terminal. */
+    bool usage_error;        /* The error is about the command line. */
     struct ctl_client *client;
     enum matcher_mode matcher_mode;
     unsigned promql_features; /* The enum promql_features bits from --enable-feature. */
@@ -93,7 +94,21 @@ int ctl_fail_in(struct ctl *ctl, const char *what);
 
 /* ---- Errors (errors.c) ---- */
 
-/* Prints ctl->err to stderr, in the wording and the format that the name of the program selects. */
+#define CTL_SILENCE_IDS_HINT "\"tocsinctl silence list\" shows the IDs of silences."
+
+/* Returns `own` under the name tocsinctl, and `upstream` under the names amtool and promtool. */
+const char *ctl_wording(const struct ctl *ctl, const char *own, const char *upstream);
+
+/* Sets ctl->err to ERR_INVALID with a message and a static hint, and returns false. */
+bool ctl_reject(struct ctl *ctl, const char *message, const char *hint);
+
+/* Sets ctl->err for a command that needs matchers and got none, and returns false. */
+bool ctl_no_matchers(struct ctl *ctl);
+
+/* Sets ctl->err for a required argument that is missing, and returns 1. */
+int ctl_fail_missing_argument(struct ctl *ctl, const char *name);
+
+/* Prints ctl->err to stderr, in the format that the name of the program selects. */
 void ctl_print_error(struct ctl *ctl);
 
 /* Marks ctl->err as an error of the parser of ctl->line, and sets the hint. */
@@ -199,6 +214,11 @@ struct ctl_request *ctl_api_begin(struct ctl *ctl, const char *method, struct st
 /* Waits until at least one request in flight is done. */
 void ctl_api_wait(struct ctl *ctl);
 
+/* Returns the hint for an unexpected response from the API of a component, or NULL. */
+enum ctl_api { CTL_ALERTMANAGER_API, CTL_PROMETHEUS_API };
+const char *ctl_response_hint(const struct ctl *ctl, const struct ctl_response *response,
+                              enum ctl_api api);
+
 /* Returns true if the status is 200. Otherwise, sets err as ctl_api_ok() does, with ERR_NOT_FOUND
  * for status 404 and ERR_INVALID for any other. */
 MUST_CHECK bool ctl_response_check(struct ctl *ctl, const struct ctl_response *response,
@@ -213,8 +233,8 @@ MUST_CHECK bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path,
                            const char *path_pattern, const char *operation, struct str *response);
 
 /* Sends a POST request without a body to a path below the URL of the current server. The client
- * must be connected. Fails like ctl_api_ok(). */
-MUST_CHECK bool ctl_server_post(struct ctl *ctl, struct str path);
+ * must be connected. Fails like ctl_api_ok(). Sets *response if one arrives. */
+MUST_CHECK bool ctl_server_post(struct ctl *ctl, struct str path, struct ctl_response *response);
 
 /* Fails with a suggestion unless the server has a receiver with the name `wanted`, or one that
  * matches it if it is a regular expression. Commands call it when their result is empty. Succeeds
@@ -249,7 +269,7 @@ MUST_CHECK bool ctl_http(struct ctl *ctl, const char *method, struct str server,
                          struct str body, struct str content_type, struct ctl_response *response);
 
 /* Resolves the server for ctl_http(). If *server is empty, sets it to the first --url or else to
- * `fallback`. If that is NULL, fails with the usage error `missing`. */
+ * `fallback`. If that is NULL, fails with a usage error, which promtool words as `missing`. */
 MUST_CHECK bool ctl_default_server(struct ctl *ctl, struct str *server, const char *fallback,
                                    const char *missing);
 
@@ -325,6 +345,10 @@ void ctl_table_date(struct ctl *ctl, struct ctl_table *table, const struct go_ti
 /* Returns the given matcher arguments. If the first one is not a valid matcher, it is replaced with
  * alertname="<argument>". */
 struct str_list ctl_matcher_texts(struct ctl *ctl, struct str_list texts);
+
+/* Like ctl_matcher_texts(), for filters that the server validates, because it may use another
+ * matcher syntax. Sets ctl->filter_hint if one of them is invalid here. */
+struct str_list ctl_filter_texts(struct ctl *ctl, struct str_list arguments);
 
 /* Parses one matcher from each text. On success, the caller must call matchers_deinit(). */
 MUST_CHECK bool ctl_parse_matchers(struct ctl *ctl, struct str_list texts, struct matchers *out);

@@ -86,8 +86,8 @@ static bool parse_decimal(struct str value, double *number)
     return num_parse_f64(str_of(digits, n), number, NULL);
 }
 
-static bool match_choice(const struct flag *flag, struct str value, struct str *chosen,
-                         struct err *err)
+static bool match_choice(const struct command_line *line, const struct flag *flag, struct str value,
+                         struct str *chosen, struct err *err)
 {
     struct str rest = str_c(flag->choices);
     while (str_split(&rest, ',', chosen))
@@ -95,8 +95,8 @@ static bool match_choice(const struct flag *flag, struct str value, struct str *
             return true;
     if (flag->choice)
         return err_set(err, ERR_INVALID, "unrecognized %s %.*s", flag->choice, STR_ARG(value));
-    return err_set(err, ERR_INVALID, "enum value must be one of %s, got '%.*s'", flag->choices,
-                   STR_ARG(value));
+    return err_set(err, ERR_INVALID, "%s must be one of %s, got '%.*s'",
+                   line->plain_errors ? "the value" : "enum value", flag->choices, STR_ARG(value));
 }
 
 static bool check_file(struct command_line *line, struct str path, struct err *err)
@@ -140,7 +140,7 @@ static bool parse_value(struct command_line *line, const struct flag *flag, stru
         list_add(line->arena, field, value);
         return true;
     case FLAG_ENUM:
-        return match_choice(flag, value, field, err);
+        return match_choice(line, flag, value, field, err);
     case FLAG_I64: /* Parse as a decimal, because upstream writes one default limit as 5e7. */
         if (!parse_decimal(value, &decimal) || isnan(decimal))
             return flag->takes_units ? size_parse(value, field, err)
@@ -292,7 +292,9 @@ static bool parse_long(struct parser *parser, struct str token)
         if (set_built_in_flag(parser, name))
             return true;
         parser->line->hint = command_line_flag_hint(parser->line, name, /*letter=*/0);
-        return err_set(parser->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
+        return err_set(parser->err, ERR_INVALID, "%s '--%.*s'",
+                       parser->line->plain_errors ? "there is no flag" : "unknown long flag",
+                       STR_ARG(name));
     }
     if (!mark_given(parser, flag))
         return false;
@@ -338,7 +340,9 @@ static bool parse_letters(struct parser *parser, struct str token)
                 name.n > 2 ? command_line_flag_hint(parser->line, name, /*letter=*/0) : STR_EMPTY;
             if (parser->line->hint.n == 0)
                 parser->line->hint = command_line_flag_hint(parser->line, STR_EMPTY, letter);
-            return err_set(parser->err, ERR_INVALID, "unknown short flag '-%c'", letter);
+            return err_set(parser->err, ERR_INVALID, "%s '-%c'",
+                           parser->line->plain_errors ? "there is no flag" : "unknown short flag",
+                           letter);
         }
         if (!mark_given(parser, flag))
             return false;
@@ -367,7 +371,9 @@ static bool reject_command(struct parser *parser, struct str word)
 {
     parser->line->hint = command_line_command_hint(parser->line, word);
     parser->line->rejected_word = word;
-    return err_set(parser->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
+    return err_set(parser->err, ERR_INVALID, "%s \"%.*s\"",
+                   parser->line->plain_errors ? "there is no command" : "expected command but got",
+                   STR_ARG(word));
 }
 
 /* Returns whether a word is more likely a mistyped subcommand of the command than an argument of
@@ -547,6 +553,25 @@ static bool set_from_variable(struct command_line *line, const struct flag *flag
     return ok || err_wrap(err, "%s", variable);
 }
 
+#define USAGE_HINT "Add --help to see the usage of the command."
+
+static bool missing_flag(const struct command_line *line, const struct flag *flag, struct err *err)
+{
+    if (!line->plain_errors)
+        return err_set(err, ERR_INVALID, "required flag(s) '--%s' not provided", flag->name);
+    err_set(err, ERR_INVALID, "the required flag '--%s' is missing", flag->name);
+    return err_add_hint(err, USAGE_HINT);
+}
+
+bool command_line_missing_argument(const struct command_line *line, const char *name,
+                                   struct err *err)
+{
+    if (!line->plain_errors)
+        return err_set(err, ERR_INVALID, "required argument '%s' not provided", name);
+    err_set(err, ERR_INVALID, "the argument '%s' is missing", name);
+    return err_add_hint(err, USAGE_HINT);
+}
+
 /* Applies defaults to the unset flags on the path. A missing required flag is an error unless
  * lenient is set. */
 static bool fill_defaults(struct parser *parser, bool lenient)
@@ -572,8 +597,7 @@ static bool fill_defaults(struct parser *parser, bool lenient)
                 continue;
             }
             if (flag->required && !lenient)
-                return err_set(parser->err, ERR_INVALID, "required flag(s) '--%s' not provided",
-                               flag->name);
+                return missing_flag(line, flag, parser->err);
             if (flag->fallback && flag->kind != FLAG_EXISTING_FILE &&
                 !set_value(line, flag, str_c(flag->fallback), parser->err))
                 return false;
@@ -594,7 +618,7 @@ static bool check_args(const struct parser *parser)
     const struct str_list *list = arg_field(parser->line, next);
     if (!next->required || (next->repeated && list->n))
         return true;
-    return err_set(parser->err, ERR_INVALID, "required argument '%s' not provided", next->name);
+    return command_line_missing_argument(parser->line, next->name, parser->err);
 }
 
 bool command_line_parse(struct command_line *line, const struct command *program, int argc,

@@ -113,6 +113,9 @@ struct command_line {
      * default one, and the value in --boolean=value. */
     bool rejects_typos;
 
+    /* Word errors for people. By default, they are those of kingpin, which scripts may expect. */
+    bool plain_errors;
+
     /* The remaining fields are the result of parsing. */
     const struct command *path[COMMAND_DEPTH_MAX];
     size_t depth; /* path[0] is the program itself */
@@ -147,6 +150,10 @@ MUST_CHECK bool command_line_expand(struct arena *arena, int *argc, char ***argv
 MUST_CHECK bool command_line_parse(struct command_line *line, const struct command *program,
                                    int argc, char **argv, struct err *err);
 bool command_line_given(const struct command_line *line, struct str name);
+
+/* Sets the error for a required argument that is missing, and returns false. */
+bool command_line_missing_argument(const struct command_line *line, const char *name,
+                                   struct err *err);
 
 /* Returns the selected command, or NULL if a group without a default was named. */
 const struct command *command_line_leaf(const struct command_line *line);

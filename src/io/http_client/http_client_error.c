@@ -30,11 +30,8 @@ static bool error_contains(struct http_call_state *state, const char *text)
 static void explain_connect(struct http_call_state *state, struct err *err)
 {
     int errnum = os_errno(state);
-    if (errnum != 0)
-        err_errno(err, errnum, "dial tcp %.*s: connect", STR_ARG(remote_text(state)));
-    else
-        err_set(err, ERR_IO, "dial tcp %.*s: connect: connection refused",
-                STR_ARG(remote_text(state)));
+    err_errno(err, errnum ? errnum : ECONNREFUSED, "dial tcp %.*s: connect",
+              STR_ARG(remote_text(state)));
     err->code = ERR_IO;
 }
 
@@ -153,6 +150,7 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
                 "limit of 64 KiB for one header or 128 KiB in total");
     } else if (code == CURLE_GOT_NOTHING) {
         err_set(err, ERR_IO, "EOF");
+        err_add_cause(err, ERR_CAUSE_CLOSED);
     } else if (http_call_has_oversized_headers(state, code)) {
         err_set(err, ERR_LIMIT,
                 "net/http: server response headers exceeded the limit of 100 KiB for one header or "
@@ -168,6 +166,7 @@ void http_call_explain(struct http_call_state *state, CURLcode code, struct err 
     } else if (code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_WEIRD_SERVER_REPLY) {
         err_set(err, ERR_IO,
                 "net/http: HTTP/1.x transport connection broken: malformed HTTP response");
+        err_add_cause(err, ERR_CAUSE_NOT_HTTP);
     } else if (code == CURLE_WRITE_ERROR && state->response.stopped_by_caller) {
         err_set(err, ERR_CANCELLED, "context canceled");
     } else {

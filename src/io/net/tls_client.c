@@ -467,8 +467,10 @@ static void on_message(int is_sent, int version, int type, const void *bytes, si
         return;
 
     handshake->server_responded = true;
-    if (str_starts(str_of(bytes, n), STR("HTTP/")))
+    if (str_starts(str_of(bytes, n), STR("HTTP/"))) {
         err_set(&handshake->failure, ERR_IO, "http: server gave HTTP response to HTTPS client");
+        err_add_cause(&handshake->failure, ERR_CAUSE_NOT_TLS);
+    }
 }
 
 /* OpenSSL's info callback. For an alert, value holds the level and the description in two bytes. */

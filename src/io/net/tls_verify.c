@@ -593,9 +593,11 @@ static bool verify_presented(struct search *search, struct str name, struct err 
 
     int length = sk_X509_push(search->chain, leaf);
     ASSERT(length > 0);
-    return is_pinned(search->trust, leaf) || extend_chain(search) ||
-           err_set(err, ERR_IO, NOT_VERIFIED "certificate signed by unknown authority%s",
-                   search->rejection.text);
+    if (is_pinned(search->trust, leaf) || extend_chain(search))
+        return true;
+    err_set(err, ERR_IO, NOT_VERIFIED "certificate signed by unknown authority%s",
+            search->rejection.text);
+    return err_add_cause(err, ERR_CAUSE_UNKNOWN_CA);
 }
 
 bool tls_verify(struct tls_trust *trust, const struct tls_peer *peer,
@@ -611,6 +613,8 @@ bool tls_verify(struct tls_trust *trust, const struct tls_peer *peer,
     ERR_set_mark();
     bool ok = verify_presented(&search, peer->name, err);
     ERR_pop_to_mark();
+    if (!ok && err->cause == ERR_CAUSE_NONE)
+        err_add_cause(err, ERR_CAUSE_BAD_CERTIFICATE);
 
     sk_X509_free(search.chain);
     return ok;

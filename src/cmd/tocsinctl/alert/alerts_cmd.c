@@ -358,7 +358,7 @@ bool alerts_print(struct ctl *ctl, struct str body)
 /* The filters are sent unparsed, so the server validates them. */
 void alerts_filter_query(struct ctl *ctl, struct str_list arguments, struct buf *query)
 {
-    struct str_list texts = ctl_matcher_texts(ctl, arguments);
+    struct str_list texts = ctl_filter_texts(ctl, arguments);
     for (size_t i = 0; i < texts.n; i++)
         http_form_add(query, "filter", texts.v[i]);
 }

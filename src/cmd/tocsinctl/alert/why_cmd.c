@@ -125,8 +125,10 @@ static int run_alert_why(struct ctl *ctl)
     struct buf query = { 0 };
     struct str body;
     alerts_filter_query(ctl, flags->matchers, &query);
-    if (query.n == 0)
-        return ctl_failf(ctl, "no matchers specified");
+    if (query.n == 0) {
+        ctl_no_matchers(ctl);
+        return ctl_fail(ctl);
+    }
     if (!request_explanations(ctl, &query, &body))
         return ctl_fail(ctl);
 

@@ -31,6 +31,8 @@
 #define DOWNLOAD_CHECK_MS    100
 #define ERROR_BODY_BYTES_MAX ((size_t)512)
 
+#define USE_HTTPS_HINT "If the server uses TLS, begin its URL with https://."
+
 struct server {
     struct str base;          /* scheme://host/prefix, without a trailing slash. */
     struct str authorization; /* The header value built from the URL's credentials. */
@@ -57,6 +59,28 @@ struct pending {
     struct http_call call;
 };
 
+/* Returns the error of a request to `url`, with a hint for the common connection failures. */
+static struct err request_error(const struct http_result *result, struct str url)
+{
+    static const char *const hints[] = {
+        [ERR_CAUSE_REFUSED] = "Check that the server is running, and that --url has its HTTP port.",
+        [ERR_CAUSE_NOT_HTTP] = "Check that --url has the HTTP port, not the cluster port.",
+        [ERR_CAUSE_NOT_TLS] = "The server does not use TLS. Begin its URL with http://.",
+        [ERR_CAUSE_UNKNOWN_CA] =
+            "Name the server's CA in --http.config.file, as in: tls_config: {ca_file: ca.crt}",
+        [ERR_CAUSE_BAD_CERTIFICATE] = "Check that the server's certificate has not expired and is "
+                                      "valid for the host in --url.",
+    };
+    struct err err = result->err;
+
+    /* A TLS port closes a plain connection without a response. */
+    if (err.cause == ERR_CAUSE_CLOSED && str_starts(url, STR("http://")))
+        err.hint = USE_HTTPS_HINT;
+    else if ((size_t)err.cause < ARRAY_LEN(hints))
+        err.hint = hints[err.cause];
+    return err;
+}
+
 /* Stores the result of a request and stops the loop, so that the waiting function returns. */
 static void call_done(void *arg, const struct http_result *result)
 {
@@ -68,7 +92,7 @@ static void call_done(void *arg, const struct http_result *result)
         request->response.status = result->status;
         request->response.body = arena_str(pending->ctl->arena, result->body);
     } else {
-        request->err = result->err;
+        request->err = request_error(result, pending->call.url);
     }
     loop_stop(pending->ctl->client->loop);
 }
@@ -139,8 +163,8 @@ static bool read_urls(struct ctl *ctl, struct ctl_client *client)
             return false;
         for (size_t k = 0; k < i; k++)
             if (str_eq(client->servers[k].base, server->base))
-                return err_set(&ctl->err, ERR_INVALID,
-                               "flag 'alertmanager.url' cannot be repeated for one server: %.*s",
+                return err_set(&ctl->err, ERR_INVALID, "%s cannot be repeated for one server: %.*s",
+                               ctl_wording(ctl, "--url", "flag 'alertmanager.url'"),
                                STR_ARG(server->base));
     }
 
@@ -291,9 +315,9 @@ static void check_version(struct ctl *ctl, struct ctl_response response)
 bool ctl_no_server(struct ctl *ctl, const char *message)
 {
     ctl->no_blank_line = true;
-    ctl->hint =
-        STR("Name the server with --url, as in --url=http://localhost:9093, or set TOCSIN_URL.");
-    return err_set(&ctl->err, ERR_INVALID, "%s", message);
+    return ctl_reject(
+        ctl, message,
+        "Name the server with --url, as in --url=http://localhost:9093, or set TOCSIN_URL.");
 }
 
 bool ctl_default_server(struct ctl *ctl, struct str *server, const char *fallback,
@@ -302,7 +326,8 @@ bool ctl_default_server(struct ctl *ctl, struct str *server, const char *fallbac
     if (server->n == 0)
         *server = ctl->flags.urls.n ? ctl->flags.urls.v[0] : str_c(fallback);
     ctl->usage_error = server->n == 0;
-    return server->n || ctl_no_server(ctl, missing ? missing : "the value of --url is empty");
+    return server->n || ctl_no_server(ctl, missing ? ctl_wording(ctl, "no server is given", missing)
+                                                   : "the value of --url is empty");
 }
 
 bool ctl_connect(struct ctl *ctl)
@@ -310,7 +335,8 @@ bool ctl_connect(struct ctl *ctl)
     if (ctl->client)
         return true;
     if (ctl->flags.urls.n == 0 || ctl->flags.urls.v[0].n == 0)
-        return ctl_no_server(ctl, "required flag --alertmanager.url not provided");
+        return ctl_no_server(ctl, ctl_wording(ctl, "no server is given",
+                                              "required flag --alertmanager.url not provided"));
 
     struct ctl_client *client = make_client(ctl);
     if (!read_urls(ctl, client) ||
@@ -364,7 +390,7 @@ static void transfer_done(void *arg, const struct http_result *result)
                 STR_ARG(transfer->download->path), result->status,
                 STR_ARG(str_trim(buf_view(&transfer->start))));
     else if (transfer->err.code == ERR_NONE)
-        transfer->err = result->err;
+        transfer->err = request_error(result, transfer->ctl->client->current.base);
     transfer->done = true;
     loop_stop(transfer->ctl->client->loop);
 }
@@ -490,24 +516,53 @@ static struct str explanation_of(struct arena *arena, struct str body, bool *is_
     return text.n ? text : str_trim(body);
 }
 
+const char *ctl_response_hint(const struct ctl *ctl, const struct ctl_response *response,
+                              enum ctl_api api)
+{
+    switch (response->status) {
+    case 400:
+        /* This is the response of Go's TLS server, and therefore of Alertmanager. */
+        if (str_contains(response->body, STR("HTTP request to an HTTPS server")))
+            return USE_HTTPS_HINT;
+        return ctl->filter_hint;
+    case 401:
+        return "The server requires credentials. Put them in --http.config.file.";
+    case 403:
+        return "Check that the server's access_control gives these credentials the required role.";
+    case 404:
+        if (api == CTL_PROMETHEUS_API)
+            return "Check the path in --url, and that the server runs the Prometheus component.";
+        if (str_ends(ctl->client->current.base, STR("/api/v2")))
+            return "--url takes the base URL of the server, without /api/v2.";
+        return "Check the path in --url, and that the server runs the Alertmanager component. "
+               "Commands that amtool does not have need a tocsin server.";
+    default:
+        return NULL;
+    }
+}
+
 /* Sets err for a response whose status is not 200, in tocsinctl's words. Returns false. */
-static bool describe_failure(struct arena *arena, const struct ctl_response *response,
-                             struct str path, struct err *err)
+static bool describe_failure(struct ctl *ctl, const struct ctl_response *response, struct str path,
+                             struct err *err)
 {
     const int status = response->status;
     const enum err_code code = status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
     const struct str silence = STR("/silence/");
     bool is_from_handler;
-    const struct str text = explanation_of(arena, response->body, &is_from_handler);
+    const struct str text = explanation_of(ctl->arena, response->body, &is_from_handler);
 
     /* An ID that is not a UUID gives status 422. */
-    if (str_starts(path, silence) && (status == 422 || (status == 404 && text.n == 0)))
-        return err_set(err, code, "no silence has the ID \"%.*s\"",
-                       STR_ARG(str_from(path, silence.n)));
-    if (is_from_handler && status < 500 && status != 401 && status != 403)
-        return err_set(err, code, "the server rejected the request: %.*s", STR_ARG(text));
-    return err_set(err, code, "the server responded with status %d%s%.*s", status,
-                   text.n ? ": " : "", STR_ARG(text));
+    if (str_starts(path, silence) && (status == 422 || (status == 404 && text.n == 0))) {
+        err_set(err, code, "no silence has the ID \"%.*s\"", STR_ARG(str_from(path, silence.n)));
+        return err_add_hint(err, CTL_SILENCE_IDS_HINT);
+    }
+    if (is_from_handler && status < 500 && status != 401 && status != 403) {
+        err_set(err, code, "the server rejected the request: %.*s", STR_ARG(text));
+        return err_add_hint(err, status == 400 ? ctl->filter_hint : NULL);
+    }
+    err_set(err, code, "the server responded with status %d%s%.*s", status, text.n ? ": " : "",
+            STR_ARG(text));
+    return err_add_hint(err, ctl_response_hint(ctl, response, CTL_ALERTMANAGER_API));
 }
 
 bool ctl_response_check(struct ctl *ctl, const struct ctl_response *response, const char *method,
@@ -517,7 +572,7 @@ bool ctl_response_check(struct ctl *ctl, const struct ctl_response *response, co
     if (response->status == 200)
         return true;
     if (ctl->persona == CTL_TOCSINCTL)
-        return describe_failure(ctl->arena, response, path, err);
+        return describe_failure(ctl, response, path, err);
 
     const char *kind = status_name(response->status, operation);
     enum err_code code = response->status == 404 ? ERR_NOT_FOUND : ERR_INVALID;
@@ -544,15 +599,14 @@ bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path, struct str
     return true;
 }
 
-bool ctl_server_post(struct ctl *ctl, struct str path)
+bool ctl_server_post(struct ctl *ctl, struct str path, struct ctl_response *response)
 {
-    struct ctl_response response;
     const struct str url =
         arena_printf(ctl->arena, "%.*s%.*s", STR_ARG(ctl->client->current.base), STR_ARG(path));
     const struct ctl_request *request =
         start_request(ctl, "POST", url, /*body=*/STR_EMPTY, /*content_type=*/STR_EMPTY);
-    return await_response(ctl, request, &response) &&
-           (response.status == 200 || describe_failure(ctl->arena, &response, path, &ctl->err));
+    return await_response(ctl, request, response) &&
+           (response->status == 200 || describe_failure(ctl, response, path, &ctl->err));
 }
 
 json_t *ctl_status(struct ctl *ctl, struct str *body)

@@ -62,7 +62,7 @@ static bool request(struct ctl *ctl, const char *method, struct str server, stru
         err_set(&ctl->err, ERR_INVALID, "the server responded with status %d: %.*s",
                 response.status, STR_ARG(error.n ? error : str_trim(response.body)));
         json_decref(envelope);
-        return false;
+        return err_add_hint(&ctl->err, ctl_response_hint(ctl, &response, CTL_PROMETHEUS_API));
     }
     if (!envelope)
         return false;

@@ -139,7 +139,10 @@ struct config *ctl_load_file_or_running(struct ctl *ctl, const struct config_fil
         return NULL;
     }
     if (files->config_file.n == 0 && ctl->flags.urls.n == 0) {
-        ctl_no_server(ctl, "You have to specify one of --config.file or --alertmanager.url flags.");
+        ctl_no_server(
+            ctl,
+            ctl_wording(ctl, "neither --config.file nor a server is given",
+                        "You have to specify one of --config.file or --alertmanager.url flags."));
         return NULL;
     }
 

@@ -1,9 +1,8 @@
 /* Prints the error of a subcommand.
  *
- * Scripts depend on the errors of amtool and promtool, so the shared code produces their wording,
- * and the program prints it unchanged under those names. tocsinctl rewords it with the table below,
- * and adds a second line that says what to do. The table matches the message and not its origin,
- * because the same text can come from the client or from any of the servers that it works with. */
+ * Scripts depend on the errors of amtool and promtool, so the program keeps their wording under
+ * those names. The code that sets an error chooses the wording. Only tocsinctl adds a second line
+ * that says what to do. */
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/spelling.h"
@@ -11,78 +10,6 @@
 
 #define MISSPELLING_EDITS_MAX 2
 #define NAMES_LISTED_MAX      25
-
-#define SILENCE_IDS "\"tocsinctl silence list\" shows the IDs of silences."
-#define USE_HTTPS   "If the server uses TLS, begin its URL with https://."
-#define NO_SERVER   "no server is given"
-
-/* Every entry whose text occurs in the message applies, in order. The first hint is printed. */
-static const struct {
-    const char *text;
-    const char *replacement; /* NULL keeps the text. */
-    const char *hint;        /* May be NULL. */
-} wordings[] = {
-    /* The command line. */
-    { "expected command but got ", "there is no command ", NULL },
-    { "unknown long flag ", "there is no flag ", NULL },
-    { "unknown short flag ", "there is no flag ", NULL },
-    { "enum value must be", "the value must be", NULL },
-    { "required flag(s) ", "the required flag ", NULL },
-    { "required flag --alertmanager.url not provided", NO_SERVER, NULL },
-    { "required argument 'server' not provided", NO_SERVER, NULL },
-    { "You have to specify one of --config.file or --alertmanager.url flags.",
-      "neither --config.file nor a server is given", NULL },
-    { "required argument ", "the argument ", NULL },
-    { "' not provided", "' is missing", "Add --help to see the usage of the command." },
-    { "flag 'alertmanager.url'", "--url", NULL },
-
-    /* Values. */
-    { "comment required by config", "the silence has no comment",
-      "Give the reason for the silence with --comment." },
-    { "no matchers specified", "no matchers are given",
-      "Add an alert name or label matchers, as in: DiskFull instance=db1" },
-    { "bad matcher format", "invalid matcher",
-      "A matcher has the form name=value. Put a value or comment that contains spaces in quotes." },
-    { "not a valid duration string", "invalid duration",
-      "A duration needs a unit, as in 90m, 2h or 7d." },
-    { "is not an RFC 3339 time", NULL, "Write a time as in 2030-01-31T18:00:00Z." },
-    { "to a valid timestamp", "as a time",
-      "Write a time as 2030-01-31T18:00:00Z or in Unix seconds." },
-    { "no firing alert matches", NULL, "\"tocsinctl alert list\" shows the firing alerts." },
-    { "no silence IDs specified", "no silence ID is given", SILENCE_IDS },
-    { "no silence has the ID", NULL, SILENCE_IDS },
-    { "an ID that begins with", NULL, SILENCE_IDS },
-
-    /* Responses. */
-    { "query error: bad_data: ", "the query is invalid: ", NULL },
-    { "query error: ", "the query failed: ", NULL },
-    { "client_error: client error: 404", "the server responded with status 404",
-      "Check the path in --url, and that the server runs the Prometheus component." },
-    { "client_error: client error:", "the server responded with status", NULL },
-    { "server_error: server error:", "the server responded with status", NULL },
-    { "bad_response: bad response code", "the server responded with status", NULL },
-    { "bad_response: ", "the response is invalid: ", NULL },
-    { "with status 401", NULL, "The server requires credentials. Put them in --http.config.file." },
-    { "with status 403", NULL,
-      "Check that the server's access_control gives these credentials the required role." },
-    { "/api/v2/api/v2/", NULL, "--url takes the base URL of the server, without /api/v2." },
-    { "with status 404", NULL,
-      "Check the path in --url, and that the server runs the Alertmanager component. Commands that "
-      "amtool does not have need a tocsin server." },
-
-    /* Connections. */
-    { "connection refused", NULL,
-      "Check that the server is running, and that --url has its HTTP port." },
-    { "malformed HTTP response", NULL,
-      "Check that --url has the HTTP port, not the cluster port." },
-    { "HTTP request to an HTTPS server", NULL, USE_HTTPS },
-    { "HTTP response to HTTPS client", NULL,
-      "The server does not use TLS. Begin its URL with http://." },
-    { "signed by unknown authority", NULL,
-      "Name the server's CA in --http.config.file, as in: tls_config: {ca_file: ca.crt}" },
-    { "failed to verify certificate", NULL,
-      "Check that the server's certificate has not expired and is valid for the host in --url." },
-};
 
 /* Commands that people expect from other tools, and that no spelling search would find. */
 static const struct {
@@ -100,13 +27,27 @@ static const struct {
     { "status", "cluster show" },
 };
 
-/* Returns whether the server closed a plain HTTP connection without a response, as a TLS port does.
- * The error depends on whether the client was writing or reading at that time. */
-static bool is_closed_plain_connection(struct str error)
+const char *ctl_wording(const struct ctl *ctl, const char *own, const char *upstream)
 {
-    return str_contains(error, STR(" \"http://")) &&
-           (str_ends(error, STR(": EOF")) || str_ends(error, STR(": broken pipe")) ||
-            str_ends(error, STR(": connection reset by peer")));
+    return ctl->persona == CTL_TOCSINCTL ? own : upstream;
+}
+
+bool ctl_reject(struct ctl *ctl, const char *message, const char *hint)
+{
+    err_set(&ctl->err, ERR_INVALID, "%s", message);
+    return err_add_hint(&ctl->err, hint);
+}
+
+bool ctl_no_matchers(struct ctl *ctl)
+{
+    return ctl_reject(ctl, ctl_wording(ctl, "no matchers are given", "no matchers specified"),
+                      "Add an alert name or label matchers, as in: DiskFull instance=db1");
+}
+
+int ctl_fail_missing_argument(struct ctl *ctl, const char *name)
+{
+    command_line_missing_argument(ctl->line, name, &ctl->err);
+    return ctl_fail(ctl);
 }
 
 void ctl_reject_command_line(struct ctl *ctl)
@@ -129,34 +70,12 @@ void ctl_reject_command_line(struct ctl *ctl)
     }
 }
 
-/* Returns the message in tocsinctl's words. Sets *hint, unless it is set already. */
-static struct str reword(struct arena *arena, struct str message, struct str *hint)
-{
-    for (size_t i = 0; i < ARRAY_LEN(wordings); i++) {
-        const struct str text = str_c(wordings[i].text);
-        const size_t at = str_find(message, text);
-        if (at == STR_NPOS)
-            continue;
-        if (hint->n == 0)
-            *hint = str_c(wordings[i].hint);
-        if (wordings[i].replacement)
-            message =
-                arena_printf(arena, "%.*s%s%.*s", STR_ARG(str_sub(message, 0, at)),
-                             wordings[i].replacement, STR_ARG(str_from(message, at + text.n)));
-    }
-
-    if (hint->n == 0 && is_closed_plain_connection(message))
-        *hint = STR(USE_HTTPS);
-    return message;
-}
-
 void ctl_print_error(struct ctl *ctl)
 {
     if (ctl->persona == CTL_TOCSINCTL) {
-        struct str hint = ctl->hint;
-        const struct str message = reword(ctl->arena, err_text(&ctl->err), &hint);
-        ctl_print_note(arena_printf(ctl->arena, "%s: error: %.*s\n%.*s%s", ctl->name,
-                                    STR_ARG(message), STR_ARG(hint), hint.n ? "\n" : ""));
+        const struct str hint = ctl->hint.n ? ctl->hint : str_c(ctl->err.hint);
+        ctl_print_note(arena_printf(ctl->arena, "%s: error: %s\n%.*s%s", ctl->name, ctl->err.text,
+                                    STR_ARG(hint), hint.n ? "\n" : ""));
     } else if (ctl->persona == CTL_AMTOOL) {
         fprintf(stderr, "%s: error: %s\n%s", ctl->name, ctl->err.text,
                 ctl->no_blank_line ? "" : "\n");

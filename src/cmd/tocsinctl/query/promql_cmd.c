@@ -111,7 +111,7 @@ static int change_matchers(struct ctl *ctl, const struct promql_flags *flags, si
     static const char *const missing[] = { "query", "name", "value" };
     const struct str_list *args = &flags->args;
     if (args->n < arg_count)
-        return ctl_failf(ctl, "required argument '%s' not provided", missing[args->n]);
+        return ctl_fail_missing_argument(ctl, missing[args->n]);
     if (args->n > arg_count)
         return ctl_failf(ctl, "unexpected %.*s", STR_ARG(args->v[arg_count]));
 

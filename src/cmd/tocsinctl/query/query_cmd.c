@@ -40,7 +40,8 @@ bool promtool_parse_time(struct str text, wall_ms *ms, struct err *err)
         *ms = wire_time_to_ms(t);
         return true;
     }
-    return err_set(err, ERR_INVALID, "cannot parse %s to a valid timestamp", bind_quote(text).text);
+    err_set(err, ERR_INVALID, "cannot parse %s to a valid timestamp", bind_quote(text).text);
+    return err_add_hint(err, "Write a time as 2030-01-31T18:00:00Z or in Unix seconds.");
 }
 
 bool promtool_flag_time(struct ctl *ctl, struct str text, const char *what, wall_ms *t)
@@ -138,7 +139,7 @@ static bool read_arguments(struct ctl *ctl, const struct query_flags *flags, con
 
     ctl->usage_error = args.n != operands;
     if (args.n < operands)
-        return err_set(&ctl->err, ERR_INVALID, "required argument '%s' not provided", operand);
+        return command_line_missing_argument(ctl->line, operand, &ctl->err);
     if (args.n > operands) {
         ctl->hint = operand ? STR("Put an argument that contains spaces in quotes.") : STR_EMPTY;
         return err_set(&ctl->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args.v[operands]));
@@ -334,7 +335,8 @@ static bool parse_response(struct ctl *ctl, struct str body, struct promtool_res
             jr_skip(&reader);
     }
     if (!jr_finish(&reader, &ctl->err))
-        return err_wrap(&ctl->err, "bad_response");
+        return err_wrap(&ctl->err, "%s",
+                        ctl_wording(ctl, "the response is invalid", "bad_response"));
 
     if (str_starts(data, STR("["))) {
         result->result = data;
@@ -344,8 +346,13 @@ static bool parse_response(struct ctl *ctl, struct str body, struct promtool_res
         result->result_type = str_trim_set(type, STR("\""));
         result->result = ctl_json_member_text(ctl->arena, data, "result", /*fallback=*/STR_EMPTY);
     }
-    return str_eq(status, STR("success")) ||
-           err_set(&ctl->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
+    if (str_eq(status, STR("success")))
+        return true;
+
+    err_set(&ctl->err, ERR_UNAVAILABLE, "%.*s", STR_ARG(error));
+    if (ctl->persona == CTL_TOCSINCTL && str_eq(error_type, STR("bad_data")))
+        return err_add_cause(&ctl->err, ERR_CAUSE_SYNTAX);
+    return err_wrap(&ctl->err, "%.*s", STR_ARG(error_type));
 }
 
 /* Returns the text that promtool prints before an unexpected HTTP status. */
@@ -383,9 +390,11 @@ static bool api_request(struct ctl *ctl, struct str server, const char *method, 
     /* With status 400 or 422, the body is an API response that describes the error. */
     if (response.status / 100 == 2 || response.status == 400 || response.status == 422)
         return parse_response(ctl, response.body, result);
-    return err_set(&ctl->err, ERR_UNAVAILABLE, "%s %d%s%.*s%s", status_prefix(response.status),
-                   response.status, response.body.n ? " (detail: " : "",
-                   STR_ARG(str_trim(response.body)), response.body.n ? ")" : "");
+    err_set(&ctl->err, ERR_UNAVAILABLE, "%s %d%s%.*s%s",
+            ctl_wording(ctl, "the server responded with status", status_prefix(response.status)),
+            response.status, response.body.n ? " (detail: " : "", STR_ARG(str_trim(response.body)),
+            response.body.n ? ")" : "");
+    return err_add_hint(&ctl->err, ctl_response_hint(ctl, &response, CTL_PROMETHEUS_API));
 }
 
 bool promtool_fetch_instant(struct ctl *ctl, const struct promtool_query *query,
@@ -412,7 +421,11 @@ bool promtool_fetch_range(struct ctl *ctl, const struct promtool_query *query,
 
 static int query_exit_code(struct ctl *ctl, bool ok)
 {
-    return ok ? 0 : ctl_fail_in(ctl, "query error");
+    if (ok)
+        return 0;
+    const char *summary =
+        ctl->err.cause == ERR_CAUSE_SYNTAX ? "the query is invalid" : "the query failed";
+    return ctl_fail_in(ctl, ctl_wording(ctl, summary, "query error"));
 }
 
 static int run_query_instant(struct ctl *ctl)

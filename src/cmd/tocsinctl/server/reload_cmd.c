@@ -10,15 +10,17 @@ static int run_reload(struct ctl *ctl)
     for (size_t i = 0; i < ctl_servers_count(ctl); i++) {
         const struct str url = ctl_use_server(ctl, i);
         ctl_client_reset_deadline(ctl);
-        if (ctl_server_post(ctl, STR("/-/reload"))) {
+        struct ctl_response response = { 0 };
+        if (ctl_server_post(ctl, STR("/-/reload"), &response)) {
             buf_printf(&ctl->out, "Reloaded %.*s\n", STR_ARG(url));
             continue;
         }
 
-        if (str_contains(err_text(&ctl->err), STR("with status 500")))
+        /* In Prometheus's API, only the body tells a disabled endpoint from a missing role. */
+        if (response.status == 500)
             ctl->hint = STR("A component with an invalid configuration keeps its previous one. "
                             "\"tocsinctl check\" lists the mistakes in the files.");
-        else if (str_contains(err_text(&ctl->err), STR("Lifecycle API")))
+        else if (response.status == 403 && str_starts(response.body, STR("Lifecycle API")))
             ctl->hint = STR("Start the server with --web.enable-lifecycle, or send it SIGHUP.");
         err_wrap(&ctl->err, "failed to reload %.*s", STR_ARG(url));
         return ctl_fail(ctl);

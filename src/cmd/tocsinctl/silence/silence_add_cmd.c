@@ -164,7 +164,7 @@ static bool parse_matcher_arguments(struct ctl *ctl, struct str_list arguments,
                                     struct matchers *out)
 {
     return ctl_parse_matchers(ctl, ctl_matcher_texts(ctl, arguments), out) &&
-           (out->n > 0 || err_set(&ctl->err, ERR_INVALID, "no matchers specified"));
+           (out->n > 0 || ctl_no_matchers(ctl));
 }
 
 struct str ctl_silence_encode(struct ctl *ctl, const struct new_silence *silence)
@@ -310,7 +310,9 @@ static int run_silence_add(struct ctl *ctl)
 
     if (!flags->preview) {
         if (ok && flags->require_comment && silence.comment.n == 0)
-            ok = err_set(&ctl->err, ERR_INVALID, "comment required by config");
+            ok = ctl_reject(
+                ctl, ctl_wording(ctl, "the silence has no comment", "comment required by config"),
+                "Give the reason for the silence with --comment.");
         ok = ok && ctl_parse_pairs(ctl, flags->annotations,
                                    "annotations must be specified as key=value pairs",
                                    &silence.annotations);
@@ -353,7 +355,10 @@ static bool select_alerts(struct ctl *ctl, const struct alert_selection *selecti
     bool ok = parse_matcher_arguments(ctl, selection->matchers, &matchers) &&
               get_matching_alerts(ctl, &matchers, &body) && alerts_read(ctl, body, alerts, count);
     matchers_deinit(&matchers);
-    return ok && (*count > 0 || err_set(&ctl->err, ERR_NOT_FOUND, "no firing alert matches"));
+    if (!ok || *count > 0)
+        return ok;
+    err_set(&ctl->err, ERR_NOT_FOUND, "no firing alert matches");
+    return err_add_hint(&ctl->err, "\"tocsinctl alert list\" shows the firing alerts.");
 }
 
 struct ack_flags {

@@ -282,7 +282,7 @@ static int run_silence_query(struct ctl *ctl)
 {
     const struct silence_query_flags *flags = ctl->command_flags;
     struct buf query = { 0 };
-    struct str_list texts = ctl_matcher_texts(ctl, flags->matchers);
+    struct str_list texts = ctl_filter_texts(ctl, flags->matchers);
     buf_c(&query, "/silences");
     for (size_t i = 0; i < texts.n; i++) {
         buf_c(&query, i ? "&filter=" : "?filter=");
@@ -380,16 +380,20 @@ static bool complete_id(struct ctl *ctl, const struct shown_silence *silences, s
             return true;
         matches++;
     }
-    return matches == 1 ||
-           err_set(&ctl->err, ERR_INVALID, "%s unexpired silence has an ID that begins with '%.*s'",
-                   matches ? "more than one" : "no", STR_ARG(prefix));
+    if (matches == 1)
+        return true;
+    err_set(&ctl->err, ERR_INVALID, "%s unexpired silence has an ID that begins with '%.*s'",
+            matches ? "more than one" : "no", STR_ARG(prefix));
+    return err_add_hint(&ctl->err, CTL_SILENCE_IDS_HINT);
 }
 
 /* Completes all abbreviated IDs among the arguments, before any silence is changed. */
 static bool complete_ids(struct ctl *ctl, struct str_list *arguments)
 {
     if (arguments->n == 0)
-        return err_set(&ctl->err, ERR_INVALID, "no silence IDs specified");
+        return ctl_reject(ctl,
+                          ctl_wording(ctl, "no silence ID is given", "no silence IDs specified"),
+                          CTL_SILENCE_IDS_HINT);
 
     struct str *ids = arena_alloc_array(ctl->arena, arguments->n, sizeof *ids);
     struct shown_silence *silences = NULL;

@@ -119,7 +119,7 @@ static int run_tsdb_bench_write(struct ctl *ctl)
     struct str text;
 
     if (flags->args.n == 0)
-        return ctl_failf(ctl, "required argument 'file' not provided");
+        return ctl_fail_missing_argument(ctl, "file");
     if (!ctl_read_file(ctl, flags->args.v[0], &text, &ctl->err) ||
         !read_metrics(&bench, text, (size_t)flags->metrics_count, &ctl->err) ||
         (fs_exists(options.fs, options.dir) &&

@@ -579,7 +579,7 @@ static int run_backfill_openmetrics(struct ctl *ctl)
     struct file_map file = { 0 };
     struct err ignored;
     if (flags->args.n == 0)
-        return ctl_failf(ctl, "required argument 'input file' not provided");
+        return ctl_fail_missing_argument(ctl, "input file");
 
     /* The input can be gigabytes long, so map it if possible. Input that must be read, such as a
      * pipe, has a size limit. */
