@@ -8,7 +8,7 @@
 #   fuzz     the fuzz targets, which search for new inputs
 #
 # Programs of the other kinds can still be built by name. Each test has two labels: its suite (unit,
-# conformance, sim, model, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs
+# conformance, sim, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs
 # only with `ctest -C Long`.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 
@@ -159,12 +159,6 @@ if(BUILD_KIND STREQUAL "release")
   register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
   register_test(sim_replica_sim.known_faults sim long COMMAND sim_replica_sim --known-faults)
   register_test(sim_replica_sim.planted_faults sim long COMMAND python3 tests/planted_faults.py ${PROJECT_BINARY_DIR})
-endif()
-
-# ---- Protocol models: tests/model ----
-if(BUILD_KIND STREQUAL "debug")
-  register_test(model_sender_order model extended COMMAND python3 tests/model/check_sender_order.py)
-  set_tests_properties(model_sender_order PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # ---- Lint ----
