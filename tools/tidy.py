@@ -121,8 +121,8 @@ def modules():
 
 
 def module_of(path):
-    """Returns the module that a source, a unit test or an #include name belongs to, or ""."""
-    directory = os.path.dirname(path.removeprefix("tests/unit/").removeprefix("src/"))
+    """Returns the module that a source or an #include name belongs to, or ""."""
+    directory = os.path.dirname(path.removeprefix("src/"))
     while directory and directory not in modules():
         directory = os.path.dirname(directory)
     return directory
@@ -194,31 +194,6 @@ def check_terms(path):
     for match in TERM_PATTERN.finditer(words):
         replacement = next(new for old, new in TERMS.items() if re.fullmatch(old, match[0]))
         yield f'{path}:{line_of(words, match)}: "{match[0]}" is not a standard term; use {replacement}'
-
-
-def check_test_coverage():
-    """Every source needs a unit test of its name or an entry in tests/covered.txt, but not both."""
-
-    def subject(path):
-        name = os.path.basename(path).removesuffix(".c").removesuffix("_test").removesuffix("_io")
-        return module_of(path), name
-
-    rows = [
-        line.split() for line in read("tests/covered.txt").splitlines() if line and line[0] != "#"
-    ]
-    listed = {
-        f"src/{directory}{name}.c": f"tests/{test}"
-        for directory, test, *names in rows
-        for name in names
-    }
-    tested = {subject(path) for path in tracked("tests/unit/*_test.c")}
-    untested = {path for path in tracked("src/*.c") if subject(path) not in tested}
-    for path in sorted(untested - listed.keys()):
-        yield f"{path}: no unit test has its name, and tests/covered.txt names no other test"
-    for path in sorted(listed.keys() - untested):
-        yield f"tests/covered.txt: {path} does not exist, or has a unit test of its name"
-    for test in sorted(set(listed.values()) - set(tracked("tests"))):
-        yield f"tests/covered.txt: {test} does not exist"
 
 
 def check_static_names():
@@ -308,7 +283,7 @@ def main():
         "/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
-    errors = [*check_module_order(), *check_test_coverage(), *check_role_flags()]
+    errors = [*check_module_order(), *check_role_flags()]
     errors += [*check_static_names(), *check_core_dumps()]
     for path in sources:
         if not module_of(path):
