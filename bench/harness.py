@@ -1,6 +1,4 @@
-"""Shared benchmark code: runs servers, reads CPU and memory from /proc, and reports medians and
-ratios.
-"""
+"""Shared benchmark code: runs servers and reads their CPU time from /proc."""
 
 import atexit
 import ctypes
@@ -9,7 +7,6 @@ import os
 import shutil
 import signal
 import socket
-import statistics
 import struct
 import subprocess
 import sys
@@ -113,17 +110,6 @@ class Peer:
             return all_of_it
         return max(running / 1e9, all_of_it)
 
-    def memory(self):
-        """Returns (resident, anonymous resident, peak) in MiB, summed over all processes."""
-        found = dict.fromkeys(("VmRSS", "RssAnon", "VmHWM"), 0)
-        for pid in self.pids():
-            with open(f"/proc/{pid}/status", encoding="ascii") as f:
-                for line in f:
-                    key, _, value = line.partition(":")
-                    if key in found:
-                        found[key] += int(value.split()[0]) / 1024
-        return found["VmRSS"], found["RssAnon"], found["VmHWM"]
-
     def stop(self):
         self.connection.close()
         self.p.terminate()
@@ -136,17 +122,6 @@ class Peer:
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def timed(f, rounds):
-    """Median seconds of f(), after one call to warm up."""
-    f()
-    took = []
-    for _ in range(rounds):
-        started = time.perf_counter()
-        f()
-        took.append(time.perf_counter() - started)
-    return statistics.median(took)
-
-
 def alertmanager_config(directory, text):
     path = os.path.join(directory, "config.yml")
     with open(path, "w", encoding="utf-8") as f:
@@ -156,15 +131,3 @@ def alertmanager_config(directory, text):
 
 def ratio(peer, own, more):
     return (own / peer if more else peer / own) if peer and own else float("nan")
-
-
-def show(title, rows):
-    """Prints a table. Each row is (name, upstream value, tocsin value, unit, higher is better,
-    target text).
-    """
-    print(f"\n{title}")
-    print(f"  {'':44}{'peer':>14}{'tocsin':>14}{'ratio':>9}  target")
-    for what, peer, own, unit, more, target in rows:
-        print(
-            f"  {what:44}{peer:>11.3f} {unit:<3}{own:>10.3f} {unit:<3}{ratio(peer, own, more):>8.1f}x  {target}"
-        )

@@ -7,26 +7,20 @@ every benchmark that has an upstream program to compare with.
 
 import argparse
 import importlib
-import os
 import shutil
 
-KNOWN = sorted(
-    f[:-3]
-    for f in os.listdir(os.path.dirname(os.path.abspath(__file__)))
-    if f.endswith(".py")
-    and f not in ("run.py", "harness.py", "production.py", "aged.py", "scale.py", "charts.py")
-)
+COMPARED = ["alerting", "storm"]
 
 
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("name", choices=KNOWN + ["all"])
+    parser.add_argument("name", choices=[*COMPARED, "backtest", "all"])
     parser.add_argument("--bin", required=True)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument(
         "--only",
         default="",
-        help="run only the parts whose title contains this text (backtest, fairness), "
+        help="run only the parts whose title contains this text (backtest), "
         "or only this program (storm)",
     )
     parser.add_argument(
@@ -40,19 +34,8 @@ def main():
     parser.add_argument(
         "--record", action="store_true", help="add the results to bench/capacity.csv (storm)"
     )
-    parser.add_argument("--prometheus", default=shutil.which("prometheus"))
-    parser.add_argument(
-        "--thanos",
-        default=shutil.which("thanos"),
-        help="Thanos binary for longterm; without it, `all` skips that benchmark",
-    )
     opt = parser.parse_args()
-    if opt.name == "longterm" and not opt.thanos:
-        parser.error("longterm needs --thanos")
-    compared = [
-        n for n in KNOWN if n != "backtest" and (n != "longterm" or opt.thanos)
-    ]  # backtest has no upstream comparison.
-    for name in compared if opt.name == "all" else [opt.name]:
+    for name in COMPARED if opt.name == "all" else [opt.name]:
         importlib.import_module(name).run(opt)
 
 
