@@ -16,8 +16,6 @@
 #include "io/os/writable.h"
 #include "longterm/compact/compactor.h"
 #include "longterm/compact/plan.h"
-#include "model/duration.h"
-#include "promql/promql.h"
 #include "thanos/role_bucket.h"
 #include "thanos/role_http.h"
 
@@ -34,7 +32,7 @@ struct compact_flags {
     int64_t concurrency, downsample_concurrency, fetch_concurrency, meta_concurrency,
         files_concurrency;
     struct str dedup_func, hash_func, discovery;
-    struct str_list replica_labels, series_retention;
+    struct str_list replica_labels;
     struct str min_time, max_time;
     struct str relabel, relabel_file;
     struct role_no_web_options no_web;
@@ -112,10 +110,6 @@ static const struct flag flags[] = {
       "Delete blocks with 5m resolution that are older than this. 0d never deletes them."),
     F(PROM_DURATION, retention_1h_ms, "retention.resolution-1h", "0d",
       "Delete blocks with 1h resolution that are older than this. 0d never deletes them."),
-    F(STRS, series_retention, "retention.series", NULL,
-      "Retention for selected series at every resolution, written as a duration and a selector: "
-      "'7d {__name__=~\"debug_.+\"}'. Older blocks are rewritten without those series. Repeatable.",
-      .placeholder = "RULE"),
     F(PROM_DURATION, delete_delay_ms, "delete-delay", "48h",
       "How long a block stays in the bucket after it gets a deletion mark. Store gateways need "
       "this time to switch to its replacement; 0s can make running queries fail."),
@@ -163,8 +157,6 @@ struct compact_role {
     struct role_bucket bucket;
     struct role_selector selector;
     struct str_list replica_labels;
-    struct series_retention *series_retention;
-    size_t series_retention_count;
     struct compactor *compactor;
     struct periodic_task rounds;
     int64_t concurrency;
@@ -242,48 +234,7 @@ static bool check_options(const struct compact_flags *options, struct err *err)
     return true;
 }
 
-/* Parses a --retention.series rule such as `7d up{job="x"}`. */
-static bool read_series_rule(struct arena *a, struct str text, struct series_retention *rule,
-                             struct err *err)
-{
-    struct str selector = str_trim(text), duration;
-    bool ok = str_split(&selector, ' ', &duration) && selector.n
-                  ? duration_parse(duration, &rule->keep_ms, err)
-                  : err_set(err, ERR_INVALID, "a duration and a selector are expected");
-    rule->text = text;
-    ok = ok && promql_parse_selector(a, selector, &rule->matchers, err);
-    if (ok && rule->matchers.n == 0) /* The --retention.resolution-* flags apply to all series. */
-        ok = err_set(err, ERR_INVALID, "the selector has no matcher");
-    return ok || err_wrap(err, "--retention.series=%.*s", STR_ARG(text));
-}
-
-static bool check_series_rule(const struct series_retention *rule,
-                              const struct str_list *replica_labels, struct err *err)
-{
-    for (size_t i = 0; i < rule->matchers.n; i++)
-        if (str_list_has(replica_labels, rule->matchers.v[i].name))
-            return err_set(err, ERR_INVALID,
-                           "--retention.series=%.*s names a label that deduplication takes away",
-                           STR_ARG(rule->text));
-    return true;
-}
-
-static bool read_series_rules(struct compact_role *role, struct err *err)
-{
-    const struct str_list *rules = &role->options->series_retention;
-    role->series_retention =
-        arena_alloc_array(role->context.arena, rules->n, sizeof *role->series_retention);
-    for (size_t i = 0; i < rules->n; i++) {
-        if (!read_series_rule(role->context.arena, rules->v[i], &role->series_retention[i], err))
-            return false;
-        role->series_retention_count++;
-        if (!check_series_rule(&role->series_retention[i], &role->replica_labels, err))
-            return false;
-    }
-    return true;
-}
-
-/* Parses the flags that select blocks and series, and creates the compactor. */
+/* Parses the flags that select blocks, and creates the compactor. */
 static bool create_compactor(struct compact_role *role, struct err *err)
 {
     const struct compact_flags *options = role->options;
@@ -292,7 +243,7 @@ static bool create_compactor(struct compact_role *role, struct err *err)
     role->concurrency = max_i64(options->concurrency, options->downsample_concurrency);
     role->replica_labels = role_split_lists(role->context.arena, &options->replica_labels);
 
-    if (!read_series_rules(role, err) || !writable_dir(options->data_dir, err))
+    if (!writable_dir(options->data_dir, err))
         return false;
     struct compactor_options compactor_options = {
         .bucket = role->bucket.bucket,
@@ -313,8 +264,6 @@ static bool create_compactor(struct compact_role *role, struct err *err)
         .index_bytes_max = (uint64_t)options->index_bytes_max,
         .retention_ms = { options->retention_raw_ms, options->retention_5m_ms,
                           options->retention_1h_ms },
-        .series_retention = role->series_retention,
-        .series_retention_count = role->series_retention_count,
         .delete_delay_ms = options->delete_delay_ms,
         .filter = { .delay_ms = options->consistency_delay_ns / 1000000 },
     };
@@ -367,8 +316,6 @@ static int run(const struct command_line *command_line)
     compactor_free(role.compactor);
     role_bucket_close(&role.bucket);
     role_selector_release(&role.selector);
-    for (size_t i = 0; i < role.series_retention_count; i++)
-        matchers_deinit(&role.series_retention[i].matchers);
     role_context_deinit(&role.context);
     return code;
 }

@@ -202,7 +202,6 @@ def test_compactor_invalid_command_line_exits_with_error():
         (["--no-such-flag"], "unknown long flag '--no-such-flag'"),
         (["--deduplication.func=penalty"], "at least one replica label"),
         (["--retention.resolution-raw=39h"], "40 hours"),
-        (['--retention.series=7d {r!="a",c="x"}', "--deduplication.replica-label=r"], "takes away"),
         (["--wait", "--wait-interval=0s"], "greater than 0"),
         (["--min-time=yesterday"], "neither a time"),
         (["--selector.relabel-config=[{action: nothing}]"], "nothing"),

@@ -137,7 +137,6 @@ static void apply_meta_options(struct block_meta *meta, struct thanos_meta *than
 
     thanos->resolution_ms = scenario_span("resolution", 0);
     thanos->source = scenario_has("source") ? scenario_option("source") : STR("sidecar");
-    thanos->rewrites = scenario_option("rewrites");
     thanos->uploaded = WIRE_TIME_ZERO;
     if (scenario_has("uploaded"))
         thanos->uploaded = wire_time_from_ms(scenario_span("uploaded", 0));
@@ -216,8 +215,6 @@ static void format_block_meta(struct buf *out, const struct bucket_block *block)
             buf_printf(out, "%s %s", i ? "" : ", from", block->meta.sources[i].text);
     if (!str_eq(block->thanos.source, STR("sidecar")))
         buf_printf(out, ", by %.*s", STR_ARG(block->thanos.source));
-    if (block->thanos.rewrites.n)
-        buf_printf(out, ", rewrites %.*s", STR_ARG(block->thanos.rewrites));
 }
 
 void spy_blocks_print(const struct bucket_blocks *blocks)

@@ -8,7 +8,7 @@
  *            [--bare]              writes only meta.json
  *            [--in=DIRECTORY]      writes to disk in Prometheus's layout, with stub files
  *            [--resolution=5m] [--level=2] [--sources=a,b] [--parent=a] [--samples=N]
- *            [--tombstones=N] [--source=ruler] [--rewrites=JSON]
+ *            [--tombstones=N] [--source=ruler]
  *            [--meta-until=]       overrides the end time in meta.json
  *      name a [--made=]            defines an ID without creating a block
  *      mark a deletion|no-compact|no-downsample TIME [DETAILS] [--reason=]

@@ -36,8 +36,7 @@ enum { SERVERS_MAX = 3, BLOCKS_MAX = 30, SERIES = 2, SAMPLES_PER_SERIES = 6, PRO
 struct sim {
     uint64_t seed;
     bool verbose;
-    bool deduplicates;         /* The blocks of all servers are merged as replicas. */
-    bool has_series_retention; /* The second series of each block is kept for only two days. */
+    bool deduplicates; /* The blocks of all servers are merged as replicas. */
     struct rng rng;
     struct memfs *disk;
     struct bucket *bucket;
@@ -167,13 +166,6 @@ static double source_samples_of(const struct bucket_blocks *blocks,
     return 0;
 }
 
-/* Returns true if the sample belongs to a block's second series, which the retention rule
- * selects. */
-static bool may_be_deleted(const struct sim *sim, size_t sample)
-{
-    return sim->has_series_retention && sample / SAMPLES_PER_SERIES % SERIES == 1;
-}
-
 /* Checks the bucket. If `ended` is set, no marked or partial block may remain, and each sample must
  * occur once. */
 static bool check_bucket(struct sim *sim, bool ended)
@@ -195,7 +187,7 @@ static bool check_bucket(struct sim *sim, bool ended)
     }
 
     for (size_t i = 0; ok && i < sim->samples; i++) {
-        if (sim->copies_found[i] == 0 && !may_be_deleted(sim, i))
+        if (sim->copies_found[i] == 0)
             ok = fail(sim, /*check=*/"kept", "a sample is lost");
         else if (ended && sim->copies_found[i] > 1)
             ok = fail(sim, /*check=*/"once", "a sample is stored twice");
@@ -209,15 +201,7 @@ static bool check_bucket(struct sim *sim, bool ended)
 static bool run_compactor(struct sim *sim, int64_t delete_delay_ms, struct err *err)
 {
     static const struct str replica[] = { STR_INIT("replica") };
-    struct matcher second_series;
-    if (!matcher_init(&second_series, MATCH_EQ, STR("n"), STR("1"), err))
-        return false;
-    const struct series_retention rule = { .text = STR("second"),
-                                           .matchers = { &second_series, 1 },
-                                           .keep_ms = 48 * HOUR_MS };
     const struct compactor_options options = {
-        .series_retention = &rule,
-        .series_retention_count = sim->has_series_retention,
         .bucket = sim->bucket,
         .fs = memfs_fs(sim->disk),
         .dir = STR("work"),
@@ -233,7 +217,6 @@ static bool run_compactor(struct sim *sim, int64_t delete_delay_ms, struct err *
 
     struct compactor *compactor = compactor_new(&options);
     bool ok = compactor_round(compactor, err);
-    matcher_deinit(&second_series);
     if (ok && compactor_quarantined_count(compactor))
         ok = err_set(err, ERR_CORRUPT, "a group was set aside");
     compactor_free(compactor);
@@ -285,7 +268,7 @@ static bool run_without_faults(struct sim *sim)
         return false;
     if (sim->verbose)
         printf("%zu samples, %.0f in downsampled blocks\n", sim->samples, sim->downsampled_count);
-    return sim->has_series_retention || sim->downsampled_count == sim->downsampled_source_samples ||
+    return sim->downsampled_count == sim->downsampled_source_samples ||
            fail(sim, /*check=*/"downsampled", "counts do not add up to the samples");
 }
 
@@ -296,7 +279,6 @@ static bool simulate(uint64_t seed, bool verbose)
     sim->verbose = verbose;
     rng_seed(&sim->rng, seed);
     sim->deduplicates = rng_below(&sim->rng, 2);
-    sim->has_series_retention = rng_below(&sim->rng, 3) == 0;
     sim->disk = memfs_new();
     sim->bucket = bucket_in_dir(memfs_fs(sim->disk), STR("bucket"));
     now_ms = START_MS + BLOCKS_MAX * BLOCK_MS + HOUR_MS;

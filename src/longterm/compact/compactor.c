@@ -213,8 +213,6 @@ bool compactor_round(struct compactor *compactor, struct err *err)
     if (compactor->options.downsamples && (!downsample_all(compactor, RESOLUTION_RAW, err) ||
                                            !downsample_all(compactor, RESOLUTION_5M, err)))
         return false;
-    if (!compactor_rewrite_all(compactor, err))
-        return false;
 
     /* R1: each step must see the blocks and marks that the previous one added. */
     if (!compactor_refresh_view(compactor, err) || !compactor_apply_retention(compactor, err))

@@ -23,18 +23,8 @@
 #define TOCSIN_LONGTERM_COMPACT_COMPACTOR_H
 
 #include "longterm/block/bucketblocks.h"
-#include "model/matcher.h"
 
 enum { RESOLUTIONS = 3 }; /* raw, 5 m, 1 h */
-
-/* A rule that deletes matching series earlier than their blocks, at every resolution. The matchers
- * also apply to external labels. */
-struct series_retention {
-    /* The rule as written. It is recorded in the meta.json of processed blocks. */
-    struct str text;
-    struct matchers matchers;
-    int64_t keep_ms;
-};
 
 struct compactor_options {
     struct bucket *bucket;
@@ -57,8 +47,6 @@ struct compactor_options {
     int level_max; /* see struct plan_options */
     uint64_t index_bytes_max;
     int64_t retention_ms[RESOLUTIONS]; /* 0: forever */
-    const struct series_retention *series_retention;
-    size_t series_retention_count;
     int64_t delete_delay_ms;
 };
 struct compactor_stats {

@@ -78,24 +78,12 @@ struct job {
 void compactor_job_compact(struct job *job);
 void compactor_job_downsample(struct job *job);
 
-/* Modifies a downloaded block. */
-typedef bool block_change(void *arg, struct block *block, struct err *err);
-
-/* Downloads job->block, applies `change`, and uploads the result as its replacement, with
- * `rewrites` in meta.json. */
-void compactor_job_replace(struct job *job, block_change *change, void *arg, struct str rewrites);
-
 /* Removes the working directories, including those that a killed process left. */
 void compactor_clear_work_dirs(struct compactor *compactor);
 
 /* Returns a job for the block, or for the whole group if the block is NULL. */
 struct job compactor_job_for(struct compactor *compactor, const struct block_group *group,
                              struct bucket_block *block);
-
-/* ---- rewrite.c ---- */
-
-/* Applies the series retention rules to all blocks. */
-MUST_CHECK bool compactor_rewrite_all(struct compactor *compactor, struct err *err);
 
 /* ---- clean.c ---- */
 

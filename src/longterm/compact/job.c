@@ -1,4 +1,4 @@
-/* Runs one job: it downloads blocks, merges, downsamples or rewrites them, and uploads the result.
+/* Runs one job: it downloads blocks, merges or downsamples them, and uploads the result.
  * The upload is always complete before a source block is marked for deletion.
  *
  * T1: The cause of a failure determines what follows. After a bucket or disk error, the next round
@@ -16,7 +16,7 @@
 /* How long a group may start compactions before the bucket is listed again. */
 #define TIME_SLICE_MS 10000
 
-/* The local state of one compaction, downsampling or rewrite. */
+/* The local state of one compaction or downsampling. */
 struct work {
     struct job *job;
     struct compactor *compactor;
@@ -96,14 +96,14 @@ static bool write_output(struct work *work, struct block_meta *meta,
 }
 
 static bool upload_output(struct work *work, const struct block_meta *meta, struct labels labels,
-                          int64_t resolution_ms, struct str rewrites, struct err *err)
+                          int64_t resolution_ms, struct err *err)
 {
     const struct thanos_meta thanos = { .labels = labels,
                                         .resolution_ms = resolution_ms,
                                         .source = STR("compactor"),
                                         .series_max_bytes = (int64_t)meta->stats.series_bytes_max,
                                         .chunk_max_bytes = (int64_t)meta->stats.chunk_bytes_max,
-                                        .rewrites = rewrites,
+                                        .rewrites = STR_EMPTY,
                                         .extensions = STR_EMPTY };
     return bucket_block_upload(
         work->compactor->options.bucket, work->compactor->options.fs, block_dir(work, &meta->ulid),
@@ -163,8 +163,7 @@ static bool compact_inputs(struct work *work, bool vertical, struct err *err)
 
     ok = ok && write_output(work, &meta, &options, &written, err);
     if (ok && written)
-        ok = upload_output(work, &meta, work->group->labels, work->group->resolution_ms,
-                           /*rewrites=*/STR_EMPTY, err);
+        ok = upload_output(work, &meta, work->group->labels, work->group->resolution_ms, err);
 
     /* G1: without an output, only the empty inputs may be deleted. */
     ok = ok && mark_sources(work, /*only_empty=*/!written, &marked, err);
@@ -309,8 +308,7 @@ static bool downsample_input(struct work *work, int64_t to_ms, struct err *err)
 
     bool ok = work_begin(work, "downsample", err) && download_inputs(work, err) &&
               write_output(work, &meta, &options, &written, err) &&
-              (!written ||
-               upload_output(work, &meta, work->group->labels, to_ms, /*rewrites=*/STR_EMPTY, err));
+              (!written || upload_output(work, &meta, work->group->labels, to_ms, err));
 
     if (ok && written)
         log_info("Created downsampled copy of block", LOG_CSTR("from", work->inputs[0]->ulid.text),
@@ -338,51 +336,11 @@ void compactor_job_downsample(struct job *job)
                         job->to_ms);
 }
 
-/* ---- replacing ---- */
-
-void compactor_job_replace(struct job *job, block_change *change, void *arg, struct str rewrites)
-{
-    ASSERT(rewrites.n > 0); /* W2: without the record, every round would rewrite the block. */
-    struct compactor *compactor = job->compactor;
-    const struct bucket_block *block = job->block;
-    struct work work = { .job = job,
-                         .compactor = compactor,
-                         .group = job->group,
-                         .inputs = &job->block,
-                         .inputs_count = 1 };
-    const struct compact_options options = { .stop = &compactor->stopped };
-    struct block_meta meta;
-    bool written = false;
-    block_meta_copy(&block->meta, &meta);
-
-    /* Of two blocks with equal sources, the one with the older ULID is kept. */
-    meta.ulid = ulid_new(ulid_time(&block->ulid) - 1, &job->rng);
-
-    job->ok = work_begin(&work, "rewrite", &job->err) && download_inputs(&work, &job->err) &&
-              change(arg, work.blocks[0], &job->err) &&
-              write_output(&work, &meta, &options, &written, &job->err);
-    if (job->ok && written)
-        job->ok = upload_output(&work, &meta, block->thanos.labels, block->thanos.resolution_ms,
-                                rewrites, &job->err);
-    job->ok = job->ok && compactor_mark_block(compactor, &block->ulid, MARK_DELETION, /*reason=*/"",
-                                              written ? STR(MARK_DETAILS_SOURCE)
-                                                      : STR("nothing is left of it"),
-                                              &job->err);
-
-    if (job->ok)
-        log_info("Rewrote block to delete series", LOG_CSTR("from", block->ulid.text),
-                 LOG_CSTR("to", written ? meta.ulid.text : "nothing"),
-                 LOG_INT("series", meta.stats.series));
-
-    work_end(&work);
-    block_meta_deinit(&meta);
-}
-
 /* ---- jobs ---- */
 
 void compactor_clear_work_dirs(struct compactor *compactor)
 {
-    static const char *const kinds[] = { "compact", "downsample", "rewrite" };
+    static const char *const kinds[] = { "compact", "downsample" };
     struct err err;
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
         struct str path = PATH("%.*s/%s", STR_ARG(compactor->options.dir), kinds[i]);

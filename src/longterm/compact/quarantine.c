@@ -99,7 +99,7 @@ bool compactor_handle_result(struct job *job, struct err *err)
         return true;
     }
 
-    log_error("Failed to compact, downsample or rewrite blocks, retrying in the next compactor run",
+    log_error("Failed to compact or downsample blocks, retrying in the next compactor run",
               LOG_STR("what", name), LOG_ERR(&job->err));
     counter_add(&compactor->stats.retries, 1);
     if (compactor->first_error.code == ERR_NONE)

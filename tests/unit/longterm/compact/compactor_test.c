@@ -27,7 +27,6 @@ struct fixture {
     struct rng rng;
     struct bucket_blocks all;
     struct compactor_options o;
-    size_t series;
 };
 
 static void begin(struct fixture *f)
@@ -36,7 +35,6 @@ static void begin(struct fixture *f)
     f->b = bucket_in_dir(memfs_fs(f->disk), STR("bucket"));
     rng_seed(&f->rng, 1);
     now_ms = 1000 * HOUR;
-    f->series = 1;
     f->o = (struct compactor_options){ .bucket = f->b,
                                        .fs = memfs_fs(f->disk),
                                        .dir = STR("work"),
@@ -61,7 +59,7 @@ static struct ulid upload_block(struct fixture *f, const char *server, int64_t f
                                    .mint = from * HOUR,
                                    .maxt = to * HOUR,
                                    .step_ms = HOUR / 2,
-                                   .series = f->series };
+                                   .series = 1 };
     struct ulid u = ulid_new(to * HOUR, &f->rng);
     struct err err = { 0 };
     if (!give_block(f->b, memfs_fs(f->disk), &u, &g, &err))
@@ -182,54 +180,6 @@ static void block_retention_waits_for_the_downsampled_copy(void **state)
     end(&f);
 }
 
-/* Samples and deletion marks of each block */
-static void expect_samples(struct fixture *f, const char *want)
-{
-    struct buf got = { 0 };
-    for (size_t i = 0; i < f->all.n; i++)
-        buf_printf(&got, "%s%d%s", i ? " " : "", (int)f->all.v[i]->meta.stats.samples,
-                   f->all.v[i]->marked[MARK_DELETION] ? "*" : "");
-    if (!str_eq(buf_view(&got), str_c(want)))
-        fail_msg("%.*s, not %s", STR_ARG(buf_view(&got)), want);
-    buf_deinit(&got);
-}
-
-static void series_retention_deletes_matching_series(void **state)
-{
-    (void)state;
-    struct fixture f;
-    struct err err;
-    struct matcher first, server, none;
-    assert_true(matcher_init(&first, MATCH_EQ, STR("n"), STR("0"), &err) &&
-                matcher_init(&server, MATCH_EQ, STR("server"), STR("b"), &err) &&
-                matcher_init(&none, MATCH_EQ, STR("n"), STR("nobody"), &err));
-    const struct series_retention rules[] = {
-        { .text = STR("1"), .matchers = { &first, 1 }, .keep_ms = 997 * HOUR },
-        { .text = STR("2"), .matchers = { &server, 1 }, .keep_ms = 997 * HOUR },
-        { .text = STR("3"), .matchers = { &none, 1 }, .keep_ms = HOUR }
-    };
-    begin(&f);
-    f.o.series_retention = rules;
-    f.o.series_retention_count = ARRAY_LEN(rules);
-    f.series = 2;
-    upload_block(&f, "a", 0, 2);
-    upload_block(&f, "a", 2, 4); /* half of it is too young */
-    upload_block(&f, "b", 0, 2);
-    round_quarantined(&f);
-    expect_samples(&f, "4 8* 8* 8"); /* the rewritten one has an older name */
-    assert_true(str_contains(f.all.v[0]->thanos.rewrites, STR("\"request_id\":\"1\"")));
-    assert_true(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"3\"")));
-    assert_false(str_contains(f.all.v[3]->thanos.rewrites, STR("\"request_id\":\"1\"")));
-    uint64_t changes = memfs_ops(f.disk);
-    round_quarantined(&f); /* nothing is done twice */
-    assert_int_equal(memfs_ops(f.disk), changes);
-    now_ms += 50 * HOUR;
-    f.o.series_retention_count = 1;
-    round_quarantined(&f);
-    expect_samples(&f, "4 4 8*");
-    end(&f);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -237,7 +187,6 @@ int main(void)
         cmocka_unit_test(corrupt_block_halts_compaction_of_its_group),
         cmocka_unit_test(deletion_mark_is_removed_if_replacement_block_is_missing),
         cmocka_unit_test(block_retention_waits_for_the_downsampled_copy),
-        cmocka_unit_test(series_retention_deletes_matching_series),
     };
     log_set_fd(open("/dev/null", O_WRONLY));
     return cmocka_run_group_tests(tests, NULL, NULL);

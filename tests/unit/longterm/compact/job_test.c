@@ -10,8 +10,6 @@
 static struct {
     struct compactor *c;
     struct metric_registry *registry;
-    struct series_retention rules[4];
-    size_t rules_count;
     struct str replica;
     wall_ms now;
     int64_t upload_ms;
@@ -54,8 +52,7 @@ static struct matchers matchers_of(struct str text)
 
 /* ---- scenario commands ---- */
 
-/* Simulates a new process with the rules defined so far. --upload= sets the duration of a block
- * upload. */
+/* Simulates a new process. --upload= sets the duration of a block upload. */
 static void compactor(void)
 {
     static char steps[] = "steps", reads[] = "reads";
@@ -82,20 +79,10 @@ static void compactor(void)
         .index_bytes_max = (uint64_t)scenario_number("index-max", 0),
         .delete_delay_ms = scenario_span("delete-delay", 48 * HOUR),
         .retention_ms = { scenario_span("keep-raw", 0), scenario_span("keep-5m", 0),
-                          scenario_span("keep-1h", 0) },
-        .series_retention = w.rules,
-        .series_retention_count = w.rules_count });
+                          scenario_span("keep-1h", 0) } });
     w.registry = metric_registry_new();
     metric_registry_add(w.registry, compactor_metrics, compactor_metrics_count,
                         compactor_stats(w.c), NULL, NULL);
-}
-
-/* rule TEXT MATCHERS KEEP */
-static void rule(void)
-{
-    w.rules[w.rules_count++] =
-        (struct series_retention){ scenario_word(1), matchers_of(scenario_word(2)),
-                                   scenario_ms(scenario_word(3)) };
 }
 
 /* round [TIME] [--stopped] */
@@ -143,26 +130,18 @@ static void begin(void)
 static void end(void)
 {
     end_process();
-    for (size_t i = 0; i < w.rules_count; i++)
-        matchers_deinit(&w.rules[i].matchers);
     spy_bucket_end();
 }
 
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "compactor", compactor },
-        { "rule", rule },
-        { "round", round_at },
-        { "counters", counters },
-        { "delete", delete_series },
-        SPY_BLOCKS_COMMANDS,
-        { 0 },
+        { "compactor", compactor },  { "round", round_at }, { "counters", counters },
+        { "delete", delete_series }, SPY_BLOCKS_COMMANDS,   { 0 },
     };
-    static const char *const paths[] = {
-        "tests/unit/longterm/compact/job.scn",     "tests/unit/longterm/compact/quarantine.scn",
-        "tests/unit/longterm/compact/clean.scn",   "tests/unit/longterm/compact/rewrite.scn",
-        "tests/unit/longterm/compact/backlog.scn", NULL
-    };
+    static const char *const paths[] = { "tests/unit/longterm/compact/job.scn",
+                                         "tests/unit/longterm/compact/quarantine.scn",
+                                         "tests/unit/longterm/compact/clean.scn",
+                                         "tests/unit/longterm/compact/backlog.scn", NULL };
     return scenario_main(&(struct scenario_fixture){ begin, end, commands }, paths);
 }
