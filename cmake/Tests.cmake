@@ -72,7 +72,7 @@ target_link_libraries(tocsin_testlib PUBLIC tocsin_base PkgConfig::CMOCKA PkgCon
 
 # ---- Unit tests: tests/unit/<module>/<name>_test.c is the program unit_<module>_<name>_test ----
 read_module_file(tests/unit/modules.txt TEST_MODULES)
-set(THREADED_MODULES "^(base|io/(os|sandbox|net|http_client|http_server|grpc|smtp_client)|tsdb)$")
+set(THREADED_MODULES "^(base|resource|io/(os|sandbox|net|http_client|http_server|grpc|smtp_client)|tsdb)$")
 
 foreach(module IN LISTS MODULES)
   string(REPLACE "/" "_" module_name ${module})

@@ -1,4 +1,4 @@
-/* Applies the memory policy (base/memory_policy.h) to new alerts.
+/* Applies the memory policy (resource/memory_policy.h) to new alerts.
  *
  * While even the least important alert would fit into the measured memory, all are admitted.
  * Otherwise the owner ranks the alert, which gives its class. Its size is the memory of the alerts
@@ -15,7 +15,7 @@
 #define TOCSIN_ALERT_BUDGET_H
 
 #include "alert/alert.h"
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #include <stdbool.h>
 #include <stddef.h>

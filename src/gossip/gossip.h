@@ -27,11 +27,11 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/log.h"
-#include "base/memory_policy.h"
 #include "base/metric.h"
 #include "base/str.h"
 #include "base/url/ip.h"
 #include "gossip/meta.h"
+#include "resource/memory_policy.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -23,9 +23,9 @@
 #define TOCSIN_PROMQL_EVAL_INT_H
 
 #include "base/map.h"
-#include "base/query_account.h"
 #include "promql/functions_int.h"
 #include "promql/promql.h"
+#include "resource/query_account.h"
 
 /* NAN and INFINITY in math.h have type float. These constants have type double. */
 #define F64_NAN ((double)__builtin_nanf(""))

@@ -23,10 +23,10 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json/writer.h"
-#include "base/memory_policy.h"
 #include "base/str.h"
 #include "model/storage/storage.h"
 #include "promql/ast.h"
+#include "resource/memory_policy.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -16,9 +16,9 @@
  * disk, it requests the state of the other replicas from its queriers. */
 #include "rules/rules_int.h"
 
-#include "base/query_account.h"
 #include "base/stopwatch.h"
 #include "model/duration.h"
+#include "resource/query_account.h"
 
 #define STEPS_MAX   1000 /* The most steps in the look-back query. */
 #define SECONDS_MAX 9e9  /* Larger values would overflow as nanoseconds. */

@@ -8,10 +8,10 @@
 #ifndef TOCSIN_SCRAPE_SCRAPE_IO_H
 #define TOCSIN_SCRAPE_SCRAPE_IO_H
 
-#include "base/memory_policy.h"
 #include "io/os/loop.h"
 #include "io/os/mailbox.h"
 #include "model/storage/storage.h"
+#include "resource/memory_policy.h"
 #include "scrape/scrape.h"
 
 struct scraper;

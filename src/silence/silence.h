@@ -20,13 +20,13 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/map.h"
-#include "base/memory_policy.h"
 #include "base/metric.h"
 #include "base/refcount.h"
 #include "base/rng.h"
 #include "model/labels.h"
 #include "model/matcher.h"
 #include "model/replica.h"
+#include "resource/memory_policy.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -5,12 +5,12 @@
 #include "base/json/reader.h"
 #include "base/json/tree.h"
 #include "base/num.h"
-#include "base/query_context.h"
 #include "base/url/url.h"
 #include "base/yaml/doc.h"
 #include "io/http_client/http_blocking.h"
 #include "longterm/remote/querier_io.h"
 #include "longterm/storeapi/metadata_apis.h"
+#include "resource/query_context.h"
 
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20)
 #define FRAME_BYTES_MAX    ((uint64_t)50 << 20)

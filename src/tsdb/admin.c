@@ -4,7 +4,7 @@
 
 #include "base/log.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 #include <stdlib.h>
 

@@ -2,7 +2,7 @@
 #ifndef TOCSIN_TESTS_LIB_FAKE_MEMORY_H
 #define TOCSIN_TESTS_LIB_FAKE_MEMORY_H
 
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 /* Zero-initialize the struct. The clock advances by 10 ms whenever it is read. */
 struct fake_memory {

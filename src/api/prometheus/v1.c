@@ -3,7 +3,7 @@
 #include "api/prometheus/v1.h"
 
 #include "api/prometheus/v1_int.h"
-#include "base/query_account.h"
+#include "resource/query_account.h"
 
 #define ROW(group, methods, path, handler, role, class, flags, ...)                                \
     { { (methods), (path) }, (handler), (role), (class), (flags) },

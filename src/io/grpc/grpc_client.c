@@ -19,8 +19,6 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/num.h"
-#include "base/query_account.h"
-#include "base/query_context.h"
 #include "base/stopwatch.h"
 #include "base/url/ip.h"
 #include "base/url/url.h"
@@ -28,6 +26,8 @@
 #include "io/net/dns.h"
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
+#include "resource/query_account.h"
+#include "resource/query_context.h"
 
 #include <nghttp2/nghttp2.h>
 #include <stdio.h>

@@ -63,7 +63,7 @@ void grpc_client_free(struct grpc_client *client);
 
 /* Runs the calls in parallel and waits for all of them. stop may be NULL and is polled every 50 ms.
  * Returns false if it became true, or if the calling thread's query has ended
- * (base/query_context.h). Unfinished calls have then failed. */
+ * (resource/query_context.h). Unfinished calls have then failed. */
 bool grpc_request_all(struct grpc_client *client, struct grpc_request *requests, size_t count,
                       const _Atomic bool *stop);
 

@@ -16,9 +16,9 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/memory_policy.h"
 #include "base/str.h"
 #include "io/net/addr.h"
+#include "resource/memory_policy.h"
 
 /* The gRPC status codes that tocsin uses. */
 enum grpc_status {

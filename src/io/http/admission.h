@@ -1,6 +1,6 @@
 /* The admission ledger of an HTTP server. It counts the requests in progress, each of which
  * occupies a connection, and selects the request to shed when the connections are exhausted. Their
- * memory is charged in base/client_ledger.h. internals/admission.md describes the policy.
+ * memory is charged in resource/client_ledger.h. internals/admission.md describes the policy.
  *
  * The ledger performs no I/O. The caller serializes all calls and ends the selected requests. Times
  * are monotonic milliseconds. */

@@ -4,7 +4,7 @@
 
 #include "base/lock.h"
 #include "base/mem.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 #define STOP_POLL_MS 50
 

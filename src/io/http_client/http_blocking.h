@@ -2,7 +2,7 @@
  * and an HTTP client, with its idle connections, from a pool. Several threads may call these
  * functions concurrently.
  *
- * The end of the calling thread's query (base/query_context.h) has the same effect as *stop. */
+ * The end of the calling thread's query (resource/query_context.h) has the same effect as *stop. */
 #ifndef TOCSIN_IO_HTTP_CLIENT_HTTP_BLOCKING_H
 #define TOCSIN_IO_HTTP_CLIENT_HTTP_BLOCKING_H
 

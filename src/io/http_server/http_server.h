@@ -32,11 +32,11 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/memory_policy.h"
 #include "base/str.h"
 #include "io/http/access.h"
 #include "io/http/admission.h"
 #include "io/http/message.h"
+#include "resource/memory_policy.h"
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -3,8 +3,8 @@
 #include "io/os/parallel.h"
 
 #include "base/minmax.h"
-#include "base/query_context.h"
 #include "io/os/thread.h"
+#include "resource/query_context.h"
 
 #include <stdatomic.h>
 

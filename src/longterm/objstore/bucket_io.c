@@ -2,9 +2,9 @@
 #include "longterm/objstore/bucket.h"
 
 #include "base/mem.h"
-#include "base/query_context.h"
 #include "base/stopwatch.h"
 #include "io/os/clock_io.h"
+#include "resource/query_context.h"
 
 /* Operations, named as in the upstream metrics. */
 enum operation {

@@ -3,10 +3,10 @@
 
 #include "base/lock.h"
 #include "base/mem.h"
-#include "base/query_context.h"
 #include "io/http_client/credential_fetcher.h"
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
+#include "resource/query_context.h"
 
 #define TIMEOUT_MS 10000
 

@@ -12,8 +12,8 @@
 #include "base/crypto/hash.h"
 #include "base/minmax.h"
 #include "base/num.h"
-#include "base/query_context.h"
 #include "io/http_client/http_blocking.h"
+#include "resource/query_context.h"
 
 #define RETRIES        10
 #define PAUSE_FIRST_MS 100

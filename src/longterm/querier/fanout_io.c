@@ -4,7 +4,7 @@
 #include "longterm/querier/fanout_io.h"
 
 #include "base/mem.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 struct fanout_failure {
     struct fanout_failure *next;

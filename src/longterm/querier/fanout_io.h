@@ -9,8 +9,8 @@
 #ifndef TOCSIN_LONGTERM_QUERIER_FANOUT_IO_H
 #define TOCSIN_LONGTERM_QUERIER_FANOUT_IO_H
 
-#include "base/query_account.h"
 #include "longterm/querier/endpoints_io.h"
+#include "resource/query_account.h"
 
 struct fanout_failure;
 
@@ -26,7 +26,7 @@ struct fanout {
 /* Sends calls[i] to *to[i] for each i < n, and waits for the results. The caller sets the
  * method, the message and the limits of each call, and calls fanout_free_response() for it in
  * every case. A call that fails reports that in its own result. The function itself fails only if
- * the request was interrupted (base/query_context.h), or the responses do not fit into its
+ * the request was interrupted (resource/query_context.h), or the responses do not fit into its
  * memory. */
 MUST_CHECK bool fanout_call(struct fanout *fanout, const struct endpoint *const *to,
                             struct grpc_request *calls, size_t n, struct err *err);

@@ -2,13 +2,13 @@
 #include "longterm/remote/querier_io.h"
 
 #include "base/minmax.h"
-#include "base/query_account.h"
-#include "base/query_context.h"
 #include "base/url/url.h"
 #include "base/wire/snappy.h"
 #include "base/wire/varint.h"
 #include "io/http_client/http_blocking.h"
 #include "longterm/remote/read/client_int.h"
+#include "resource/query_account.h"
+#include "resource/query_context.h"
 
 /* Applies before and after decompression. */
 #define RESPONSE_BYTES_MAX ((size_t)1 << 30)

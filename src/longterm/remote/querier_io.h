@@ -2,7 +2,7 @@
  * values, exemplars and metadata are empty.
  *
  * Each select is one request. The whole response is held in memory and charged to the query
- * (base/query_account.h). Any thread may use a querier, and it blocks during the request. The
+ * (resource/query_account.h). Any thread may use a querier, and it blocks during the request. The
  * corresponding upstream code is storage/remote/client.go. */
 #ifndef TOCSIN_LONGTERM_REMOTE_QUERIER_IO_H
 #define TOCSIN_LONGTERM_REMOTE_QUERIER_IO_H

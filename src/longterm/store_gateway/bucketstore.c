@@ -10,10 +10,10 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
 #include "base/refcount.h"
 #include "longterm/store_gateway/block_cache_int.h"
 #include "longterm/store_gateway/block_set.h"
+#include "resource/query_context.h"
 
 #define CACHE_BYTES_DEFAULT ((uint64_t)10 << 30)
 

@@ -18,7 +18,7 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 /* ---- columns ---- */
 

@@ -8,7 +8,7 @@
 #ifndef TOCSIN_SERVER_CHILD_CHILD_H
 #define TOCSIN_SERVER_CHILD_CHILD_H
 
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 #include "server/child/channel.h"
 #include "server/child/policy.h"
 

@@ -3,7 +3,7 @@
 #ifndef TOCSIN_SERVER_CHILD_POLICY_H
 #define TOCSIN_SERVER_CHILD_POLICY_H
 
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #include <stdbool.h>
 #include <stdint.h>

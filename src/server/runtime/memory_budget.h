@@ -1,5 +1,5 @@
-/* Finds the memory limit of the server, and connects the memory policy (base/memory_policy.h) with
- * the operating system. The limit covers the summed anonymous memory of all of the server's
+/* Finds the memory limit of the server, and connects the memory policy (resource/memory_policy.h)
+ * with the operating system. The limit covers the summed anonymous memory of all of the server's
  * processes.
  *
  * The functions may be called on any thread. */
@@ -7,9 +7,9 @@
 #define TOCSIN_SERVER_RUNTIME_MEMORY_BUDGET_H
 
 #include "base/fs.h"
-#include "base/memory_policy.h"
 #include "base/metric.h"
 #include "io/os/process_metrics.h"
+#include "resource/memory_policy.h"
 
 #include <stdint.h>
 

@@ -9,8 +9,8 @@
 #ifndef TOCSIN_SERVER_SENDER_POOL_H
 #define TOCSIN_SERVER_SENDER_POOL_H
 
-#include "base/memory_policy.h"
 #include "io/os/loop.h"
+#include "resource/memory_policy.h"
 #include "server/sender/protocol.h"
 
 struct sender_pool_options {

@@ -6,7 +6,7 @@
 #define TOCSIN_SERVER_SENDER_SCHEDULER_H
 
 #include "base/map.h"
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #include <sys/queue.h>
 

@@ -24,12 +24,12 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
 #include "io/os/clock_io.h"
 #include "io/os/cond.h"
 #include "io/os/periodic_task.h"
 #include "io/os/thread.h"
 #include "promql/promql.h"
+#include "resource/query_context.h"
 
 #include <unistd.h>
 

@@ -3,8 +3,9 @@
  * wanted. The timeout starts when the job begins to run.
  *
  * Clients and rules each have their own slots and their own queue, in which jobs wait in order of
- * arrival. A job runs with a query context (base/query_context.h), which ends its waits for other
- * services and lets it free its slot during them. Threads are created on demand and then kept.
+ * arrival. A job runs with a query context (resource/query_context.h), which ends its waits for
+ * other services and lets it free its slot during them. Threads are created on demand and then
+ * kept.
  *
  * A process has one pool for each class of work, so that no class can occupy the threads of
  * another. All pools share one watchdog thread, which enforces timeouts and cancellation.
@@ -16,7 +17,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/metric.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>

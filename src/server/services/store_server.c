@@ -6,11 +6,11 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
-#include "base/query_account.h"
 #include "base/stopwatch.h"
 #include "io/grpc/grpc_server.h"
 #include "io/net/tls.h"
 #include "longterm/storeapi/reflection.h"
+#include "resource/query_account.h"
 
 /* The timeout for a call that has no deadline. */
 #define TIMEOUT_DEFAULT_MS ((int64_t)24 * 3600 * 1000)

@@ -11,7 +11,7 @@
 #define TOCSIN_SERVER_SUPERVISOR_PROTOCOL_H
 
 #include "base/arena.h"
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 #include "server/runtime/alerting_link.h"
 
 /* The largest message that the parent accepts. */

@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/counter_cache.h"
 #include "tsdb/block/rechunk.h"

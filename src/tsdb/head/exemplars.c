@@ -13,8 +13,8 @@
 
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/query_context.h"
 #include "base/refcount.h"
+#include "resource/query_context.h"
 
 #define NONE SIZE_MAX
 

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "base/minmax.h"
 #include "base/pages.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 #include <stdlib.h>
 

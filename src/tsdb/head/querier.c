@@ -10,8 +10,8 @@
 
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
 #include "model/storage/merge.h"
+#include "resource/query_context.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
 /* The number of series whose labels are resolved per acquisition of the index lock. */

@@ -18,7 +18,7 @@
 
 #include "base/clock.h"
 #include "base/map.h"
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #define SERIES_BUDGET_HALF_LIFE_MS (10 * 60 * 1000)
 

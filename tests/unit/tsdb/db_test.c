@@ -7,10 +7,10 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "base/query_context.h"
 #include "lib/alloc_count.h"
 #include "lib/memfs.h"
 #include "lib/tsdb_fixture.h"
+#include "resource/query_context.h"
 #include "tsdb/block/file.h"
 #include "tsdb/block/meta.h"
 #include "tsdb/db_int.h"

@@ -3,7 +3,6 @@
  *
  * Memory use is proportional to the size of the body. */
 #include "base/mem.h"
-#include "base/query_account.h"
 #include "base/wire/crc.h"
 #include "base/wire/pb.h"
 #include "base/wire/varint.h"
@@ -11,6 +10,7 @@
 #include "longterm/remote/prompb_int.h"
 #include "longterm/remote/read/client_int.h"
 #include "model/storage/merge.h"
+#include "resource/query_account.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/rechunk.h"
 

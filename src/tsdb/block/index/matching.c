@@ -15,7 +15,7 @@
 #include "tsdb/block/index/postings.h"
 
 #include "base/minmax.h"
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 enum {
     MATCHERS_MAX = 4096,

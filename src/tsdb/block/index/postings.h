@@ -138,7 +138,7 @@ struct postings_source_ops {
 MUST_CHECK bool value_list_add(struct value_list *list, struct postings *p, struct err *err);
 
 /* Returns the series that satisfy all matchers, or NULL on failure. A missing label counts as the
- * empty value. The call can be interrupted (base/query_context.h).
+ * empty value. The call can be interrupted (resource/query_context.h).
  *
  * The caller must not hold the source's lock, and does not need it for the result. The result is
  * unspecified for series that are added during the call. */

@@ -11,8 +11,8 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/minmax.h"
-#include "base/query_context.h"
 #include "base/wire/crc.h"
+#include "resource/query_context.h"
 #include "tsdb/block/bytes.h"
 #include "tsdb/block/index/format_int.h"
 

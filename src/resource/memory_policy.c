@@ -6,7 +6,7 @@
  * is never below the measurement and does not forget a reservation whose pages are still untouched.
  *
  * Measurements are taken when work asks for memory, so an idle server does not wake up for them. */
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #include "base/lock.h"
 #include "base/mem.h"

@@ -13,12 +13,12 @@
  * for more important work, and is shed when the use passes the threshold of MEMORY_CLIENTS.
  *
  * All I/O is behind struct memory_probe. The functions may be called on any thread. */
-#ifndef TOCSIN_BASE_MEMORY_POLICY_H
-#define TOCSIN_BASE_MEMORY_POLICY_H
+#ifndef TOCSIN_RESOURCE_MEMORY_POLICY_H
+#define TOCSIN_RESOURCE_MEMORY_POLICY_H
 
-#include "base/client_ledger.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "resource/client_ledger.h"
 
 #include <stdatomic.h>
 

@@ -1,6 +1,6 @@
 /* Keeps the totals of accounts and classes. A change of a charge takes constant time: the charge
  * is subtracted, changed and added again. Only the selection of a victim scans a class. */
-#include "base/client_ledger.h"
+#include "resource/client_ledger.h"
 
 #include "base/mem.h"
 #include "base/minmax.h"

@@ -5,8 +5,8 @@
  * The context belongs to the thread that runs the query. The blocking clients observe it
  * themselves, so no layer of storage between the query and a socket can omit it. A thread without a
  * context, such as that of a periodic task, is never interrupted. */
-#ifndef TOCSIN_BASE_QUERY_CONTEXT_H
-#define TOCSIN_BASE_QUERY_CONTEXT_H
+#ifndef TOCSIN_RESOURCE_QUERY_CONTEXT_H
+#define TOCSIN_RESOURCE_QUERY_CONTEXT_H
 
 #include "base/err.h"
 

@@ -5,12 +5,12 @@
  * not pass it on. Once it has refused memory, query_context_check() fails. The query then stops
  * waiting and fails as a whole, also if the source is optional. Without an account, everything is
  * granted. */
-#ifndef TOCSIN_BASE_QUERY_ACCOUNT_H
-#define TOCSIN_BASE_QUERY_ACCOUNT_H
+#ifndef TOCSIN_RESOURCE_QUERY_ACCOUNT_H
+#define TOCSIN_RESOURCE_QUERY_ACCOUNT_H
 
 #include "base/arena.h"
 #include "base/err.h"
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 /* The owner sets `approve` and zeroes the rest. */
 struct query_account {

@@ -1,5 +1,5 @@
 /* Keeps a stack of query accounts for each thread. */
-#include "base/query_account.h"
+#include "resource/query_account.h"
 
 static _Thread_local struct query_account *current;
 

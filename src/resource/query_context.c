@@ -1,9 +1,9 @@
 /* Keeps the query context of each thread. */
-#include "base/query_context.h"
+#include "resource/query_context.h"
 
 #include "base/lock.h"
 #include "base/minmax.h"
-#include "base/query_account.h"
+#include "resource/query_account.h"
 
 #define LOCK_POLL_MS_MAX 20
 

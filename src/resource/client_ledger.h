@@ -4,8 +4,8 @@
  * A charge stands for one request, connection or stream, and belongs to the account of one client.
  * The ledger is pure and has no lock. The memory policy (memory_policy.h) owns it, and servers
  * change their charges through that. */
-#ifndef TOCSIN_BASE_CLIENT_LEDGER_H
-#define TOCSIN_BASE_CLIENT_LEDGER_H
+#ifndef TOCSIN_RESOURCE_CLIENT_LEDGER_H
+#define TOCSIN_RESOURCE_CLIENT_LEDGER_H
 
 #include "base/map.h"
 

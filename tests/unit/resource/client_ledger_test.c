@@ -1,6 +1,6 @@
 /* Tests the order in which charges are shed. The expected results follow from
  * docs/developers/internals/admission.md, for a limit of 1,000 MB. */
-#include "base/client_ledger.h"
+#include "resource/client_ledger.h"
 
 #include "base/compiler.h"
 

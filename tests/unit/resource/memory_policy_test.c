@@ -1,6 +1,6 @@
 /* Tests the memory policy. The expected values are calculated from the thresholds in
  * docs/developers/internals/admission.md, for a limit of 1,000 MB. */
-#include "base/memory_policy.h"
+#include "resource/memory_policy.h"
 
 #include "lib/fake_memory.h"
 
