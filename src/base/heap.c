@@ -1,107 +1,135 @@
-/* Implements the timer queue as a binary min-heap, ordered by deadline and then by arming order.
+/* Implements the priority queue as a binary min-heap, ordered by key and then by insertion.
  *
- * No entry is earlier than its parent. Each entry stores its position, so disarming takes
+ * No entry is earlier than its parent. Each entry stores its position, so removal takes
  * logarithmic time: entries[i]->at is i + 1, and an entry outside the heap has at == 0. */
 #include "base/heap.h"
 
 #include "base/mem.h"
 
-void timer_heap_deinit(struct timer_heap *heap)
+void heap_deinit(struct heap *heap)
 {
     for (size_t i = 0; i < heap->count; i++)
         heap->entries[i]->at = 0;
     mem_free(heap->entries);
-    *heap = (struct timer_heap){ 0 };
+    *heap = (struct heap){ 0 };
 }
 
-static bool earlier(const struct timer_entry *a, const struct timer_entry *b)
+static bool earlier(const struct heap_entry *a, const struct heap_entry *b)
 {
-    return a->deadline.ms != b->deadline.ms ? a->deadline.ms < b->deadline.ms : a->order < b->order;
+    return a->key != b->key ? a->key < b->key : a->order < b->order;
 }
 
-static void set_entry(struct timer_heap *heap, size_t i, struct timer_entry *timer)
+static void set_entry(struct heap *heap, size_t i, struct heap_entry *entry)
 {
-    heap->entries[i] = timer;
-    timer->at = i + 1;
+    heap->entries[i] = entry;
+    entry->at = i + 1;
 }
 
-static void sift_up(struct timer_heap *heap, size_t i)
+static void sift_up(struct heap *heap, size_t i)
 {
-    struct timer_entry *timer = heap->entries[i];
+    struct heap_entry *entry = heap->entries[i];
     for (; i > 0; i = (i - 1) / 2) {
-        struct timer_entry *parent = heap->entries[(i - 1) / 2];
-        if (!earlier(timer, parent))
+        struct heap_entry *parent = heap->entries[(i - 1) / 2];
+        if (!earlier(entry, parent))
             break;
         set_entry(heap, i, parent);
     }
-    set_entry(heap, i, timer);
+    set_entry(heap, i, entry);
 }
 
-static void sift_down(struct timer_heap *heap, size_t i)
+static void sift_down(struct heap *heap, size_t i)
 {
-    struct timer_entry *timer = heap->entries[i];
+    struct heap_entry *entry = heap->entries[i];
     for (;;) {
         size_t child = 2 * i + 1;
         if (child >= heap->count)
             break;
         if (child + 1 < heap->count && earlier(heap->entries[child + 1], heap->entries[child]))
             child++;
-        if (!earlier(heap->entries[child], timer))
+        if (!earlier(heap->entries[child], entry))
             break;
         set_entry(heap, i, heap->entries[child]);
         i = child;
     }
 
-    set_entry(heap, i, timer);
+    set_entry(heap, i, entry);
 }
 
-void timer_arm(struct timer_heap *heap, struct timer_entry *timer, mono_ms deadline)
+void heap_put(struct heap *heap, struct heap_entry *entry, int64_t key)
 {
-    timer->deadline = deadline;
-    timer->order = heap->next_order++;
+    entry->key = key;
+    entry->order = heap->next_order++;
 
-    if (timer_is_armed(timer)) {
-        size_t i = timer->at - 1;
-        ASSERT(i < heap->count && heap->entries[i] == timer); /* The timer must be in this heap. */
+    if (entry->at != 0) {
+        size_t i = entry->at - 1;
+        ASSERT(i < heap->count && heap->entries[i] == entry); /* The entry must be in this heap. */
         sift_up(heap, i);
-        sift_down(heap, timer->at - 1);
+        sift_down(heap, entry->at - 1);
         return;
     }
 
     MEM_RESERVE(heap->entries, heap->capacity, heap->count + 1);
-    set_entry(heap, heap->count, timer);
+    set_entry(heap, heap->count, entry);
     heap->count++;
     sift_up(heap, heap->count - 1);
 }
 
-void timer_disarm(struct timer_heap *heap, struct timer_entry *timer)
+void heap_remove(struct heap *heap, struct heap_entry *entry)
 {
-    if (!timer_is_armed(timer))
+    if (entry->at == 0)
         return;
 
-    size_t i = timer->at - 1;
-    ASSERT(i < heap->count && heap->entries[i] == timer);
-    timer->at = 0;
+    size_t i = entry->at - 1;
+    ASSERT(i < heap->count && heap->entries[i] == entry);
+    entry->at = 0;
 
     /* Fill the gap with the last entry, which may have to move in either direction. */
-    struct timer_entry *last = heap->entries[--heap->count];
-    if (last == timer)
+    struct heap_entry *last = heap->entries[--heap->count];
+    if (last == entry)
         return;
     set_entry(heap, i, last);
     sift_up(heap, i);
     sift_down(heap, last->at - 1);
 }
 
+int64_t heap_min_key(const struct heap *heap)
+{
+    return heap->count ? heap->entries[0]->key : INT64_MAX;
+}
+
+struct heap_entry *heap_pop(struct heap *heap, int64_t key_max)
+{
+    if (heap->count == 0 || heap_min_key(heap) > key_max)
+        return NULL;
+    struct heap_entry *entry = heap->entries[0];
+    heap_remove(heap, entry);
+    return entry;
+}
+
+/* ---- Timers ---- */
+
+void timer_heap_deinit(struct timer_heap *heap)
+{
+    heap_deinit(&heap->queue);
+}
+
+void timer_arm(struct timer_heap *heap, struct timer_entry *timer, mono_ms deadline)
+{
+    heap_put(&heap->queue, &timer->queued, deadline.ms);
+}
+
+void timer_disarm(struct timer_heap *heap, struct timer_entry *timer)
+{
+    heap_remove(&heap->queue, &timer->queued);
+}
+
 mono_ms timer_next(const struct timer_heap *heap)
 {
-    return heap->count ? heap->entries[0]->deadline : MONO_NEVER;
+    return (mono_ms){ heap_min_key(&heap->queue) };
 }
 
 struct timer_entry *timer_pop(struct timer_heap *heap, mono_ms now)
 {
-    if (heap->count == 0 || mono_before(now, heap->entries[0]->deadline))
-        return NULL;
-    struct timer_entry *timer = heap->entries[0];
-    timer_disarm(heap, timer);
-    return timer;
+    struct heap_entry *entry = heap_pop(&heap->queue, now.ms);
+    return entry ? container_of(entry, struct timer_entry, queued) : NULL;
 }

@@ -179,7 +179,7 @@ static struct alert_reserve groups_reserve(const struct dispatch *dispatcher)
     struct alert_reserve reserve = { memory->bytes + dispatcher->unrouted_count * ALERT_GROUP_BYTES,
                                      0 };
     if (memory->by_size.count)
-        reserve.largest_group_bytes = size_from_i64(-timer_next(&memory->by_size).ms);
+        reserve.largest_group_bytes = size_from_i64(-heap_min_key(&memory->by_size));
     if (dispatcher->phase == PHASE_RUNNING)
         return reserve;
     return (struct alert_reserve){ max_size(reserve.flush_bytes, memory->previous.flush_bytes),
@@ -251,7 +251,7 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
     abandon_detached_flushes(dispatcher, out);
     dispatcher->memory.previous = groups_reserve(dispatcher);
     dispatcher->memory.bytes = 0;
-    timer_heap_deinit(&dispatcher->memory.by_size);
+    heap_deinit(&dispatcher->memory.by_size);
 
     dispatcher->retired =
         mem_realloc_array(dispatcher->retired, dispatcher->retired_count + dispatcher->groups_count,
@@ -261,14 +261,14 @@ static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
         dispatcher->retired[dispatcher->retired_count++] = group;
         /* The group that replaces this one repeats the flush as soon as it can. */
         if (!dispatch_group_is_due(group))
-            group->tick = group->flush ? dispatcher->now : group->timer.deadline;
+            group->tick = group->flush ? dispatcher->now : timer_deadline(&group->timer);
         timer_disarm(&dispatcher->timers, &group->timer);
         if (group->flush)
             retire_flush(dispatcher, group, out);
         dispatch_group_set_state(group, GROUP_RETIRED);
     }
 
-    ASSERT(dispatcher->timers.count == 0);
+    ASSERT(dispatcher->timers.queue.count == 0);
 
     /* A new stamp invalidates all route cache entries, which point to these groups (D4). */
     dispatcher->stamp = (uint32_t)alert_store_stamp(dispatcher->alerts);
@@ -672,7 +672,7 @@ static void flush_slice(struct dispatch *dispatcher, struct notify_out *out)
         struct group *group = container_of(expired, struct group, timer);
         if (group->flush && group->fired_since_flush && notify_flush_is_additional(group->flush))
             notifier_abandon(dispatcher->notifier, dispatch_group_take_flush(group), out);
-        dispatch_group_make_due(dispatcher, group, expired->deadline);
+        dispatch_group_make_due(dispatcher, group, timer_deadline(expired));
     }
 
     size_t work = 0;
@@ -862,7 +862,7 @@ bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, st
 
     for (size_t i = 0; i < groups_max && *cursor < dispatcher->groups_count; i++) {
         const struct group *group = dispatcher->groups[(*cursor)++];
-        mono_ms tick = group->timer.deadline;
+        mono_ms tick = timer_deadline(&group->timer);
         if (dispatch_group_is_due(group))
             tick = group->tick;
         else if (group->flush || group->failed)

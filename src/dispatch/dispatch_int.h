@@ -42,7 +42,7 @@ struct group {
     struct group_identity *identity;
     struct members members;
     int64_t members_bytes;      /* The sum of their charges (alert/budget.h). */
-    struct timer_entry by_size; /* See struct group_memory. */
+    struct heap_entry by_size;  /* See struct group_memory. */
     size_t index;               /* Index in dispatch.groups. */
     struct notify_flush *flush; /* The flush in progress, or NULL. */
     enum group_state state;
@@ -129,7 +129,7 @@ enum { OLD_INHIBITORS_MAX = 4 };
 /* What the groups contribute to the memory budget of alerts. */
 struct group_memory {
     size_t bytes;                  /* The estimated peak, without the members. */
-    struct timer_heap by_size;     /* The groups with integrations. The key is -members_bytes. */
+    struct heap by_size;           /* The groups with integrations. The key is -members_bytes. */
     struct alert_reserve previous; /* It applies until the groups are rebuilt. */
 };
 

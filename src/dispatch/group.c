@@ -177,7 +177,7 @@ static bool restore_timer(struct dispatch *dispatcher, struct group *group,
  * true. */
 static void journal_timer(struct dispatch *dispatcher, const struct group *group, bool removed)
 {
-    mono_ms due = dispatch_group_is_due(group) ? group->tick : group->timer.deadline;
+    mono_ms due = dispatch_group_is_due(group) ? group->tick : timer_deadline(&group->timer);
 
     const struct alert_timer timer = {
         .route_id = group->route->id,
@@ -244,7 +244,7 @@ static void add_members_bytes(struct dispatch *dispatcher, struct group *group, 
 {
     group->members_bytes += bytes;
     if (integrations_count(dispatcher, group))
-        timer_arm(&dispatcher->memory.by_size, &group->by_size, (mono_ms){ -group->members_bytes });
+        heap_put(&dispatcher->memory.by_size, &group->by_size, -group->members_bytes);
 }
 
 static struct group *group_new(struct dispatch *dispatcher, const struct route *route,
@@ -306,7 +306,7 @@ static void group_end(struct dispatch *dispatcher, struct group *group)
     dispatcher->groups[group->index] = last;
     last->index = group->index;
     dispatcher->memory.bytes -= group_cost(dispatcher, group);
-    timer_disarm(&dispatcher->memory.by_size, &group->by_size);
+    heap_remove(&dispatcher->memory.by_size, &group->by_size);
 
     /* Sibling routes with equal matchers and receivers have groups with the same ID. */
     if (map64_get(&dispatcher->destinations.groups, group->api_id) == group)
@@ -366,7 +366,7 @@ static void wait_for_exchange(struct dispatch *dispatcher, struct group *group,
         wire_time_to_ms(dispatcher->wall) - wire_time_to_ms(copy->value->starts_at);
     if (age_ms > EXCHANGE_MS && !dispatch_group_is_due(group))
         timer_arm(&dispatcher->timers, &group->timer,
-                  mono_max(group->timer.deadline, mono_add(dispatcher->now, EXCHANGE_MS)));
+                  mono_max(timer_deadline(&group->timer), mono_add(dispatcher->now, EXCHANGE_MS)));
 }
 
 /* Flushes the group no later than Alertmanager would flush a group that it creates for this
@@ -594,7 +594,7 @@ struct group *dispatch_group_pop_due(struct dispatch *dispatcher)
 
 void dispatch_group_flush_by(struct dispatch *dispatcher, struct group *group, mono_ms at)
 {
-    if (!dispatch_group_is_due(group) && mono_before(at, group->timer.deadline))
+    if (!dispatch_group_is_due(group) && mono_before(at, timer_deadline(&group->timer)))
         timer_arm(&dispatcher->timers, &group->timer, at);
 }
 
@@ -614,7 +614,7 @@ mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct rout
     const struct group *group = dispatch_group_find(dispatcher, route, group_labels);
     if (!group)
         return MONO_NEVER;
-    return group->state == GROUP_WAITING ? group->timer.deadline : group->tick;
+    return group->state == GROUP_WAITING ? timer_deadline(&group->timer) : group->tick;
 }
 
 bool dispatch_group_report(struct dispatch *dispatcher, const struct group *group,

@@ -311,7 +311,7 @@ static void tick_fired(struct gossip *gossip, struct gossip_timer *timer)
 {
     /* A late tick does not shift the following ones. */
     const int64_t interval_ms = gossip->config.probe_interval_ms;
-    const int64_t late_ms = gossip->now.ms - timer->entry.deadline.ms;
+    const int64_t late_ms = gossip->now.ms - timer_deadline(&timer->entry).ms;
     gossip_timer_arm(&gossip->timers, timer, gossip->now, interval_ms - late_ms % interval_ms);
     handle_event(gossip, ON_TICK);
 }

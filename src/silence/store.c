@@ -190,15 +190,9 @@ static void subtract_bytes(struct silence_store *store, const struct silence *si
     silence_sum_add(&store->author_bytes, silence->created_by, -(int64_t)silence->bytes);
 }
 
-static struct timer_heap *heap_of(struct silence_store *store, const struct entry *entry)
+static struct heap *heap_of(struct silence_store *store, const struct entry *entry)
 {
     return entry->value->stripped ? &store->stripped_by_end : &store->complete_by_end;
-}
-
-/* Returns the key of a time in the heaps. */
-static mono_ms heap_key(struct wire_time t)
-{
-    return (mono_ms){ wire_time_to_ms(t) };
 }
 
 /* Adds an entry to both indexes. An acknowledgement that a client has removed covers nothing. */
@@ -221,7 +215,7 @@ static void entry_remove(struct silence_store *store, struct entry *entry)
     ASSERT(live == entry && store->entries[entry->at] == entry); /* S1 */
 
     subtract_bytes(store, entry->value);
-    timer_disarm(heap_of(store, entry), &entry->by_end);
+    heap_remove(heap_of(store, entry), &entry->by_end);
     store->entries[entry->at] = NULL;
     silence_view_set(&store->stored, entry->at, NULL);
     MEM_RESERVE(store->free_positions, store->free_capacity, store->free_count + 1);
@@ -318,7 +312,7 @@ static struct entry *store_value(struct silence_store *store, const struct silen
     entry->unverified = false;
     set_tombstone(store, entry, value->stripped);
     publish_entry(store, entry);
-    timer_arm(heap_of(store, entry), &entry->by_end, heap_key(value->ends_at));
+    heap_put(heap_of(store, entry), &entry->by_end, wire_time_to_ms(value->ends_at));
     const struct entry *previous = map_put(&store->by_id, value->id, entry);
     ASSERT(!previous); /* S1 */
     ASSERT(store->by_id.count + store->free_count == store->entries_count);
@@ -354,19 +348,19 @@ static bool tombstones_are_full(const struct silence_store *store)
 /* Strips the silence that expired first. Returns false if none has expired. */
 static bool strip_oldest(struct silence_store *store, struct wire_time now)
 {
-    struct timer_entry *oldest = timer_pop(&store->complete_by_end, heap_key(now));
+    struct heap_entry *oldest = heap_pop(&store->complete_by_end, wire_time_to_ms(now));
     if (!oldest)
         return false;
 
     /* The keys have only millisecond resolution. */
     const struct entry *entry = container_of(oldest, struct entry, by_end);
     if (silence_state_at(entry->value, now) != SILENCE_EXPIRED) {
-        timer_arm(&store->complete_by_end, oldest, oldest->deadline);
+        heap_put(&store->complete_by_end, oldest, oldest->key);
         return false;
     }
 
     if (tombstones_are_full(store)) {
-        struct timer_entry *dropped = timer_pop(&store->stripped_by_end, MONO_NEVER);
+        struct heap_entry *dropped = heap_pop(&store->stripped_by_end, INT64_MAX);
         entry_remove(store, container_of(dropped, struct entry, by_end));
         counter_add(&store->stats.tombstones_dropped, 1);
     }
@@ -468,8 +462,8 @@ void silence_store_free(struct silence_store *store)
     mem_free(store->unmatched);
     map_deinit(&store->by_id);
     map64_deinit(&store->author_bytes);
-    timer_heap_deinit(&store->complete_by_end);
-    timer_heap_deinit(&store->stripped_by_end);
+    heap_deinit(&store->complete_by_end);
+    heap_deinit(&store->stripped_by_end);
     silence_index_deinit(&store->index);
     ack_index_free(store->acks);
     buf_deinit(&store->scratch);

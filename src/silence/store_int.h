@@ -29,11 +29,11 @@ struct entry {
     bool queued;                      /* It is waiting to be matched against the alerts. */
     size_t at;                        /* Its position in the store's array. */
     uint64_t seen;                    /* The number of the last query that visited it. */
-    struct timer_entry by_end;        /* Its position in one of the store's two heaps. */
+    struct heap_entry by_end;         /* Its position in one of the store's two heaps. */
 
     /* While it is visible, the state in which it is counted, and the bounds of that (tally.c). */
     enum silence_state tallied_state;
-    struct timer_entry state_beginning, state_end;
+    struct heap_entry state_beginning, state_end;
 
     /* For a recurring silence, whether its interval contains the Unix time interval_checked_s,
      * according to the intervals of this version. */
@@ -82,7 +82,7 @@ size_t silence_index_visit(const struct index *index, struct labels labels,
 /* The totals over the visible entries. Only `counts` and `bytes` include expired silences. */
 struct silence_tally {
     struct wire_time now; /* The time of the last silence_store_advance(). */
-    struct timer_heap beginnings, ends;
+    struct heap beginnings, ends;
     int64_t counts[SILENCE_EXPIRED + 1], bytes[SILENCE_EXPIRED + 1];
     int64_t recurring[SILENCE_EXPIRED], too_costly;
     int64_t complex_steps; /* The match_steps of those above SILENCE_COMPLEX_STEPS. */
@@ -126,8 +126,8 @@ struct silence_store {
     size_t record_bytes;       /* The size of a snapshot. */
     struct map64 author_bytes; /* The shares of `bytes`. See silence_sum_get(). */
 
-    /* The entries in the order of their ends, which take the place of the deadlines. */
-    struct timer_heap complete_by_end, stripped_by_end;
+    /* The entries by their ends, as Unix time in milliseconds. */
+    struct heap complete_by_end, stripped_by_end;
     size_t tombstones_count;
     bool has_silencer;
 

@@ -11,15 +11,15 @@ static const struct wire_time EPOCH = { 0, 0 };
 static const struct wire_time END_OF_YEAR_9999 = { 253402300799, 0 };
 
 /* Returns the key of a time in the heap of ends: Unix time in nanoseconds, which saturates. */
-static mono_ms end_key(struct wire_time t)
+static int64_t end_key(struct wire_time t)
 {
-    return (mono_ms){ max_i64(wire_time_sub_ns(t, EPOCH), 0) };
+    return max_i64(wire_time_sub_ns(t, EPOCH), 0);
 }
 
 /* Returns the key of a time in the heap of beginnings, in which the latest comes first. */
-static mono_ms beginning_key(struct wire_time t)
+static int64_t beginning_key(struct wire_time t)
 {
-    return (mono_ms){ -end_key(t).ms };
+    return -end_key(t);
 }
 
 /* Adds an entry to the totals if sign is 1, and subtracts it if sign is -1. */
@@ -46,20 +46,20 @@ static void change_totals(struct silence_tally *tally, const struct entry *entry
 }
 
 /* Enters the times at which the entry got its state, and at which it loses it, if there are any. */
-static void arm_bounds(struct silence_tally *tally, struct entry *entry)
+static void put_bounds(struct silence_tally *tally, struct entry *entry)
 {
     const struct silence *silence = entry->value;
     const enum silence_state state = entry->tallied_state;
     if (state != SILENCE_EXPIRED) {
-        mono_ms end = end_key(silence->ends_at);
+        int64_t end = end_key(silence->ends_at);
         if (state == SILENCE_PENDING)
-            end = mono_min(end, end_key(silence->starts_at));
-        timer_arm(&tally->ends, &entry->state_end, end);
+            end = min_i64(end, end_key(silence->starts_at));
+        heap_put(&tally->ends, &entry->state_end, end);
     }
     if (state != silence_state_at(silence, EPOCH)) {
         const struct wire_time since =
             state == SILENCE_EXPIRED ? silence->ends_at : silence->starts_at;
-        timer_arm(&tally->beginnings, &entry->state_beginning, beginning_key(since));
+        heap_put(&tally->beginnings, &entry->state_beginning, beginning_key(since));
     }
 }
 
@@ -67,20 +67,20 @@ void silence_tally_add(struct silence_tally *tally, struct entry *entry)
 {
     entry->tallied_state = silence_state_at(entry->value, tally->now);
     change_totals(tally, entry, 1);
-    arm_bounds(tally, entry);
+    put_bounds(tally, entry);
 }
 
 void silence_tally_remove(struct silence_tally *tally, struct entry *entry)
 {
     change_totals(tally, entry, -1);
-    timer_disarm(&tally->ends, &entry->state_end);
-    timer_disarm(&tally->beginnings, &entry->state_beginning);
+    heap_remove(&tally->ends, &entry->state_end);
+    heap_remove(&tally->beginnings, &entry->state_beginning);
 }
 
 void silence_tally_deinit(struct silence_tally *tally)
 {
-    timer_heap_deinit(&tally->ends);
-    timer_heap_deinit(&tally->beginnings);
+    heap_deinit(&tally->ends);
+    heap_deinit(&tally->beginnings);
     map64_deinit(&tally->complex_steps_by_author);
     map64_deinit(&tally->recurring_by_interval);
 }
@@ -88,12 +88,12 @@ void silence_tally_deinit(struct silence_tally *tally)
 /* Returns an entry whose period does not contain tally->now, or NULL. */
 static struct entry *pop_outdated(struct silence_tally *tally)
 {
-    const mono_ms now = mono_min(end_key(tally->now), (mono_ms){ MONO_NEVER.ms - 1 });
-    struct timer_entry *timer = timer_pop(&tally->ends, now);
-    if (timer)
-        return container_of(timer, struct entry, state_end);
-    timer = timer_pop(&tally->beginnings, mono_add(beginning_key(tally->now), -1));
-    return timer ? container_of(timer, struct entry, state_beginning) : NULL;
+    const int64_t now = min_i64(end_key(tally->now), INT64_MAX - 1);
+    struct heap_entry *bound = heap_pop(&tally->ends, now);
+    if (bound)
+        return container_of(bound, struct entry, state_end);
+    bound = heap_pop(&tally->beginnings, beginning_key(tally->now) - 1);
+    return bound ? container_of(bound, struct entry, state_beginning) : NULL;
 }
 
 bool silence_store_advance(struct silence_store *store, struct wire_time now)
@@ -116,9 +116,9 @@ struct wire_time silence_store_next_transition(struct silence_store *store, stru
         return now;
 
     struct wire_time next = END_OF_YEAR_9999;
-    const mono_ms end = timer_next(&store->tally.ends);
-    if (mono_before(end, MONO_NEVER))
-        next = wire_time_add_ns(EPOCH, end.ms);
+    const int64_t end = heap_min_key(&store->tally.ends);
+    if (end < INT64_MAX)
+        next = wire_time_add_ns(EPOCH, end);
 
     /* Time intervals begin and end at full minutes. */
     const struct wire_time minute = { now.s - now.s % 60 + 60, 0 };

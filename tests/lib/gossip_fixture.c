@@ -734,7 +734,7 @@ void gossip_sim_run(struct gossip_sim *sim, int64_t ms)
     const mono_ms end = { sim->now + ms };
     struct timer_entry *due;
     while ((due = timer_pop(&sim->events, end)) != NULL) {
-        sim->now = due->deadline.ms;
+        sim->now = timer_deadline(due).ms;
         dispatch_event(sim, container_of(due, struct event, entry));
     }
     sim->now = end.ms;

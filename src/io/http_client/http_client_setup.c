@@ -372,7 +372,7 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
     mono_ms response_deadline =
         mono_add(loop_now(state->client->loop), state->call->response_grace_ms);
     if (state->call->response_grace_ms && timer_is_armed(&state->deadline.entry) &&
-        mono_before(state->deadline.entry.deadline, response_deadline))
+        mono_before(timer_deadline(&state->deadline.entry), response_deadline))
         loop_timer_at(state->client->loop, &state->deadline, response_deadline);
     return CURL_PREREQFUNC_OK;
 }

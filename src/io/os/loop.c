@@ -160,18 +160,18 @@ static void run_posted(struct loop *loop)
 static void run_timers(struct loop *loop)
 {
     mono_ms now = clock_mono();
-    uint64_t order_end = loop->timers.next_order;
+    uint64_t order_end = loop->timers.queue.next_order;
     struct timer_entry *due;
 
     while ((due = timer_pop(&loop->timers, now)) != NULL) {
         struct loop_timer *timer = container_of(due, struct loop_timer, entry);
-        if (due->order >= order_end) {
-            timer_arm(&loop->timers, due, due->deadline);
+        if (due->queued.order >= order_end) {
+            timer_arm(&loop->timers, due, timer_deadline(due));
             break;
         }
         loop->now_valid = false;
         if (timer->period_ms > 0) {
-            mono_ms next = mono_add(due->deadline, timer->period_ms);
+            mono_ms next = mono_add(timer_deadline(due), timer->period_ms);
             timer_arm(&loop->timers, due,
                       mono_before(next, now) ? mono_add(now, timer->period_ms) : next);
         }

@@ -1,11 +1,14 @@
 /* Steps a dispatcher from deadline to deadline, and answers each of its attempts with a success.
- * The monotonic clock has the same value as the wall clock. */
+ * The monotonic clock advances together with the wall clock. */
 #include "rules/backtest/simulation.h"
 
 #include "base/mem.h"
 #include "base/minmax.h"
 
 #define GC_INTERVAL_MS (30 * 60 * 1000)
+
+/* The monotonic time at the start. It is far from 0, which can stand for an unset time. */
+static const mono_ms STARTED_AT = { INT64_C(1) << 40 };
 
 struct simulation {
     struct simulation_options options;
@@ -22,11 +25,17 @@ struct simulation {
     size_t arrived_count, arrived_capacity;
 };
 
+/* Returns the value of the monotonic clock at a simulated time. */
+static mono_ms mono_at(const struct simulation *sim, wall_ms at_ms)
+{
+    return mono_add(STARTED_AT, at_ms - sim->options.start_ms);
+}
+
 /* Passes an event to the dispatcher, or only the time if it is NULL. Each resulting attempt is
  * reported and succeeds at once. */
 static void step(struct simulation *sim, const struct dispatch_event *event)
 {
-    const mono_ms now = { sim->now_ms };
+    const mono_ms now = mono_at(sim, sim->now_ms);
     const struct wire_time wall = wire_time_from_ms(sim->now_ms);
     dispatch_step(sim->dispatch, now, wall, event, &sim->out);
 
@@ -64,8 +73,7 @@ struct simulation *simulation_new(const struct simulation_options *options)
 
     struct dispatch_options dispatch = { .start_delay_ms = 0 };
     rng_seed(&dispatch.rng, 1);
-    sim->dispatch =
-        dispatch_new(&dispatch, (mono_ms){ sim->now_ms }, sim->alerts, sim->silences, sim->log);
+    sim->dispatch = dispatch_new(&dispatch, STARTED_AT, sim->alerts, sim->silences, sim->log);
 
     const struct sender_member self = { .name = STR("backtest") };
     const struct sender_members alone = { .v = &self, .n = 1 };
@@ -139,9 +147,11 @@ bool simulation_advance(struct simulation *sim, wall_ms at_ms, struct err *err)
 
     while (!*sim->options.stop) {
         const mono_ms due = dispatch_deadline(sim->dispatch);
-        if (due.ms >= at_ms)
+        if (!mono_before(due, mono_at(sim, at_ms)))
             break;
-        sim->now_ms = max_i64(sim->now_ms, due.ms);
+        const mono_ms now = mono_at(sim, sim->now_ms);
+        if (mono_before(now, due))
+            sim->now_ms += due.ms - now.ms;
         step(sim, /*event=*/NULL);
     }
 

@@ -59,8 +59,8 @@ void sim_run(struct sim *sim, int64_t duration_ms)
     struct timer_entry *timer;
     while (!sim->verdict.failed && (timer = timer_pop(&sim->events, end)) != NULL) {
         struct event *event = container_of(timer, struct event, entry);
-        simultaneous_events = timer->deadline.ms == sim->now_ms ? simultaneous_events + 1 : 0;
-        sim->now_ms = timer->deadline.ms;
+        simultaneous_events = timer_deadline(timer).ms == sim->now_ms ? simultaneous_events + 1 : 0;
+        sim->now_ms = timer_deadline(timer).ms;
         if (simultaneous_events > SIMULTANEOUS_EVENTS_MAX)
             sim_fail(sim, event->node, CHECK_BUSY_LOOP, "the deadline stays in the past");
         run_event(sim, event);

@@ -66,15 +66,16 @@ static void randomly_armed_timers_fire_in_deadline_order(void **state)
             if (!timer_is_armed(&t[i]))
                 continue;
             armed++;
-            if (!first || t[i].deadline.ms < first->deadline.ms ||
-                (t[i].deadline.ms == first->deadline.ms && t[i].order < first->order))
+            if (!first || timer_deadline(&t[i]).ms < timer_deadline(first).ms ||
+                (timer_deadline(&t[i]).ms == timer_deadline(first).ms &&
+                 t[i].queued.order < first->queued.order))
                 first = &t[i];
         }
-        assert_int_equal(h.count, armed);
+        assert_int_equal(h.queue.count, armed);
         if (first)
-            assert_int_equal(timer_next(&h).ms, first->deadline.ms);
+            assert_int_equal(timer_next(&h).ms, timer_deadline(first).ms);
         if (first && step % 7 == 0)
-            assert_ptr_equal(timer_pop(&h, first->deadline), first);
+            assert_ptr_equal(timer_pop(&h, timer_deadline(first)), first);
     }
     timer_heap_deinit(&h);
     for (size_t i = 0; i < TIMERS; i++)
@@ -89,7 +90,7 @@ static void timer_heap_is_reusable_after_deinit(void **state)
     for (int round = 0; round < 2; round++) {
         for (size_t i = 0; i < ARRAY_LEN(t); i++)
             timer_arm(&h, &t[i], at(1));
-        assert_int_equal(h.capacity, ARRAY_LEN(t));
+        assert_int_equal(h.queue.capacity, ARRAY_LEN(t));
         timer_heap_deinit(&h);
         assert_null(timer_pop(&h, at(1)));
     }
