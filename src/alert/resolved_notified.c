@@ -5,7 +5,6 @@
 
 #include "base/bytes.h"
 
-static void *const PRESENT = (void *)(uintptr_t)1;
 enum { MARK_BYTES = 8 };
 
 /* Markers are persisted, so this hash function must not change. */
@@ -31,7 +30,7 @@ uint64_t notified_set_mark(const struct alert_slot *slot, uint64_t group)
 
 void notified_set_add(struct notified_set *set, uint64_t mark)
 {
-    map64_put(&set->young, mark, PRESENT);
+    map64_put(&set->young, mark, set);
     buf_le64(&set->unsaved, mark);
 }
 
@@ -63,5 +62,5 @@ void notified_set_read(struct notified_set *set, struct str marks)
 {
     ASSERT(marks.n % MARK_BYTES == 0); /* alert_record_parse() has checked the length. */
     for (; marks.n; marks = str_from(marks, MARK_BYTES))
-        map64_put(&set->young, get_le64(marks.p), PRESENT);
+        map64_put(&set->young, get_le64(marks.p), set);
 }

@@ -12,9 +12,8 @@ struct rule_groups {
     struct alert_store *alerts;
     uint16_t shard;
 
-    /* Maps the ID of a group to the time, cast to a pointer, of its last evaluation on fresh
-     * samples. */
-    struct map64 evaluated_at;
+    /* Maps the ID of a group to the time of its last evaluation on fresh samples. */
+    struct int_map64 evaluated_at;
 
     /* The set of all IDs. It is unknown while a rule file could not be loaded. */
     struct map64 configured;
@@ -50,14 +49,14 @@ void rule_groups_free(struct rule_groups *groups)
     if (!groups)
         return;
     map64_deinit(&groups->configured);
-    map64_deinit(&groups->evaluated_at);
+    int_map64_deinit(&groups->evaluated_at);
     mem_free(groups);
 }
 
 static void configure(struct rule_groups *groups, const uint64_t *ids, size_t count)
 {
     map64_reset(&groups->configured);
-    map64_reset(&groups->evaluated_at);
+    int_map64_reset(&groups->evaluated_at);
     for (size_t i = 0; i < count; i++)
         map64_put(&groups->configured, ids[i], groups); /* Any value but NULL will do. */
     groups->is_configured = true;
@@ -86,7 +85,7 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
 
     if (!publication->complete || !groups->fresh)
         return false;
-    map64_put(&groups->evaluated_at, publication->group, (void *)(intptr_t)now_ms);
+    int_map64_put(&groups->evaluated_at, publication->group, (uint64_t)now_ms);
     return true;
 }
 
@@ -124,7 +123,8 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
         return;
 
     /* Wait while a rule still has the alert as pending, or the group has yet to run without it. */
-    const wall_ms checked_at = group ? (intptr_t)map64_get(&groups->evaluated_at, group) : now_ms;
+    const wall_ms checked_at =
+        group ? (wall_ms)int_map64_get(&groups->evaluated_at, group) : now_ms;
     if (!groups->fresh || checked_at <= max_i64(groups->run_started_at, local->pending_until)) {
         alert_store_set_due(groups->alerts, slot, now_ms);
         return;

@@ -122,7 +122,7 @@ void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets)
         buckets = table->by_hash.capacity;
     for (size_t i = 0; i < buckets; i++) {
         table->cursor = table->cursor + 1 < table->by_hash.capacity ? table->cursor + 1 : 0;
-        struct alert_schema *schema = table->by_hash.slots[table->cursor].value;
+        struct alert_schema *schema = table->by_hash.slots[table->cursor].value.pointer;
         if (!schema || refcount_is_shared(&schema->refs))
             continue;
 

@@ -8,6 +8,13 @@
 #include "base/mem.h"
 
 static const size_t CAPACITY_MIN = 8;
+static const union map_value NO_VALUE = { .integer = 0 };
+
+static inline bool is_set(union map_value value)
+{
+    _Static_assert(sizeof value.pointer == sizeof value.integer, "One test must cover both.");
+    return value.integer != 0;
+}
 
 static bool is_full(size_t count, size_t capacity)
 {
@@ -36,7 +43,7 @@ static size_t map_find_slot(const struct map *m, struct str key, uint64_t hash)
     size_t i = (size_t)hash & mask;
     for (;; i = (i + 1) & mask) {
         const struct map_slot *slot = &m->slots[i];
-        if (!slot->value || (slot->hash == hash && str_eq(slot->key, key)))
+        if (!is_set(slot->value) || (slot->hash == hash && str_eq(slot->key, key)))
             return i;
     }
 }
@@ -49,10 +56,10 @@ static void map_rehash(struct map *m)
 
     size_t mask = m->capacity - 1;
     for (size_t i = 0; i < old.capacity; i++) {
-        if (!old.slots[i].value)
+        if (!is_set(old.slots[i].value))
             continue;
         size_t to = (size_t)old.slots[i].hash & mask;
-        while (m->slots[to].value)
+        while (is_set(m->slots[to].value))
             to = (to + 1) & mask;
         m->slots[to] = old.slots[i];
     }
@@ -60,26 +67,36 @@ static void map_rehash(struct map *m)
     mem_free(old.slots);
 }
 
-void *map_get(const struct map *m, struct str key)
+static inline union map_value map_get_value(const struct map *m, struct str key)
 {
     if (m->count == 0)
-        return NULL;
+        return NO_VALUE;
     return m->slots[map_find_slot(m, key, str_hash(key, /*seed=*/0))].value;
 }
 
-void *map_put(struct map *m, struct str key, void *value)
+void *map_get(const struct map *m, struct str key)
 {
-    ASSERT(value != NULL);
+    return map_get_value(m, key).pointer;
+}
+
+static inline union map_value map_put_value(struct map *m, struct str key, union map_value value)
+{
+    ASSERT(is_set(value));
     if (is_full(m->count, m->capacity))
         map_rehash(m);
 
     uint64_t hash = str_hash(key, /*seed=*/0);
     struct map_slot *slot = &m->slots[map_find_slot(m, key, hash)];
-    void *previous = slot->value;
-    if (!previous)
+    const union map_value previous = slot->value;
+    if (!is_set(previous))
         m->count++;
     *slot = (struct map_slot){ hash, key, value };
     return previous;
+}
+
+void *map_put(struct map *m, struct str key, void *value)
+{
+    return map_put_value(m, key, (union map_value){ .pointer = value }).pointer;
 }
 
 void *map_remove(struct map *m, struct str key)
@@ -89,12 +106,12 @@ void *map_remove(struct map *m, struct str key)
 
     size_t mask = m->capacity - 1;
     size_t hole = map_find_slot(m, key, str_hash(key, /*seed=*/0));
-    void *value = m->slots[hole].value;
-    if (!value)
+    const union map_value value = m->slots[hole].value;
+    if (!is_set(value))
         return NULL;
 
     /* Move each following entry into the hole, unless that would put it before its home slot. */
-    for (size_t i = (hole + 1) & mask; m->slots[i].value; i = (i + 1) & mask) {
+    for (size_t i = (hole + 1) & mask; is_set(m->slots[i].value); i = (i + 1) & mask) {
         size_t home = (size_t)m->slots[i].hash & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
             m->slots[hole] = m->slots[i];
@@ -104,15 +121,15 @@ void *map_remove(struct map *m, struct str key)
 
     m->slots[hole] = (struct map_slot){ 0 };
     m->count--;
-    return value;
+    return value.pointer;
 }
 
 void *map_next(const struct map *m, size_t *cursor)
 {
     while (*cursor < m->capacity) {
-        void *value = m->slots[(*cursor)++].value;
-        if (value)
-            return value;
+        const union map_value value = m->slots[(*cursor)++].value;
+        if (is_set(value))
+            return value.pointer;
     }
     return NULL;
 }
@@ -151,7 +168,7 @@ static size_t map64_find_slot(const struct map64 *m, uint64_t key)
 {
     size_t mask = m->capacity - 1;
     size_t i = (size_t)hash_u64(key) & mask;
-    while (m->slots[i].value && m->slots[i].key != key)
+    while (is_set(m->slots[i].value) && m->slots[i].key != key)
         i = (i + 1) & mask;
     return i;
 }
@@ -162,43 +179,53 @@ static void map64_rehash(struct map64 *m)
     m->capacity = old.capacity ? old.capacity * 2 : CAPACITY_MIN;
     m->slots = mem_alloc_array(m->capacity, sizeof *m->slots);
     for (size_t i = 0; i < old.capacity; i++)
-        if (old.slots[i].value)
+        if (is_set(old.slots[i].value))
             m->slots[map64_find_slot(m, old.slots[i].key)] = old.slots[i];
     mem_free(old.slots);
 }
 
-void *map64_get(const struct map64 *m, uint64_t key)
+static inline union map_value map64_get_value(const struct map64 *m, uint64_t key)
 {
-    return m->count ? m->slots[map64_find_slot(m, key)].value : NULL;
+    return m->count ? m->slots[map64_find_slot(m, key)].value : NO_VALUE;
 }
 
-void *map64_put(struct map64 *m, uint64_t key, void *value)
+void *map64_get(const struct map64 *m, uint64_t key)
 {
-    ASSERT(value != NULL);
+    return map64_get_value(m, key).pointer;
+}
+
+static inline union map_value map64_put_value(struct map64 *m, uint64_t key, union map_value value)
+{
+    ASSERT(is_set(value));
     if (is_full(m->count, m->capacity))
         map64_rehash(m);
 
     struct map64_slot *slot = &m->slots[map64_find_slot(m, key)];
-    void *previous = slot->value;
-    if (!previous)
+    const union map_value previous = slot->value;
+    if (!is_set(previous))
         m->count++;
     *slot = (struct map64_slot){ key, value };
     return previous;
 }
 
-void *map64_remove(struct map64 *m, uint64_t key)
+void *map64_put(struct map64 *m, uint64_t key, void *value)
+{
+    return map64_put_value(m, key, (union map_value){ .pointer = value }).pointer;
+}
+
+static inline union map_value map64_remove_value(struct map64 *m, uint64_t key)
 {
     if (m->count == 0)
-        return NULL;
+        return NO_VALUE;
 
     size_t mask = m->capacity - 1;
     size_t hole = map64_find_slot(m, key);
-    void *value = m->slots[hole].value;
-    if (!value)
-        return NULL;
+    const union map_value value = m->slots[hole].value;
+    if (!is_set(value))
+        return NO_VALUE;
 
     /* Close the gap as map_remove() does. */
-    for (size_t i = (hole + 1) & mask; m->slots[i].value; i = (i + 1) & mask) {
+    for (size_t i = (hole + 1) & mask; is_set(m->slots[i].value); i = (i + 1) & mask) {
         size_t home = (size_t)hash_u64(m->slots[i].key) & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
             m->slots[hole] = m->slots[i];
@@ -211,18 +238,95 @@ void *map64_remove(struct map64 *m, uint64_t key)
     return value;
 }
 
-void *map64_next(const struct map64 *m, size_t *cursor)
+void *map64_remove(struct map64 *m, uint64_t key)
+{
+    return map64_remove_value(m, key).pointer;
+}
+
+static inline union map_value map64_next_value(const struct map64 *m, size_t *cursor)
 {
     while (*cursor < m->capacity) {
-        void *value = m->slots[(*cursor)++].value;
-        if (value)
+        const union map_value value = m->slots[(*cursor)++].value;
+        if (is_set(value))
             return value;
     }
-    return NULL;
+    return NO_VALUE;
+}
+
+void *map64_next(const struct map64 *m, size_t *cursor)
+{
+    return map64_next_value(m, cursor).pointer;
 }
 
 uint64_t map64_key_at(const struct map64 *m, size_t cursor)
 {
     ASSERT(cursor > 0 && cursor <= m->capacity);
     return m->slots[cursor - 1].key;
+}
+
+/* Integer values */
+
+void int_map_deinit(struct int_map *m)
+{
+    map_deinit(&m->table);
+}
+
+void int_map_reset(struct int_map *m)
+{
+    map_reset(&m->table);
+}
+
+uint64_t int_map_get(const struct int_map *m, struct str key)
+{
+    return map_get_value(&m->table, key).integer;
+}
+
+void int_map_put(struct int_map *m, struct str key, uint64_t value)
+{
+    map_put_value(&m->table, key, (union map_value){ .integer = value });
+}
+
+void int_map64_deinit(struct int_map64 *m)
+{
+    map64_deinit(&m->table);
+}
+
+void int_map64_reset(struct int_map64 *m)
+{
+    map64_reset(&m->table);
+}
+
+uint64_t int_map64_get(const struct int_map64 *m, uint64_t key)
+{
+    return map64_get_value(&m->table, key).integer;
+}
+
+void int_map64_put(struct int_map64 *m, uint64_t key, uint64_t value)
+{
+    if (value == 0)
+        map64_remove_value(&m->table, key);
+    else
+        map64_put_value(&m->table, key, (union map_value){ .integer = value });
+}
+
+uint64_t int_map64_add(struct int_map64 *m, uint64_t key, int64_t amount)
+{
+    const uint64_t sum = int_map64_get(m, key) + (uint64_t)amount;
+    int_map64_put(m, key, sum);
+    return sum;
+}
+
+uint64_t int_map64_remove(struct int_map64 *m, uint64_t key)
+{
+    return map64_remove_value(&m->table, key).integer;
+}
+
+uint64_t int_map64_next(const struct int_map64 *m, size_t *cursor)
+{
+    return map64_next_value(&m->table, cursor).integer;
+}
+
+uint64_t int_map64_key_at(const struct int_map64 *m, size_t cursor)
+{
+    return map64_key_at(&m->table, cursor);
 }

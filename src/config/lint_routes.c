@@ -25,7 +25,7 @@ struct checker {
      * address. */
     struct matchers compiled;
     size_t compiled_capacity;
-    struct map64 unanchored;
+    struct int_map64 unanchored;
 };
 
 /* ---- Matchers ---- */
@@ -54,7 +54,7 @@ static struct matcher unanchored(struct checker *checker, const struct matcher *
         return *matcher;
 
     struct matchers *compiled = &checker->compiled;
-    const size_t number = (uintptr_t)map64_get(&checker->unanchored, (uintptr_t)matcher);
+    const size_t number = int_map64_get(&checker->unanchored, (uintptr_t)matcher);
     if (number)
         return compiled->v[number - 1];
 
@@ -66,7 +66,7 @@ static struct matcher unanchored(struct checker *checker, const struct matcher *
 
     MEM_RESERVE(compiled->v, checker->compiled_capacity, compiled->n + 1);
     compiled->v[compiled->n++] = result;
-    map64_put(&checker->unanchored, (uintptr_t)matcher, (void *)(uintptr_t)compiled->n);
+    int_map64_put(&checker->unanchored, (uintptr_t)matcher, compiled->n);
     return result;
 }
 
@@ -485,7 +485,7 @@ void lint_routes(struct linter *linter)
     check_inhibit_rules(&checker);
     mem_free(checker.path.v);
     map64_deinit(&checker.checked_steps);
-    map64_deinit(&checker.unanchored);
+    int_map64_deinit(&checker.unanchored);
     for (size_t i = 0; i < checker.compiled.n; i++)
         matcher_deinit(&checker.compiled.v[i]);
     mem_free(checker.compiled.v);

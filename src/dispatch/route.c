@@ -280,8 +280,8 @@ static size_t keys_count(const struct matcher_keys *keys)
 }
 
 /* Returns the matcher of the route whose keys the fewest siblings use so far, or NULL if none has
- * keys. `uses` maps the hash of a key to that number, cast to a pointer. */
-static const struct matcher *best_matcher(const struct route *route, const struct map64 *uses)
+ * keys. `uses` maps the hash of a key to that number. */
+static const struct matcher *best_matcher(const struct route *route, const struct int_map64 *uses)
 {
     const struct matcher *best = NULL;
     size_t best_uses = SIZE_MAX;
@@ -290,7 +290,7 @@ static const struct matcher *best_matcher(const struct route *route, const struc
         const struct matcher_keys keys = matcher_keys_of(matcher);
         size_t total = 0;
         for (size_t i = 0; i < keys_count(&keys); i++)
-            total += 1 + (uintptr_t)map64_get(uses, key_hash(matcher, &keys, i));
+            total += 1 + int_map64_get(uses, key_hash(matcher, &keys, i));
         if (total && total < best_uses) {
             best_uses = total;
             best = matcher;
@@ -324,7 +324,7 @@ static void index_children(struct compiler *compiler, struct route_node *node)
     uint32_t *plain = arena_alloc_array(arena, n, sizeof *plain);
     struct child_name *names = arena_alloc_array(arena, n, sizeof *names);
     struct map by_name = { 0 };
-    struct map64 uses = { 0 };
+    struct int_map64 uses = { 0 };
 
     for (size_t i = 0; i < n; i++) {
         uint32_t child = node->route.children[i];
@@ -339,7 +339,7 @@ static void index_children(struct compiler *compiler, struct route_node *node)
             uint64_t hash = key_hash(matcher, &keys, k);
             ARENA_RESERVE(arena, refs, refs_capacity, index->refs_count + 1);
             refs[index->refs_count++] = (struct child_ref){ hash, child };
-            map64_put(&uses, hash, (void *)((uintptr_t)map64_get(&uses, hash) + 1));
+            int_map64_add(&uses, hash, 1);
         }
 
         struct child_name *name = map_get(&by_name, matcher->name);
@@ -353,7 +353,7 @@ static void index_children(struct compiler *compiler, struct route_node *node)
     }
 
     map_deinit(&by_name);
-    map64_deinit(&uses);
+    int_map64_deinit(&uses);
     mem_sort(refs, index->refs_count, sizeof *refs, compare_refs);
     index->refs = refs;
     index->plain = plain;

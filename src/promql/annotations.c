@@ -13,7 +13,7 @@
 static struct query_annotation *find_or_add_annotation(struct eval *ev, struct str key)
 {
     struct query_annotations *list = &ev->annotations;
-    uintptr_t index_plus_one = (uintptr_t)map_get(&list->by_key, key);
+    uint64_t index_plus_one = int_map_get(&list->by_key, key);
     if (index_plus_one)
         return &list->v[index_plus_one - 1];
     if (list->n >= ANNOTATIONS_MAX)
@@ -22,7 +22,7 @@ static struct query_annotation *find_or_add_annotation(struct eval *ev, struct s
     ARENA_RESERVE(ev->arena, list->v, list->capacity, list->n + 1);
     struct query_annotation *annotation = &list->v[list->n++];
     *annotation = (struct query_annotation){ .key = arena_str(ev->arena, key) };
-    map_put(&list->by_key, annotation->key, (void *)(uintptr_t)list->n);
+    int_map_put(&list->by_key, annotation->key, list->n);
     return annotation;
 }
 

@@ -669,7 +669,7 @@ static bool run_once(const struct promql_expr *expr, const struct promql_run *ru
     bool ok = plan_and_evaluate(&ev, expr, result);
     query_account_leave(&scratch.responses);
     *memory = ev.memory;
-    map_deinit(&ev.annotations.by_key);
+    int_map_deinit(&ev.annotations.by_key);
     map_deinit(&ev.cache);
     map64_deinit(&ev.invariants);
     arena_deinit(&scratch.series);

@@ -104,7 +104,7 @@ struct query_annotation {
 struct query_annotations {
     struct query_annotation *v;
     size_t n, capacity;
-    struct map by_key;
+    struct int_map by_key;
 };
 
 /* The cached result of a subexpression that occurs more than once in the query. */

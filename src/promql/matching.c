@@ -514,7 +514,7 @@ static bool evaluate_operands(struct matching *state, column_emit *index)
     ok = ok && eval_vector(ev, state->frame, lhs, match_or_postpone, state) &&
          eval_count(ev, right_samples);
     annotations_merge(ev, &of_right);
-    map_deinit(&of_right.by_key);
+    int_map_deinit(&of_right.by_key);
     return ok;
 }
 

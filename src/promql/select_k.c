@@ -100,7 +100,7 @@ static bool form_groups(struct selection_state *state)
 {
     struct eval *ev = state->ev;
     const struct promql_node *node = state->node;
-    struct map seen = { 0 };
+    struct int_map seen = { 0 };
     struct buf key = { 0 };
     state->group_of_series = eval_alloc(ev, state->inputs.n, sizeof *state->group_of_series);
     if (!state->group_of_series)
@@ -110,15 +110,15 @@ static bool form_groups(struct selection_state *state)
         eval_projected_key(&key, state->inputs.v[s]->labels, &node->u.aggregate.grouping,
                            !node->u.aggregate.without);
         /* The map stores numbers from 1, because 0 means that the key is absent. */
-        uintptr_t group_number = (uintptr_t)map_get(&seen, buf_view(&key));
+        uint64_t group_number = int_map_get(&seen, buf_view(&key));
         if (!group_number) {
             group_number = ++state->groups_count;
-            map_put(&seen, arena_str(ev->arena, buf_view(&key)), (void *)group_number);
+            int_map_put(&seen, arena_str(ev->arena, buf_view(&key)), group_number);
         }
         state->group_of_series[s] = group_number - 1;
     }
 
-    map_deinit(&seen);
+    int_map_deinit(&seen);
     buf_deinit(&key);
     state->groups = eval_alloc(ev, state->groups_count, sizeof *state->groups);
     return state->groups != NULL;

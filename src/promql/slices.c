@@ -160,7 +160,7 @@ static bool eval_slice(struct eval *ev, const struct promql_node *node, struct p
 
     if (is_query)
         forget_shared_results(ev);
-    map_deinit(&inner.annotations.by_key);
+    int_map_deinit(&inner.annotations.by_key);
     arena_deinit(&arena);
     return ok;
 }

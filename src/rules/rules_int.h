@@ -44,7 +44,7 @@ struct written_series {
     size_t expected; /* The index in `last` of the series that is expected next. */
 
     /* Map a key to its index + 1. They are built only after a misprediction. */
-    struct map64 last_by_key, next_by_key;
+    struct int_map64 last_by_key, next_by_key;
     bool mapped;
 };
 

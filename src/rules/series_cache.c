@@ -60,16 +60,17 @@ void series_cache_list_append(struct written_list *to, const struct written *v, 
 
 /* ---- Hash maps, built on demand ---- */
 
-static void map_add(struct map64 *m, struct series_key key, size_t index)
+static void map_add(struct int_map64 *m, struct series_key key, size_t index)
 {
-    map64_put(m, key.a, (void *)(uintptr_t)(index + 1));
+    int_map64_put(m, key.a, index + 1);
 }
 
 /* Returns the index of a key in the list, or SIZE_MAX if it is absent. */
-static size_t map_find(const struct map64 *m, const struct written_list *l, struct series_key key)
+static size_t map_find(const struct int_map64 *m, const struct written_list *l,
+                       struct series_key key)
 {
     /* The map stores index + 1, so an absent key wraps around to SIZE_MAX. */
-    size_t index = (size_t)(uintptr_t)map64_get(m, key.a) - 1;
+    size_t index = int_map64_get(m, key.a) - 1;
     return index < l->n && key_eq(l->v[index].key, key) ? index : SIZE_MAX;
 }
 
@@ -86,8 +87,8 @@ static void make_maps(struct written_series *cache)
 
 static void drop_maps(struct written_series *cache)
 {
-    map64_deinit(&cache->last_by_key);
-    map64_deinit(&cache->next_by_key);
+    int_map64_deinit(&cache->last_by_key);
+    int_map64_deinit(&cache->next_by_key);
     cache->mapped = false;
 }
 

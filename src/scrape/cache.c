@@ -71,7 +71,7 @@ void scrape_cache_clear(struct scrape_cache *cache)
     for (size_t i = 0; i < cache->families_count; i++)
         family_free(cache, &cache->families[i]);
     mem_free(cache->families);
-    map64_deinit(&cache->families_by_name);
+    int_map64_deinit(&cache->families_by_name);
     cache->families = NULL;
     cache->families_count = cache->families_capacity = cache->families_first_free = 0;
     mutex_unlock(&cache->families_lock);
@@ -94,7 +94,7 @@ size_t scrape_cache_bytes(const struct scrape_cache *cache)
 {
     return (cache->count - cache->series_count) * sizeof *cache->entries +
            (cache->order ? cache->order_count * sizeof *cache->order : 0) +
-           cache->families_by_name.count * FAMILY_BYTES + cache->families_text_bytes;
+           cache->families_by_name.table.count * FAMILY_BYTES + cache->families_text_bytes;
 }
 
 /* ---- Metadata ---- */
@@ -104,7 +104,7 @@ static size_t family_slot(struct scrape_cache *cache, struct str name)
 {
     sym symbol = 0;
     set_text(cache, &symbol, name);
-    uintptr_t known = (uintptr_t)map64_get(&cache->families_by_name, symbol);
+    uint64_t known = int_map64_get(&cache->families_by_name, symbol);
     size_t i = cache->families_first_free;
     ASSERT(name.n > 0); /* An empty name marks a free slot. */
     ASSERT(i <= cache->families_count);
@@ -122,7 +122,7 @@ static size_t family_slot(struct scrape_cache *cache, struct str name)
 
     cache->families_first_free = i + 1;
     cache->families[i] = (struct family){ .name = symbol };
-    map64_put(&cache->families_by_name, cache->families[i].name, (void *)(uintptr_t)(i + 1));
+    int_map64_put(&cache->families_by_name, cache->families[i].name, i + 1);
     return i;
 }
 
@@ -187,7 +187,7 @@ static void families_expire(struct scrape_cache *cache)
         if (family->name == 0 || family->seen_round == cache->round)
             continue;
         if (cache->round - family->seen_round > FAMILY_ROUNDS) {
-            map64_remove(&cache->families_by_name, family->name);
+            int_map64_remove(&cache->families_by_name, family->name);
             family_free(cache, family);
             cache->families_first_free = min_size(i, cache->families_first_free);
         } else {
@@ -465,7 +465,7 @@ bool scrape_cache_round_end(struct cache_walk *walk, bool complete)
     }
 
     /* C3: failed scrapes only add lines, so their growth needs a bound. */
-    size_t count = cache->count + cache->families_by_name.count;
+    size_t count = cache->count + cache->families_by_name.table.count;
     if (complete) {
         cache->good_count = count;
     } else if (count > 2 * cache->good_count + GROWTH_ALLOWED) {

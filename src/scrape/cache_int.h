@@ -66,10 +66,10 @@ struct scrape_cache {
     struct mutex families_lock;
     struct family *families;
     size_t families_count, families_capacity;
-    size_t families_first_free;    /* No slot before this index is free. */
-    struct map64 families_by_name; /* Maps a name to 1 + its index, stored as a pointer. */
-    bool families_expiring;        /* Some families were missing from the last response. */
-    size_t families_text_bytes;    /* The length of all names, help texts and units. */
+    size_t families_first_free;        /* No slot before this index is free. */
+    struct int_map64 families_by_name; /* Maps a name to 1 + its index. */
+    bool families_expiring;            /* Some families were missing from the last response. */
+    size_t families_text_bytes;        /* The length of all names, help texts and units. */
 };
 void scrape_cache_init(struct scrape_cache *cache);
 void scrape_cache_deinit(struct scrape_cache *cache);

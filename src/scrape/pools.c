@@ -78,8 +78,8 @@ static struct str pool_name(const struct pool *pool)
 /* The new target lists of a pool while they are being built. */
 struct sync {
     const struct scrape_config *config;
-    struct map64 old;       /* Maps a hash to its struct pool_target in the running list. */
-    struct map64 positions; /* Maps a hash to 1 + its index in active. */
+    struct map64 old;           /* Maps a hash to its struct pool_target in the running list. */
+    struct int_map64 positions; /* Maps a hash to 1 + its index in active. */
     struct pool_target *active;
     size_t active_count, active_capacity;
     struct target_position *dropped;
@@ -92,7 +92,7 @@ struct sync {
 static void add_target(struct sync *sync, struct labels labels, struct target_position position)
 {
     uint64_t hash = target_hash(sync->config, labels, &sync->memory);
-    uintptr_t existing = (uintptr_t)map64_get(&sync->positions, hash);
+    uint64_t existing = int_map64_get(&sync->positions, hash);
     if (existing) {
         sync->active[existing - 1].position = position;
         return;
@@ -104,7 +104,7 @@ static void add_target(struct sync *sync, struct labels labels, struct target_po
     ASSERT(target->hash == hash); /* P1 */
     MEM_RESERVE(sync->active, sync->active_capacity, sync->active_count + 1);
     sync->active[sync->active_count++] = (struct pool_target){ target, position };
-    map64_put(&sync->positions, hash, (void *)(uintptr_t)sync->active_count);
+    int_map64_put(&sync->positions, hash, sync->active_count);
 }
 
 static void drop_target(struct sync *sync, struct target_position position)
@@ -211,7 +211,7 @@ static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struc
     if (set)
         sync_groups(&sync, pool, set, /*job_changed=*/old_config != NULL);
     ASSERT(sync.old.count == pool->active_count &&
-           sync.positions.count == sync.active_count); /* P1 */
+           sync.positions.table.count == sync.active_count); /* P1 */
     ASSERT(sync.dropped_count <= sync.dropped_total);
 
     struct pool_target *old_active = pool->active;
@@ -227,7 +227,7 @@ static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struc
     mutex_unlock(&pools->lock);
 
     for (size_t i = 0; i < old_count; i++) {
-        if (!map64_get(&sync.positions, old_active[i].target->hash))
+        if (!int_map64_get(&sync.positions, old_active[i].target->hash))
             pools->options.stop(pools->options.arg, old_active[i].target, /*mark_stale=*/true);
     }
 
@@ -247,7 +247,7 @@ static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struc
     mem_free(old_active);
     mem_free(old_dropped);
     map64_deinit(&sync.old);
-    map64_deinit(&sync.positions);
+    int_map64_deinit(&sync.positions);
     arena_deinit(&sync.memory);
 }
 

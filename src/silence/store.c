@@ -461,7 +461,7 @@ void silence_store_free(struct silence_store *store)
     mem_free(store->free_positions);
     mem_free(store->unmatched);
     map_deinit(&store->by_id);
-    map64_deinit(&store->author_bytes);
+    int_map64_deinit(&store->author_bytes);
     heap_deinit(&store->complete_by_end);
     heap_deinit(&store->stripped_by_end);
     silence_index_deinit(&store->index);

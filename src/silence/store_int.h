@@ -86,7 +86,7 @@ struct silence_tally {
     int64_t counts[SILENCE_EXPIRED + 1], bytes[SILENCE_EXPIRED + 1];
     int64_t recurring[SILENCE_EXPIRED], too_costly;
     int64_t complex_steps; /* The match_steps of those above SILENCE_COMPLEX_STEPS. */
-    struct map64 complex_steps_by_author, recurring_by_interval; /* See silence_sum_get(). */
+    struct int_map64 complex_steps_by_author, recurring_by_interval; /* See silence_sum_get(). */
     uint64_t unexpired_hash;
 };
 
@@ -96,8 +96,8 @@ void silence_tally_remove(struct silence_tally *tally, struct entry *entry);
 void silence_tally_deinit(struct silence_tally *tally);
 
 /* Read and change an integer in a map that has one for each name. A missing one is 0. */
-int64_t silence_sum_get(const struct map64 *sums, struct str name);
-void silence_sum_add(struct map64 *sums, struct str name, int64_t amount);
+int64_t silence_sum_get(const struct int_map64 *sums, struct str name);
+void silence_sum_add(struct int_map64 *sums, struct str name, int64_t amount);
 
 /* Retains a silence at a position of the store's own view, or clears that if silence is NULL. */
 void silence_view_set(struct silence_view *view, size_t at, const struct silence *silence);
@@ -123,8 +123,8 @@ struct silence_store {
     size_t bytes; /* The memory of the planned changes and the silences that are not stripped. */
     size_t small_bytes; /* The part of `bytes` in silences of up to SMALL_SILENCE_BYTES. */
     size_t stripped_bytes;
-    size_t record_bytes;       /* The size of a snapshot. */
-    struct map64 author_bytes; /* The shares of `bytes`. See silence_sum_get(). */
+    size_t record_bytes;           /* The size of a snapshot. */
+    struct int_map64 author_bytes; /* The shares of `bytes`. See silence_sum_get(). */
 
     /* The entries by their ends, as Unix time in milliseconds. */
     struct heap complete_by_end, stripped_by_end;

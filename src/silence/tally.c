@@ -81,8 +81,8 @@ void silence_tally_deinit(struct silence_tally *tally)
 {
     heap_deinit(&tally->ends);
     heap_deinit(&tally->beginnings);
-    map64_deinit(&tally->complex_steps_by_author);
-    map64_deinit(&tally->recurring_by_interval);
+    int_map64_deinit(&tally->complex_steps_by_author);
+    int_map64_deinit(&tally->recurring_by_interval);
 }
 
 /* Returns an entry whose period does not contain tally->now, or NULL. */
@@ -159,16 +159,12 @@ void silence_store_collect(struct silence_store *store, struct wire_time now)
 
 /* ---- Sums by name ---- */
 
-int64_t silence_sum_get(const struct map64 *sums, struct str name)
+int64_t silence_sum_get(const struct int_map64 *sums, struct str name)
 {
-    return (intptr_t)map64_get(sums, str_hash(name, 0));
+    return (int64_t)int_map64_get(sums, str_hash(name, 0));
 }
 
-void silence_sum_add(struct map64 *sums, struct str name, int64_t amount)
+void silence_sum_add(struct int_map64 *sums, struct str name, int64_t amount)
 {
-    const intptr_t sum = silence_sum_get(sums, name) + amount;
-    if (sum)
-        map64_put(sums, str_hash(name, 0), (void *)sum);
-    else
-        map64_remove(sums, str_hash(name, 0));
+    int_map64_add(sums, str_hash(name, 0), amount);
 }

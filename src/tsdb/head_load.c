@@ -51,10 +51,10 @@ static struct tsdb_options read_only_options(const struct tsdb *db)
 /* Returns the numbers of the survey's groups in ascending order. The caller frees the array. */
 static uint64_t *sorted_groups(const struct replay_survey *survey)
 {
-    uint64_t *groups = mem_alloc_array(survey->live.count, sizeof *groups);
+    uint64_t *groups = mem_alloc_array(survey->live.table.count, sizeof *groups);
     size_t n = 0;
-    for (size_t i = 0; map64_next(&survey->live, &i) != NULL;)
-        groups[n++] = map64_key_at(&survey->live, i);
+    for (size_t i = 0; int_map64_next(&survey->live, &i) != 0;)
+        groups[n++] = int_map64_key_at(&survey->live, i);
     mem_sort(groups, n, sizeof *groups, mem_compare_u64);
     return groups;
 }
@@ -63,7 +63,7 @@ static uint64_t *sorted_groups(const struct replay_survey *survey)
 static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, int64_t min_valid,
                            wall_ms now, struct err *err)
 {
-    const size_t n = survey->live.count;
+    const size_t n = survey->live.table.count;
     uint64_t *groups = sorted_groups(survey);
     struct block_batch batch = { 0 };
     bool ok = true;
@@ -98,20 +98,20 @@ static bool log_removals(struct head *head, const struct replay_survey *survey, 
     const struct interval all_time = { INT64_MIN, INT64_MAX };
     const struct wal_bounds no_samples = WAL_BOUNDS_NONE;
     struct buf record = { 0 };
-    size_t groups_left = survey->live.count;
+    size_t groups_left = survey->live.table.count;
     bool ok = true;
-    void *bits;
+    uint64_t bits;
 
     /* Prometheus needs time in proportion to its whole head for each such record, so the records
      * are large. This size still fits the smallest segment that the flags allow. */
     enum { RECORD_BYTES = 4 << 20 };
 
-    for (size_t i = 0; ok && (bits = map64_next(&survey->live, &i)) != NULL;) {
-        const uint64_t first_ref = map64_key_at(&survey->live, i) * REFS_PER_GROUP;
+    for (size_t i = 0; ok && (bits = int_map64_next(&survey->live, &i)) != 0;) {
+        const uint64_t first_ref = int_map64_key_at(&survey->live, i) * REFS_PER_GROUP;
         if (record.n == 0)
             record_begin(&record, RECORD_TOMBSTONES);
         for (unsigned bit = 0; bit < REFS_PER_GROUP; bit++)
-            if ((uintptr_t)bits >> bit & 1)
+            if (bits >> bit & 1)
                 record_tombstone_item(&record, first_ref + bit, all_time);
 
         groups_left--;
@@ -230,7 +230,7 @@ bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err 
 
     const bool ok = head_survey(&db->head, min_valid, &survey, err) &&
                     load_surveyed(db, &survey, min_valid, now, err);
-    map64_deinit(&survey.live);
+    int_map64_deinit(&survey.live);
     if (ok)
         *err = (struct err){ 0 };
     return ok;

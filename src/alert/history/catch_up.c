@@ -30,7 +30,7 @@ struct period {
 struct peer {
     TAILQ_ENTRY(peer) link;
     struct buf name;
-    uintptr_t number; /* Counts the joins, from 1. */
+    uint64_t number; /* Counts the joins, from 1. */
     bool shares_alerts, started;
     wall_ms since; /* The next page starts after this time. */
     int attempts;
@@ -40,12 +40,12 @@ struct history_catch_up {
     struct history *history;
     int64_t retention_ms;
     TAILQ_HEAD(, peer) peers; /* The first one is being asked. */
-    uintptr_t joins;
+    uint64_t joins;
     wall_ms first_join;
     struct period downtime; /* Zero once it is no longer fetched. */
 
     /* Maps a time divided by SLOT_MS to the number of the peer that supplied its alert events. */
-    struct map64 suppliers;
+    struct int_map64 suppliers;
 };
 
 struct history_catch_up *history_catch_up_new(struct history *history, wall_ms now,
@@ -71,7 +71,7 @@ void history_catch_up_free(struct history_catch_up *catch_up)
 {
     while (!TAILQ_EMPTY(&catch_up->peers))
         remove_peer(catch_up, TAILQ_FIRST(&catch_up->peers));
-    map64_deinit(&catch_up->suppliers);
+    int_map64_deinit(&catch_up->suppliers);
     mem_free(catch_up);
 }
 
@@ -198,11 +198,11 @@ static bool accept_alert_event(void *arg, const struct history_event *event)
 
     const int64_t slot = event->at / SLOT_MS;
     for (int64_t nearby = slot - 1; nearby <= slot + 1; nearby++) {
-        const uintptr_t supplier = (uintptr_t)map64_get(&catch_up->suppliers, (uint64_t)nearby);
+        const uint64_t supplier = int_map64_get(&catch_up->suppliers, (uint64_t)nearby);
         if (supplier && supplier != peer->number)
             return false;
     }
-    map64_put(&catch_up->suppliers, (uint64_t)slot, (void *)peer->number);
+    int_map64_put(&catch_up->suppliers, (uint64_t)slot, peer->number);
     return true;
 }
 

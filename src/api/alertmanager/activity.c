@@ -26,19 +26,19 @@ struct activity {
     struct map64 wanted; /* Maps a requested ID to its struct hourly_counts. */
 
     /* Maps a fingerprint to a bit mask of hours, so that a flapping alert counts once per hour. */
-    struct map64 counted;
+    struct int_map64 counted;
     struct arena scratch;
     struct buf key;
 };
 
 /* Returns a mask with one bit for each hour that has ended by time t. */
-static uintptr_t hours_before(const struct activity *activity, wall_ms t)
+static uint64_t hours_before(const struct activity *activity, wall_ms t)
 {
     int64_t hours = t < activity->from ? 0 : (t - activity->from) / HOUR_MS;
-    return ((uintptr_t)1 << min_i64(hours, HOURS)) - 1;
+    return (UINT64_C(1) << min_i64(hours, HOURS)) - 1;
 }
 
-static void add_hours(struct activity *activity, uint64_t id, uintptr_t hours)
+static void add_hours(struct activity *activity, uint64_t id, uint64_t hours)
 {
     struct hourly_counts *counts = map64_get(&activity->wanted, id);
     for (size_t i = 0; counts && i < HOURS; i++)
@@ -47,14 +47,14 @@ static void add_hours(struct activity *activity, uint64_t id, uintptr_t hours)
 
 /* Adds the hours in which an alert fired to its own counts and to those of its groups. */
 static void count_hours(struct activity *activity, fingerprint fp, struct labels labels,
-                        uintptr_t hours)
+                        uint64_t hours)
 {
-    uintptr_t counted = (uintptr_t)map64_get(&activity->counted, fp);
+    uint64_t counted = int_map64_get(&activity->counted, fp);
     hours &= ~counted;
     if (!hours)
         return;
 
-    map64_put(&activity->counted, fp, (void *)(counted | hours));
+    int_map64_put(&activity->counted, fp, counted | hours);
     add_hours(activity, fp, hours);
     const size_t routes_count = route_tree_match(activity->tree, labels, activity->routes,
                                                  route_tree_count(activity->tree));
@@ -72,28 +72,29 @@ static void count_hours(struct activity *activity, fingerprint fp, struct labels
  * matching firing event appears. */
 static void count_history(struct activity *activity, struct history_view *history)
 {
-    struct map64 ended = { 0 }; /* Maps a fingerprint to the mask of hours up to its resolution. */
+    /* Maps a fingerprint to the mask of hours up to its resolution. */
+    struct int_map64 ended = { 0 };
     struct history_event event;
     while (history_view_next(history, &activity->scratch, &event)) {
         /* Events before the first hour matter only as the start of an alert that ended later. */
-        if (event.at < activity->from && ended.count == 0)
+        if (event.at < activity->from && ended.table.count == 0)
             break;
 
         const fingerprint fp = labels_fingerprint(event.labels);
         if (event.kind == HISTORY_RESOLVED) {
             /* Adding an hour includes the hour in which the alert ended. */
-            const uintptr_t until_end =
+            const uint64_t until_end =
                 hours_before(activity, history_happened_at(&event) + HOUR_MS);
             if (until_end)
-                map64_put(&ended, fp, (void *)until_end);
+                int_map64_put(&ended, fp, until_end);
         } else if (event.kind == HISTORY_FIRING) {
-            const uintptr_t until_end = (uintptr_t)map64_remove(&ended, fp);
-            const uintptr_t before_start = hours_before(activity, history_happened_at(&event));
+            const uint64_t until_end = int_map64_remove(&ended, fp);
+            const uint64_t before_start = hours_before(activity, history_happened_at(&event));
             count_hours(activity, fp, event.labels, until_end & ~before_start);
         }
         arena_reset(&activity->scratch);
     }
-    map64_deinit(&ended);
+    int_map64_deinit(&ended);
 }
 
 /* Writes the hourly counts of each requested ID, from the current alerts and the history. */
@@ -142,7 +143,7 @@ static void write_activity(struct listing *listing)
     }
 
     map64_deinit(&activity.wanted);
-    map64_deinit(&activity.counted);
+    int_map64_deinit(&activity.counted);
     arena_deinit(&activity.scratch);
     buf_deinit(&activity.key);
 }

@@ -174,7 +174,7 @@ static struct summary_group *group_of_route(struct summary *summary,
 
 /* Returns the group for an alert's `by` labels and creates it if necessary. known maps a group ID
  * to its index plus 1. */
-static struct summary_group *group_by_labels(struct summary *summary, struct map64 *known,
+static struct summary_group *group_by_labels(struct summary *summary, struct int_map64 *known,
                                              const struct alert *alert, struct str receiver)
 {
     struct label *pairs =
@@ -184,19 +184,19 @@ static struct summary_group *group_by_labels(struct summary *summary, struct map
     struct labels labels = labels_normalize(pairs, summary->by_count);
     uint64_t id = labels_fingerprint(labels) | 1;
 
-    size_t index = (size_t)(uintptr_t)map64_get(known, id);
+    size_t index = int_map64_get(known, id);
     if (index)
         return &summary->groups[index - 1];
-    map64_put(known, id, (void *)(uintptr_t)(summary->groups_count + 1));
+    int_map64_put(known, id, summary->groups_count + 1);
     return new_group(summary,
                      (struct summary_group){ .id = id, .labels = labels, .receiver = receiver });
 }
 
 /* The state of build_groups(). The arrays have one element for each alert of the view. */
 struct grouping {
-    uint8_t *seen;      /* See count_total(). */
-    bool *is_added;     /* The alert is in a summary group. */
-    struct map64 known; /* See group_by_labels(). */
+    uint8_t *seen;          /* See count_total(). */
+    bool *is_added;         /* The alert is in a summary group. */
+    struct int_map64 known; /* See group_by_labels(). */
 };
 
 static bool has_required_flags(const struct summary *summary,
@@ -347,7 +347,7 @@ static void build_groups(struct summary *summary)
     for (size_t i = 0; i < view->groups_count; i++)
         if (summary->regroups && view->groups[i].muted_by_count > 0)
             add_alerts(summary, &view->groups[i], &grouping);
-    map64_deinit(&grouping.known);
+    int_map64_deinit(&grouping.known);
     if (summary->wanted_group)
         keep_wanted_group(summary);
     else if (!summary->regroups)

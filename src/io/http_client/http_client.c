@@ -250,19 +250,14 @@ static void leave_queue(struct http_call_state *state)
 
 static size_t owner_slots(const struct http_client *client, uint64_t owner)
 {
-    return (uintptr_t)map64_get(&client->owners, owner);
+    return int_map64_get(&client->owners, owner);
 }
 
 /* Adds change, which is 1 or -1, to the slots of an owner. */
 static void count_owner_slot(struct http_client *client, uint64_t owner, int change)
 {
-    if (owner == 0)
-        return;
-    uintptr_t slots = owner_slots(client, owner) + (size_t)change;
-    if (slots > 0)
-        map64_put(&client->owners, owner, (void *)slots);
-    else
-        map64_remove(&client->owners, owner);
+    if (owner != 0)
+        int_map64_add(&client->owners, owner, change);
 }
 
 static void release_slot(struct http_call_state *state)
@@ -877,7 +872,7 @@ void http_client_free(struct http_client *client)
     map64_deinit(&client->watches);
     tls_trust_release(client->system_authorities);
     map_deinit(&client->hosts);
-    map64_deinit(&client->owners);
+    int_map64_deinit(&client->owners);
     arena_deinit(&client->arena);
     mem_free(client);
 }

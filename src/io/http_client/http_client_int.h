@@ -198,7 +198,7 @@ struct http_client {
     /* Zombies are calls that were cancelled from inside a libcurl callback. */
     LIST_HEAD(, http_call_state) calls, zombies;
     struct map hosts;
-    struct map64 owners; /* The number of slots that each owner holds, stored as a pointer. */
+    struct int_map64 owners;       /* The number of slots that each owner holds. */
     struct host_set healthy_hosts; /* The hosts that responded to their last request. */
     struct host_set broken_hosts;  /* The hosts whose last connection gave no response. */
     TAILQ_HEAD(, host_queue) ring; /* The hosts with queued calls. The first is served next. */

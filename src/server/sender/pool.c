@@ -67,7 +67,7 @@ struct sender {
     enum process_state state;
     struct child_process *child;
     uint64_t config_ids[SENDER_CONFIGS];
-    struct map64 alerts; /* Maps the address of an alert to the number of its jobs. */
+    struct int_map64 alerts; /* Maps the address of an alert to the number of its jobs. */
     uint64_t initial_bytes;
 
     /* The most that attempts have held since its last answer to a ping. Only then does it return
@@ -157,9 +157,8 @@ static bool pass_alerts(struct sender_pool *pool, struct job *job)
         if (channel_queued_bytes(channel) > QUEUED_BYTES_MAX)
             return false;
         const struct alert *alert = notification->alerts[job->passed_count].alert;
-        const uintptr_t jobs_count = (uintptr_t)map64_get(&sender->alerts, (uintptr_t)alert);
-        (void)map64_put(&sender->alerts, (uintptr_t)alert, (void *)(jobs_count + 1));
-        if (jobs_count == 0) {
+        const uint64_t jobs_count = int_map64_add(&sender->alerts, (uintptr_t)alert, 1);
+        if (jobs_count == 1) {
             buf_reset(&pool->message);
             arena_reset(&pool->scratch);
             sender_alert_write(&pool->message, &pool->scratch, alert);
@@ -180,18 +179,16 @@ static void detach_job(struct sender_pool *pool, struct job *job)
 
     for (size_t i = 0; i < job->passed_count; i++) {
         const uint64_t id = (uintptr_t)job->attempt.notification->alerts[i].alert;
-        const uintptr_t jobs_count = (uintptr_t)map64_remove(&sender->alerts, id);
-        if (jobs_count > 1)
-            (void)map64_put(&sender->alerts, id, (void *)(jobs_count - 1));
-        else
+        const uint64_t jobs_count = int_map64_add(&sender->alerts, id, -1);
+        if (jobs_count == 0)
             queue_id(pool, sender, SENDER_FORGET, id);
     }
     memory_charge(pool->options.memory, &job->wait.charge, &job->wait.charged_bytes, 0);
     job->wait = (struct job_wait){ 0 };
     job->passed_count = 0;
     job->is_sent = false;
-    if (sender->alerts.count == 0)
-        map64_deinit(&sender->alerts);
+    if (sender->alerts.table.count == 0)
+        int_map64_deinit(&sender->alerts);
 }
 
 /* Reports the result, or completes the report of a test, and frees the job. */

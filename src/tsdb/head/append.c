@@ -106,7 +106,7 @@ struct head_appender {
     struct record_sample *floats;
     size_t floats_count;
     struct part parts[PARTS];
-    struct map64 kinds; /* Maps a slot to its part type + 1, once the part has histograms. */
+    struct int_map64 kinds; /* Maps a slot to its part type + 1, once the part has histograms. */
     struct packed *packed;
     size_t packed_count, packed_capacity;
     struct buf packed_bytes, scratch;
@@ -438,7 +438,7 @@ static void parts_close(struct head_appender *appender)
     appender->floats_count = 0;
     for (size_t i = 0; i < PARTS; i++)
         part_close(appender, &appender->parts[i]);
-    map64_reset(&appender->kinds);
+    int_map64_reset(&appender->kinds);
 }
 
 static struct part *part_for(struct head_appender *appender, size_t i, uint64_t ref, int64_t t)
@@ -474,12 +474,12 @@ static inline struct pending *push_pending(struct head_appender *appender,
 
 /* Records the sample type of a series in this part. If the type has changed, a new part starts
  * (A2). */
-static void track_sample_type(struct head_appender *appender, uint32_t slot, uintptr_t kind)
+static void track_sample_type(struct head_appender *appender, uint32_t slot, uint64_t kind)
 {
-    void *was = map64_get(&appender->kinds, slot);
-    if (was && was != (void *)kind)
+    const uint64_t was = int_map64_get(&appender->kinds, slot);
+    if (was && was != kind)
         parts_close(appender);
-    map64_put(&appender->kinds, slot, (void *)kind);
+    int_map64_put(&appender->kinds, slot, kind);
 }
 
 /* ---- samples ---- */
@@ -541,7 +541,7 @@ static __attribute__((noinline)) enum append_status append_float_slow(
     }
 
     /* Floats are written before histograms, so their type matters only after a histogram (A2). */
-    if (UNLIKELY(appender->kinds.count > 0))
+    if (UNLIKELY(appender->kinds.table.count > 0))
         track_sample_type(appender, slot, 1 + PART_FLOATS);
     return stage_float(appender, series, slot, t, bits);
 }
@@ -558,7 +558,7 @@ static enum append_status head_sample(struct appender *base, series_ref *ref,
      * checks the limit of the chunk buffer. */
     bool fast_path = appender->pending_count % LIMIT_CHECK_INTERVAL != 0 &&
                      appender->pending_count != appender->pending_capacity &&
-                     t >= appender->limits.lowest && appender->kinds.count == 0;
+                     t >= appender->limits.lowest && appender->kinds.table.count == 0;
     struct head_series *series = fast_path ? series_by_ref(appender->head, *ref, &slot) : NULL;
     if (UNLIKELY(!series || __atomic_load_n(&series->unlogged_by, __ATOMIC_RELAXED) != 0 ||
                  t <= __atomic_load_n(&series->floats.t, __ATOMIC_RELAXED) ||
@@ -1055,7 +1055,7 @@ static void appender_free(struct head_appender *appender)
     mem_free(appender->items);
     mem_free(appender->exemplars);
     mem_free(appender->metadata);
-    map64_deinit(&appender->kinds);
+    int_map64_deinit(&appender->kinds);
     arena_deinit(&appender->memory);
     mem_free(appender);
 }
@@ -1097,7 +1097,7 @@ static void appender_end(struct head_appender *appender)
         buf_reset(&appender->parts[i].bytes);
     buf_reset(&appender->wbl.bytes);
     packed_reset(appender);
-    map64_reset(&appender->kinds);
+    int_map64_reset(&appender->kinds);
     arena_reset(&appender->memory);
 
     const size_t keep_bytes = has_enough_spares(head) ? 0 : KEEP_BYTES;

@@ -209,19 +209,20 @@ static void collect_chunks(struct head *head)
 
 /* ---- series ---- */
 
-/* Encodes a timestamp as a map value, which must not be NULL. */
-static void *time_as_pointer(int64_t t)
+/* Encodes a timestamp as a map value, which must not be 0. */
+static uint64_t encode_time(int64_t t)
 {
-    return (void *)(uintptr_t)((uint64_t)(t < INT64_MAX ? t : t - 1) + (UINT64_C(1) << 63) + 1);
+    return (uint64_t)(t < INT64_MAX ? t : t - 1) + (UINT64_C(1) << 63) + 1;
 }
-static int64_t pointer_as_time(void *p)
+
+static int64_t decode_time(uint64_t value)
 {
-    return (int64_t)((uint64_t)(uintptr_t)p - 1 - (UINT64_C(1) << 63));
+    return (int64_t)(value - 1 - (UINT64_C(1) << 63));
 }
 
 void head_keep_ref(struct head *head, uint64_t ref)
 {
-    map64_put(&head->gc.kept_refs, ref, time_as_pointer(time_load(&head->maxt)));
+    int_map64_put(&head->gc.kept_refs, ref, encode_time(time_load(&head->maxt)));
 }
 
 /* Returns the labels of a series in the head's scratch space. The caller holds the index lock for
@@ -422,9 +423,9 @@ struct checkpoint_filter {
 
 /* Returns whether an entry of kept_refs outlasts a checkpoint that drops the samples before
  * mint. */
-static bool is_still_kept(const struct head *head, void *until, int64_t mint)
+static bool is_still_kept(const struct head *head, uint64_t until, int64_t mint)
 {
-    return head->gc.has_replayed_ooo || pointer_as_time(until) >= mint;
+    return head->gc.has_replayed_ooo || decode_time(until) >= mint;
 }
 
 /* Returns whether a checkpoint copies the records of a series from the WAL. It does so for a live
@@ -441,19 +442,19 @@ static bool keep_series(void *arg, uint64_t ref)
     /* A rewrite loses the order of series records and removals; see wal_has_removals. */
     if (filter->rewrite && filter->head->wal_has_removals)
         return false;
-    void *until = map64_get(&filter->head->gc.kept_refs, ref);
+    uint64_t until = int_map64_get(&filter->head->gc.kept_refs, ref);
     return until && is_still_kept(filter->head, until, filter->mint);
 }
 
 static void expire_kept_refs(struct head *head, int64_t mint)
 {
-    struct map64 left = { 0 };
-    void *until;
-    for (size_t i = 0; (until = map64_next(&head->gc.kept_refs, &i)) != NULL;) {
+    struct int_map64 left = { 0 };
+    uint64_t until;
+    for (size_t i = 0; (until = int_map64_next(&head->gc.kept_refs, &i)) != 0;) {
         if (is_still_kept(head, until, mint))
-            map64_put(&left, map64_key_at(&head->gc.kept_refs, i), until);
+            int_map64_put(&left, int_map64_key_at(&head->gc.kept_refs, i), until);
     }
-    map64_deinit(&head->gc.kept_refs);
+    int_map64_deinit(&head->gc.kept_refs);
     head->gc.kept_refs = left;
 }
 

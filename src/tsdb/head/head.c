@@ -143,8 +143,8 @@ void head_deinit(struct head *head)
 
     mem_free(head->free_slots);
     mem_free(head->gc.pending_deletion);
-    map64_deinit(&head->gc.kept_refs);
-    map64_deinit(&head->gc.successor_refs);
+    int_map64_deinit(&head->gc.kept_refs);
+    int_map64_deinit(&head->gc.successor_refs);
     series_budget_deinit(&head->budget);
     select_cache_deinit(&head->select_cache);
     recents_deinit(&head->recents);

@@ -191,9 +191,9 @@ struct head_gc {
     uint64_t truncate_epoch;
     /* Maps the ref of a removed series to the time until which checkpoints must keep its series
      * record. gc.c defines how the time is encoded. */
-    struct map64 kept_refs;
+    struct int_map64 kept_refs;
     /* Maps each ref that replay found superseded to the later ref of its series. */
-    struct map64 successor_refs;
+    struct int_map64 successor_refs;
     /* Replay has loaded out-of-order samples that are not in blocks yet. The WBL and chunks_head
      * may hold them under a superseded ref, so no kept ref expires. */
     bool has_replayed_ooo;
@@ -670,7 +670,7 @@ bool head_matching(struct head *head, const struct matchers *matchers, uint32_t 
 
 /* The series that have samples which are not in a block. */
 struct replay_survey {
-    struct map64 live;       /* Maps ref / REFS_PER_GROUP to a bit for each ref of that group. */
+    struct int_map64 live;   /* Maps ref / REFS_PER_GROUP to a bit for each ref of that group. */
     struct wal_bounds times; /* The time range of their in-order samples. */
 };
 

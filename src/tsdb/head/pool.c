@@ -149,23 +149,21 @@ static void trim_class(struct pool *pool, struct pool_class *size_class, size_t 
     size_class->free = NULL;
     mutex_unlock(&size_class->lock);
 
-    struct map64 free_counts = { 0 }; /* By the address of the slab. */
-    for (void *block = blocks; block; block = next_free(block)) {
-        const uintptr_t count = (uintptr_t)map64_get(&free_counts, slab_of(block));
-        map64_put(&free_counts, slab_of(block), (void *)(count + 1));
-    }
+    struct int_map64 free_counts = { 0 }; /* By the address of the slab. */
+    for (void *block = blocks; block; block = next_free(block))
+        int_map64_add(&free_counts, slab_of(block), 1);
 
     /* The free blocks of partly used slabs go back to the class. */
     while (blocks) {
         void *block = blocks;
         blocks = next_free(block);
-        if ((uintptr_t)map64_get(&free_counts, slab_of(block)) < blocks_per_slab)
+        if (int_map64_get(&free_counts, slab_of(block)) < blocks_per_slab)
             head_pool_free(pool, block, class_bytes[size_class - pool->classes]);
     }
 
-    for (size_t cursor = 0; map64_next(&free_counts, &cursor);) {
-        const uintptr_t slab = map64_key_at(&free_counts, cursor);
-        if ((uintptr_t)map64_get(&free_counts, slab) < blocks_per_slab)
+    for (size_t cursor = 0; int_map64_next(&free_counts, &cursor);) {
+        const uintptr_t slab = int_map64_key_at(&free_counts, cursor);
+        if (int_map64_get(&free_counts, slab) < blocks_per_slab)
             continue;
         pages_discard((void *)slab, SLAB_BYTES);
         mutex_lock(&pool->slabs_lock);
@@ -173,7 +171,7 @@ static void trim_class(struct pool *pool, struct pool_class *size_class, size_t 
         pool->empty[pool->empty_count++] = (void *)slab;
         mutex_unlock(&pool->slabs_lock);
     }
-    map64_deinit(&free_counts);
+    int_map64_deinit(&free_counts);
 }
 
 void head_pool_trim(struct pool *pool)

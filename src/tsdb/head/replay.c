@@ -54,7 +54,7 @@ struct found_chunks {
 struct ref_table {
     uint32_t *dense; /* Indexed by the refs below dense_count. */
     uint64_t dense_count, series_count;
-    struct map64 sparse; /* The other refs. */
+    struct int_map64 sparse; /* The other refs. */
 };
 
 /* The numbers of items that refer to an unknown series (R2). */
@@ -114,7 +114,7 @@ static void ref_put(struct replay *replay, uint64_t ref, uint32_t slot)
     if (ref < replay->refs.dense_count)
         replay->refs.dense[ref] = slot + 1;
     else
-        map64_put(&replay->refs.sparse, ref, (void *)(uintptr_t)(slot + 1));
+        int_map64_put(&replay->refs.sparse, ref, slot + 1);
 }
 
 /* Returns slot + 1 for a ref, or 0 if it is unknown. */
@@ -122,8 +122,7 @@ static uint32_t ref_slot(const struct replay *replay, uint64_t ref)
 {
     if (LIKELY(ref < replay->refs.dense_count && replay->refs.dense[ref]))
         return replay->refs.dense[ref];
-    return replay->refs.sparse.count ? (uint32_t)(uintptr_t)map64_get(&replay->refs.sparse, ref)
-                                     : 0;
+    return (uint32_t)int_map64_get(&replay->refs.sparse, ref);
 }
 
 /* Remembers a ref that no series in the head uses, so that checkpoints keep its series record. */
@@ -158,9 +157,9 @@ static bool check_budget(struct head *head, struct err *err)
            err_set(err, ERR_LIMIT, "the series in the WAL exceed the memory budget");
 }
 
-static uintptr_t bit_of(uint64_t ref)
+static uint64_t bit_of(uint64_t ref)
 {
-    return (uintptr_t)1 << (ref % REFS_PER_GROUP);
+    return UINT64_C(1) << (ref % REFS_PER_GROUP);
 }
 
 static bool is_selected(const struct replay *replay, uint64_t ref)
@@ -168,23 +167,20 @@ static bool is_selected(const struct replay *replay, uint64_t ref)
     const struct replay_filter *filter = replay->filter;
     const uint64_t group = ref / REFS_PER_GROUP;
     return !filter || (group >= filter->first_group && group < filter->end_group &&
-                       (uintptr_t)map64_get(&filter->survey->live, group) & bit_of(ref));
+                       int_map64_get(&filter->survey->live, group) & bit_of(ref));
 }
 
 static void survey_mark(struct replay_survey *survey, uint64_t ref)
 {
-    const uintptr_t bits = (uintptr_t)map64_get(&survey->live, ref / REFS_PER_GROUP);
+    const uint64_t bits = int_map64_get(&survey->live, ref / REFS_PER_GROUP);
     if (!(bits & bit_of(ref)))
-        map64_put(&survey->live, ref / REFS_PER_GROUP, (void *)(bits | bit_of(ref)));
+        int_map64_put(&survey->live, ref / REFS_PER_GROUP, bits | bit_of(ref));
 }
 
 static void survey_unmark(struct replay_survey *survey, uint64_t ref)
 {
-    const uintptr_t bits = (uintptr_t)map64_get(&survey->live, ref / REFS_PER_GROUP) & ~bit_of(ref);
-    if (bits)
-        map64_put(&survey->live, ref / REFS_PER_GROUP, (void *)bits);
-    else
-        map64_remove(&survey->live, ref / REFS_PER_GROUP);
+    const uint64_t bits = int_map64_get(&survey->live, ref / REFS_PER_GROUP) & ~bit_of(ref);
+    int_map64_put(&survey->live, ref / REFS_PER_GROUP, bits);
 }
 
 /* A tombstone for all time means that the series was removed from the head. Later samples with its
@@ -983,7 +979,7 @@ static void finish_replay(struct replay *replay)
         const uint64_t successor = at ? head_at(head, at - 1)->ref : 0;
         head_keep_ref(head, ref);
         if (successor)
-            map64_put(&head->gc.successor_refs, ref, (void *)(uintptr_t)successor);
+            int_map64_put(&head->gc.successor_refs, ref, successor);
     }
 }
 
@@ -1032,7 +1028,7 @@ static bool replay_files(struct head *head, int64_t min_valid, const struct repl
     found_free(&replay);
     mem_free(replay.refs.dense);
     mem_free(replay.old_refs);
-    map64_deinit(&replay.refs.sparse);
+    int_map64_deinit(&replay.refs.sparse);
     wal_times_deinit(&replay.times);
     record_deinit(&replay.record);
     buf_deinit(&replay.marked_chunk);

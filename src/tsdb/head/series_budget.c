@@ -4,12 +4,12 @@
  * The estimated size of a series includes room for one entry. */
 #include "tsdb/head/series_budget_int.h"
 
-#define GROWTH_BYTES_MIN 1024           /* A source with less growth is forgotten. */
-#define REJECTED         ((uintptr_t)1) /* The low bit of a value in series_budget.growth. */
+#define GROWTH_BYTES_MIN 1024        /* A source with less growth is forgotten. */
+#define REJECTED         UINT64_C(1) /* The low bit of a value in series_budget.growth. */
 
 void series_budget_deinit(struct series_budget *budget)
 {
-    map64_deinit(&budget->growth);
+    int_map64_deinit(&budget->growth);
 }
 
 enum memory_verdict series_budget_admit(struct series_budget *budget, struct series_origin origin,
@@ -18,7 +18,7 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
     if (!budget->memory)
         return MEMORY_GRANT;
 
-    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, origin.source);
+    const uint64_t entry = int_map64_get(&budget->growth, origin.source);
     const uint64_t growth_bytes = entry >> 1;
 
     const uint64_t limit_bytes = memory_limit_bytes(budget->memory);
@@ -49,7 +49,7 @@ enum memory_verdict series_budget_admit(struct series_budget *budget, struct ser
         if (origin.class == MEMORY_RECEIVED_SERIES)
             budget->has_rejected_senders = true;
         if (entry)
-            map64_put(&budget->growth, origin.source, (void *)(entry | REJECTED));
+            int_map64_put(&budget->growth, origin.source, entry | REJECTED);
     }
     return verdict;
 }
@@ -59,9 +59,9 @@ void series_budget_charge(struct series_budget *budget, struct series_origin ori
     if (!budget->memory || bytes == 0)
         return;
 
-    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, origin.source);
+    const uint64_t entry = int_map64_get(&budget->growth, origin.source);
     budget->last_series_bytes = bytes;
-    map64_put(&budget->growth, origin.source, (void *)(entry + ((uintptr_t)bytes << 1)));
+    int_map64_put(&budget->growth, origin.source, entry + (bytes << 1));
     if (origin.class == MEMORY_RECEIVED_SERIES)
         budget->received_growth_bytes += bytes;
 }
@@ -79,16 +79,16 @@ void series_budget_age(struct series_budget *budget, wall_ms now)
         budget->received_growth_bytes /= 2;
     budget->has_rejected_senders = false;
 
-    struct map64 kept = { 0 };
-    void *value;
-    for (size_t i = 0; (value = map64_next(&budget->growth, &i)) != NULL;) {
-        uintptr_t bytes = (uintptr_t)value >> 1;
-        if (!((uintptr_t)value & REJECTED))
+    struct int_map64 kept = { 0 };
+    uint64_t value;
+    for (size_t i = 0; (value = int_map64_next(&budget->growth, &i)) != 0;) {
+        uint64_t bytes = value >> 1;
+        if (!(value & REJECTED))
             bytes /= 2;
         if (bytes >= GROWTH_BYTES_MIN)
-            map64_put(&kept, map64_key_at(&budget->growth, i), (void *)(bytes << 1));
+            int_map64_put(&kept, int_map64_key_at(&budget->growth, i), bytes << 1);
     }
 
-    map64_deinit(&budget->growth);
+    int_map64_deinit(&budget->growth);
     budget->growth = kept;
 }

@@ -31,7 +31,7 @@ struct series_origin {
 struct series_budget {
     struct memory_policy *memory; /* NULL accepts everything. */
     uint64_t head_bytes_peak, last_series_bytes;
-    struct map64 growth; /* Maps a source to its growth in bytes << 1 | recently rejected. */
+    struct int_map64 growth; /* Maps a source to its growth in bytes << 1 | recently rejected. */
     uint64_t received_growth_bytes; /* The growth of all remote senders together. */
     bool has_rejected_senders;      /* The lower threshold has rejected a series since aged_at. */
     wall_ms aged_at;

@@ -265,11 +265,11 @@ static void write_items(struct writer *writer, const struct wal_times *wal_times
     }
     exemplar_ring_walk(head->exemplars, write_exemplar, writer);
 
-    for (size_t i = 0; writer->ok && map64_next(&head->gc.kept_refs, &i) != NULL;) {
-        const uint64_t ref = map64_key_at(&head->gc.kept_refs, i);
+    for (size_t i = 0; writer->ok && int_map64_next(&head->gc.kept_refs, &i) != 0;) {
+        const uint64_t ref = int_map64_key_at(&head->gc.kept_refs, i);
         struct buf *out = begin_item(writer, SNAPSHOT_OLD_REF);
         uvarint_write(out, ref);
-        uvarint_write(out, (uintptr_t)map64_get(&head->gc.successor_refs, ref));
+        uvarint_write(out, int_map64_get(&head->gc.successor_refs, ref));
     }
 
     struct buf *out = begin_item(writer, SNAPSHOT_END);

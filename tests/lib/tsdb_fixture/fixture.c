@@ -568,7 +568,7 @@ static struct str describe_start(struct memfs *origin)
     store_write_series(&out, tsdb_storage(store.db));
     DESCRIBE(&out, "times", head->mint, head->maxt, head->min_valid, head->ooo.mint,
              head->ooo.maxt);
-    DESCRIBE(&out, "refs", (int64_t)head->next_ref, (int64_t)head->gc.kept_refs.count,
+    DESCRIBE(&out, "refs", (int64_t)head->next_ref, (int64_t)head->gc.kept_refs.table.count,
              head->wal_has_removals, head->gc.has_replayed_ooo);
     DESCRIBE(&out, "sizes", (int64_t)head_series_bytes(head),
              (int64_t)exemplar_ring_count(head->exemplars));
@@ -647,7 +647,7 @@ static void print_retained(void)
     scenario_print("commit IDs for read isolation: %zu in series, %zu in overflow lists", commits,
                    pushed_out);
     scenario_print("dropped chunk files: %zu", head->mapper.dropped_count);
-    scenario_print("references of removed series: %zu", (size_t)head->gc.kept_refs.count);
+    scenario_print("references of removed series: %zu", (size_t)head->gc.kept_refs.table.count);
 }
 
 /* show-head-tombstones: prints the deleted time ranges in the head. */

@@ -143,6 +143,42 @@ static void hash_map_capacity_doubles_above_three_quarters_load(void **state)
     }
 }
 
+static void integer_map_keeps_all_64_bits_of_its_values(void **state)
+{
+    (void)state;
+    struct int_map m = { 0 };
+    struct int_map64 m64 = { 0 };
+
+    for (size_t bit = 0; bit < 64; bit++) {
+        int_map_put(&m, key_of(bit), UINT64_C(1) << bit);
+        int_map64_put(&m64, bit, UINT64_C(1) << bit);
+    }
+
+    for (size_t bit = 0; bit < 64; bit++) {
+        assert_int_equal(int_map_get(&m, key_of(bit)), UINT64_C(1) << bit);
+        assert_int_equal(int_map64_get(&m64, bit), UINT64_C(1) << bit);
+    }
+    assert_int_equal(int_map_get(&m, key_of(64)), 0);
+    assert_int_equal(int_map64_get(&m64, 64), 0);
+    int_map_deinit(&m);
+    int_map64_deinit(&m64);
+}
+
+static void integer_map_removes_an_entry_whose_sum_is_zero(void **state)
+{
+    (void)state;
+    const uint64_t key = 7;
+    struct int_map64 m = { 0 };
+
+    assert_int_equal(int_map64_add(&m, key, 5), 5);
+    assert_int_equal(int_map64_add(&m, key, -2), 3);
+    assert_int_equal(m.table.count, 1);
+
+    assert_int_equal(int_map64_add(&m, key, -3), 0);
+    assert_int_equal(m.table.count, 0);
+    int_map64_deinit(&m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -151,6 +187,8 @@ int main(void)
         cmocka_unit_test(empty_hash_map_supports_lookups),
         cmocka_unit_test(empty_string_and_zero_are_valid_hash_map_keys),
         cmocka_unit_test(hash_map_capacity_doubles_above_three_quarters_load),
+        cmocka_unit_test(integer_map_keeps_all_64_bits_of_its_values),
+        cmocka_unit_test(integer_map_removes_an_entry_whose_sum_is_zero),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

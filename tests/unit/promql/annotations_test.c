@@ -21,7 +21,7 @@ static struct eval begin(void)
 
 static void end(struct eval *ev)
 {
-    map_deinit(&ev->annotations.by_key);
+    int_map_deinit(&ev->annotations.by_key);
     arena_deinit(&arena);
 }
 

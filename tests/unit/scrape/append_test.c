@@ -288,12 +288,12 @@ static void metadata_is_kept_for_ten_scrapes(void **state)
     struct fixture *w = *state;
     scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
     scrape(w, "# HELP a h\n# TYPE a counter\na 1\n");
-    assert_int_equal(w->cache.families_by_name.count, 1);
+    assert_int_equal(w->cache.families_by_name.table.count, 1);
     for (int i = 0; i < 10; i++)
         scrape(w, "b 1\n");
-    assert_int_equal(w->cache.families_by_name.count, 1);
+    assert_int_equal(w->cache.families_by_name.table.count, 1);
     scrape(w, "b 1\n");
-    assert_int_equal(w->cache.families_by_name.count, 0);
+    assert_int_equal(w->cache.families_by_name.table.count, 0);
 }
 
 /* A linear search for each free slot would take minutes. */
@@ -310,7 +310,7 @@ static void scrape_of_many_metric_families_reuses_metadata_slots(void **state)
     for (int i = 0; i <= FAMILY_ROUNDS; i++)
         scrape(w, "# TYPE m1 gauge\n");
     scrape(w, "# TYPE m1 gauge\n# TYPE a gauge\n# TYPE b gauge\n");
-    assert_int_equal(w->cache.families_by_name.count, 3);
+    assert_int_equal(w->cache.families_by_name.table.count, 3);
     assert_int_equal(w->cache.families_count, MANY);
     buf_deinit(&page);
 }
@@ -405,7 +405,7 @@ static void moved_help_and_type_lines_keep_their_metric_families(void **state)
         assert_true(w->cache.count == 3 && w->scrape_append.walk.differs == (i == 0));
     }
     scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
-    assert_int_equal(w->cache.families_by_name.count, 2);
+    assert_int_equal(w->cache.families_by_name.table.count, 2);
     assert_true(w->cache.entries[0].ref == 2 && w->cache.entries[1].ref == 0 &&
                 w->cache.entries[2].ref == 1 && w->cache.entries[0].type == 0);
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");

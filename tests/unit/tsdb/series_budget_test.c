@@ -105,7 +105,7 @@ static void series_growth_of_a_target_decays_unless_it_is_rejected(void **state)
 
     for (int i = 0; i < 12; i++)
         series_budget_age(&f.budget, now += SERIES_BUDGET_HALF_LIFE_MS);
-    assert_int_equal(f.budget.growth.count, 0);
+    assert_int_equal(f.budget.growth.table.count, 0);
     end();
 }
 

@@ -130,9 +130,9 @@ struct message_writer {
 
     /* Version 2.0 encodes the series separately, because they follow the symbol table. */
     struct buf series;
-    struct map symbols;    /* Maps a string to its symbol number + 1. */
-    uint32_t stamp;        /* The sequence number of the current message. */
-    struct written_label { /* Where a label occurs in the message with this stamp. */
+    struct int_map symbols; /* Maps a string to its symbol number + 1. */
+    uint32_t stamp;         /* The sequence number of the current message. */
+    struct written_label {  /* Where a label occurs in the message with this stamp. */
         uint32_t stamp;
         uint32_t part;        /* Version 1.0: the latest part with this label. */
         uint32_t name, value; /* Version 2.0: the symbol numbers. */

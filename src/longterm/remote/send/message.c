@@ -37,7 +37,7 @@ void message_writer_deinit(struct message_writer *writer)
 {
     buf_deinit(&writer->plain);
     buf_deinit(&writer->series);
-    map_deinit(&writer->symbols);
+    int_map_deinit(&writer->symbols);
     mem_free(writer->of_label);
     mem_free(writer->parts);
 }
@@ -514,12 +514,12 @@ __attribute__((flatten)) void message_write_v1(struct message_writer *writer,
 /* Returns the symbol number of text, and adds it to the symbol table if necessary. */
 static uint32_t intern_symbol(struct message_writer *writer, struct str text)
 {
-    void *known = map_get(&writer->symbols, text);
+    const uint64_t known = int_map_get(&writer->symbols, text);
     if (known)
-        return (uint32_t)(uintptr_t)known - 1;
-    map_put(&writer->symbols, text, (void *)(uintptr_t)(writer->symbols.count + 1));
+        return (uint32_t)known - 1;
+    int_map_put(&writer->symbols, text, writer->symbols.table.count + 1);
     pb_write_str(&writer->plain, V2_REQUEST_SYMBOLS, text);
-    return (uint32_t)writer->symbols.count - 1;
+    return (uint32_t)writer->symbols.table.count - 1;
 }
 
 static const struct written_label *symbols_of(struct message_writer *writer, sym label)
@@ -617,7 +617,7 @@ void message_write_v2(struct message_writer *writer, const struct message_reques
     struct time_field time = { 0 };
     begin_message(writer, request, result);
     buf_reset(&writer->series);
-    map_reset(&writer->symbols);
+    int_map_reset(&writer->symbols);
     (void)intern_symbol(writer, STR_EMPTY); /* The protocol requires symbol 0 to be empty. */
 
     for (size_t i = 0; i < request->batch->n; i++)
