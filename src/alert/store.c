@@ -71,7 +71,7 @@ struct alert_store {
     int64_t clock_lag_ms;
 
     bool names_in_metrics;
-    struct end_hook hooks[ALERT_CACHE_OWNERS];
+    struct end_hook hooks[ALERT_CACHE_OWNERS], digest_hook;
     struct alert_stats stats;
 };
 
@@ -241,6 +241,8 @@ static void slot_free(struct alert_store *store, struct wire_time now, struct al
     for (size_t i = 0; i < ALERT_CACHE_OWNERS; i++)
         if (slot->cache[i] && store->hooks[i].end)
             store->hooks[i].end(store->hooks[i].arg, slot);
+    if (slot->digest_hash)
+        store->digest_hook.end(store->digest_hook.arg, slot);
     tombstone_put(store, now, slot->fp, reports_of(slot));
     slot->reports = NULL;
 
@@ -368,6 +370,12 @@ void alert_store_on_end(struct alert_store *store, enum alert_cache_owner which,
 {
     ASSERT(which < ALERT_CACHE_OWNERS);
     store->hooks[which] = (struct end_hook){ end, arg };
+}
+
+void alert_store_on_digest_end(struct alert_store *store,
+                               void (*end)(void *arg, struct alert_slot *slot), void *arg)
+{
+    store->digest_hook = (struct end_hook){ end, arg };
 }
 
 /* ---- Deferred work ---- */

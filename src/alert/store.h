@@ -41,7 +41,6 @@ enum alert_cache_owner {
     ALERT_CACHE_SILENCE,
     ALERT_CACHE_INHIBIT,
     ALERT_CACHE_DISPATCH,
-    ALERT_CACHE_DIGEST,
     ALERT_CACHE_OWNERS
 };
 
@@ -64,6 +63,7 @@ struct alert_slot {
     bool timeout;         /* ends_at was derived from resolve_timeout. */
     enum alert_mark mark; /* The state that the last flush found, for metrics. */
     void *cache[ALERT_CACHE_OWNERS];
+    uint64_t digest_hash; /* Its contribution to the digest that peers compare, or 0. */
 };
 
 /* Returns the state of an alert at `now`, which is not before its last change. */
@@ -113,6 +113,10 @@ uint64_t alert_store_stamp(struct alert_store *store);
  * NULL. */
 void alert_store_on_end(struct alert_store *store, enum alert_cache_owner which,
                         void (*end)(void *arg, struct alert_slot *slot), void *arg);
+
+/* Registers a callback that runs when a slot is freed while its digest_hash is not 0. */
+void alert_store_on_digest_end(struct alert_store *store,
+                               void (*end)(void *arg, struct alert_slot *slot), void *arg);
 
 /* ---- Updates ---- */
 

@@ -9,14 +9,13 @@ struct alert_digest {
     uint64_t buckets[ALERT_DIGEST_BUCKETS];
 };
 
-/* Replaces the contribution of a slot, which is stored in place of its cache pointer. */
+/* Replaces the contribution of a slot to its bucket. */
 static void set_contribution(struct alert_digest *digest, struct alert_slot *slot,
                              uint64_t contribution)
 {
-    _Static_assert(sizeof(void *) == sizeof(uint64_t), "A cache pointer must hold a hash.");
-    const uint64_t previous = (uintptr_t)slot->cache[ALERT_CACHE_DIGEST];
+    const uint64_t previous = slot->digest_hash;
     digest->buckets[alert_digest_bucket(slot->fp, ALERT_DIGEST_BUCKETS)] ^= previous ^ contribution;
-    slot->cache[ALERT_CACHE_DIGEST] = (void *)(uintptr_t)contribution;
+    slot->digest_hash = contribution;
 }
 
 static void remove_slot(void *arg, struct alert_slot *slot)
@@ -28,7 +27,7 @@ struct alert_digest *alert_digest_new(struct alert_store *alerts, const struct d
 {
     struct alert_digest *digest = MEM_NEW(struct alert_digest);
     digest->dispatcher = dispatcher;
-    alert_store_on_end(alerts, ALERT_CACHE_DIGEST, remove_slot, digest);
+    alert_store_on_digest_end(alerts, remove_slot, digest);
     return digest;
 }
 
