@@ -1,8 +1,8 @@
 /* The table from WAL series references to the series that are sent.
  *
  * Invariants:
- * - SE1: A series dropped by relabeling is stored as its segment number with the low bit set. It
- *   needs a slot but no allocation.
+ * - SE1: A series dropped by relabeling is stored as its segment number. It needs a slot but no
+ *   allocation.
  * - SE2: A series is freed only when no item refers to it. If the WAL drops it earlier, a later
  *   truncation removes it.
  * - SE3: If a reference is reassigned, the previous series moves to a page beyond the range of WAL
@@ -119,15 +119,18 @@ void out_series_free(struct series_table *table, struct out_series *series)
 
 /* ---- the table ---- */
 
-/* Returns the slot value for a series that relabeling has dropped (SE1). */
-static void *drop_mark(uint32_t segment)
+/* Stores a series in a slot. NULL frees the slot. */
+static void set_series(struct series_page *page, size_t slot, struct out_series *series)
 {
-    return (void *)((uintptr_t)segment << 1 | 1);
+    page->dropped &= ~(UINT32_C(1) << slot);
+    page->slots[slot].series = series;
 }
 
-static bool is_mark(const void *value)
+/* Records that relabeling has dropped the series of a slot (SE1). */
+static void set_dropped(struct series_page *page, size_t slot, uint32_t segment)
 {
-    return (uintptr_t)value & 1;
+    page->dropped |= UINT32_C(1) << slot;
+    page->slots[slot].segment = segment;
 }
 
 void series_table_init(struct series_table *table, struct symtab *texts)
@@ -143,21 +146,22 @@ bool series_table_select_page(struct series_table *table, uint64_t page_key)
     return table->page != NULL;
 }
 
-static void **get_slot(struct series_table *table, uint64_t page_key, size_t i)
+static struct series_page *find_or_add_page(struct series_table *table, uint64_t page_key)
 {
     struct series_page *page = map64_get(&table->pages, page_key);
     if (!page) {
         page = MEM_NEW(struct series_page);
         map64_put(&table->pages, page_key, page);
     }
-    return &page->v[i];
+    return page;
 }
 
 void series_table_put(struct series_table *table, const struct tail_series *record,
                       uint32_t segment)
 {
-    void **slot = get_slot(table, record->ref / SERIES_PAGE, record->ref % SERIES_PAGE);
-    struct out_series *series = is_mark(*slot) ? NULL : *slot;
+    struct series_page *page = find_or_add_page(table, record->ref / SERIES_PAGE);
+    const size_t slot = record->ref % SERIES_PAGE;
+    struct out_series *series = series_page_get(page, slot);
     if (series && series->hash == labels_fingerprint(record->labels)) {
         series->segment = segment;
         return;
@@ -166,19 +170,20 @@ void series_table_put(struct series_table *table, const struct tail_series *reco
     /* The reference now denotes other labels, but batches may still point to the old series. Move
      * it to a page whose key no reference can have (SE3). */
     if (series) {
-        void **spare_slot =
-            get_slot(table, UINT64_MAX / SERIES_PAGE + 1 + table->displaced / SERIES_PAGE,
-                     table->displaced % SERIES_PAGE);
-        ASSERT(!*spare_slot);
-        *spare_slot = series;
+        struct series_page *spare =
+            find_or_add_page(table, UINT64_MAX / SERIES_PAGE + 1 + table->displaced / SERIES_PAGE);
+        ASSERT(!series_page_get(spare, table->displaced % SERIES_PAGE));
+        set_series(spare, table->displaced % SERIES_PAGE, series);
         table->displaced++;
     }
 
     series = relabeled_series(table, record->labels);
-    ASSERT(!is_mark(series)); /* SE1 */
-    if (series)
+    if (series) {
         series->segment = segment;
-    *slot = series ? series : drop_mark(segment);
+        set_series(page, slot, series);
+    } else {
+        set_dropped(page, slot, segment);
+    }
 }
 
 void series_table_set_deferred(struct series_table *table, struct out_series *series,
@@ -217,14 +222,17 @@ static size_t collect_page(struct series_table *table, struct series_page *page,
 {
     size_t kept = 0;
     for (size_t i = 0; i < SERIES_PAGE; i++) {
-        struct out_series *series = is_mark(page->v[i]) ? NULL : page->v[i];
-        const uint64_t segment = series ? series->segment : (uintptr_t)page->v[i] >> 1; /* SE1 */
+        struct out_series *series = series_page_get(page, i);
+        if (!series && !series_page_is_dropped(page, i))
+            continue;
+
+        const uint32_t segment = series ? series->segment : page->slots[i].segment; /* SE1 */
         const bool has_classic = series && out_classic_collect(table, series, before);
-        if (has_classic || (page->v[i] && segment >= before)) {
+        if (has_classic || segment >= before) {
             kept++;
             continue;
         }
-        page->v[i] = NULL;
+        set_series(page, i, NULL);
         if (series)
             out_series_free(table, series);
     }

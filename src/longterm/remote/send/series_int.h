@@ -42,10 +42,23 @@ _Static_assert(sizeof(struct out_series) == 32, "there is one of these for every
  * order. */
 #define SERIES_PAGE 32
 struct series_page {
-    /* Each slot is NULL, a struct out_series, or a value with the low bit set, which marks a series
-     * dropped by relabeling. */
-    void *v[SERIES_PAGE];
+    uint32_t dropped; /* Bit i is set if relabeling has dropped the series of slot i. */
+    union {
+        struct out_series *series; /* If the bit is clear. It is NULL in a free slot. */
+        uint32_t segment; /* If the bit is set: the last WAL segment with a record of the series. */
+    } slots[SERIES_PAGE];
 };
+
+static inline bool series_page_is_dropped(const struct series_page *page, size_t slot)
+{
+    return page->dropped >> slot & 1;
+}
+
+/* Returns the series in a slot, or NULL if the slot is free or its series was dropped. */
+static inline struct out_series *series_page_get(const struct series_page *page, size_t slot)
+{
+    return series_page_is_dropped(page, slot) ? NULL : page->slots[slot].series;
+}
 
 struct series_table {
     struct symtab *texts; /* Shared by all queue managers. */
@@ -82,12 +95,12 @@ bool series_table_select_page(struct series_table *table, uint64_t page_key);
 static inline struct out_series *series_table_get(struct series_table *table, uint64_t ref,
                                                   bool *dropped)
 {
-    void *value = NULL;
-    if (LIKELY(ref / SERIES_PAGE == table->page_key) ||
-        series_table_select_page(table, ref / SERIES_PAGE))
-        value = table->page->v[ref % SERIES_PAGE];
-    *dropped = (uintptr_t)value & 1;
-    return *dropped ? NULL : value;
+    *dropped = false;
+    if (UNLIKELY(ref / SERIES_PAGE != table->page_key) &&
+        !series_table_select_page(table, ref / SERIES_PAGE))
+        return NULL;
+    *dropped = series_page_is_dropped(table->page, ref % SERIES_PAGE);
+    return series_page_get(table->page, ref % SERIES_PAGE);
 }
 
 /* Replaces the deferred exemplar of series. The table takes ownership of the contents of
