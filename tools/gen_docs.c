@@ -108,7 +108,6 @@ static const char *kind_text(enum bind_kind kind)
         [BIND_KIND_BOOL] = "boolean",
         [BIND_KIND_TRISTATE] = "boolean or absent",
         [BIND_KIND_I64] = "integer",
-        [BIND_KIND_OPT_I64] = "integer or absent",
         [BIND_KIND_U64] = "unsigned integer",
         [BIND_KIND_F64] = "number",
         [BIND_KIND_STR] = "string",

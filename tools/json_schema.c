@@ -146,7 +146,6 @@ static json_t *value_schema(struct generator *generator, const struct bind *fiel
     case BIND_KIND_TRISTATE:
         return reference(STR("boolean"));
     case BIND_KIND_I64:
-    case BIND_KIND_OPT_I64:
     case BIND_KIND_F64:
         return json_pack("{s:[ss]}", "type", "number", "null");
     case BIND_KIND_U64:

@@ -45,12 +45,4 @@ struct replicated_state {
     bool (*encode)(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out);
 };
 
-/* Encodes the whole state at once. This is meant for small states and for tests. */
-static inline void replica_encode_all(const struct replicated_state *r, struct buf *out)
-{
-    uint64_t cursor = 0;
-    while (r->encode(r->state, &cursor, SIZE_MAX, out))
-        continue;
-}
-
 #endif

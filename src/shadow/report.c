@@ -482,7 +482,7 @@ void shadow_report_write_json(const struct shadow_report *report, wall_ms since,
     jw_key_array(writer, STR("verdicts"));
     for (size_t i = SHADOW_VERDICTS; i-- > 0;) {
         jw_object(writer);
-        jw_kv(writer, STR("name"), str_c(verdicts[i].name));
+        jw_kv(writer, STR("name"), shadow_verdict_name((enum shadow_verdict)i));
         jw_kv(writer, STR("title"), str_c(verdicts[i].title));
         jw_kv_u64(writer, STR("count"), totals.notifications[i]);
         jw_key_array(writer, STR("causes"));

@@ -6,6 +6,7 @@
 #include "silence/silence.h"
 
 #include "base/num.h"
+#include "lib/replicated_state.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,7 @@
 /* Fuzzes notification log entries from a peer or a file. An accepted entry must be queryable and be
  * written back unchanged. */
 #include "dispatch/nflog/nflog.h"
+#include "lib/replicated_state.h"
 
 #include <stdlib.h>
 

@@ -515,7 +515,6 @@ static void set_zero(const struct bind *field, void *object)
         [BIND_KIND_BOOL] = sizeof(bool),
         [BIND_KIND_TRISTATE] = sizeof(enum tristate),
         [BIND_KIND_I64] = sizeof(int64_t),
-        [BIND_KIND_OPT_I64] = sizeof(struct opt_i64),
         [BIND_KIND_U64] = sizeof(uint64_t),
         [BIND_KIND_F64] = sizeof(double),
         [BIND_KIND_STR] = sizeof(struct str),
@@ -626,11 +625,6 @@ static enum bind_result read_field(struct binding *binding, const struct bind *f
     }
     case BIND_KIND_I64:
         return read_i64(binding, node, destination);
-    case BIND_KIND_OPT_I64: {
-        struct opt_i64 *opt = destination;
-        opt->set = true;
-        return read_i64(binding, node, &opt->v);
-    }
     case BIND_KIND_U64:
         return read_u64(binding, node, destination);
     case BIND_KIND_F64:

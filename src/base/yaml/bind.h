@@ -152,7 +152,6 @@ enum bind_kind {
     BIND_KIND_BOOL,     /* bool */
     BIND_KIND_TRISTATE, /* enum tristate */
     BIND_KIND_I64,      /* int64_t */
-    BIND_KIND_OPT_I64,  /* struct opt_i64 */
     BIND_KIND_U64,      /* uint64_t */
     BIND_KIND_F64,      /* double */
     BIND_KIND_STR,      /* struct str; accepts any non-null scalar */
@@ -259,8 +258,6 @@ struct bind_type {
     BIND_ROW_(BIND_KIND_TRISTATE, s, f, enum tristate, key_, doc_, __VA_ARGS__)
 #define BIND_I64(s, f, key_, doc_, ...)                                                            \
     BIND_ROW_(BIND_KIND_I64, s, f, int64_t, key_, doc_, __VA_ARGS__)
-#define BIND_OPT_I64(s, f, key_, doc_, ...)                                                        \
-    BIND_ROW_(BIND_KIND_OPT_I64, s, f, struct opt_i64, key_, doc_, __VA_ARGS__)
 #define BIND_U64(s, f, key_, doc_, ...)                                                            \
     BIND_ROW_(BIND_KIND_U64, s, f, uint64_t, key_, doc_, __VA_ARGS__)
 #define BIND_F64(s, f, key_, doc_, ...)                                                            \

@@ -35,8 +35,6 @@ bool bind_field_is_zero(const struct bind *field, const void *object)
     case BIND_KIND_I64:
     case BIND_KIND_GO_NS:
         return *(const int64_t *)value == 0;
-    case BIND_KIND_OPT_I64:
-        return !((const struct opt_i64 *)value)->set;
     case BIND_KIND_U64:
         return *(const uint64_t *)value == 0;
     case BIND_KIND_F64:
@@ -196,9 +194,6 @@ static void emit_value(struct yaml_emitter *emitter, const struct bind *field, c
         return;
     case BIND_KIND_I64:
         yaml_emit_i64(emitter, *(const int64_t *)value);
-        return;
-    case BIND_KIND_OPT_I64:
-        yaml_emit_i64(emitter, ((const struct opt_i64 *)value)->v);
         return;
     case BIND_KIND_U64:
         yaml_emit_u64(emitter, *(const uint64_t *)value);

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "lib/replicated_state.h"
 #include "lib/silences_file.h"
 #include "silence/store_int.h"
 #include "unit/silence/fixture.h"

@@ -26,7 +26,6 @@ struct thing {
     bool flag;
     enum tristate maybe;
     int64_t count;
-    struct opt_i64 limit;
     uint64_t size;
     double ratio;
     struct str text, secret;
@@ -71,7 +70,6 @@ static const struct bind thing_fields[] = {
     BIND_BOOL(struct thing, flag, "flag", "Flag.", .fallback = "true", .always = true),
     BIND_TRISTATE(struct thing, maybe, "maybe", "Perhaps."),
     BIND_I64(struct thing, count, "count", "Count."),
-    BIND_OPT_I64(struct thing, limit, "limit", "Limit."),
     BIND_U64(struct thing, size, "size", "Size."),
     BIND_F64(struct thing, ratio, "ratio", "Ratio."),
     BIND_STR(struct thing, text, "text", "Text.", .fallback = "hello"),
@@ -130,16 +128,14 @@ static void every_yaml_field_type_is_decoded(void **state)
     (void)state;
     struct fixture f;
     assert_true(bind(
-        &f,
-        "flag: no\nmaybe: on\ncount: 0x10\nlimit: 0\nsize: 2.9\nratio: 1\ntext: 1.50\nsecret: s\n"
-        "wait: 1h30m\ncolor: green\nlist: [a, 2, ~]\nmap: {b: 1, a: x}\nlists: {k: [v, w]}\n"
-        "tree: {x: [1]}\nobject: {name: o}\npointer: {name: p, n: 3}\ninner: i\n"
-        "items:\n- name: q\n-\nkeyed: {z: {values: [1]}, a: {}}\n"));
+        &f, "flag: no\nmaybe: on\ncount: 0x10\nsize: 2.9\nratio: 1\ntext: 1.50\nsecret: s\n"
+            "wait: 1h30m\ncolor: green\nlist: [a, 2, ~]\nmap: {b: 1, a: x}\nlists: {k: [v, w]}\n"
+            "tree: {x: [1]}\nobject: {name: o}\npointer: {name: p, n: 3}\ninner: i\n"
+            "items:\n- name: q\n-\nkeyed: {z: {values: [1]}, a: {}}\n"));
     const struct thing *t = &f.thing;
     assert_false(t->flag);
     assert_int_equal(t->maybe, TRISTATE_TRUE);
     assert_int_equal(t->count, 16);
-    assert_true(t->limit.set && t->limit.v == 0);
     assert_int_equal(t->size, 2);
     assert_true(t->ratio == 1);
     assert_true(str_eq(t->text, STR("1.50")));
@@ -155,7 +151,7 @@ static void every_yaml_field_type_is_decoded(void **state)
     assert_int_equal(t->pointer->n, 3);
     assert_true(str_eq(t->inlined.text, STR("i")));
     assert_int_equal(t->items_count, 2);
-    assert_int_equal(t->items[0].line, 19);
+    assert_int_equal(t->items[0].line, 18);
     assert_false(t->items[0].null);
     assert_true(t->items[1].null && t->items[1].n == 0);
     assert_int_equal(t->keyed_count, 2);

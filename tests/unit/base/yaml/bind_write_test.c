@@ -21,7 +21,6 @@ struct all {
     bool flag, on;
     enum tristate maybe;
     int64_t count, wait_ns, length;
-    struct opt_i64 limit;
     uint64_t size;
     double ratio;
     int color, side;
@@ -158,7 +157,6 @@ static const struct bind_type all;
 
 static const struct bind all_fields[] = {
     ROWS(.always = false),
-    BIND_OPT_I64(struct all, limit, "limit", ""),
     BIND_ENUM(struct all, color, "color", "", colors, "no colour: "),
     BIND_STR(struct all, old, "old", "", .never = true, .inactive = "idle"),
     BIND_STRS(struct all, secrets, "secrets", "", .secret = true, .flow = true),

@@ -4,6 +4,7 @@
 #include "alert/record.h"
 #include "base/wire/crc.h"
 #include "dispatch/engine/journal/journal.h"
+#include "lib/replicated_state.h"
 
 /* Returns the concatenation of the strings. */
 #define CONCAT(...)                                                                                \

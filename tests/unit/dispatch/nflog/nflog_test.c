@@ -8,6 +8,7 @@
 #include "dispatch/nflog/nflog.h"
 #include "lib/assert_values.h"
 #include "lib/metrics_seen.h"
+#include "lib/replicated_state.h"
 #include "lib/snapshot_text.h"
 
 enum { REPEAT_INTERVAL_S = 3600, RETENTION_S = 120 * 3600 };

@@ -4,6 +4,7 @@
 
 #include "dispatch/notify/notifier_int.h"
 #include "dispatch/notify/receivers_config.h"
+#include "lib/replicated_state.h"
 #include "silence/ack.h"
 
 #include <math.h>
