@@ -103,9 +103,10 @@ static const struct logged *other_side_notified(const struct subject *subject, w
 
 /* The states of an alert in a period. */
 struct summary {
-    unsigned ever;   /* The bits of any state. */
-    unsigned always; /* The bits of all states from the first firing one on. */
-    size_t starts;   /* How often it began to fire. */
+    unsigned ever;    /* The bits of any state. */
+    unsigned always;  /* The bits of all states from the first firing one on. */
+    size_t starts;    /* How often it began to fire. */
+    bool was_unmuted; /* At some time, it fired without being muted. */
 
     /* The longest period in which the alert fired without being muted. It may extend beyond the
      * summarized period. */
@@ -124,6 +125,7 @@ static struct summary summarize(const struct tracked_alert *alert, struct period
             continue;
 
         summary.ever |= state;
+        summary.was_unmuted |= state == SHADOW_FIRING;
         if (summary.ever & SHADOW_FIRING)
             summary.always &= state;
         if (i > 0 && lasts.from >= period.from &&
@@ -239,6 +241,35 @@ static struct judgement judge_timers(const struct subject *subject, struct perio
         "routed it elsewhere, has longer timers, did not receive it, or failed to deliver it.");
 }
 
+/* Returns the period whose samples include the state that the flush of an entry saw, provided that
+ * the delivery needed no retries. */
+static struct period flush_period(const struct shadow_compare *compare, const struct logged *entry)
+{
+    return (struct period){ entry->at - shadow_compare_window_ms(compare, /*flush_ms=*/0),
+                            entry->at + LAG_POLLS * compare->options.poll_interval_ms };
+}
+
+/* Returns true if production's entry may be the delayed counterpart of the shadow's entry, and the
+ * alert had ended or was muted by then. Alertmanager retries a notification with unchanged alerts
+ * until the next flush, and logs the time of the success. Both entries list the alert as firing,
+ * or are NULL. */
+static bool may_be_outdated_retry(const struct shadow_compare *compare,
+                                  const struct tracked_alert *alert, const struct logged *shadow,
+                                  const struct logged *production)
+{
+    if (!shadow || !production || shadow->at > production->at)
+        return false;
+    if (production->previous && production->previous->at >= shadow->at)
+        return false;
+    return !summarize(alert, flush_period(compare, production)).was_unmuted;
+}
+
+static const struct judgement OUTDATED_RETRY = {
+    .verdict = SHADOW_UNKNOWN,
+    .reason = "Both sides notified, but production did so after the alert had ended or was muted "
+              "in the shadow. Production may have retried a failed delivery.",
+};
+
 /* Judges an alert that is newly firing, or is repeated after repeat_ms if that is not 0. */
 static struct judgement judge_firing(const struct subject *subject, uint64_t hash,
                                      const struct tracked_alert *alert, int64_t repeat_ms)
@@ -255,6 +286,11 @@ static struct judgement judge_firing(const struct subject *subject, uint64_t has
     const struct summary states = summarize(alert, subject->flush);
     const bool is_late = other && other->at - tolerance_ms <= states.unmuted.to;
     if (!subject->from_shadow) {
+        const struct logged *first =
+            other_side_notified(subject, subject->window.from, shadow_lists_firing, hash);
+        if (may_be_outdated_retry(subject->compare, alert, first, subject->entry))
+            return OUTDATED_RETRY;
+
         const struct judgement judgement = judge_state(subject, states);
         if (judgement.reason)
             return judgement;
@@ -278,6 +314,10 @@ static struct judgement judge_firing(const struct subject *subject, uint64_t has
                 subject,
                 other_side(subject, "did not repeat the notification. Compare repeat_interval."));
     }
+
+    if (subject->from_shadow &&
+        may_be_outdated_retry(subject->compare, alert, subject->entry, other))
+        return OUTDATED_RETRY;
 
     /* The samples do not show when a time interval stopped muting the route. */
     struct period waiting = states.unmuted;
@@ -436,8 +476,7 @@ struct judgement shadow_judge(const struct shadow_compare *compare, const struct
         .from_shadow = side == SIDE_SHADOW,
         .window_ms = window_ms,
         .window = { entry->at - window_ms, entry->at + window_ms },
-        .flush = { entry->at - shadow_compare_window_ms(compare, /*flush_ms=*/0),
-                   entry->at + LAG_POLLS * compare->options.poll_interval_ms },
+        .flush = flush_period(compare, entry),
         .arena = arena,
     };
 

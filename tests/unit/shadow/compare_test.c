@@ -522,6 +522,33 @@ static void incidents_are_counted_by_the_side_that_notified(void **state)
     assert_int_equal(world.incidents[SIDE_SHADOW], 1);
 }
 
+static void retry_after_the_end_of_the_alert_is_unknown(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    pass(MINUTE);
+    world.alerts[A].state = 0;
+    pass(2 * MINUTE);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("unknown unknown", "retried");
+}
+
+static void second_incident_that_never_arrived_is_missing(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    world.alerts[A].state = 0;
+    pass(5 * MINUTE);
+    notify(SIDE_SHADOW, 0, A);
+    notify(SIDE_PRODUCTION, 0, A);
+    pass(MINUTE);
+    notify(SIDE_PRODUCTION, A, 0);
+    expect("matching matching missing", "sender");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -559,6 +586,8 @@ int main(void)
         CASE(entries_of_the_first_poll_start_both_sides),
         CASE(memory_limit_causes_a_gap_and_no_difference),
         CASE(incidents_are_counted_by_the_side_that_notified),
+        CASE(retry_after_the_end_of_the_alert_is_unknown),
+        CASE(second_incident_that_never_arrived_is_missing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
