@@ -254,6 +254,7 @@ bool shadow_compare_sample_alert(struct shadow_compare *compare, wall_ms now,
     if (is_new) {
         alert = MEM_NEW(struct tracked_alert);
         alert->is_builtin = sample->is_builtin;
+        alert->first_began_at = sample->began_at;
         (void)map64_put(&compare->alerts, sample->hash, alert);
     }
 
@@ -271,6 +272,7 @@ bool shadow_compare_sample_alert(struct shadow_compare *compare, wall_ms now,
 
     set_state(alert, now, sample->state);
     alert->began_at = sample->began_at;
+    alert->first_began_at = min_i64(alert->first_began_at, sample->began_at);
     alert->updated_at = sample->updated_at;
     alert->sampled_at = now;
     if (sample->was_postponed)

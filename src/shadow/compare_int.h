@@ -36,8 +36,9 @@ struct state_change {
 
 struct tracked_alert {
     wall_ms began_at, updated_at, sampled_at;
-    wall_ms postponed_at; /* The last sample that had was_postponed, or 0. */
-    wall_ms active_at;    /* The last sample that found it firing, stale or newly started. */
+    wall_ms first_began_at; /* The earliest began_at of any sample. */
+    wall_ms postponed_at;   /* The last sample that had was_postponed, or 0. */
+    wall_ms active_at;      /* The last sample that found it firing, stale or newly started. */
     bool is_builtin;
     struct buf labels, destinations;
     uint64_t *groups; /* The timeline.group hash of each of its destinations. */

@@ -481,9 +481,14 @@ struct judgement shadow_judge(const struct shadow_compare *compare, const struct
     };
 
     struct judgement judgement = judge_notification(&subject);
+
+    /* A gap that ended before the alert began cannot hide a notification of it. */
+    struct period relevant = { subject.flush.from, subject.window.to };
+    if (judgement.alert && judgement.alert->first_began_at <= entry->at)
+        relevant.from = max_i64(relevant.from, judgement.alert->first_began_at);
+
     const char *doubt = NULL;
-    if (shadow_periods_overlap(&compare->gaps,
-                               (struct period){ subject.flush.from, subject.window.to }))
+    if (shadow_periods_overlap(&compare->gaps, relevant))
         doubt = "Production was not observed for a part of the time.";
     else if (entry->route.time_muted == SHADOW_MUTED_PARTLY)
         doubt = "A time interval of the route began or ended at about that time.";

@@ -549,6 +549,23 @@ static void second_incident_that_never_arrived_is_missing(void **state)
     expect("matching matching missing", "sender");
 }
 
+static void gap_matters_only_after_the_alert_began(void **state)
+{
+    (void)state;
+    restart(SIZE_MAX);
+    pass(20);
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    pass(5 * MINUTE);
+    fire(A, 0);
+    expect("extra", "failed to deliver");
+
+    restart(SIZE_MAX);
+    fire(B, 0);
+    notify(SIDE_SHADOW, B, 0);
+    expect("unknown", "not observed");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -588,6 +605,7 @@ int main(void)
         CASE(incidents_are_counted_by_the_side_that_notified),
         CASE(retry_after_the_end_of_the_alert_is_unknown),
         CASE(second_incident_that_never_arrived_is_missing),
+        CASE(gap_matters_only_after_the_alert_began),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
