@@ -104,7 +104,8 @@ struct judgement shadow_judge(const struct shadow_compare *compare, const struct
                               struct arena *arena);
 
 enum timer_evidence {
-    TIMERS_BETWEEN_FLUSHES,  /* The other side had no flush while the alert waited. */
+    TIMERS_BETWEEN_FLUSHES,  /* The other side may have had no flush while the alert waited. */
+    TIMERS_FLUSH_NEAR_END,   /* Its flush was due within the sampling delay of the wait's end. */
     TIMERS_FLUSH_WAS_DUE,    /* With the shadow's settings, the other side had to flush. */
     TIMERS_SHORTER_WAIT,     /* Production notified before the shadow's group_wait had passed. */
     TIMERS_EARLY_FLUSH,      /* Production notified that early, but its group may be older. */

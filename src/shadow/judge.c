@@ -197,15 +197,23 @@ static struct judgement judge_timers(const struct subject *subject, struct perio
 {
     const enum shadow_verdict failure = is_late ? SHADOW_LATE : SHADOW_MISSING;
     const enum shadow_side side = subject->from_shadow ? SIDE_SHADOW : SIDE_PRODUCTION;
-    switch (
-        shadow_check_timers(subject->compare, subject->timeline, side, subject->entry, waiting)) {
+    const enum timer_evidence evidence =
+        shadow_check_timers(subject->compare, subject->timeline, side, subject->entry, waiting);
+    switch (evidence) {
     case TIMERS_BETWEEN_FLUSHES:
-        return verdict(
-            SHADOW_EXPLAINED,
-            other_side(subject,
-                       is_late
-                           ? "notified at the next flush of its group."
-                           : "had no flush of the group due before the alert ended or was muted."));
+    case TIMERS_FLUSH_NEAR_END:
+        if (is_late)
+            return verdict(SHADOW_EXPLAINED,
+                           other_side(subject, "notified at the next flush of its group."));
+        if (evidence == TIMERS_FLUSH_NEAR_END)
+            return verdict(
+                SHADOW_UNKNOWN,
+                other_side(subject,
+                           "had a flush due at about the time when the alert ended or was muted. "
+                           "That flush may have come too late, or failed to deliver."));
+        return verdict(SHADOW_EXPLAINED,
+                       other_side(subject, "may have had no flush before the alert ended or was "
+                                           "muted, going by the estimated times of its flushes."));
     case TIMERS_SHORTER_WAIT:
         return verdict(
             failure,
@@ -223,7 +231,8 @@ static struct judgement judge_timers(const struct subject *subject, struct perio
         return verdict(
             SHADOW_UNKNOWN,
             other_side(subject, "did not notify, and the known times of its flushes do not explain "
-                                "that. A reload or a restart may have moved them."));
+                                "that. A reload or a restart may have moved them, or its delivery "
+                                "may have failed."));
     case TIMERS_FLUSH_WAS_DUE:
         break;
     }
@@ -359,7 +368,7 @@ static struct judgement judge_resolved(const struct subject *subject, uint64_t h
         return verdict(SHADOW_EXPLAINED, "The alert was muted around the time of its resolution.");
     if (summarize(alert, (struct period){ subject->flush.from, subject->window.to }).starts > 0)
         return verdict(SHADOW_EXPLAINED,
-                       other_side(subject, "had no flush before the alert fired again."));
+                       other_side(subject, "logged no resolution, and the alert fired again."));
     if (subject->from_shadow)
         return difference(subject, "Production did not notify of the resolution.");
     if (may_wait_for_muted_alert(subject))

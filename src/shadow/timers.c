@@ -192,6 +192,7 @@ enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
         return TIMERS_FLUSH_WAS_DUE;
 
     /* The alert may have ended or been silenced some time before a sample showed it. */
+    const struct period sampled = waiting;
     waiting.to -= lag_ms(compare);
     if (is_new_group(&other)) {
         const struct period first = first_flush(&other, other.activity);
@@ -205,5 +206,7 @@ enum timer_evidence shadow_check_timers(const struct shadow_compare *compare,
 
     if (side == SIDE_PRODUCTION && is_too_frequent(&own, entry))
         return TIMERS_FREQUENT_FLUSHES;
-    return skips(&other, waiting) ? TIMERS_BETWEEN_FLUSHES : TIMERS_UNKNOWN;
+    if (!skips(&other, waiting))
+        return TIMERS_UNKNOWN;
+    return skips(&other, sampled) ? TIMERS_BETWEEN_FLUSHES : TIMERS_FLUSH_NEAR_END;
 }

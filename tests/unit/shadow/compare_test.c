@@ -566,6 +566,21 @@ static void gap_matters_only_after_the_alert_began(void **state)
     expect("unknown", "not observed");
 }
 
+static void flush_just_before_the_end_of_the_alert_is_unknown(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    pass(40);
+    fire(B, 0);
+    pass(4 * MINUTE);
+    notify(SIDE_SHADOW, A | B, 0); /* Production's receiver fails. */
+    fire(B, 0);                    /* The alert ends and fires again between two samples. */
+    world.alerts[B].state = 0;
+    expect("matching unknown", "had a flush due");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -606,6 +621,7 @@ int main(void)
         CASE(retry_after_the_end_of_the_alert_is_unknown),
         CASE(second_incident_that_never_arrived_is_missing),
         CASE(gap_matters_only_after_the_alert_began),
+        CASE(flush_just_before_the_end_of_the_alert_is_unknown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
