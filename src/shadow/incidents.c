@@ -3,7 +3,8 @@
  * Verdicts compare notifications, which two sides may divide differently. This file asks only when
  * a receiver first got an alert as firing, through any group and integration. An incident begins
  * when one side lists the alert. It is counted when the other side does too, or when the window has
- * ended, and it lasts until neither side lists the alert. */
+ * ended, and it lasts until neither side lists the alert. If the other side follows after the
+ * window, the count is corrected. */
 #include "shadow/compare_int.h"
 
 #include "base/mem.h"
@@ -11,18 +12,15 @@
 
 struct paged_alert {
     uint64_t hash;
-    wall_ms first_at[SIDES]; /* 0 if the side has not notified. */
-    size_t listings[SIDES];  /* The number of latest entries that have the alert as firing. */
+    enum shadow_side first_side; /* The side whose entry began the incident. */
+    wall_ms first_at[SIDES];     /* 0 if the side has not notified. */
+    size_t listings[SIDES];      /* The number of latest entries that have the alert as firing. */
     int64_t window_ms;
     bool is_counted;
+    bool is_one_sided; /* It was reported as notified by only one side. */
     size_t receiver_length;
     char receiver[];
 };
-
-static enum shadow_side first_side(const struct paged_alert *paged)
-{
-    return paged->first_at[SIDE_PRODUCTION] ? SIDE_PRODUCTION : SIDE_SHADOW;
-}
 
 static bool is_listed(const struct paged_alert *paged)
 {
@@ -32,7 +30,7 @@ static bool is_listed(const struct paged_alert *paged)
 /* Returns true if the other side may have notified unnoticed, or had no chance to. */
 static bool is_unobserved(const struct shadow_compare *compare, const struct paged_alert *paged)
 {
-    const wall_ms at = paged->first_at[first_side(paged)];
+    const wall_ms at = paged->first_at[paged->first_side];
     if (!map64_get(&compare->alerts, paged->hash) && at < compare->first_poll_at + SHADOW_RESEND_MS)
         return true;
     return shadow_periods_overlap(&compare->gaps, (struct period){ at, at + paged->window_ms });
@@ -47,12 +45,14 @@ static void count_incident(const struct shadow_compare *compare, struct paged_al
         return;
 
     const int64_t later_ms = paged->first_at[SIDE_SHADOW] - paged->first_at[SIDE_PRODUCTION];
-    const struct shadow_incident incident = {
+    struct shadow_incident incident = {
         .receiver = str_of(paged->receiver, paged->receiver_length),
-        .side = by_both ? SIDE_BOTH : first_side(paged),
-        .at = paged->first_at[first_side(paged)],
+        .side = by_both ? SIDE_BOTH : paged->first_side,
+        .at = paged->first_at[paged->first_side],
         .is_late = by_both && later_ms > shadow_compare_window_ms(compare, /*flush_ms=*/0),
     };
+    incident.was_counted_for[paged->first_side] = paged->is_one_sided;
+    paged->is_one_sided = !by_both;
     compare->options.incident(compare->options.arg, &incident);
 }
 
@@ -62,7 +62,7 @@ static bool is_over(const struct shadow_compare *compare, const struct paged_ale
 {
     const struct tracked_alert *alert = map64_get(&compare->alerts, paged->hash);
     return !is_listed(paged) && (paged->is_counted || paged->first_at[side] ||
-                                 (alert && alert->began_at > paged->first_at[first_side(paged)]));
+                                 (alert && alert->began_at > paged->first_at[paged->first_side]));
 }
 
 static void add_listing(struct shadow_compare *compare, struct str receiver, enum shadow_side side,
@@ -72,7 +72,8 @@ static void add_listing(struct shadow_compare *compare, struct str receiver, enu
     struct paged_alert *paged = map64_get(&compare->paged, key);
     if (!paged) {
         paged = mem_alloc(sizeof *paged + receiver.n);
-        *paged = (struct paged_alert){ .hash = hash, .receiver_length = receiver.n };
+        *paged =
+            (struct paged_alert){ .hash = hash, .first_side = side, .receiver_length = receiver.n };
         if (receiver.n > 0)
             memcpy(paged->receiver, receiver.p, receiver.n);
         compare->logged_bytes += sizeof *paged + receiver.n;
@@ -83,6 +84,8 @@ static void add_listing(struct shadow_compare *compare, struct str receiver, enu
         paged->first_at[SIDE_PRODUCTION] = 0;
         paged->first_at[SIDE_SHADOW] = 0;
         paged->is_counted = false;
+        paged->is_one_sided = false;
+        paged->first_side = side;
     }
 
     paged->listings[side]++;
@@ -91,7 +94,8 @@ static void add_listing(struct shadow_compare *compare, struct str receiver, enu
         max_i64(paged->window_ms, shadow_compare_window_ms(compare, entry->route.flush_ms));
     if (!paged->first_at[side])
         paged->first_at[side] = entry->at;
-    if (!paged->is_counted && paged->first_at[SIDE_PRODUCTION] && paged->first_at[SIDE_SHADOW])
+    if ((!paged->is_counted || paged->is_one_sided) && paged->first_at[SIDE_PRODUCTION] &&
+        paged->first_at[SIDE_SHADOW])
         count_incident(compare, paged);
 }
 
@@ -118,7 +122,7 @@ void shadow_incidents_count(const struct shadow_compare *compare, wall_ms known_
     struct paged_alert *paged;
     for (size_t cursor = 0; (paged = map64_next(&compare->paged, &cursor)) != NULL;)
         if (!paged->is_counted &&
-            paged->first_at[first_side(paged)] + paged->window_ms <= known_until)
+            paged->first_at[paged->first_side] + paged->window_ms <= known_until)
             count_incident(compare, paged);
 }
 
@@ -129,7 +133,7 @@ void shadow_incidents_age(struct shadow_compare *compare, wall_ms horizon)
     for (size_t cursor = 0; (paged = map64_next(&compare->paged, &cursor)) != NULL;) {
         /* An entry goes on listing an alert whose resolution was muted. */
         const bool may_continue = is_listed(paged) && map64_get(&compare->alerts, paged->hash);
-        if (may_continue || paged->first_at[first_side(paged)] >= horizon) {
+        if (may_continue || paged->first_at[paged->first_side] >= horizon) {
             (void)map64_put(&kept, map64_key_at(&compare->paged, cursor), paged);
             continue;
         }

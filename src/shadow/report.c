@@ -217,6 +217,9 @@ void shadow_report_add_incident(struct shadow_report *report,
                                 const struct shadow_incident *incident)
 {
     struct tally *tally = tally_of(report, incident->at, incident->receiver);
+    for (size_t side = 0; side < SIDES; side++)
+        if (incident->was_counted_for[side] && tally->counts[side] > 0)
+            tally->counts[side]--;
     tally->counts[incident->side]++;
     tally->counts[TALLY_LATE] += incident->is_late;
 }

@@ -42,6 +42,9 @@ struct shadow_incident {
     enum shadow_side side;
     wall_ms at;
     bool is_late; /* The shadow notified after production, by more than the tolerance. */
+
+    /* True for a side that was reported as the only one to notify, before the other followed. */
+    bool was_counted_for[SIDES];
 };
 
 /* The verdict on one notification. */

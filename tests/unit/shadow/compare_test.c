@@ -41,6 +41,8 @@ static void on_finding(void *arg, const struct shadow_finding *finding)
 static void on_incident(void *arg, const struct shadow_incident *incident)
 {
     (void)arg;
+    for (size_t side = 0; side < SIDES; side++)
+        world.incidents[side] -= incident->was_counted_for[side];
     world.incidents[incident->side]++;
     world.late_incidents += incident->is_late;
 }
@@ -581,6 +583,22 @@ static void flush_just_before_the_end_of_the_alert_is_unknown(void **state)
     expect("matching unknown", "had a flush due");
 }
 
+static void delivery_after_the_window_corrects_the_count(void **state)
+{
+    (void)state;
+    fire(A, 0);
+    notify(SIDE_SHADOW, A, 0);
+    pass(HOUR);
+    assert_int_equal(world.incidents[SIDE_SHADOW], 1);
+
+    fire(A, 0);
+    notify(SIDE_PRODUCTION, A, 0);
+    pass(HOUR);
+    assert_int_equal(world.incidents[SIDE_SHADOW], 0);
+    assert_int_equal(world.incidents[SIDE_PRODUCTION], 0);
+    assert_int_equal(world.incidents[SIDE_BOTH], 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -622,6 +640,7 @@ int main(void)
         CASE(second_incident_that_never_arrived_is_missing),
         CASE(gap_matters_only_after_the_alert_began),
         CASE(flush_just_before_the_end_of_the_alert_is_unknown),
+        CASE(delivery_after_the_window_corrects_the_count),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

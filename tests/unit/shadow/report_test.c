@@ -37,10 +37,17 @@ static void difference_survives_two_busy_weeks_and_a_restart(void **state)
     assert_true(shows(report, 0, "\"result\":\"unknown\""));
     add(report, SHADOW_MISSING, START, "the first day");
     shadow_report_add_gap(report, START, START + 1000, STR("no connection"));
-    for (int64_t hour = 0; hour < 2; hour++)
-        shadow_report_add_incident(
-            report,
-            &(struct shadow_incident){ STR("pager"), SIDE_BOTH, START + hour * 3600000, true });
+    for (int64_t hour = 0; hour < 2; hour++) {
+        struct shadow_incident incident = { .receiver = STR("pager"),
+                                            .side = SIDE_PRODUCTION,
+                                            .at = START + hour * 3600000 };
+        shadow_report_add_incident(report, &incident);
+
+        incident.side = SIDE_BOTH;
+        incident.is_late = true;
+        incident.was_counted_for[SIDE_PRODUCTION] = true;
+        shadow_report_add_incident(report, &incident);
+    }
     for (wall_ms at = START + 60000; at <= START + 14 * DAY_MS; at += 60000)
         add(report, SHADOW_MATCHING, at, "equal");
 
