@@ -969,14 +969,27 @@ static void write_derived_route(struct why *why, const struct subject *subject,
         write_integrations(subject, path, out, text);
 }
 
+static bool was_notified_before(const struct subject *subject, wall_ms at)
+{
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (notified_at(integration) && notified_at(integration) < at)
+            return true;
+    return false;
+}
+
 /* Writes the step for a firing alert, and another one if it is stale. */
 static void write_firing(struct why *why, const struct subject *subject, struct json_writer *out,
                          struct buf *text)
 {
+    const wall_ms starts_at = wire_time_to_ms(subject->firing->alert->starts_at);
     bool starts_in_future = wire_time_cmp(subject->firing->alert->starts_at, why->listing.now) > 0;
     append_time(text, starts_in_future ? "although its start time is in the future, at " : "since ",
-                wire_time_to_ms(subject->firing->alert->starts_at));
+                starts_at);
     append_time(text, ", last received at ", wire_time_to_ms(subject->firing->updated_at));
+    if (!starts_in_future && subject->record && was_notified_before(subject, starts_at))
+        append_time(text, "; this continues the incident that began at ",
+                    subject->record->began_at);
     write_step(out, "firing", PASSES, text);
     if (subject->firing->stale) {
         if (subject->firing->no_data_since) {
