@@ -157,6 +157,8 @@ def mutable_lines(directories):
 
 
 def compiles(mutant, commands):
+    """Returns whether the mutated file compiles without warnings under its usual compiler
+    command."""
     words = shlex.split(commands[str(COPY / mutant.path)])
     command = [*words[: words.index("-o")], "-Werror", "-fsyntax-only", "-xc", "-"]
     return (
@@ -220,6 +222,9 @@ def with_mutants(source, mutants):
     code = tidy.strip(source)
 
     def expand(body):
+        """Rewrites a function body as an if-else chain of its mutated copies and then the original,
+        which reports the mutants that it reaches. Markers are inserted from the end to keep offsets
+        valid."""
         inside = [mutant for mutant in mutants if body.start() < mutant.start < body.end()]
         original, alternatives = body[0], ""
         for mutant in sorted(inside, key=lambda mutant: -block_start(code, mutant.start)):
@@ -308,6 +313,8 @@ def execute(argv, env, cpu_seconds=3600):
 
 
 def run_without_mutant(description):
+    """Runs a CTest entry on the unmutated code, and records its CPU time and the mutants it
+    reaches."""
     name, command = description["name"], description["command"]
     with tempfile.TemporaryDirectory() as reached:
         passed, seconds = execute(command, dict(ENVIRONMENT, TOCSIN_MUTANTS_REACHED=reached))

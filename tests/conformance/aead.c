@@ -7,7 +7,8 @@
 
 enum { UNIT_HEAD_BYTES = 1 + AEAD_NONCE_BYTES };
 
-/* Checks one unit, which consists of the version, nonce, ciphertext and tag. */
+/* Checks that unit (version, nonce, ciphertext and tag) decrypts to plain, and that plain encrypts
+ * to the same bytes. aad is the additional authenticated data. */
 static void check_unit(const char *what, struct aead *a, struct str unit, struct str aad,
                        struct str plain)
 {
@@ -17,6 +18,8 @@ static void check_unit(const char *what, struct aead *a, struct str unit, struct
         return;
     }
     buf_str(&padded, plain);
+
+    /* Version 0 pads the plaintext to the AES block size, as in PKCS #7. */
     if (unit.p[0] == 0) {
         char pad = (char)(16 - plain.n % 16);
         buf_fill(&padded, pad, (size_t)pad);
@@ -37,6 +40,8 @@ static void check_unit(const char *what, struct aead *a, struct str unit, struct
     buf_deinit(&sealed);
 }
 
+/* Checks the packet form and the stream form of one encrypted message. If the case has a cluster
+ * label, both start with a type byte, a length byte and the label. */
 static void run_case(const json_t *value, size_t number)
 {
     char what[48];
@@ -55,6 +60,8 @@ static void run_case(const json_t *value, size_t number)
     } else {
         snprintf(what, sizeof what, "%zu packet", number);
         check_unit(what, a, str_from(buf_view(&packet), label_head), label, buf_view(&plain));
+
+        /* A stream has a 5-byte header (type and length), which is authenticated too. */
         snprintf(what, sizeof what, "%zu stream", number);
         struct str framed = str_from(buf_view(&stream), label_head);
         buf_str(&aad, str_sub(framed, 0, 5));

@@ -9,6 +9,7 @@
 
 #define DIRECTORY "/directory/of/the/file"
 
+/* Loads the configuration in text and appends its printed form to out. */
 static bool dump(struct str text, struct buf *out, struct err *err)
 {
     struct config_options options = { .path = STR(DIRECTORY "/am.yml"), .fs = fs_posix() };
@@ -36,7 +37,7 @@ static bool read_case(const json_t *value, char path[512], struct buf *text)
     return cases_read(path, text);
 }
 
-static void first_difference(const char *path, struct str want, struct str got)
+static void report_first_differing_line(const char *path, struct str want, struct str got)
 {
     struct str a, b;
     bool more_a, more_b;
@@ -48,6 +49,7 @@ static void first_difference(const char *path, struct str want, struct str got)
     cases_fail(path, "`%.*s`, not `%.*s`", STR_ARG(b), STR_ARG(a));
 }
 
+/* Checks that the file of a case prints as it does in Alertmanager (the member "original"). */
 static void as_recorded(const json_t *value, size_t line, void *arg)
 {
     char path[512];
@@ -59,7 +61,7 @@ static void as_recorded(const json_t *value, size_t line, void *arg)
         if (!dump(buf_view(&text), &shown, &err))
             cases_fail(path, "%s", err.text);
         else if (!str_eq(buf_view(&shown), want))
-            first_difference(path, want, buf_view(&shown));
+            report_first_differing_line(path, want, buf_view(&shown));
         else
             cases_pass();
     }
@@ -67,6 +69,7 @@ static void as_recorded(const json_t *value, size_t line, void *arg)
     buf_deinit(&shown);
 }
 
+/* Loads an earlier output of dump() as a configuration, and prints it to again. */
 static bool dump_shown(struct str shown, struct buf *again, struct err *err)
 {
     struct buf text = { 0 };
@@ -82,6 +85,7 @@ static bool dump_shown(struct str shown, struct buf *again, struct err *err)
     return ok;
 }
 
+/* Checks that the printed form of a valid file can be loaded, and then prints identically. */
 static void shown_again(const json_t *value, size_t line, void *arg)
 {
     char path[512];
@@ -94,7 +98,7 @@ static void shown_again(const json_t *value, size_t line, void *arg)
         else if (!dump_shown(buf_view(&shown), &again, &err))
             cases_fail(path, "what is shown is refused: %s", err.text);
         else if (!str_eq(buf_view(&shown), buf_view(&again)))
-            first_difference(path, buf_view(&shown), buf_view(&again));
+            report_first_differing_line(path, buf_view(&shown), buf_view(&again));
         else
             cases_pass();
     }

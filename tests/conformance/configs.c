@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+/* The number of invalid files with an expected error phrase, and of errors that contained it. */
 static size_t gists, gists_carried;
 
 static bool load(struct str text, struct str path, struct err *err)
@@ -25,6 +26,8 @@ static bool load(struct str text, struct str path, struct err *err)
     return ok;
 }
 
+/* Loads the file of one case, which must succeed exactly if Alertmanager accepts it. An error must
+ * contain the phrase in the case's "error_gist". */
 static void run(const json_t *value, size_t line, void *arg)
 {
     (void)line;

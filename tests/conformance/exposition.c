@@ -91,6 +91,7 @@ static bool add_sample(struct expfmt_parser *parser, struct arena *arena, struct
     return true;
 }
 
+/* Collects the samples and metadata of a scrape response. native enables native histograms. */
 static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struct arena *arena,
                   struct parsed *out, struct err *err)
 {
@@ -98,7 +99,7 @@ static bool parse(enum expfmt_syntax syntax, bool native, struct str body, struc
     enum expfmt_entry entry = EXPFMT_COMMENT;
     bool ok = true;
     expfmt_parser_init(&parser, syntax, body);
-    expfmt_parser_native(&parser, native, false);
+    expfmt_parser_native(&parser, native, /*keep_classic=*/false);
     while (ok && (ok = expfmt_next(&parser, &entry, err)) && entry != EXPFMT_END) {
         switch (entry) {
         case EXPFMT_SERIES:
@@ -257,6 +258,7 @@ static bool has_label_conflict(const json_t *test_case)
     return false;
 }
 
+/* Parses the scrape response of one case, and compares the result with that of Prometheus. */
 static void run_case(const json_t *test_case, size_t line, void *arg)
 {
     (void)line, (void)arg;

@@ -19,6 +19,8 @@ static struct labels read_labels(const json_t *object, struct label v[LABELS_MAX
     return labels_normalize(v, n);
 }
 
+/* Normalizes the posted labels of a case. The remaining labels, their fingerprint and their
+ * notification log hash must be those that Alertmanager produced. */
 static void run_case(const json_t *value, size_t line, void *arg)
 {
     (void)arg;

@@ -18,8 +18,10 @@
 
 static char why[256]; /* The failure of the current case, or empty. */
 
-static bool wrong(const char *fmt, ...) PRINTF_LIKE(1, 2);
-static bool wrong(const char *fmt, ...)
+/* Records why the current case fails, unless it has failed already. Always returns false, so that a
+ * check can be written as `condition || fail_case(...)`. */
+static bool fail_case(const char *fmt, ...) PRINTF_LIKE(1, 2);
+static bool fail_case(const char *fmt, ...)
 {
     if (why[0] == '\0') {
         va_list ap;
@@ -30,7 +32,7 @@ static bool wrong(const char *fmt, ...)
     return false;
 }
 
-static void outcome(const char *what)
+static void finish_case(const char *what)
 {
     if (why[0] == '\0')
         cases_pass();
@@ -47,54 +49,58 @@ static bool same_str(const json_t *fields, const char *key, struct str got)
     struct str want =
         json_is_string(v) ? str_of(json_string_value(v), json_string_length(v)) : STR_EMPTY;
     return str_eq(got, want) ||
-           wrong("%s is \"%.*s\", should be \"%.*s\"", key, STR_ARG(got), STR_ARG(want));
+           fail_case("%s is \"%.*s\", should be \"%.*s\"", key, STR_ARG(got), STR_ARG(want));
 }
 
 static bool same_int(const json_t *fields, const char *key, int64_t got)
 {
     int64_t want = cases_get_int(fields, key, 0);
-    return got == want || wrong("%s is %lld, should be %lld", key, (long long)got, (long long)want);
+    return got == want ||
+           fail_case("%s is %lld, should be %lld", key, (long long)got, (long long)want);
 }
 
 /* Compares a binary field, which is recorded as hexadecimal text, or as null for msgpack's nil. */
 static bool same_bin(const json_t *fields, const char *key, struct str got, bool nil)
 {
     struct buf want = { 0 };
-    bool ok = json_is_null(json_object_get(fields, key)) == nil || wrong("%s: nil or not", key);
+    bool ok = json_is_null(json_object_get(fields, key)) == nil || fail_case("%s: nil or not", key);
     if (ok && !nil)
         ok = (cases_unhex(cases_get_str(fields, key), &want) && str_eq(got, buf_view(&want))) ||
-             wrong("%s differs", key);
+             fail_case("%s differs", key);
     buf_deinit(&want);
     return ok;
 }
 
+/* Compares the raw IP address got with the text in fields[key]. Both get the arbitrary port 1,
+ * because the formatter takes an address with a port. */
 static bool same_ip(const json_t *fields, const char *key, struct str got)
 {
     struct gossip_addr a;
     char text[GOSSIP_ADDR_TEXT_MAX], want[GOSSIP_ADDR_TEXT_MAX];
     struct str dotted = cases_get_str(fields, key);
     if (dotted.p == NULL)
-        return got.n == 0 || wrong("%s is there", key);
+        return got.n == 0 || fail_case("%s is there", key);
     if (!msg_addr(got, 1, 1, &a))
-        return wrong("%s is no address", key);
+        return fail_case("%s is no address", key);
     snprintf(want, sizeof want, "%.*s:1", STR_ARG(dotted));
-    return str_eq(gossip_addr_text(a, text), str_c(want)) || wrong("%s is %s", key, text);
+    return str_eq(gossip_addr_text(a, text), str_c(want)) || fail_case("%s is %s", key, text);
 }
 
+/* Compares the protocol version bytes of a member, which memberlist calls Vsn. */
 static bool same_vsn(const json_t *fields, struct str got)
 {
     const json_t *want = json_object_get(fields, "Vsn");
     if (json_array_size(want) != got.n)
-        return wrong("Vsn has %zu bytes", got.n);
+        return fail_case("Vsn has %zu bytes", got.n);
     for (size_t i = 0; i < got.n; i++)
         if (json_integer_value(json_array_get(want, i)) != (uint8_t)got.p[i])
-            return wrong("Vsn differs");
+            return fail_case("Vsn differs");
     return true;
 }
 
 static bool same_bytes(const char *what, const struct buf *got, struct str want)
 {
-    return str_eq(buf_view(got), want) || wrong("%s encodes to %zu other bytes", what, got->n);
+    return str_eq(buf_view(got), want) || fail_case("%s encodes to %zu other bytes", what, got->n);
 }
 
 /* ---- Messages ---- */
@@ -111,6 +117,7 @@ static bool check_node(const json_t *want, const struct msg_node *node)
            same_int(want, "State", node->state) && same_vsn(want, node->vsn);
 }
 
+/* Compares the key and the data length of each part of a full state with the array want. */
 static bool check_parts(const json_t *want, struct str state)
 {
     struct str key, data;
@@ -122,10 +129,12 @@ static bool check_parts(const json_t *want, struct str state)
             return false;
     }
     if (bad)
-        return wrong("the full state does not decode");
-    return i == json_array_size(want) || wrong("%zu parts", i);
+        return fail_case("the full state does not decode");
+    return i == json_array_size(want) || fail_case("%zu parts", i);
 }
 
+/* Compares a push/pull message with its recorded decoding, want. The message consists of a type
+ * byte, a header, the members and the user state. */
 static bool check_push_pull(struct str unit, const json_t *want)
 {
     struct msg_push_pull header;
@@ -133,13 +142,13 @@ static bool check_push_pull(struct str unit, const json_t *want)
     const json_t *fields = json_object_get(want, "header"), *nodes = json_object_get(want, "nodes");
     size_t at = 1, used;
     if (msg_push_pull_decode(str_from(unit, 1), &header, &used) != MSG_OK)
-        return wrong("push/pull header");
+        return fail_case("push/pull header");
 
     at += used;
     msg_push_pull_encode(&again, &header);
     bool ok = same_int(fields, "Nodes", header.nodes) &&
               same_int(fields, "UserStateLen", header.user_state_bytes) &&
-              (header.join == cases_get_bool(fields, "Join", false) || wrong("Join"));
+              (header.join == cases_get_bool(fields, "Join", false) || fail_case("Join"));
     for (size_t i = 0; ok && i < (size_t)header.nodes; i++) {
         struct msg_node node;
         ok = msg_node_decode(str_from(unit, at), &node, &used) == MSG_OK &&
@@ -151,7 +160,7 @@ static bool check_push_pull(struct str unit, const json_t *want)
 
     ok = ok &&
          ((int64_t)(unit.n - at) == header.user_state_bytes ||
-          wrong("%zu bytes of state", unit.n - at)) &&
+          fail_case("%zu bytes of state", unit.n - at)) &&
          check_parts(json_object_get(want, "user_state"), str_from(unit, at)) &&
          (!reencode || same_bytes("push/pull", &again, str_sub(unit, 0, at)));
     buf_deinit(&again);
@@ -163,7 +172,7 @@ static bool check_user_part(struct str payload, const json_t *part)
     struct str key, data;
     struct buf again = { 0 };
     if (!gossip_part_decode(payload, &key, &data))
-        return wrong("Part does not decode");
+        return fail_case("Part does not decode");
     gossip_part_encode(&again, key, data);
     bool ok = same_str(part, "key", key) && same_int(part, "data_len", (int64_t)data.n) &&
               same_bytes("Part", &again, payload);
@@ -171,6 +180,8 @@ static bool check_user_part(struct str payload, const json_t *part)
     return ok;
 }
 
+/* Decodes one message, whose first byte is its type, and compares its fields with the recorded
+ * decoding, want. If reencode is set, encoding the fields must reproduce the bytes. */
 static bool check_message(uint8_t type, struct str unit, const json_t *want)
 {
     static const char *const names[] = { "ping",   "indirectPing", "ackResp",  "suspect",
@@ -183,7 +194,7 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     bool ok;
 
     if (type >= ARRAY_LEN(names) || !str_eq(cases_get_str(want, "type"), str_c(names[type])))
-        return wrong("type is %d", type);
+        return fail_case("type is %d", type);
     switch ((enum message_type)type) {
     case MSG_PING: {
         struct msg_ping m;
@@ -257,10 +268,10 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
     case MSG_HAS_CRC:
     case MSG_LABEL:
     default:
-        return wrong("a layer where a message should be");
+        return fail_case("a layer where a message should be");
     }
     if (!ok)
-        (void)wrong("%s does not decode as it should", names[type]);
+        (void)fail_case("%s does not decode as it should", names[type]);
     else if (reencode)
         ok = same_bytes(names[type], &again, unit);
     buf_deinit(&again);
@@ -269,6 +280,8 @@ static bool check_message(uint8_t type, struct str unit, const json_t *want)
 
 static bool check_unit(struct str unit, const json_t *want);
 
+/* Decompresses a message and checks its content against want. If reencode is set, compressing the
+ * content must reproduce the bytes. */
 static bool check_compress(struct str unit, const json_t *want)
 {
     struct buf plain = { 0 }, packed_again = { 0 }, again = { 0 };
@@ -278,8 +291,8 @@ static bool check_compress(struct str unit, const json_t *want)
     size_t used;
 
     if (msg_compress_decode(str_from(unit, 1), &algo, &packed, &used) != MSG_OK || algo != 0)
-        return wrong("compress does not decode");
-    bool ok = lzw_decode(packed, GOSSIP_STREAM_BYTES_MAX, &plain, &err) || wrong("LZW");
+        return fail_case("compress does not decode");
+    bool ok = lzw_decode(packed, GOSSIP_STREAM_BYTES_MAX, &plain, &err) || fail_case("LZW");
     ok = ok && same_int(want, "buf_len", (int64_t)packed.n) &&
          same_int(want, "plain_len", (int64_t)plain.n);
     if (ok) {
@@ -294,12 +307,14 @@ static bool check_compress(struct str unit, const json_t *want)
     return ok;
 }
 
+/* Checks each part of a compound message. The parts follow a type byte, a count byte and a 16-bit
+ * length for each part. */
 static bool check_compound(struct str unit, const json_t *want)
 {
     const json_t *parts = json_object_get(want, "parts"),
                  *lengths = json_object_get(want, "lengths");
     size_t n = (uint8_t)unit.p[1], at = 2 + 2 * n;
-    bool ok = n == json_array_size(parts) || wrong("%zu parts", n);
+    bool ok = n == json_array_size(parts) || fail_case("%zu parts", n);
     for (size_t i = 0; ok && i < n; i++) {
         size_t len = (size_t)json_integer_value(json_array_get(lengths, i));
         ok = check_unit(str_sub(unit, at, len), json_array_get(parts, i));
@@ -312,7 +327,7 @@ static bool check_unit(struct str unit, const json_t *want)
 {
     uint8_t type = unit.n > 0 ? (uint8_t)unit.p[0] : 255;
     if (unit.n == 0)
-        return wrong("empty unit");
+        return fail_case("empty unit");
     if (type == MSG_COMPRESS)
         return check_compress(unit, want);
     if (type == MSG_COMPOUND)
@@ -331,6 +346,7 @@ static void collect(void *arg, uint8_t type, struct str body)
     packet_parts_add(parts, type, body);
 }
 
+/* Counts the messages of a recorded decoding, without the layers that wrap them. */
 static size_t count_leaves(const json_t *want)
 {
     const json_t *parts = json_object_get(want, "parts"), *inner = json_object_get(want, "inner");
@@ -361,6 +377,7 @@ static bool is_sound(const json_t *want)
     return inner == NULL || is_sound(inner);
 }
 
+/* Checks that a corrupt packet is detected when it is opened, split into messages or decoded. */
 static void check_corrupted(struct str packet)
 {
     struct str plain;
@@ -376,7 +393,7 @@ static void check_corrupted(struct str packet)
                 type > MSG_ERR ||
                 (type == MSG_PING && !msg_ping_decode(str_from(buf_view(&parts.bytes), 1), &ping));
         }
-        (void)(walk.bad || wrong("damage is not seen"));
+        (void)(walk.bad || fail_case("damage is not seen"));
     }
     packet_parts_deinit(&parts);
 }
@@ -390,7 +407,7 @@ static bool check_packet(struct str packet, const json_t *want)
     if (crc)
         inner = json_object_get(want, "inner");
     if (packet_open(&plain_seal, &scratch, packet, &plain) != UNSEAL_OK)
-        return wrong("does not open");
+        return fail_case("does not open");
     if (!check_unit(plain, inner))
         return false;
 
@@ -398,7 +415,7 @@ static bool check_packet(struct str packet, const json_t *want)
     struct packet_walk walk = { .scratch = &scratch, .visit = collect, .arg = &parts };
     packet_walk(&walk, plain);
     bool ok =
-        (!walk.bad && parts.count == count_leaves(inner)) || wrong("%zu messages", parts.count);
+        (!walk.bad && parts.count == count_leaves(inner)) || fail_case("%zu messages", parts.count);
     if (ok && reencode) {
         struct buf joined = { 0 }, again = { 0 };
         packet_seal(&plain_seal, &scratch, &again, packet_parts_join(&parts, &joined), crc);
@@ -410,6 +427,7 @@ static bool check_packet(struct str packet, const json_t *want)
     return ok;
 }
 
+/* Checks each packet file that the index lists against its recorded decoding. */
 static void run_packets(void)
 {
     json_t *index = cases_json("gossip/packets/index.json");
@@ -424,8 +442,8 @@ static void run_packets(void)
             if (str_eq(buf_view(&file), buf_view(&hex)))
                 (void)check_packet(buf_view(&file), json_object_get(e, "decoded"));
             else
-                (void)wrong("file and hex differ");
-            outcome(path);
+                (void)fail_case("file and hex differ");
+            finish_case(path);
         }
         buf_deinit(&file);
         buf_deinit(&hex);
@@ -442,8 +460,8 @@ static void run_udp(const json_t *value, size_t line, void *arg)
     if (cases_unhex(cases_get_str(value, "hex"), &packet))
         (void)check_packet(buf_view(&packet), json_object_get(value, "decoded"));
     else
-        (void)wrong("bad hex");
-    outcome(what);
+        (void)fail_case("bad hex");
+    finish_case(what);
     buf_deinit(&packet);
 }
 
@@ -457,7 +475,7 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
     char what[64];
     snprintf(what, sizeof what, "peer-packets:%zu", line);
     if (!cases_unhex(cases_get_str(value, "hex"), &packet)) {
-        (void)wrong("bad hex");
+        (void)fail_case("bad hex");
     } else {
         struct str plain;
         struct packet_parts parts = { 0 };
@@ -467,7 +485,7 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
         if (opened == UNSEAL_OK)
             packet_walk(&walk, plain);
         if (from_upstream && (opened != UNSEAL_OK || walk.bad || parts.count == 0))
-            (void)wrong("Alertmanager's own packet does not decode");
+            (void)fail_case("Alertmanager's own packet does not decode");
         if (from_upstream && parts.count > 0) {
             struct buf joined = { 0 }, again = { 0 };
             packet_seal(&plain_seal, &scratch, &again, packet_parts_join(&parts, &joined),
@@ -478,13 +496,14 @@ static void run_peer_packet(const json_t *value, size_t line, void *arg)
         }
         packet_parts_deinit(&parts);
     }
-    outcome(what);
+    finish_case(what);
     buf_deinit(&packet);
 }
 
 /* ---- Streams ---- */
 
-/* Reads the stream in fragments of `step` bytes. */
+/* Initializes reader and feeds it the bytes in fragments of `step` bytes. accepted is true for the
+ * side that accepted the connection, which reads the request. */
 static enum stream_result read_stream(struct stream_reader *reader, const struct seal *seal,
                                       struct str bytes, size_t step, bool accepted)
 {
@@ -498,6 +517,8 @@ static enum stream_result read_stream(struct stream_reader *reader, const struct
     return result;
 }
 
+/* Checks that a stream decodes to want, both in one piece and in fragments of several sizes. Large
+ * streams skip the small sizes. */
 static bool check_stream(struct str bytes, const json_t *want, bool accepted)
 {
     static const size_t steps[] = { SIZE_MAX / 2, 1, 7, 1000 };
@@ -510,7 +531,7 @@ static bool check_stream(struct str bytes, const json_t *want, bool accepted)
         const json_t *inner =
             json_object_get(want, "inner") ? json_object_get(want, "inner") : want;
         ok = (result == STREAM_DONE && check_unit(reader.body, inner)) ||
-             wrong("not read in steps of %zu", steps[i]);
+             fail_case("not read in steps of %zu", steps[i]);
         if (ok && i == 0 && reader.unwrapped) {
             struct buf again = { 0 };
             packet_seal_stream(&plain_seal, &scratch, &again, reader.body, accepted);
@@ -528,10 +549,10 @@ static void check_direction(const char *what, const char *side, struct str bytes
     char name[160];
     snprintf(name, sizeof name, "%s %s", what, side);
     if (str_eq(cases_get_str(want, "type"), STR("empty")))
-        (void)(bytes.n == 0 || wrong("should be empty"));
+        (void)(bytes.n == 0 || fail_case("should be empty"));
     else
         (void)check_stream(bytes, want, accepted);
-    outcome(name);
+    finish_case(name);
 }
 
 static void run_tcp(const json_t *value, size_t line, void *arg)
@@ -544,9 +565,9 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
         cases_fail(what, "bad hex");
     } else {
         check_direction(what, "request", buf_view(&request), json_object_get(value, "request"),
-                        true);
+                        /*accepted=*/true);
         check_direction(what, "response", buf_view(&response), json_object_get(value, "response"),
-                        false);
+                        /*accepted=*/false);
     }
     buf_deinit(&request);
     buf_deinit(&response);
@@ -557,19 +578,22 @@ static void run_tcp(const json_t *value, size_t line, void *arg)
 static void check_rejection(const char *what, struct str request, const json_t *response)
 {
     struct stream_reader reader;
-    enum stream_result result = read_stream(&reader, &plain_seal, request, SIZE_MAX / 2, true);
+    enum stream_result result =
+        read_stream(&reader, &plain_seal, request, /*step=*/SIZE_MAX / 2, /*accepted=*/true);
     const json_t *err = json_object_get(json_object_get(response, "inner"), "fields");
     struct str text = cases_get_str(err, "Error");
     if (text.p != NULL)
         (void)((result == STREAM_OUTER && str_eq(str_c(reader.why), text)) ||
-               wrong("err is not \"%.*s\"", STR_ARG(text)));
+               fail_case("err is not \"%.*s\"", STR_ARG(text)));
     else
         (void)(result == STREAM_BAD || result == STREAM_MORE || result == STREAM_LABEL ||
-               wrong("is taken"));
-    outcome(what);
+               fail_case("is taken"));
+    finish_case(what);
     stream_reader_deinit(&reader);
 }
 
+/* Checks the request and the response of each recorded TCP exchange. A request in "request_hex"
+ * came from a test peer, so it may be malformed and need not encode to the same bytes. */
 static void run_streams(void)
 {
     json_t *index = cases_json("gossip/streams/index.json");
@@ -595,9 +619,9 @@ static void run_streams(void)
             if (json_object_get(want, "undecodable"))
                 check_rejection(name, buf_view(&request), reply);
             else
-                check_direction(name, "request", buf_view(&request), want, true);
+                check_direction(name, "request", buf_view(&request), want, /*accepted=*/true);
             reencode = true;
-            check_direction(name, "response", buf_view(&response), reply, false);
+            check_direction(name, "response", buf_view(&response), reply, /*accepted=*/false);
         }
         buf_deinit(&request);
         buf_deinit(&response);
@@ -605,6 +629,8 @@ static void run_streams(void)
     json_decref(index);
 }
 
+/* Reads a large push/pull response in pieces of one TCP segment. It must give the recorded plain
+ * bytes, and those must encode to the same response. */
 static void run_large_state(void)
 {
     static const char dir[] = "gossip/refute-and-large-state/";
@@ -616,13 +642,13 @@ static void run_large_state(void)
     if (ok && cases_read(path, &plain)) {
         struct stream_reader reader;
         struct buf again = { 0 };
-        enum stream_result result =
-            read_stream(&reader, &plain_seal, buf_view(&response), 1460, false);
+        enum stream_result result = read_stream(&reader, &plain_seal, buf_view(&response),
+                                                /*step=*/1460, /*accepted=*/false);
         (void)((result == STREAM_DONE && str_eq(reader.body, buf_view(&plain))) ||
-               wrong("plain bytes differ"));
-        packet_seal_stream(&plain_seal, &scratch, &again, buf_view(&plain), false);
+               fail_case("plain bytes differ"));
+        packet_seal_stream(&plain_seal, &scratch, &again, buf_view(&plain), /*opening=*/false);
         (void)same_bytes("large push/pull", &again, buf_view(&response));
-        outcome("pushpull-large");
+        finish_case("pushpull-large");
         buf_deinit(&again);
         stream_reader_deinit(&reader);
     }
@@ -639,16 +665,16 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
     snprintf(what, sizeof what, "lzw:%zu", line);
     if (!cases_unhex(cases_get_str(value, "plain_hex"), &plain) ||
         !cases_unhex(cases_get_str(value, "lzw_hex"), &packed)) {
-        (void)wrong("bad hex");
+        (void)fail_case("bad hex");
     } else {
         (void)((lzw_decode(buf_view(&packed), GOSSIP_STREAM_BYTES_MAX, &got, &err) &&
                 str_eq(buf_view(&got), buf_view(&plain))) ||
-               wrong("decodes to something else"));
+               fail_case("decodes to something else"));
         buf_reset(&got);
         lzw_encode(buf_view(&plain), &got);
         (void)same_bytes("LZW", &got, buf_view(&packed));
     }
-    outcome(what);
+    finish_case(what);
     buf_deinit(&plain);
     buf_deinit(&packed);
     buf_deinit(&got);
@@ -656,6 +682,8 @@ static void run_lzw(const json_t *value, size_t line, void *arg)
 
 /* ---- TLS frames ---- */
 
+/* Checks one recorded frame of the TLS transport. Every prefix must be reported as incomplete. The
+ * whole frame must decode to the recorded fields and encode to the same bytes. */
 static void run_frame(const json_t *value, size_t line, void *arg)
 {
     (void)arg;
@@ -669,15 +697,15 @@ static void run_frame(const json_t *value, size_t line, void *arg)
     bool packet = str_eq(cases_get_str(value, "kind"), STR("PACKET"));
     if (!cases_unhex(cases_get_str(value, "hex"), &frame) ||
         !cases_unhex(cases_get_str(value, "msg_hex"), &msg)) {
-        (void)wrong("bad hex");
+        (void)fail_case("bad hex");
     } else {
         for (size_t n = 0; n < frame.n; n++)
             if (tls_frame_read(str_of(frame.p, n), &f, &used, &reason) != TLS_FRAME_MORE)
-                (void)wrong("a part of %zu bytes is taken for a frame", n);
+                (void)fail_case("a part of %zu bytes is taken for a frame", n);
         enum tls_frame_result result = tls_frame_read(buf_view(&frame), &f, &used, &reason);
         (void)((result == (packet ? TLS_FRAME_PACKET : TLS_FRAME_STREAM) && used == frame.n) ||
-               wrong("%s", reason));
-        (void)(str_eq(f.msg, buf_view(&msg)) || wrong("msg differs"));
+               fail_case("%s", reason));
+        (void)(str_eq(f.msg, buf_view(&msg)) || fail_case("msg differs"));
         (void)same_str(value, "from_addr", f.from);
         if (packet && f.msg.n > 0)
             tls_frame_write_packet(&again, f.from, f.msg);
@@ -685,6 +713,8 @@ static void run_frame(const json_t *value, size_t line, void *arg)
             tls_frame_write_stream(&again);
         if (again.n > 0)
             (void)same_bytes("frame", &again, buf_view(&frame));
+
+        /* Check the gossip packet inside the frame. */
         if (packet && json_object_get(value, "msg") && !is_sound(json_object_get(value, "msg"))) {
             check_corrupted(f.msg);
         } else if (packet && json_object_get(value, "msg")) {
@@ -694,7 +724,7 @@ static void run_frame(const json_t *value, size_t line, void *arg)
             reencode = true;
         }
     }
-    outcome(what);
+    finish_case(what);
     buf_deinit(&frame);
     buf_deinit(&msg);
     buf_deinit(&again);
@@ -709,6 +739,8 @@ static void fixed_nonce(void *arg, uint8_t nonce[12])
     memcpy(nonce, nonce_now, sizeof nonce_now);
 }
 
+/* Checks one encryption case, e. packet and stream are the two encrypted forms of plain. The
+ * keyring `ring` has the correct key first, `second` has it last, and `alien` lacks it. */
 static void check_crypt(const json_t *e, struct str key, unsigned version, struct str plain,
                         struct str packet, struct str stream)
 {
@@ -729,40 +761,40 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     size_t header = label.n ? 2 + label.n : 0;
     packet_encrypt(&unit, ring, nonce_now, plain, label);
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) ||
-           wrong("packet seals to other bytes"));
+           fail_case("packet seals to other bytes"));
     buf_append(&aad, stream.p + header, 5);
     buf_str(&aad, label);
     buf_reset(&unit);
     packet_encrypt(&unit, ring, nonce_now, plain, buf_view(&aad));
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) ||
-           wrong("stream seals to other bytes"));
+           fail_case("stream seals to other bytes"));
 
     /* Decryption must succeed with the correct key at any position in the keyring, and fail with a
      * wrong key or label. */
     (void)((packet_open(&seal, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
-           wrong("packet does not open"));
+           fail_case("packet does not open"));
     seal.keyring = second;
     (void)((packet_open(&seal, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) ||
-           wrong("packet does not open with the second key"));
+           fail_case("packet does not open with the second key"));
     seal.keyring = alien;
     (void)(packet_open(&seal, &scratch, packet, &got) == UNSEAL_CRYPT ||
-           wrong("packet opens with an alien key"));
+           fail_case("packet opens with an alien key"));
     seal.keyring = ring;
     (void)(packet_open(&seal, &scratch, plain, &got) != UNSEAL_OK ||
-           wrong("a plain packet is taken"));
+           fail_case("a plain packet is taken"));
     seal.label = STR("other");
     (void)(packet_open(&seal, &scratch, packet, &got) == UNSEAL_LABEL ||
-           wrong("packet opens under another label"));
+           fail_case("packet opens under another label"));
     seal.label = label;
 
     struct stream_reader reader;
-    enum stream_result result = read_stream(&reader, &seal, stream, 5, true);
-    (void)((result == STREAM_DONE || reader.crypt_done) || wrong("stream does not open"));
-    (void)(str_eq(buf_view(&reader.raw), plain) || wrong("stream opens to other bytes"));
+    enum stream_result result = read_stream(&reader, &seal, stream, /*step=*/5, /*accepted=*/true);
+    (void)((result == STREAM_DONE || reader.crypt_done) || fail_case("stream does not open"));
+    (void)(str_eq(buf_view(&reader.raw), plain) || fail_case("stream opens to other bytes"));
     stream_reader_deinit(&reader);
     seal.keyring = alien;
-    (void)(read_stream(&reader, &seal, stream, 500, true) == STREAM_OUTER ||
-           wrong("stream opens with an alien key"));
+    (void)(read_stream(&reader, &seal, stream, /*step=*/500, /*accepted=*/true) == STREAM_OUTER ||
+           fail_case("stream opens with an alien key"));
     stream_reader_deinit(&reader);
 
     /* Corruption must be detected in every byte except the version, which is not authenticated. */
@@ -774,7 +806,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
         buf_str(&out, packet);
         out.p[i] = (char)(out.p[i] ^ 1);
         (void)(packet_open(&seal, &scratch, buf_view(&out), &got) != UNSEAL_OK ||
-               wrong("damage at %zu is not seen", i));
+               fail_case("damage at %zu is not seen", i));
     }
 
     buf_deinit(&unit);
@@ -803,9 +835,9 @@ static void run_encryption(void)
             check_crypt(e, buf_view(&key), (unsigned)cases_get_int(e, "version", 1),
                         buf_view(&plain), buf_view(&packet), buf_view(&stream));
         } else {
-            (void)wrong("bad hex");
+            (void)fail_case("bad hex");
         }
-        outcome(what);
+        finish_case(what);
         buf_deinit(&key);
         buf_deinit(&nonce);
         buf_deinit(&plain);

@@ -27,6 +27,8 @@ static struct labels read_labels(struct alert_fixture *fixture, const json_t *ob
     return labels_normalize(v, n);
 }
 
+/* Posts a recorded alert. It ends now if it is resolved, in 10 minutes if it is marked "later", and
+ * otherwise in 5 minutes. */
 static void post(struct alert_fixture *fixture, const json_t *alert)
 {
     struct str ends = cases_get_str(alert, "ends");
@@ -74,6 +76,7 @@ static void add_silence(struct alert_fixture *fixture, const json_t *silence)
     silence_changes_deinit(&changes);
 }
 
+/* Compares an alert's state, its inhibiting alert and whether it is silenced with want. */
 static bool check_row(struct str id, const struct dispatch_alert_row *row, const json_t *want)
 {
     bool suppressed = str_eq(cases_get_str(want, "state"), STR("suppressed"));
@@ -92,6 +95,8 @@ static bool check_row(struct str id, const struct dispatch_alert_row *row, const
     return ok;
 }
 
+/* Loads the inhibition rules of a case, posts its alerts and its optional silence, and compares the
+ * state of each alert with the one that Alertmanager reported. */
 static void run_case(const json_t *value, size_t line, void *arg)
 {
     (void)line;
@@ -102,7 +107,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
         return;
 
     struct alert_fixture fixture;
-    alert_fixture_init(&fixture, 1);
+    alert_fixture_init(&fixture, /*seed=*/1);
     char *config = make_config(json_object_get(value, "inhibit_rules"));
     alert_fixture_configure(&fixture, config);
     size_t i;
@@ -112,7 +117,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
         add_silence(&fixture, json_object_get(value, "silence"));
     alert_fixture_run(&fixture, 10);
     struct dispatch_view *view =
-        dispatch_view(fixture.dispatcher, alert_fixture_wall(&fixture), false);
+        dispatch_view(fixture.dispatcher, alert_fixture_wall(&fixture), /*groups=*/false);
     bool ok = true;
     json_array_foreach (expected, i, item) {
         struct labels ls = read_labels(&fixture, json_object_get(item, "labels"));

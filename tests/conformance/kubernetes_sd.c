@@ -50,6 +50,8 @@ static bool same_group(const struct target_group *g, const json_t *want)
     return true;
 }
 
+/* Builds the target group for each group that a role is expected to have, and compares them. The
+ * part of a group's source after the first slash is the key of its API object. */
 static void check_role(const json_t *expected, const char *role, enum k8s_resource resource,
                        const struct k8s_stores *stores)
 {
@@ -82,6 +84,8 @@ int main(void)
     struct k8s_stores stores = { .attach = &attach };
     cases_begin("kubernetes_sd");
     json_t *all = cases_json("prometheus/kubernetes_sd.json");
+
+    /* Load all objects first, because a role can refer to objects of other kinds. */
     for (size_t i = 0; all && i < ARRAY_LEN(kinds); i++) {
         const json_t *list = json_object_get(json_object_get(all, "objects"), kinds[i].list);
         struct map *objects = &maps[kinds[i].resource];

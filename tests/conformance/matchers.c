@@ -41,6 +41,8 @@ struct mode {
     bool single;
 };
 
+/* Parses input in one mode. The error, or else the matchers, their printed form and the warning,
+ * must equal the recorded result, want. */
 static void check(const struct mode *mode, struct str input, const json_t *want)
 {
     struct arena arena;

@@ -103,6 +103,8 @@ static struct notification_alert read_alert(const json_t *posted, struct wire_ti
                                         .resolved = wire_time_cmp(spec.ends_at, now) <= 0 };
 }
 
+/* Builds the notification of the group HighCPU from the alerts that a phase posted. Phase 0 is the
+ * first notification, in phase 1 some alerts are resolved, and in phase 2 all are. */
 static struct notification *make_notification(const json_t *file, const json_t *phase,
                                               size_t phase_index, bool send_resolved,
                                               struct wire_time now)
@@ -190,6 +192,7 @@ static bool same_params(struct arena *arena, struct str got, struct str want)
     return true;
 }
 
+/* Compares the request's scheme, host, path and query parameters with the recorded request. */
 static bool same_url(struct fixture *f, const struct send_request *request, const json_t *want)
 {
     struct http_url url;
@@ -243,6 +246,7 @@ static bool same_headers(const struct send_request *request, const json_t *want,
     return true;
 }
 
+/* Compares a JSON body by value, an SNS form (Action=...) by parameter, and others by byte. */
 static bool same_body(struct fixture *f, const struct send_request *request, const json_t *want)
 {
     json_error_t error;
@@ -336,6 +340,7 @@ static bool has_line(const json_t *dialogue, struct str line)
     return false;
 }
 
+/* Renders an email, and compares its envelope and its text with the recorded SMTP session. */
 static void compare_mail(struct fixture *f, const char *case_name, const struct smtp_job *job,
                          const json_t *want)
 {
@@ -431,6 +436,8 @@ static void run_mail(struct fixture *f, const char *case_name, struct send_attem
         compare_mail(f, case_name, request.smtp, json_array_get(recorded, 0));
 }
 
+/* Notifies the alerts of one phase of a recording through the integration, and compares the
+ * resulting HTTP requests or email with the recorded ones. */
 static void run_phase(struct fixture *f, const json_t *file, const struct receiver_type *type,
                       const void *config, size_t phase_index)
 {
@@ -472,6 +479,7 @@ static void run_phase(struct fixture *f, const json_t *file, const struct receiv
     notification_release(notification);
 }
 
+/* Loads the receiver configuration of one recording and runs its phases in order. */
 static void run_file(const char *path, void *arg)
 {
     struct fixture *f = arg;

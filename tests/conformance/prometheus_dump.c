@@ -7,8 +7,7 @@
 
 #define DIRECTORY "/etc/prometheus"
 
-/* Removes the directory from the text. Apart from the directory, the dump has the configured values
- * where the recording has placeholders. */
+/* Replaces DIRECTORY with "<dir>", the placeholder in the recording. Returns a view of out. */
 static struct str without_directory(struct str text, struct buf *out)
 {
     while (text.n) {
@@ -22,6 +21,7 @@ static struct str without_directory(struct str text, struct buf *out)
     return buf_view(out);
 }
 
+/* Compares tocsin's dump, arg, with a recorded response. Other endpoints are skipped. */
 static void run(const json_t *value, size_t line, void *arg)
 {
     (void)line;

@@ -8,8 +8,10 @@
 
 #include <stdio.h>
 
+/* The number of rejected files with an expected error phrase, and of errors that contained it. */
 static size_t gists, gists_carried;
 
+/* Passes if tocsin's verdict on a file, ok, is that of Prometheus. message is tocsin's error. */
 static void check(const json_t *value, const char *path, bool ok, struct str message)
 {
     struct str summary = cases_get_str(value, "error_gist");

@@ -64,6 +64,8 @@ static struct labels read_labels(struct arena *a, const json_t *object)
     return labels_normalize(v, n);
 }
 
+/* Applies the rules to the case's "input" labels and compares the result with "expected", where
+ * null means that the label set is dropped. */
 static void check(struct arena *a, const json_t *value, const struct rules *rules)
 {
     struct str id = cases_get_str(value, "id");

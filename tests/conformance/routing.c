@@ -62,6 +62,8 @@ static bool parse_labels(struct arena *arena, const json_t *args, struct labels 
     return true;
 }
 
+/* Routes the labels of one case, and compares the matching routes and receivers with amtool's
+ * output. If amtool exited with an error, the labels must be rejected. */
 static void run_case(const json_t *value, size_t line, void *arg)
 {
     (void)arg;
@@ -122,6 +124,8 @@ static void run_show(const json_t *value, size_t line, void *arg)
     unload(&loaded);
 }
 
+/* Checks a case of --verify.receivers: the labels must reach the receivers in "verify" exactly if
+ * amtool exited with 0. */
 static void run_verify(const json_t *value, size_t line, void *arg)
 {
     (void)arg;

@@ -291,6 +291,7 @@ static struct str stored_samples(struct run *run, const json_t *rules, int64_t t
 
 /* ---- scenarios ---- */
 
+/* Compares the firing alerts and the samples that the rules wrote with those expected at t_ms. */
 static void check_at(struct run *run, const char *case_name, const json_t *rules,
                      const json_t *check, int64_t t_ms)
 {
@@ -351,6 +352,8 @@ static void run_scenario(const json_t *test_case, size_t line, void *arg)
 
 /* ---- templates ---- */
 
+/* Expands the template of a case by evaluating a rule once, and compares the text with the recorded
+ * one. arg holds the input series and external labels that all cases share. */
 static void run_template_case(const json_t *test_case, size_t line, void *arg)
 {
     (void)line;

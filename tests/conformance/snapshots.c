@@ -34,6 +34,7 @@ static bool same_list(const uint64_t *v, size_t n, const json_t *list)
     return true;
 }
 
+/* Looks up a recorded entry by its group and receiver, and compares its times and alerts. */
 static void check_entry(struct nflog *log, const json_t *value)
 {
     const json_t *entry = json_object_get(value, "entry"),
@@ -64,7 +65,7 @@ static void check_nflog(void)
 {
     struct buf file = { 0 }, again = { 0 };
     struct err err = { 0 };
-    struct nflog *log = nflog_new(120 * 3600 * 1000LL);
+    struct nflog *log = nflog_new(/*retention_ms=*/120 * 3600 * 1000LL);
     if (cases_read("alertmanager/snapshots/nflog.bin", &file)) {
         if (!nflog_load(log, buf_view(&file), &err))
             cases_fail("nflog.bin", "%.*s", STR_ARG(err_text(&err)));
@@ -121,7 +122,7 @@ static void check_silences(void)
     struct silence_options options = { .retention_ms = 120 * 3600 * 1000LL };
     struct silence_store *st = silence_store_new(&options);
     if (cases_read("alertmanager/snapshots/silences.bin", &file)) {
-        if (!silence_store_load(st, buf_view(&file), NULL, NULL, &err))
+        if (!silence_store_load(st, buf_view(&file), /*bad=*/NULL, /*arg=*/NULL, &err))
             cases_fail("silences.bin", "%.*s", STR_ARG(err_text(&err)));
         write_silences_file(st, &again);
         cases_check_str("silences.bin written again", buf_view(&again), buf_view(&file));

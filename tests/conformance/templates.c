@@ -56,6 +56,8 @@ static void check_page(const char *what, struct str got, struct str want)
     buf_deinit(&theirs);
 }
 
+/* Renders the template of a case with the data file that it names. Rendering must fail if it failed
+ * in Alertmanager, and must otherwise give the same output. */
 static void run_case(const json_t *value, size_t line, void *arg)
 {
     struct fixture *f = arg;

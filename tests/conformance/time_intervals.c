@@ -70,6 +70,8 @@ static bool read_field(const json_t *interval, struct field *f, struct err *err)
     return f->parse == NULL ? read_times(list, f, err) : read_texts(list, f, err);
 }
 
+/* Parses the interval of a case into iv, and sets *result to whether it contains the case's time.
+ * Returns false if the case cannot be parsed. */
 static bool contains(const json_t *value, struct time_interval *iv, bool *result, struct err *err)
 {
     struct field fields[] = {

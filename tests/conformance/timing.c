@@ -38,6 +38,7 @@ static size_t received_before(const struct alert_fixture *fixture, struct str re
     return n;
 }
 
+/* Responds to a notification with the HTTP status that the same call got in the recording. */
 static enum send_outcome respond(void *arg, struct alert_fixture_sent *sent, int64_t *delay_ms)
 {
     struct replay *replay = arg;
@@ -139,6 +140,8 @@ static bool same_content(const struct alert_fixture_sent *sent, const json_t *wa
     return ok;
 }
 
+/* Returns true if a call at at_s agrees with the recorded time, want. Retries and repeats are
+ * measured from the previous call instead. All times are in seconds. */
 static bool is_on_time(struct str case_name, size_t call_index, double at_s, double previous_s,
                        double want)
 {
@@ -150,6 +153,8 @@ static bool is_on_time(struct str case_name, size_t call_index, double at_s, dou
         return at_s - previous_s >= nominal * 0.5 - 0.01 &&
                at_s - previous_s <= nominal * 1.5 + 0.01;
     }
+
+    /* This case repeats after its repeat_interval of 4 s, or one group_interval of 2 s later. */
     if (str_eq(case_name, STR("basic")) && call_index > 0)
         return at_s - previous_s >= 4 - TOLERANCE_S && at_s - previous_s <= 6 + TOLERANCE_S;
     return fabs(at_s - want) <= TOLERANCE_S;
@@ -199,7 +204,7 @@ int main(void)
     if (!replay.doc)
         return cases_finish();
 
-    alert_fixture_init(&replay.fixture, 7);
+    alert_fixture_init(&replay.fixture, /*seed=*/7);
     replay.fixture.respond = respond;
     replay.fixture.respond_arg = &replay;
     configure(&replay);
@@ -207,6 +212,8 @@ int main(void)
                         *received = json_object_get(replay.doc, "received");
     size_t i;
     double now = 0, end = 0;
+
+    /* Post the alerts at their recorded times. */
     json_array_foreach (posted, i, item) {
         double at = json_number_value(json_object_get(item, "at"));
         if (at > now)
@@ -214,11 +221,15 @@ int main(void)
         now = at;
         post(&replay, item);
     }
+
+    /* Run until just after the last recorded notification. */
     json_array_foreach (received, i, item)
         if (json_number_value(json_object_get(item, "at")) > end)
             end = json_number_value(json_object_get(item, "at"));
     end += 0.5;
     alert_fixture_run(&replay.fixture, (int64_t)lround((end - now) * 1000));
+
+    /* Check each case once, although it may have several posts. */
     struct map seen = { 0 };
     json_array_foreach (posted, i, item) {
         struct str name = cases_get_str(item, "case");

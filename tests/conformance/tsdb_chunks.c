@@ -179,6 +179,7 @@ static bool same_float(const struct histogram_reader *reader, const struct histo
     return reader->t == want->t && float_histogram_eq(&got, want->fh);
 }
 
+/* Returns true if the chunk has the counter reset flag and the samples recorded in decoded. */
 static bool histograms_decode(struct arena *arena, struct str bytes, bool is_float,
                               const json_t *decoded)
 {
@@ -287,6 +288,8 @@ static bool histograms_cut(struct arena *arena, const json_t *test_case)
     return ok && finished == json_array_size(chunks);
 }
 
+/* Checks that each histogram chunk of a case decodes and encodes as recorded, and that appending
+ * the original samples starts new chunks where Prometheus did. */
 static void histogram_case(const char *name, const json_t *test_case)
 {
     struct arena arena;

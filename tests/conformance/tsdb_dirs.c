@@ -61,7 +61,7 @@ static struct tsdb *open_dir(int64_t out_of_order_ms, bool snapshot, struct err 
                                     .exemplars_max = 100000,
                                     .snapshot_on_shutdown = snapshot,
                                     .seed = 1 };
-    bool ok = tsdb_open(&options, 1, &db, err);
+    bool ok = tsdb_open(&options, /*now=*/1, &db, err);
     buf_deinit(&dir);
     return ok ? db : NULL;
 }
@@ -226,6 +226,7 @@ static void compare_series(const char *case_name, struct querier *querier, struc
     buf_deinit(&name);
 }
 
+/* Compares only the number of exemplars and of their series with the recorded response. */
 static void compare_exemplars(const char *case_name, struct querier *querier, const json_t *want)
 {
     struct matchers all = { 0 };
@@ -251,6 +252,8 @@ static void compare_exemplars(const char *case_name, struct querier *querier, co
                    expected, json_array_size(want));
 }
 
+/* Compares the database with the samples and exemplars that Prometheus returned for the time range
+ * in expect_file. */
 static void compare_responses(const char *case_name, struct tsdb *db, const char *expect_file)
 {
     struct buf text = { 0 };
@@ -323,6 +326,7 @@ static void run_fixture(const struct fixture *f)
 
 /* ---- corrupt WALs ---- */
 
+/* Counts the float samples other than staleness markers, and the series that have any. */
 static void count_series(struct tsdb *db, size_t *series_count, size_t *samples_count)
 {
     struct arena arena;

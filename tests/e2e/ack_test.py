@@ -70,6 +70,7 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
     acknowledge(server, "namespace=x")
     expect_no_repeats(sink, server)
 
+    # A later alert is not covered, although it has all labels of the acknowledged one.
     superset = {**NAMESPACE, "severity": "critical"}
     post_alerts(server.port, alert("A", superset))
     expect_repeats(sink)
@@ -77,6 +78,8 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
 
     post_alerts(server.port, alert("A", superset, ends=time.time()))
     expect_no_repeats(sink, server)
+
+    # The acknowledgement ends when the alert resolves, so the next firing is repeated.
     post_alerts(server.port, alert("A", NAMESPACE, ends=time.time()))
     wait_for(
         "the resolved notification", lambda: sink.bodies()[-1]["status"] == "resolved", deadline=30
@@ -88,7 +91,9 @@ def test_acknowledgement_covers_one_firing_of_the_selected_alerts():
 
 
 def test_acknowledgement_survives_only_a_repeated_end():
-    """The servers of the pair have the same URL, so only their addresses tell them apart."""
+    """Two Prometheus servers report one alert. An old resolution that is sent again keeps the
+    acknowledgement, and a new one ends it. The servers have the same URL, so only their addresses
+    tell them apart."""
     sink = Sink()
     server = Server(ACK_CONFIG % sink.url)
     started = time.time() - 60
@@ -109,6 +114,7 @@ def test_acknowledgement_survives_only_a_repeated_end():
         wait_for(status, lambda: [b["status"] for b in sink.bodies()[-1:]] == [status], deadline=30)
 
     def flap(ended):
+        """The first server resolves the alert at `ended`. The second then reports it firing."""
         post_from("127.0.0.2", ended)
         wait_for_status("resolved")
         post_from("127.0.0.3", started + 3600)
@@ -167,6 +173,7 @@ def test_acknowledgement_is_replicated_and_survives_a_crash():
         "acknowledgement for 1 alert by ann: rolling back, expires "
     )
 
+    # With both replicas killed, the acknowledgement can only come from the disk.
     second.kill()
     first.kill()
     first.restart()
@@ -195,6 +202,7 @@ def test_alertmanager_peer_still_notifies_acknowledged_alert():
 
 
 def test_tocsinctl_ack_splits_many_alerts_and_rejects_no_match():
+    """An acknowledgement holds at most 5000 alerts, so 5001 alerts need two."""
     server = Server("route: {receiver: none}\nreceivers: [{name: none}]\n")
     post_alerts(server.port, *[alert("Many", {"n": str(n)}) for n in range(5001)])
     assert len(acknowledge(server, "Many")) == 2

@@ -82,6 +82,8 @@ def cancel(server, query, user=ADMIN):
 
 
 def test_admin_cancels_queued_and_running_queries():
+    """The server runs one query at a time, so the second waits behind the slow first one. Their
+    clients get 503 for a cancellation in the queue and 499 for one during the evaluation."""
     server = start_server()
     first = send(server)
     wait_for_states(server, "running")
@@ -106,6 +108,7 @@ def test_admin_cancels_queued_and_running_queries():
 
 
 def test_rankings_include_requests_and_rules():
+    """Besides these requests, the server evaluates vector(7) in the rule group g."""
     server = start_server()
     large = "sum_over_time(vector(time())[1d:1s])"
     for expression in ("vector(1)", large, large):
@@ -119,6 +122,8 @@ def test_rankings_include_requests_and_rules():
     wait_for("one entry for each expression", lambda: ranked() == expected, deadline=DEADLINE)
     largest = queries(server)["byMemory"][0]
     assert largest["query"] == large
+
+    # The subquery holds an 8-byte value for each second of a day.
     assert largest["peakMemoryBytes"] >= 86_400 * 8
 
 

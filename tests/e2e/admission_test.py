@@ -89,6 +89,7 @@ class Target(Service):
         assert status == 200, text
 
     def check_alerting(self, *others):
+        """Posts a new paging alert together with `others`, and waits for its notification."""
         name = f"Page{next(page_numbers)}"
         self.post("send", "/api/v2/alerts", [alert(name, {"page": "1"}), *others])
         wait_for(
@@ -115,6 +116,8 @@ def peak_bytes(target):
 
 
 def costly_body(route):
+    """Returns a body that is expensive to process: a silence with a huge regular expression, or an
+    alert with 4096 annotations in reverse order."""
     if route.method not in ("POST", "PUT"):
         return b""
     if route.path.endswith("/silences"):
@@ -161,6 +164,8 @@ def test_alert_is_notified_during_costly_requests_to_each_route():
     ids=["queries", "responses", "labels", "bodies", "large-acks", "small-acks", "untrusted"],
 )
 def test_alert_is_notified_when_a_client_fills_the_ledger(role, method, path, body_bytes, missing):
+    """A client holds 200 requests open, with an unread response or `missing` bytes unsent, to use
+    up the memory for requests. Alerting must continue within the memory limit."""
     target = Target("128MiB")
     with contextlib.ExitStack() as connections:
         for _ in range(200):
@@ -171,6 +176,8 @@ def test_alert_is_notified_when_a_client_fills_the_ledger(role, method, path, bo
 
 
 def test_alert_is_notified_when_routes_read_what_many_requests_stored():
+    """Stores hundreds of large acknowledgements and silences. Each GET route must then respond to a
+    long search, while alerts are still acknowledged and notified."""
     target = Target("1GiB")
     fingerprints = [a["fingerprint"] for a in target.get("/api/v2/alerts?filter=alertname=Load")]
     patterns = [{"name": "pod", "value": "[a-c]x", "isRegex": True, "isEqual": False}] * 100
@@ -204,6 +211,8 @@ def post_load(target, count, text):
 
 
 def test_listings_that_keep_old_alerts_alive_are_shed_before_alerts():
+    """Each round replaces 5 MB of alerts and leaves a listing of them unread. Keeping all 40
+    versions would take 200 MB, which exceeds the memory limit."""
     target, unread = Target("128MiB"), []
     for version in range(40):
         post_load(target, 1000, f"{version:05000}")
@@ -221,10 +230,15 @@ def test_dashboards_of_one_user_are_not_limited_while_memory_is_free():
     while not all(response.isclosed() for response in responses):
         for response, body in zip(responses, bodies):
             body += response.read(100_000)
+
+    # Each listing is complete: these 18,000 alerts and the 2,001 that Target posts at the start.
     assert {body.count(b'"fingerprint"') for body in bodies} == {20001}
 
 
 def test_denied_grpc_calls_do_not_stop_the_metrics_process():
+    """Sixty connections each hold 250 calls without credentials open. The server must close
+    connections before it runs out of memory."""
+
     def frame(kind, flags, stream, payload):
         return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
 
@@ -250,6 +264,7 @@ def test_denied_grpc_calls_do_not_stop_the_metrics_process():
 
 
 def test_long_url_reaches_the_metrics_process_whole():
+    """The query is 1 + 1 with 66,000 spaces before the plus, so a truncated URL would give 1."""
     target = Target("2GiB")
     path = "/api/v1/query?query=1" + "+" * 66000 + "%2B1"
     assert (
@@ -299,6 +314,8 @@ def test_groups_with_costly_matching_do_not_hold_up_other_groups():
 
 
 def test_unfinished_matching_does_not_mute_a_retry():
+    """While a notification is retried, silences appear that are slow to evaluate and do not match.
+    The notification must be delivered when the receiver recovers."""
     target = Target("2GiB")
     accepting, accepted = threading.Event(), threading.Event()
 

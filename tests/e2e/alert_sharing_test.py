@@ -34,7 +34,7 @@ def reload(node, config):
 
 
 def expect_only_silences_replicate(c):
-    """Sends each of two replicas an alert, and waits until both alerts have been notified."""
+    """Checks that a silence reaches the other replica, while each alert stays where it was sent."""
     first, second = c.nodes
     c.fire(["first"], to=[first])
     c.fire(["second"], to=[second])
@@ -49,6 +49,7 @@ def test_alerts_are_shared_only_while_receivers_match():
     first, second = cluster.nodes
     wait_sharing(cluster, "active")
 
+    # With another webhook URL on the second replica, each notifies only its own alert.
     reload(second, cluster.config.replace(cluster.sink.url, other.url))
     wait_sharing(cluster, "different-configuration")
     assert "Not sharing alerts with a peer" in first.output()
@@ -68,6 +69,7 @@ def test_alerts_are_shared_only_while_receivers_match():
 
 
 def test_different_template_files_stop_sharing():
+    """Both replicas have the same configuration, but a.tmpl holds each one's own name."""
     cluster = Cluster("tocsin", "tocsin")
     for node in cluster.nodes:
         with open(f"{node.directory}/a.tmpl", "w", encoding="utf-8") as f:
@@ -111,6 +113,8 @@ def test_wrong_label_is_named_in_the_log_the_metrics_and_tocsinctl():
 
 
 def test_replicas_with_a_cloned_disk_share_the_alerts_of_their_rules():
+    """Both replicas start from copies of one data directory and evaluate the same rule. Each must
+    still accept the other's alert when its own rule has stopped firing."""
     sink, rules = Sink(), scratch() + "/rules.yml"
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: g, interval: 2s, rules: [{alert: High, expr: m > 0}]}]")

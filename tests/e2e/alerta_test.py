@@ -99,6 +99,8 @@ def start_prometheus(exporter_port, cluster):
 
 
 def test_every_outage_opens_and_closes_in_alerta(alerta):
+    """Hosts go down and recover during each fault of the replicas, Prometheus or Alerta. Alerta
+    must then list exactly the hosts that are down as open, and all others as closed."""
     url = f"http://127.0.0.1:{alerta.port}/webhooks/prometheus"
     config = CONFIG.format(url=url, wait="1s", interval="5s").replace("[alertname]", "[instance]")
     cluster = Cluster("tocsin", "tocsin", "tocsin", config=config)

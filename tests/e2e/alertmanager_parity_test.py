@@ -38,6 +38,8 @@ def first_body(program, kind, url_key, **settings):
 
 
 def rendered(program, *templates):
+    """Returns the values of the templates in a webhook payload, for the alert
+    DiskFull{rack="007"}."""
     return first_body(program, "webhook", "url", payload={"values": templates})["values"]
 
 
@@ -51,11 +53,13 @@ def startup_error(program, text):
 
 
 def test_add_duration_returns_unix_milliseconds(program):
+    """The alert starts at 1,700,000,000 s. The shifts are -4,500 s and 2.5 ms, cut to 2 ms."""
     shift = '{{ (index .Alerts 0).StartsAt | addDuration "%s" }}'
     assert rendered(program, shift % "-1h15m", shift % "2500us") == [1699995500000, 1700000000002]
 
 
 def test_join_accepts_any_list(program):
+    """The templates are rendered for one alert, DiskFull{rack="007"}."""
     assert rendered(
         program,
         '{{ list "a" 2 0.5 true nil (list 1 2) | join "/" }}',
@@ -66,6 +70,8 @@ def test_join_accepts_any_list(program):
 
 
 def test_payload_keeps_a_json_string_as_a_string(program):
+    """The label rack is "007". With toJson it stays a string, and without it becomes a number.
+    Quoted text that is not a JSON string is sent unchanged."""
     templates = "{{ .CommonLabels.rack | toJson }}", "{{ .CommonLabels.rack }}", "'1'", '"a" # b'
     assert rendered(program, *templates) == ["007", 7, "'1'", '"a" # b']
 
@@ -79,6 +85,7 @@ def test_rocketchat_sends_message_text(program):
 
 
 def test_incidentio_sends_metadata(program):
+    """The alert has the label rack="007" and no label row."""
     metadata = {"rack": "{{ .CommonLabels.rack }}", "row": "{{ .CommonLabels.row }}"}
     body = first_body(program, "incidentio", "url", alert_source_token="t", metadata=metadata)
     assert body["metadata"] == {"rack": "007", "row": ""}
@@ -100,6 +107,9 @@ def test_telegram_timeout_ends_the_request_and_retries(program):
     [(9000, "&lt;&#65;&#x41;", True), (0, "abcd", False), (0, "&pi;", False), (30000, "", False)],
 )
 def test_telegram_limits_the_visible_text(program, link_bytes, ending, fits):
+    """Telegram allows 4096 visible characters, which leaves three for `ending`. A link target does
+    not count, but a huge one is still rejected. An entity that Telegram supports counts as one
+    character, and &pi; as four. A notice replaces a message that does not fit."""
     message = f'<a href="http://h/>{"p" * link_bytes}">{"é" * 4093}</a>{ending}'
     body = first_body(program, "telegram", "api_url", bot_token="t", chat_id=1, message=message)
     assert body["text"].startswith(message if fits else "Alertmanager notification could not")
@@ -190,6 +200,8 @@ def slack_destinations(service, count):
 
 @pytest.mark.parametrize("later", [[REPLY], [UPDATE, REPLY]], ids=["reply", "update"])
 def test_slack_thread_lasts_for_one_incident(program, later):
+    """Alert A starts a thread. The addition of B and the resolution of both each cause the requests
+    in `later`. Alert C is a new incident and starts a new thread."""
     service = FakeService("slack.com")
     server = Server(slack_config(service, update_message=UPDATE in later), binary=program)
     start, expected = time.time() - 60, []
@@ -206,6 +218,8 @@ def test_slack_thread_lasts_for_one_incident(program, later):
 
 
 def check_thread_after_failover(first_program, second_program):
+    """The first replica posts a Slack message and is killed after the second has joined. The second
+    must post the next notification as a reply in the same thread."""
     service = FakeService("slack.com")
     address = f"127.0.0.1:{free_port()}"
     text = slack_config(service)
@@ -252,6 +266,8 @@ def test_slack_thread_with_a_global_webhook_is_rejected(program):
 
 
 def test_weekday_ranges_wrap_and_mute_before_a_flush(program):
+    """With a group_wait of 1h, the group is never flushed. The API must still report it as muted by
+    each range that includes today, and by its active interval, which lies in 1999."""
     # The seven ranges of four days, from monday:thursday over friday:monday to sunday:wednesday.
     spans = [(DAYS * 2)[first : first + 4] for first in range(7)]
     ranges = {f"{days[0]}:{days[-1]}": days for days in spans}
@@ -282,6 +298,8 @@ def test_month_out_of_range_is_rejected(program):
 
 
 def test_named_output_records_events_of_schema_v2(program):
+    """A and B form one group, and A is silenced. The notification event must have the details of
+    both in `alerts`, and refer to them by fingerprint as muted and firing."""
     path = scratch() + "/events"
     text = config(
         {"webhook": {"url": Sink().url, "send_resolved": False}},

@@ -57,6 +57,7 @@ COMMANDS = []
 
 
 def do(*args, stdin=None, keep=None):
+    """Adds an amtool command to COMMANDS. Later ones can refer to the ID it prints as @<keep>@."""
     COMMANDS.append((args, stdin, keep))
 
 
@@ -203,6 +204,9 @@ def rfc(offset):
 
 
 def set_up(port):
+    """Posts the alerts and silences that the commands query, and returns the silence IDs by name.
+    S1 is active and mutes the alert Quiet. S2 and S3 are pending."""
+
     def one(labels, ago, annotations=None, generator=None):
         a = {
             "labels": labels,
@@ -348,6 +352,7 @@ def what_was_written(dump):
 
 
 def comparable(args, out):
+    """Returns the lines of a command's output in a form that both servers must agree on."""
     if "--expired" in args:
         return sorted(out.splitlines(True))  # Several end in the same millisecond.
     if args[-2:] != ("config", "show") and args != ("config",):
@@ -362,6 +367,8 @@ def comparable(args, out):
 
 
 def session(binary, name):
+    """Runs COMMANDS against a new server, which is tocsin if `binary` is None. Returns the exit
+    code and the normalized stdout and stderr of each."""
     server = Server(CONFIG, binary=binary, name=name)
     ids, erase, home, results = set_up(server.port), OutputNormalizer(server.port), scratch(), []
     renamed = os.path.join(scratch(), "amtool")  # Under this name, errors have amtool's wording.
@@ -427,6 +434,8 @@ def test_tocsinctl_multiline_tables_match_amtool():
 
 
 def test_amtool_prints_the_same_for_tocsin_and_alertmanager():
+    """Runs COMMANDS against both servers and compares the results. For commands whose result has
+    changed since Debian's Alertmanager, NEWER gives the expected one."""
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         peers, ours = pool.map(
             session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin")
@@ -469,6 +478,7 @@ NEWER_FIELDS = ("mutedBy", "uptime", "versionInfo")
 
 
 def recorded():
+    """Returns the recorded commands, with the expectations of overrides.json applied."""
     with open(RECORDED, encoding="utf-8") as f:
         rows = [json.loads(line) for line in f if line.strip()]
     with open(OVERRIDES, encoding="utf-8") as f:
@@ -539,6 +549,7 @@ class Recording:
         self.ours = time.time()
 
     def filled(self, text):
+        """Replaces the recording's placeholders with the addresses and IDs of this run."""
         text = text.replace("http://AM", f"http://127.0.0.1:{self.server.port}").replace(
             ":DOWN", ":" + self.known["DOWN"]
         )

@@ -69,11 +69,13 @@ def backtest(server, **form):
 
 
 def counts(rows):
+    """Returns {name: (current count, proposed count)}, with None for a side that lacks the row."""
     sides = ("current", "proposed")
     return {r["name"]: tuple(r.get(side, {}).get("count") for side in sides) for r in rows}
 
 
 def tick_of(server):
+    """Returns the current time if the rules have been evaluated, and otherwise False."""
     text = get_json(server.port, "/api/v1/rules")["data"]["groups"][0]["lastEvaluation"]
     return not text.startswith("0001") and time.time()
 
@@ -123,12 +125,16 @@ def stored():
 
 
 def test_longer_for_removes_the_short_episode_and_nothing_is_sent_or_stored():
+    """The stored load is high for 3 minutes and later for 15. The proposal adds `for: 5m` to High,
+    which goes to the pager, and leaves Minor unchanged. Counts are (current, proposed)."""
     server, period = stored()
     report = backtest(server, rules=RULES % "5m", **period)["report"]
 
     # Each episode gives one firing and one resolved notification.
     assert counts(report["alerts"]) == {"High": (2, 1), "Minor": (2, 2)}
     assert counts(report["receivers"])["pager"] == (4, 2)
+
+    # The timeline has 60 buckets of 50 s. High now fires from about minute 25 to minute 35.
     timeline = report["alerts"][0]["proposed"]["timeline"]
     assert timeline[:30] == [0] * 30
     assert timeline[32:42] == [1] * 10
@@ -140,6 +146,8 @@ def test_longer_for_removes_the_short_episode_and_nothing_is_sent_or_stored():
 
 
 def test_proposed_routing_is_applied_to_the_loaded_rules_without_reading_files():
+    """The proposal replaces the receiver pager with `all`, and names files that would fail to load.
+    The stored data has two episodes of high load. Counts are (current, proposed)."""
     server, period = stored()
     config = """
 route: {receiver: all, group_by: [alertname]}
@@ -152,6 +160,7 @@ receivers: [{name: all, webhook_configs: [{url_file: /absent, send_resolved: fal
 
 
 def test_proposed_escalation_is_notified_only_for_the_long_episode():
+    """The stored episodes last 3 and 15 minutes, so only one reaches the step after 10."""
     server, period = stored()
     config = """
 route: {receiver: first, escalation: [{after: 10m, receiver: second}]}
@@ -164,6 +173,8 @@ receivers:
 
 
 def test_proposed_recording_rule_replaces_the_stored_series():
+    """The stored `load` exceeds 5 twice, which fires the current rules High and Minor. The proposal
+    records it as 0, so only Raised fires. Counts are (current, proposed)."""
     server, period = stored()
     rules = """
 groups:
@@ -231,6 +242,7 @@ def test_misspelled_metric_is_marked_in_the_report_and_by_the_command():
 
 
 def test_selector_with_series_only_at_the_start_is_not_marked():
+    """`load` is stored for 50 minutes, so looking 45 minutes ahead finds it only early on."""
     server, period = stored()
     rules = "groups: [{name: g, rules: [{alert: A, expr: load offset -45m}]}]"
     report = backtest(server, rules=rules, **period)["report"]
@@ -239,6 +251,8 @@ def test_selector_with_series_only_at_the_start_is_not_marked():
 
 
 def test_query_error_affects_only_its_own_evaluations():
+    """The join has duplicate series while load > 5, which holds for 18 of the stored minutes. At
+    one evaluation a minute, 18 fail. The alert stays firing through them, so it counts once."""
     server, period = stored()
     twice = '(load > 5 or label_replace(load > 5, "copy", "1", "", ""))'
     rules = f"groups: [{{name: g, rules: [{{alert: A, expr: 'load or load * on(host) {twice}'}}]}}]"
@@ -249,6 +263,8 @@ def test_query_error_affects_only_its_own_evaluations():
 
 def test_invalid_input_and_limits_are_reported():
     server, period = stored()
+
+    # These requests are rejected at once.
     for form, text in (
         ({}, "start"),
         ({"start": time.time() + 100}, "start"),
@@ -258,6 +274,7 @@ def test_invalid_input_and_limits_are_reported():
         status, response = start(server, **form)
         assert status == 400 and text in response["error"], response
 
+    # These backtests start and then fail.
     for form, text in (
         ({"rules": "groups: [{name: g, rules: [{alert: A, expr: '1 +'}]}]"}, "rules: line 1:"),
         ({"rules": "groups: [{name: g, rules: [{record: a, expr: b}]}]"}, "no alerting rule"),
@@ -294,6 +311,8 @@ def test_running_backtest_reports_progress_excludes_others_and_is_cancelled():
 
 
 def test_command_prints_the_comparison_and_cancels_on_a_signal():
+    """The proposed `for: 5m` removes one of two stored episodes, and so two of four pages. The
+    command warns because the range of 2h begins before the stored samples."""
     server, _ = stored()
     ctl = [TOCSINCTL, f"--url=http://127.0.0.1:{server.port}", "backtest"]
     code, out, err = run([*ctl, "-", "--since=2h", "-o", "extended"], stdin=RULES % "5m")
@@ -301,6 +320,7 @@ def test_command_prints_the_comparison_and_cancels_on_a_signal():
     assert re.search(r"^pager +current +4 .*\n +proposed +2 ", out, re.M), out
     assert '{alertname="High"}' in out
 
+    # Interrupt a slow backtest as soon as /proc shows that the command handles SIGINT.
     path = os.path.join(scratch(), "slow.yml")
     with open(path, "w", encoding="utf-8") as f:
         f.write(SLOW)

@@ -222,6 +222,8 @@ def test_restore_keeps_acknowledgements_history_and_notification_log():
 
 
 def test_old_backup_pages_only_for_alerts_that_are_reported_again():
+    """The backup is restored an hour later, when its two alerts have expired. Neither may be
+    repeated or escalated. The acknowledgement still applies when its alert is reported again."""
     sink = Sink()
     config = (
         "route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 200ms,\n"
@@ -252,6 +254,8 @@ def test_old_backup_pages_only_for_alerts_that_are_reported_again():
 
 
 def test_server_without_alerting_restores_rules_blocks_and_deletions_through_a_pipe():
+    """The server has an old block with m=1 and a deleted series, m=2 in the head, and a rule group.
+    The backup passes through stdout and stdin into a directory with only lost+found."""
     directory, now = scratch(), int(time.time())
     with open(directory + "/old.om", "w", encoding="utf-8") as f:
         f.write(f"deleted 1 {now - 36000}\nm 1 {now - 36000}\n# EOF\n")
@@ -278,6 +282,7 @@ def test_server_without_alerting_restores_rules_blocks_and_deletions_through_a_p
 
 
 def test_out_of_order_samples_are_restored_and_stay_on_the_server():
+    """The value of each sample is its age in hours."""
     config = METRICS + "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
     directory, now_ms = scratch(), int(time.time() * 1000)
     server = start(config, directory)
@@ -317,6 +322,8 @@ def test_standard_tools_can_unpack_and_verify_the_archive(archive):
 
 
 def test_parts_can_be_skipped_but_not_forgotten(archive):
+    """The archive has alerting state, rules and a TSDB. Without a destination for the rules, the
+    restore fails unless it only verifies or skips them explicitly."""
     directory = scratch()
     command = [TOCSINCTL, "restore", "-", "--storage.path=" + directory]
     code, _, err = run(command, stdin=archive)
@@ -379,6 +386,7 @@ def test_damaged_and_hostile_archives_change_nothing(archive):
         (build_archive(name, size=1 << 60), "exceeds the limit"),
         (build_archive(name, size=-1), "negative"),
         (build_archive(name, version=2), "newer tocsinctl"),
+        # Bytes 124 to 134 of a tar header are the file size in octal.
         (archive[:124] + b"7" * 11 + archive[135:], "exceeds"),
     ]
     for data, message in cases:
@@ -422,6 +430,7 @@ def test_interrupted_restore_shows_progress_and_removes_its_files(archive):
 
 
 def test_failed_backup_keeps_the_previous_archive():
+    """The second backup fails because --tsdb needs the admin API, which is disabled here."""
     server = start(ALERTING + METRICS, flags=())
     path = backup(server)
     before = read(path)
@@ -459,6 +468,8 @@ def test_faulty_response_never_yields_a_valid_archive(archive, fault):
 
 
 def test_unfinished_backups_are_limited_and_leave_no_files_on_the_server():
+    """Clients request backups and stop reading. Two may run at once, and a third gets 503. Their
+    snapshots are removed when the clients disconnect or the server stops."""
     server = start(ALERTING + METRICS)
     write_sample(server, "m", int(time.time() * 1000), 1)
     (meta,) = glob.glob(restore(backup(server, "--tsdb")) + "/data/*/meta.json")

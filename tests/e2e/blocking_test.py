@@ -30,6 +30,8 @@ def expect_page(server, sink, name="Page"):
 
 
 def test_full_log_pipe_delays_neither_notifications_nor_shutdown():
+    """The server's stderr is a pipe that the test fills and never reads. The alert Ticket goes to a
+    closed port, so that there are errors to log."""
     sink, (_, pipe) = Sink(), os.pipe()
     server = Server(
         CONFIG % (sink.url, "webhook_configs: [{url: 'http://127.0.0.1:1/'}]"),
@@ -49,6 +51,8 @@ def test_full_log_pipe_delays_neither_notifications_nor_shutdown():
 
 
 def test_hanging_secret_files_delay_only_their_integrations():
+    """Ticket's two webhooks read their secrets from FIFOs without a writer, which block. Another
+    receiver is notified meanwhile, and both webhooks recover once the files can be read."""
     page, ticket, directory = Sink(), Sink(), scratch()
     url, token = f"{directory}/url", f"{directory}/token"
     os.mkfifo(url)
@@ -68,6 +72,7 @@ def test_hanging_secret_files_delay_only_their_integrations():
 
 
 def test_hanging_mail_server_leaves_descriptors_for_other_receivers():
+    """300 emails wait for a server that never responds, and tocsin may open only 256 files."""
     sink = Sink()
     with socket.create_server(("127.0.0.1", 0), backlog=1024) as silent:
         host = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -84,6 +89,8 @@ def test_hanging_mail_server_leaves_descriptors_for_other_receivers():
 
 
 def test_dns_lookups_follow_hosts_search_list_and_changed_resolv_conf():
+    """While the lookup for Ticket's receiver waits for a silent name server, a receiver that is
+    listed in /etc/hosts is notified. Ticket follows once resolv.conf has been repaired."""
     need_own_mounts()
     sink, directory = Sink(), scratch()
     old, new = (f"127.{n}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}" for n in (56, 57))

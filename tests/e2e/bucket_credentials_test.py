@@ -40,6 +40,7 @@ def list_bucket(kind, config, **variables):
     ],
 )
 def test_s3_request_is_signed_with_the_first_key_found(config, variables, key):
+    """The AWS configuration file is used only with aws_sdk_auth. None means no signature."""
     s3, file = RecordingS3(), pathlib.Path(scratch(), "config")
     file.write_text("[default]\naws_access_key_id = configured\naws_secret_access_key = s\n")
     config = {"endpoint": s3.address + "/", "insecure": True, "region": "r", **config}

@@ -45,6 +45,8 @@ def cluster_show(node):
 
 
 def test_replica_that_cannot_send_is_reported_until_it_can():
+    """The first replica's proxy returns 503, so the second one delivers. The fault must show in a
+    metric, a built-in alert and `cluster show`. A later success clears the last two."""
     proxy_status = 503
     cluster, first, second = start_pair(Sink(lambda *_: proxy_status), Sink())
 
@@ -68,6 +70,7 @@ def test_replica_that_cannot_send_is_reported_until_it_can():
 
 @pytest.mark.parametrize("errors", [1, 4], ids=["one error", "errors on both replicas"])
 def test_passing_errors_are_not_reported(errors):
+    """The receiver fails its first `errors` requests and then accepts the notification."""
     sink = Sink(lambda n, *_: 503 if n < errors else 200)
     cluster, first, second = start_pair(sink, sink)
 

@@ -49,6 +49,8 @@ RULES = "groups:\n- name: g\n  rules:\n  - {alert: A, expr: '%s'}\n"
     ],
 )
 def test_client_and_server_fail_with_the_same_finding(tmp_path, template, expression, place):
+    """`check` and --config.check report the same mistake in a template or a rule. The command
+    check-config, which imitates amtool, fails for it only with --lint."""
     files = {
         "tocsin.yml": CONFIG % template + "rule_files: [rules.yml]",
         "rules.yml": RULES % expression,
@@ -76,6 +78,7 @@ def test_warning_fails_only_a_strict_check_and_can_be_ignored(tmp_path):
 
 
 def test_path_of_a_container_is_one_warning_until_it_is_mapped(tmp_path):
+    """The configurations refer to files in /container/t, whose faulty copies are in local/."""
     calls = '{{ template "a" . }}{{ template "b" . }}'
     files = {
         "a.yml": CONFIG % calls + "templates: [/container/t/*.tmpl]\n",
@@ -84,10 +87,14 @@ def test_path_of_a_container_is_one_warning_until_it_is_mapped(tmp_path):
         "local/r.yml": RULES % "up ==",
     }
     assert check(tmp_path, files, "a.yml") == (0, ["a.yml:5 missing-files"])
+
+    # A mapping must match whole path components, so this one has no effect.
     assert check(tmp_path, files, "--path-map=/contain=local", "p.yml") == (
         1,
         ["p.yml:1 missing-rule-file"],
     )
+
+    # The more specific mapping applies, and the mistakes in the files are found.
     maps = ["--path-map=/container=none", "--path-map=/container/t/=local"]
     assert check(tmp_path, files, *maps, "a.yml", "p.yml") == (
         1,
@@ -95,7 +102,8 @@ def test_path_of_a_container_is_one_warning_until_it_is_mapped(tmp_path):
     )
 
 
-# Each has a text for the placeholder that is valid, one that is not, and the resulting finding.
+# For each kind of file: its text with a placeholder, a valid value, an invalid value, and the line
+# and name of the finding that the invalid value causes.
 KINDS = {
     "configuration": (
         "scrape_configs:\n- {job_name: a, static_configs: [{targets: [a]}],\n"
@@ -152,6 +160,8 @@ def test_each_kind_of_file_is_recognized_and_checked(tmp_path, kind):
 
 
 def test_routing_tests_apply_to_the_configuration_in_their_directory(tmp_path):
+    """The test expects the receiver pager, which only prod/a.yml has. It runs against lab/a.yml,
+    and fails, only when that is the sole configuration."""
     files = {
         "prod/a.yml": CONFIG % "",
         "prod/tests.yml": KINDS["routing-tests"][0] % "pager",
@@ -201,6 +211,7 @@ def test_directory_names_what_it_skips_and_fails_if_that_is_everything(tmp_path)
     out = run([TOCSINCTL, "check", "."], cwd=tmp_path)[1]
     assert out.count("skipped: ") == len(skipped) and "rules/service.yaml:1: Service n" in out
 
+    # One valid file is enough to pass, and a symlink loop does no harm.
     (tmp_path / "rules/loop").symlink_to(".")
     assert check(tmp_path, {"rules/a/r.yml": RULES % "up"}, "--strict", "rules/") == (0, [])
     broken = {"rules/a/r.yml": RULES % "up ==", "rules/torn.yml": "route: ["}
@@ -209,6 +220,8 @@ def test_directory_names_what_it_skips_and_fails_if_that_is_everything(tmp_path)
 
 
 def test_every_document_is_checked_at_its_own_lines(tmp_path):
+    """Each document and each separator takes one line, so the last three are at 5, 7 and 9."""
+
     def resource(expression):
         rules = [{"alert": "A", "expr": expression}]
         group = {"name": "g", "partial_response_strategy": "warn", "rules": rules}
@@ -219,6 +232,7 @@ def test_every_document_is_checked_at_its_own_lines(tmp_path):
     expected = ["m:5 invalid-file", "m:7 invalid-rule", "m:9 invalid-rule"]
     assert check(tmp_path, {"m": "\n---\n".join(documents)}, "m") == (1, expected)
 
+    # In a plain rule file, a second document is checked and also reported as ignored.
     plain = {"r": RULES % "up" + "---\n" + RULES % "up =="}
     assert check(tmp_path, plain, "r") == (1, ["r:9 invalid-rule", "r:0 ignored-setting"])
 
@@ -228,6 +242,8 @@ def test_every_document_is_checked_at_its_own_lines(tmp_path):
     [("Secret", "data", encoded), ("Secret", "stringData", str), ("ConfigMap", "data", str)],
 )
 def test_embedded_configuration_finds_embedded_files(tmp_path, kind, member, encode):
+    """A configuration in one manifest calls a template in another. A finding's place has the form
+    manifest:line[key]:line."""
     config = CONFIG % '{{ template "t" . }}' + "templates: [/t/*.tmpl]\nrule_files: [/r/empty]"
     values = {"a.yml": encode(config), "empty": encode("{}"), "password": encode("[")}
     for field, expected in (("Status", []), ("Typo", ["s.yaml:1[a.yml]:4 failing-template"])):
@@ -262,6 +278,8 @@ def test_rule_template_is_reported_only_if_no_data_can_render_it(tmp_path):
 
 @pytest.mark.parametrize("first_line", ["http_server_config: {}\n", "basic_auth_users: {}\n"])
 def test_rollback_covers_the_web_configuration(tmp_path, first_line):
+    """allowed_origins exists only in tocsin. It prevents a rollback if it is in web.yml, which
+    upstream reads too, but not if it is in a separate access file."""
     origins = "allowed_origins: [https://karma.example]"
     files = {"web.yml": first_line, "access.yml": origins}
     assert check(tmp_path, files, "--rollback", *files) == (0, [])
@@ -300,6 +318,7 @@ def test_rollback_agrees_with_amtool_on_templates(text):
 
 
 def test_server_warns_only_with_alertmanager_peers():
+    """The template field AckURL and the section heartbeats exist only in tocsin."""
     require_program(AM)
     cluster = Cluster("tocsin", "tocsin", config=CONFIG % "{{ .AckURL }}")
     server = cluster.nodes[0]

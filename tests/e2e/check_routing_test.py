@@ -84,6 +84,8 @@ def file_with(text):
 
 
 def diff(server, text, *flags):
+    """Compares `text` with the server's configuration, and returns the exit code (1 if they differ)
+    and the output. Every secret contains "hidden", and no secret or hash may be printed."""
     url = f"--url=http://127.0.0.1:{server.port}"
     code, out, err = run([TOCSINCTL, url, *flags, "config", "diff", file_with(text)])
     assert "hidden" not in out + err and not re.search("[0-9a-f]{64}", out), out + err
@@ -100,14 +102,19 @@ def run_tests(config, tests, *flags):
 def test_diff_reports_each_change_and_the_alerts_it_affects():
     server = Server(CONFIG)
     post_alerts(server.port, *[alert("A", {"team": team}) for team in ("db", "web", "other")])
+
+    # Each edit must be reported, together with the alerts of exactly the listed teams.
     for old, new, teams, text in CHANGES:
         code, out = diff(server, CONFIG.replace(old, new))
         affected = sorted(re.findall(r'^  - alertname="A" team="(\w+)"', out, re.M))
         assert (code, affected) == (1, teams.split()) and text in out, (old, out)
+
+    # Other spellings of the same settings are not differences.
     for old, new in EQUIVALENT:
         code, out = diff(server, CONFIG.replace(old, new))
         assert old in CONFIG and code == 0, out
 
+    # The JSON report omits a sensitive value, and lists what could not be compared.
     changed = CONFIG.replace("hidden-text", "hidden-new") + "scrape_configs: [{job_name: j}]\n"
     report = json.loads(diff(server, changed, "-o", "json")[1])
     assert report["settings"] == [
@@ -118,6 +125,7 @@ def test_diff_reports_each_change_and_the_alerts_it_affects():
 
 
 def test_diff_as_a_reader_lists_secrets_as_not_compared():
+    """With the read role, a changed webhook URL goes unnoticed. A changed recipient does not."""
     token = {"name": "ci", "sha256": hashlib.sha256(b"reader").hexdigest(), "roles": ["read"]}
     web = file_with(json.dumps({"access_control": {"tokens": [token]}}))
     server = Server(CONFIG, extra=[f"--web.config.file={web}"], wait=False)
@@ -133,6 +141,9 @@ def test_diff_as_a_reader_lists_secrets_as_not_compared():
 
 
 def test_diff_and_routing_tests_agree_with_alertmanager():
+    """In UPSTREAM, a=1 inhibits b=1 on the same host. The results of a real Alertmanager become the
+    expectations of a routing test. Three of the ten pairs have an inhibited alert: source and
+    target, source and both, and both and target."""
     server = Server(UPSTREAM, binary=require_program("prometheus-alertmanager"))
     # Each host has another pair of a source, a target, an alert that is both, and a bystander.
     pairs = itertools.combinations_with_replacement(["10", "01", "11", "00"], 2)
@@ -166,6 +177,9 @@ def test_diff_and_routing_tests_agree_with_alertmanager():
 
 
 def test_routing_tests_report_each_unmet_expectation():
+    """In CONFIG, team db goes to pager, with escalation to mail and fallback to chat. The others go
+    to chat, where web is muted from the year 2000 and nobody is inhibited by db. Each case is
+    (team, expectations, failure message or None)."""
     cases = [
         ("db", "expected_receivers: [pager], expected_muted: false", None),
         ("db", "expected_escalation: [mail], expected_fallbacks: [chat]", None),
@@ -212,6 +226,7 @@ tests:
     code, out = run_tests(config, tests)
     assert code == 0, out
 
+    # A change to the step affects the root and urgent=1, but not the discarded alert.
     server = Server(config)
     post_alerts(server.port, alert("Watchdog", {"team": "none"}))
     out = diff(server, config.replace("2h", "3h"))[1]

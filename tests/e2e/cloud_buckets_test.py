@@ -79,6 +79,7 @@ class Cloud(S3):
         super().serve(request, body)
 
     def join(self, request, element, body):
+        """Completes a multipart upload from the parts that the XML body names in `element`."""
         request.command = "PUT"
         super().serve(
             request,
@@ -106,6 +107,7 @@ class Azure(Cloud):
     made = False
 
     def allows(self, request, path, query):
+        """Accepts a valid Shared Key signature, the test's SAS token or the bearer token."""
         headers = request.headers
         lines = [
             request.command,
@@ -194,6 +196,7 @@ def compact(bucket_flag, **env):
 
 
 def ship_and_compact(cloud, bucket_flag):
+    """Uploads 12 hours of blocks and compacts them. The bucket must still have every sample."""
     data = make_data(12, start=START)
     before = samples_of(data)
     blocks = [m["ulid"] for m, _ in metas(data)]
@@ -220,6 +223,7 @@ def ship_and_compact(cloud, bucket_flag):
 
 
 def test_gcs_client_fetches_one_access_token_per_process():
+    """Three processes use the bucket: the server that uploads, and two runs of the compactor."""
     cloud = Google()
     os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
     account = {
@@ -236,6 +240,7 @@ def test_gcs_client_fetches_one_access_token_per_process():
 
 
 def test_azure_shared_key_authenticates_and_creates_container():
+    """The cases are a wrong key, a container that may not be created, and a successful run."""
     cloud = Azure()
     code, output = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
     assert code == 1 and "Who are you?" in output, output
@@ -255,6 +260,8 @@ def test_azure_sas_token_is_sent_and_never_logged():
 
 
 def test_azure_application_authenticates_before_requests():
+    """The proxy makes storage unreachable, so both runs fail. With a working login service, the
+    error names the storage host, and otherwise the token. It never includes the secret."""
     cloud = Cloud()
     application = flag(
         "AZURE",
@@ -293,6 +300,8 @@ class SessionCheckingS3(S3):
 
 
 def test_s3_uses_web_identity_or_reports_the_error():
+    """The STS endpoint issues keys, denies the request, is down, or is the default one behind an
+    unreachable proxy. `why` is the expected error, which must not reveal a secret."""
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
     sts = Gate(respond=lambda _: (200, {}, keys))
     refusing = Gate(respond=lambda _: (403, {}, b"<Message>Not you.</Message>"))
@@ -354,6 +363,7 @@ def test_redirected_bucket_upload_fails():
 
 
 def peak_of_shipping(file_bytes):
+    """Returns the peak resident bytes of a server that uploads a chunk file of this size."""
     s3, data = S3(), make_data(2)
     os.truncate(f"{data}/{next(metas(data))[0]['ulid']}/chunks/000001", file_bytes)
     shipper = server(data, free_port(), "--objstore.config=" + s3.config)

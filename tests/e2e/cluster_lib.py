@@ -63,6 +63,7 @@ class Node(Server):
         self.more = list(extra)
 
     def begin(self, wait=True, **kept):
+        """Starts the node with all others as its peers. `kept` is passed on to Server."""
         peers = [
             f"--cluster.peer={node.host}:{node.gossip}"
             for node in self.cluster.nodes
@@ -132,6 +133,7 @@ class Cluster:
         self.wait_whole()
 
     def wait_whole(self, count=None, deadline=40):
+        """Waits until each running node has settled and sees `count` members (default: all)."""
         count = count or len(self.nodes)
         for node in self.nodes:
             if node.alive():
@@ -149,12 +151,14 @@ class Cluster:
                 )
 
     def fire(self, names, to=None, ends=None):
+        """Posts an alert for each name to the nodes in `to`, or to all running nodes."""
         batch = [alert(n, starts=time.time() - 1, ends=ends) for n in names]
         for node in to or [n for n in self.nodes if n.alive()]:
             for at in range(0, len(batch), 100):
                 post_alerts(node.port, *batch[at : at + 100])
 
     def received(self, status="firing"):
+        """Counts the notifications with this status for each alert name."""
         return Counter(
             body["groupLabels"]["alertname"]
             for body in self.sink.bodies()
@@ -181,6 +185,8 @@ class Cluster:
 
 
 def certificates(directory):
+    """Creates a CA and a node certificate, and returns the file for --cluster.tls-config."""
+
     def openssl(*args):
         subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=directory)
 

@@ -20,6 +20,8 @@ def test_network_partition_notifies_on_both_sides_and_heals():
             lambda: all(both in n.silences() for n in cluster.nodes),
             deadline=15,
         )
+
+        # Cut node 0 off from nodes 1 and 2 by dropping packets in both directions.
         cluster.net.rules(0, f"ip saddr {{ {NET}.11, {NET}.12 }}")
         for i in (1, 2):
             cluster.net.rules(i, f"ip saddr {NET}.10")
@@ -30,6 +32,8 @@ def test_network_partition_notifies_on_both_sides_and_heals():
                 deadline=60,
                 every=0.2,
             )
+
+        # Each side creates a silence and edits the shared one.
         alone = cluster.nodes[0].make_silence("alone")
         pair = cluster.nodes[1].make_silence("pair")
         for node, comment in ((cluster.nodes[1], "older"), (cluster.nodes[0], "newer")):
@@ -69,6 +73,7 @@ def test_network_partition_notifies_on_both_sides_and_heals():
 
 
 def test_one_way_packet_loss_causes_no_duplicate_notifications():
+    """Node 2 drops UDP from node 0, so their gossip must take another path."""
     cluster = NetCluster(3)
     try:
         cluster.net.rules(2, f"ip saddr {NET}.10 udp dport {PORT}")
@@ -128,6 +133,8 @@ def test_thirty_percent_packet_loss_causes_no_duplicate_notifications():
 
 
 def test_peer_dns_change_is_followed():
+    """The peer name resolves to an unused address, then to the three nodes, then to nothing. The
+    nodes must join at the second step and stay together after the third."""
     cluster = NetCluster(3, start=False)
     try:
         addresses = [f"{NET}.99"]  # This address is unused.
@@ -159,6 +166,8 @@ def test_peer_dns_change_is_followed():
 
 
 def test_cancelled_notification_is_not_delivered_after_partition():
+    """A firewall rule traps a request in the send queue of an open connection. When the attempt
+    ends, the queue must be discarded, or the kernel would deliver the request later."""
     cluster = NetCluster(1, interval="1s")
     try:
 
@@ -172,6 +181,7 @@ def test_cancelled_notification_is_not_delivered_after_partition():
             ).stdout
 
         def waits_to_be_sent():
+            """Returns the connections to the receiver whose send queue is not empty."""
             rows = [row.split() for row in inside("cat", "/proc/net/tcp").splitlines()[1:]]
             # 02: SYN sent
             return [

@@ -70,6 +70,7 @@ def test_new_node_gets_a_state_that_exceeds_one_message(kind, megabytes):
 
 
 def test_alert_sent_to_only_one_node_is_notified():
+    """As behind a load balancer, each report and resolution reaches one random node."""
     cluster = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"spread{i}" for i in range(120)]
     chance = random.Random(7)
@@ -151,7 +152,8 @@ def test_recovered_receiver_is_notified_once_if_first_replica_dies():
 
 
 def test_two_slowly_failing_replicas_let_the_third_notify():
-    """Each retry is already due when the previous attempt fails."""
+    """Only the last replica in the sending order can deliver. The others fail after 4 s, when their
+    next retry is already due, and their constant attempts must not hold it back."""
 
     def only_the_last_gets_through(_, __, body):
         if json.loads(body)["externalURL"].endswith(f":{last.port}"):

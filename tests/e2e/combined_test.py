@@ -268,6 +268,8 @@ rule_files: [rules.yml]
 def test_storage_flags_select_the_data_directories(
     tmp_path, flags, env, existing, alerts_dir, tsdb_dir
 ):
+    """`existing` lists the data of an earlier run. The lock files and the log show which
+    directories the alerting state and the TSDB use."""
     for name in existing:
         (tmp_path / os.path.dirname(name)).mkdir(parents=True)
         (tmp_path / name).touch()
@@ -329,6 +331,7 @@ def test_example_configuration_passes_the_check(tmp_path):
 
 
 def test_server_warns_of_config_mistakes_that_upstream_accepts():
+    """SLACK has an unterminated template in line 6, and line 7 names a missing rule file."""
     server = Server(SLACK + "rule_files: [missing.yml]\n")
     places = ["line=6 field=receivers[0].slack_configs[0].title", "line=7 field=rule_files[0]"]
     assert [server.output().count(place) for place in places] == [1, 1]
@@ -352,6 +355,7 @@ def test_server_warns_of_config_mistakes_that_upstream_accepts():
     ids=["slack", "slack_rejects", "discord", "webhook"],
 )
 def test_template_error_is_shown_in_log_metric_and_tocsinctl(integration, fields, status, requests):
+    """The template calls an undefined one. Slack still gets a request, and the others do not."""
     sink = Sink(respond=lambda *_: status)
     fields = fields.replace("URL", f"'{sink.url}'").replace(
         "TEMPLATE", """'{{ template "nosuch" . }}'"""
@@ -459,6 +463,8 @@ def read_until(terminal, text):
 
 
 def check_demo_examples(port, output):
+    """Checks the states of the demo's example alerts, and runs the two commands it suggests."""
+
     def counts():
         page = get_json(port, "/api/v2/tocsin/groups?filter=cluster=example")
         return page["totals"], page["deliveryTotals"]["undelivered"]

@@ -98,6 +98,8 @@ def test_compactor_killed_at_any_moment_loses_no_samples():
     """This holds even with two concurrent compactors, which is not a recommended setup."""
     bucket = make_bucket(56, step=600)
     before = dump(bucket)
+
+    # Three series have six samples an hour for 56 hours.
     assert len(before) == 3 * 56 * 6
     chance = random.Random(1)
     ended = 0
@@ -110,6 +112,8 @@ def test_compactor_killed_at_any_moment_loses_no_samples():
             ended += not process.alive()
             process.kill()
         assert set(dump(bucket, all_blocks=True)) >= set(before)
+
+    # An undisturbed run finishes the work.
     code, out, err = run(command(bucket))
     assert code == 0, out + err
     assert dump(bucket) == before
@@ -124,6 +128,8 @@ def test_compactor_killed_at_any_moment_loses_no_samples():
 
 
 def test_compactor_reports_halted_block_group_and_continues():
+    """A copied block makes two blocks of server a overlap. That group must halt while the group of
+    server b is compacted, until an operator marks the copy as no-compact."""
     bucket = make_bucket(10, ("a", "b"))
     first = next(m for m, _ in metas(bucket) if m["thanos"]["labels"]["server"] == "a")
     copy = first["ulid"][:-3] + "ZZZ"
@@ -142,6 +148,8 @@ def test_compactor_reports_halted_block_group_and_continues():
     assert "blocks overlap" in process.output() and copy in process.output(), process.output()
     marked = {m["thanos"]["labels"]["server"] for m, is_marked in metas(bucket) if is_marked}
     assert marked == {"b"}, marked
+
+    # Retention does not delete from the halted group either.
     assert run(command(bucket, "--retention.resolution-raw=10d"))[0] == 1
     assert {m["thanos"]["labels"]["server"] for m, is_marked in metas(bucket) if is_marked} == {"b"}
     code, out, err = run(
@@ -172,6 +180,7 @@ def test_compactor_reports_halted_block_group_and_continues():
 
 
 def test_compactor_keeps_samples_outside_block_time_range():
+    """A block's meta.json omits its first hour. The compactor must fail and not drop that hour."""
     bucket = make_bucket(12)
     first = next(m for m, _ in metas(bucket) if m["minTime"] == START * 1000)
     with open(os.path.join(bucket, first["ulid"], "meta.json"), "w", encoding="utf-8") as f:
@@ -181,6 +190,7 @@ def test_compactor_keeps_samples_outside_block_time_range():
 
 
 def test_compactor_selector_expands_environment_variables():
+    """The regex expands to "b", so only the blocks of a are compacted and marked for deletion."""
     bucket = make_bucket(12, servers=("a", "b"))
     others = "--selector.relabel-config=[{action: drop, source_labels: [server], regex: '$(OTHER)$(NONE)', unknown: key}]"
     code, out, err = run(command(bucket, others), env={"OTHER": "b", "NONE": ""})

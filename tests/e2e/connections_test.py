@@ -288,7 +288,9 @@ def wait_for_successes(server, count, integration="webhook", deadline=30):
 
 
 def test_every_client_replaces_a_dropped_connection(resolver):
-    """Reused HTTP/2 connections are tested at the same time, because all cases mostly wait."""
+    """Each client's first connection starts to lose all packets, and the client must open another.
+    Four reused HTTP/2 connections are tested during the same wait: a dropped and a silent one must
+    be replaced, and a slow and an idle one must be kept."""
     hooks = {fault: Http2Receiver(fault) for fault in ("dropped", "silent", "slow", "idle")}
     server = Server(json.dumps(alerting_config({k: v.receiver() for k, v in hooks.items()})))
     post_alerts(server.port, *map(alert, hooks))
@@ -334,6 +336,8 @@ def test_slow_receivers_get_one_request():
 
 
 def test_retry_after_a_timeout_opens_a_new_http2_connection():
+    """The receiver ignores its first connection after one response, so a second request can only
+    arrive on a new one."""
     hook = Http2Receiver("silent")
     server = Server(json.dumps(alerting_config({"A": hook.receiver(timeout="1s")})))
     post_alerts(server.port, alert("A"))
@@ -381,7 +385,8 @@ class ScriptedReceiver(Listener):
 
 
 def test_retry_returns_from_a_standby_to_the_first_address(resolver):
-    """An error from the first address keeps its connection, as in Alertmanager."""
+    """The primary closes the connection, the standby returns 503, and the primary then returns 503
+    and 200. The last two requests share a connection, as in Alertmanager."""
     primary = ScriptedReceiver("127.0.0.3", [None, 503, 200])
     standby = ScriptedReceiver(LIVE, [], primary.port)
     resolver.find = lambda name: ["127.0.0.3", LIVE]
@@ -476,6 +481,8 @@ def test_names_resolve_despite_faulty_name_servers():
 
 
 def test_lookup_that_outlasts_a_scrape_serves_the_next_one(resolver):
+    """A lookup takes longer than the scrape timeout, so only a later scrape can use its result."""
+
     def find_slowly(name):
         time.sleep(0.35)  # For each of the two address families.
         return [LIVE]
@@ -512,6 +519,9 @@ def test_long_response_of_a_chat_service_is_a_success():
 
 
 def test_large_headers_work_or_name_the_limit():
+    """Scrapes targets that respond with `count` headers of `size` bytes. The cases named "fits"
+    must be up, and the others must fail with an error that names the limit."""
+
     def http1(count, size):
         headers = {f"X-{i}": "x" * size for i in range(count)}
         return "http", Gate(respond=lambda _: (200, headers, b"")).port

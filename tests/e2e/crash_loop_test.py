@@ -44,6 +44,8 @@ def quiet_config():
 
 
 def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
+    """Three crashes start safe mode. The server moves its stored alerts to crashed/, keeps its
+    silences and notifies new alerts. Afterwards it gets the old alerts back from its peer."""
     cluster = Cluster(
         "tocsin", "tocsin", peer_timeout=1, interval="1s", extra=["--alerts.builtin=on"]
     )
@@ -78,7 +80,7 @@ def test_crash_loop_sets_alerts_aside_until_safe_mode_ends():
     snapshot = Path(server.storage, "alerts")
     wait_for("a new snapshot", lambda: b"InSnapshot" not in snapshot.read_bytes())
 
-    # Shorten the 30 minutes.
+    # Rewrite the crash record so that safe mode ends in 4 seconds instead of 30 minutes.
     record = struct.pack(">4q", 0, 0, int(time.time() * 1000) + 4000, 0)
     Path(server.storage, "crashes").write_bytes(record)
     restart_after(server, signal.SIGKILL)
@@ -101,6 +103,7 @@ def test_crash_loop_is_detected_on_a_full_disk_in_the_sandbox():
 
 
 def test_crash_loop_is_detected_in_process_1():
+    """The server runs as PID 1, as in a container. Three crashes must start safe mode."""
     server = Server(quiet_config())
     server.argv = ["unshare", "--pid", "--kill-child", *server.argv]
     restart_after(server, signal.SIGKILL)

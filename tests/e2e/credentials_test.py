@@ -83,6 +83,7 @@ class Certificates:
 
 
 def test_reload_replaces_the_token_and_the_connection(program):
+    """The service numbers its OAuth2 tokens from 1. page() returns the one that was used."""
     service = Service()
     server = service.start(program)
     assert [service.page(server, name) for name in "AB"] == [1, 1]
@@ -93,6 +94,7 @@ def test_reload_replaces_the_token_and_the_connection(program):
 
 
 def test_new_client_certificate_replaces_the_token(program):
+    """The service numbers its OAuth2 tokens from 1. page() returns the one that was used."""
     service, certificates = Service(), Certificates()
     server = service.start(program, **certificates.tls)
     assert service.page(server, "A") == 1
@@ -101,6 +103,8 @@ def test_new_client_certificate_replaces_the_token(program):
 
 
 def test_revoked_token_costs_no_notification():
+    """The service numbers its tokens and returns 401 for those below first_valid. tocsin must then
+    fetch a new token and repeat the request."""
     service = Service()
     server = service.start(TOCSIN)
     for token in 1, 2, 3:
@@ -142,6 +146,8 @@ def test_reload_reads_the_time_zone_again():
 
 @pytest.mark.parametrize("client, hangs", [("querier", False), ("kafka", False), ("kafka", True)])
 def test_client_presents_its_renewed_certificate(client, hangs):
+    """While the key file is invalid or blocks its reader (`hangs`), the client keeps the
+    certificate "old". Once the files are renewed, it presents "new"."""
     certificates, names = Certificates(), []
 
     class Handler(HttpHandler):
@@ -184,6 +190,7 @@ def test_client_presents_its_renewed_certificate(client, hangs):
 
 
 def test_failing_template_of_a_secret_is_not_quoted():
+    """All four templates fail. Only the error of the Discord title may quote its template."""
     template = '{{ index "%s" 99 }}'
     url = "http://127.0.0.1:1/" + template % SECRET
     receiver = {

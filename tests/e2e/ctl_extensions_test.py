@@ -61,6 +61,8 @@ def test_tocsinctl_terminal_shows_one_distinguishing_line_per_alert():
         assert summary == "3 alerts"
         assert len(lines) == 4 and all(len(line) <= columns for line in lines), lines
         assert {re.search(r"pod=web-(\d)", line)[1] for line in lines[1:]} == {"0", "1", "2"}, lines
+
+    # The table of silences must fit as well, despite a long comment.
     fingerprint = lines[1].split()[1]
     shown = on_a_terminal(100, url, "silence", "add", f"--alert={fingerprint}", "-c", "long " * 50)
     assert any(line.endswith("mutes 1 alert now") for line in shown), shown
@@ -74,6 +76,7 @@ def test_tocsinctl_terminal_shows_one_distinguishing_line_per_alert():
 
 
 def test_tocsinctl_reports_silence_that_matches_nothing():
+    """PodCrashing fires for web-0 to web-2. In a pipe, the feedback appears only with -v."""
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "-v", "silence", "add", "PodCrashing", "pod=web-9", "-c", "x")
@@ -130,6 +133,7 @@ def test_tocsinctl_unack_removes_only_the_acknowledgements_of_its_alerts():
 
 
 def test_tocsinctl_reload_stops_at_the_first_failure():
+    """The first server's new configuration is invalid, so the second must not be reloaded."""
     a, b = Server(CONFIG), Server(CONFIG)
 
     def change(server, text):
@@ -150,6 +154,7 @@ def test_tocsinctl_reload_stops_at_the_first_failure():
 
 
 def test_tocsinctl_name_that_matches_nothing_gets_a_suggestion():
+    """Each command runs with a configured name, and again without the name's first letter."""
     s = Server(ON_CALL)
     for command, name in (
         ("alert top --receiver=%s", "pager"),
@@ -227,6 +232,7 @@ def test_tocsinctl_lists_alert_as_acknowledged():
 
 
 def test_heartbeat_pinged_by_get_or_form_is_listed_as_ok():
+    """ON_CALL defines the heartbeats backup (90m) and export. A cross-site ping does not count."""
     s = Server(ON_CALL)
     url = "/api/v2/tocsin/heartbeats/"
     assert call(s.port, "GET", url + "backup", headers={"Sec-Fetch-Site": "cross-site"})[0] == 403
@@ -255,6 +261,8 @@ def test_tocsinctl_merges_replicas_and_reports_differences():
     three = pods()
     post_alerts(a.port, *three)
     post_alerts(b.port, *three[1:])
+
+    # An alert that b lacks is listed, with a warning.
     code, out, err = ctl([a, b], "alert")
     assert (
         code == 0
@@ -262,6 +270,8 @@ def test_tocsinctl_merges_replicas_and_reports_differences():
         and err.count("differ") == 1
         and f"missing on http://127.0.0.1:{b.port}" in err
     ), (out, err)
+
+    # A silence that only b has is listed, and the differing alert state is reported.
     code, out, _ = ctl([b], "silence", "add", "PodCrashing", "pod=web-2", "-c", "x")
     assert ctl([a, b], "silence", "query", "-q")[1] == out
     wait_for(
@@ -270,6 +280,8 @@ def test_tocsinctl_merges_replicas_and_reports_differences():
             f"active on http://127.0.0.1:{a.port}, suppressed on" in ctl([a, b], "alert", "-as")[2]
         ),
     )
+
+    # An unreachable replica is an error only if no other responds.
     gone = free_port()
     code, out, err = ctl([gone, a], "alert")
     assert (
@@ -278,7 +290,7 @@ def test_tocsinctl_merges_replicas_and_reports_differences():
         and f"request to http://127.0.0.1:{gone} failed" in err
     ), err
     assert ctl([gone, a], "silence", "add", "Q", "-c", "x")[0] == 0, (
-        "the one that is there takes it"
+        "the reachable replica must receive the silence"
     )
     assert ctl([gone, free_port()], "alert")[0] == 1
     code, _, err = ctl([a, a], "alert")
@@ -332,7 +344,7 @@ receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0
         return dict(re.findall(r"^(\w+) +[0-9a-f]{8}  (.+?)  ", "\n".join(lines), re.M))
 
     wait_for("each has its state", lambda: shown() == states, 60, 0.2)
-    assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
+    assert ctl([s], "alert")[1].count("active") == 4, "piped output must use amtool's states"
 
 
 def test_tocsinctl_reports_replica_that_never_joined():
@@ -366,7 +378,7 @@ def test_labels_cannot_inject_terminal_escapes_into_tocsinctl():
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
-def test_tocsinctl_backup_to_full_disk_fails():
+def test_tocsinctl_output_to_full_disk_fails():
     url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
     with open("/dev/full", "r+b") as full:
         done = subprocess.run(
@@ -379,6 +391,7 @@ def test_tocsinctl_backup_to_full_disk_fails():
 
 
 def test_tocsinctl_long_operation_shows_progress():
+    """A terminal gets rising percentages, each of which is erased. A pipe gets no progress."""
     url, directory = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in (

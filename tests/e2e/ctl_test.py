@@ -226,6 +226,9 @@ def matcher(name, value, regex=False, equal=True):
 
 
 def fill(port, base):
+    """Posts four alerts and two silences, of which one mutes the alert Muted. Times are relative to
+    `base`. Returns the IDs of the silences."""
+
     def alert(minutes, annotations=None, **labels):
         return {
             "labels": labels,
@@ -296,6 +299,7 @@ class Session:
         self.seen = {}
 
     def normal(self, text, quiet_update=False):
+        """Normalizes the address, IDs, times and reworded errors, which differ between sessions."""
         text = text.replace(f"127.0.0.1:{self.server.port}", "SERVER").replace(
             "\u00a0", " "
         )  # 0.25 indents trees with different space characters.
@@ -351,6 +355,8 @@ def is_same_output(theirs, mine):
 
 
 def compare(lines, server):
+    """Runs each line with amtool and tocsinctl, and compares exit codes and stdout. If `server` is
+    true, the commands get the URL of a server."""
     base = int(time.time())
     peer, ours = Session("amtool", base), Session(TOCSINCTL, base)
     count, wrong = 0, []
@@ -468,6 +474,7 @@ def test_tocsinctl_silence_import_concurrency_equals_worker_count():
 
 
 def test_silence_import_reports_rejected_ones_and_adds_the_rest():
+    """A silence with an unknown ID gets a new one. Only the one without matchers is rejected."""
     s, directory = Server(CONFIG), scratch()
     good = {
         "comment": "c",
@@ -497,6 +504,8 @@ def test_silence_import_reports_rejected_ones_and_adds_the_rest():
 
 
 def test_silence_preview_lists_muted_alerts_and_adds_nothing():
+    """The session has a critical Disk alert on db1, a warning on db2, Load, and the silenced alert
+    Muted."""
     s = Session(TOCSINCTL, int(time.time()))
     before = get_json(s.server.port, "/api/v2/silences")
     code, out, _ = ctl(
@@ -510,6 +519,8 @@ def test_silence_preview_lists_muted_alerts_and_adds_nothing():
 
 
 def test_tocsinctl_watch_reports_new_changed_and_removed_alerts():
+    """The session starts with four alerts, of which Muted is silenced. The alert Late adds three
+    events: it fires, is silenced and resolves."""
     s = Session(TOCSINCTL, int(time.time()))
     log = os.path.join(s.directory, "watched")
     with open(log, "wb") as out:
@@ -568,11 +579,13 @@ def test_tocsinctl_watch_reports_new_changed_and_removed_alerts():
         timeout=20,
         check=True,
     )
-    assert piped.stdout.count(b"\n") == 1, "it ends with its reader"
+    assert piped.stdout.count(b"\n") == 1, "the watch must exit when its pipe is closed"
+
+    # Two polls print each of the two Disk alerts only once.
     code, out, _ = ctl(s, "alert", "watch", "--count=2", "--interval=1ms", "Disk")
     assert code == 0 and len(out.splitlines()) == 2 and "  +  active  " in out, out
     code, out, err = ctl(s, "alert", "watch", "--count=1", "Disk", "Load")
-    assert code == 1 and err, "a watch that cannot begin ends"
+    assert code == 1 and err, "invalid matchers must end the watch with an error"
 
 
 def test_tocsinctl_watch_fits_the_terminal():
@@ -610,6 +623,8 @@ def test_tocsinctl_watch_fits_the_terminal():
         .split("\r\n")
     )
     os.close(master)
+
+    # Seven of the 44 alerts (these 40 and the session's four) fit into the 12 rows.
     assert (
         len(drawn) == 12
         and drawn[2].startswith("Alertname ")
@@ -618,7 +633,7 @@ def test_tocsinctl_watch_fits_the_terminal():
     ), drawn
 
 
-def test_tocsinctl_cluster_watch_shows_members():
+def test_tocsinctl_cluster_watch_begins_with_the_cluster_status():
     s = Session(TOCSINCTL, int(time.time()))
     code, out, _ = ctl(s, "cluster", "watch", "--count=1", "-o", "json")
     status = get_json(s.server.port, "/api/v2/status")["cluster"]
@@ -628,6 +643,8 @@ def test_tocsinctl_cluster_watch_shows_members():
 
 
 def test_config_diff_lists_alerts_whose_routing_would_change():
+    """Of the session's four alerts, only Load goes to the receiver web. The exit code is 0 for no
+    change, 1 for a change and 2 for a file that cannot be loaded."""
     s = Session(TOCSINCTL, int(time.time()))
     new = os.path.join(s.directory, "new.yml")
 
@@ -661,6 +678,7 @@ def test_config_diff_lists_alerts_whose_routing_would_change():
 
 
 def test_tocsinctl_relative_times_are_human_readable():
+    """The session's alert on db1 started 90 minutes ago. Its silence of Muted ends in an hour."""
     s = Session(TOCSINCTL, int(time.time()))
     _, out, _ = ctl(s, "--date.format=relative", "alert", "query", "Disk", "host=db1")
     assert re.search(r"\s1h30m ago\s", out), out
@@ -714,6 +732,7 @@ def test_tocsinctl_sorts_many_alerts_quickly():
 
 
 def test_tocsinctl_command_line_overrides_amtool_config_files():
+    """The file selects extended output, which has the column "Updated At". -o overrides it."""
     s = Session(TOCSINCTL, int(time.time()))
     home = scratch()
     os.makedirs(os.path.join(home, ".config", "amtool"))
@@ -750,6 +769,7 @@ def test_tocsinctl_invoked_as_amtool_behaves_as_amtool():
 
 def test_every_tocsinctl_command_supports_every_form_of_help():
     def commands(path):
+        """Checks the help of a command and its subcommands, and returns the number of leaves."""
         code, text, err = run([TOCSINCTL, *path, "--help"])
         assert code == 0, err
         head = " ".join(["usage: tocsinctl", *path])
@@ -839,6 +859,7 @@ def test_tocsinctl_zsh_completion_works_sourced_and_from_directory():
 
 
 def test_tocsinctl_feature_flags_select_the_matcher_parser():
+    """Only the UTF-8 parser accepts a quoted label name."""
     directory = directory_with_files()
     with open(os.path.join(directory, "quoted.yml"), "w", encoding="utf-8") as f:
         f.write(
@@ -911,6 +932,8 @@ def test_tocsinctl_password_in_both_file_and_url_is_rejected():
 
 
 def test_silence_author_defaults_to_user_and_pasted_url_works():
+    """The URL has a query and a fragment, as if copied from a browser. The default author comes
+    from the user database and not from $USER."""
     server = Server(CONFIG)
     program = [
         TOCSINCTL,
@@ -929,7 +952,7 @@ def test_silence_author_defaults_to_user_and_pasted_url_works():
     assert f'no silence has the ID "{UNKNOWN}"' in run(program + ["expire", UNKNOWN])[2]
 
 
-def test_tocsinctl_alert_query_lists_receivers_of_muted_groups():
+def test_groups_api_lists_the_receivers_of_muted_groups_too():
     server = Server("""
 route: {receiver: day, group_wait: 0s, routes: [{receiver: day, continue: true}, {receiver: night, mute_time_intervals: [ever]}]}
 receivers: [{name: day}, {name: night}]
@@ -952,6 +975,8 @@ def test_tocsinctl_environment_proxy_applies_without_http_config():
         run(program, env=env)[::2] == (0, "")
         and proxy.passed[-1].path == "http://0.0.0.0:1/b/api/v2/silences"
     )
+
+    # With an HTTP configuration file, the proxy is not used and the request fails.
     for text, output in (
         ("{}", "connection refused"),
         ("tls_config: {ca_file: lost}", "failed to create a new HTTP client"),
@@ -981,6 +1006,8 @@ def test_tocsinctl_tables_match_amtool_for_any_zone_and_bytes():
         'a="x\0y',
         'z"    2024-07-01 12:00:00 +0200  2040-01-01 12:00:00 +0200      ',
     ], out
+
+    # Peers are sorted by numeric address and port, not as text.
     order = ["[::1]:1", "10.0.0.9:9", "10.0.0.9:10", "10.0.0.10:1", "[fd00::9]:1", "[fd00::10]:1"]
     _, out, _ = responded(
         {"cluster": {"peers": [{"address": a, "name": "n"} for a in sorted(order)]}},
@@ -992,6 +1019,7 @@ def test_tocsinctl_tables_match_amtool_for_any_zone_and_bytes():
 
 
 def test_amtool_config_file_is_not_read_by_promtool_commands():
+    """amtool's file names an invalid HTTP configuration, so promtool would fail if it read it."""
     s = Session(TOCSINCTL, int(time.time()))
     os.makedirs(s.directory + "/.config/amtool")
     path = write(
@@ -1011,6 +1039,8 @@ def test_amtool_config_file_is_not_read_by_promtool_commands():
         )[0]
         == 0
     )
+
+    # The amtool commands do read the file, but routes come from the server and not from bad.yml.
     write(path, "require-comment: False\nconfig.file: bad.yml\n")
     assert ctl(s, "silence", "add", "Q")[0] == 0 and ctl(s, "config", "routes", "test") == (
         0,
@@ -1023,6 +1053,8 @@ def test_amtool_config_file_is_not_read_by_promtool_commands():
 
 
 def test_silence_update_succeeds_despite_replication_lag():
+    """The fake server accepts the update, but then returns the old silence, or 404 for a new ID, as
+    a lagging replica would. The command must print the updated silence."""
     old = {
         "id": UNKNOWN,
         "status": {"state": "pending"},

@@ -41,6 +41,7 @@ def test_silence_and_its_expiry_show_in_api_immediately():
 
 
 def test_scheduled_silence_starts_and_ends_on_time():
+    """Polls across the silence's start and end. Requests within 10 ms of either are not judged."""
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     begins, ends = time.time() + 1.5, time.time() + 3

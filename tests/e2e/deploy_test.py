@@ -187,6 +187,8 @@ def test_kubernetes_ports_probes_and_volumes_are_consistent():
                 "/-/healthy",
                 "/-/ready",
             )
+
+        # The Services and the NetworkPolicy must agree with the container's ports.
         for service in (document for document in documents if document["kind"] == "Service"):
             for p in service["spec"]["ports"]:
                 assert ports[p["targetPort"]] == (p["port"], p.get("protocol", "TCP")), p
@@ -205,7 +207,9 @@ def test_kubernetes_ports_probes_and_volumes_are_consistent():
             if not rule.get("from")
             for p in rule["ports"]
         }
-        assert to_all <= {ports["web"][0]}, "the mesh is for the members"
+        assert to_all <= {ports["web"][0]}, "only the web port may be open to all sources"
+
+        # The peer flags must name every replica through the headless Service.
         peers = [a.split("=", 1)[1] for a in one["args"] if a.startswith("--cluster.peer=")]
         if variant.endswith("single"):
             assert not peers and flags["cluster.listen-address"] == ""
@@ -217,6 +221,8 @@ def test_kubernetes_ports_probes_and_volumes_are_consistent():
             assert peers == [
                 f"{name}-{i}.{headless['metadata']['name']}:{gossip}" for i in range(replicas)
             ]
+
+        # Every volume is mounted, and the flags point into the mounts.
         pod = only(documents, "StatefulSet")["spec"]
         names = {v["name"] for v in pod["template"]["spec"]["volumes"]} | {
             v["metadata"]["name"] for v in pod["volumeClaimTemplates"]
@@ -446,11 +452,14 @@ def test_monitoring_mixin_is_valid_and_uses_existing_metrics():
             ["promtool", "test", "rules", "tests.yml"], cwd=os.path.join(DEPLOY, "mixin")
         )
         assert code == 0, out + err
+
+    # Each alert needs test cases in which it fires and in which it does not.
     with open(os.path.join(DEPLOY, "mixin", "tests.yml"), encoding="utf-8") as f:
         tested = f.read()
     for name in re.findall(r"- alert: (\w+)", texts[0]):
         assert tested.count(f"alertname: {name}") in (2, 4), f"{name} is not tested both ways"
 
+    # A running server must expose every metric that the rules read.
     bucket = f"{{type: FILESYSTEM, config: {{directory: {scratch()}}}}}"
     server = Server(
         "global: {external_labels: {a: b}}\nroute: {receiver: r}\n"

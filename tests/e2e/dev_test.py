@@ -69,6 +69,7 @@ def test_system_that_has_or_can_install_the_tools_continues(tmp_path, system, fi
 
 
 def test_pending_update_stops_a_release_before_the_build(tmp_path):
+    """The stub of python3 prints its arguments and fails, as the check for updates would."""
     failing_check = {"python3": '#!/bin/sh\necho "$@"\nexit 1\n', "dpkg": "arm64"}
     code, out, _ = run_dev(tmp_path, LINUX | TOOLS | failing_check, "release")
     assert code == 1
@@ -91,7 +92,7 @@ ELF_IDENTIFICATION = b"\x7fELF\2\1\1".ljust(16, b"\0")
     ],
 )
 def test_tidy_rejects_core_dumps(tmp_path, name, content, is_rejected):
-    """The file types are those of elf(5)."""
+    """A core dump is recognized by its name or its ELF type: 4 is ET_CORE, and 3 is ET_DYN."""
     run(["git", "init", tmp_path])
     shutil.copy(os.path.join(ROOT, ".gitignore"), tmp_path)
     (tmp_path / name).write_bytes(content)

@@ -123,6 +123,8 @@ def extract_blocks(script, directory):
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_commands_in_documentation_page_succeed(name):
+    """Runs a script of manual/ in its own network namespace. The script refers to the code blocks
+    of one page, runs them and checks their results."""
     if run(ISOLATED + ["sh", "-c", NETWORK]).returncode != 0:
         pytest.skip("network namespaces need root")
     script = text_of(os.path.join(MANUAL, name))
@@ -204,6 +206,8 @@ def test_untested_documented_commands_are_listed_with_a_reason():
 
 
 def test_ignored_settings_are_documented_as_differences():
+    """Each flag that the source marks as inactive, and each key that the reference marks as not
+    active, must be listed in the compatibility documentation."""
     page = text_of(os.path.join(ROOT, "docs", "compatibility", "server.md"))
     inactive = page[page.index("## Settings without effect") : page.index("## Unavailable")]
     patterns = [
@@ -236,6 +240,8 @@ def test_ignored_settings_are_documented_as_differences():
 
 
 def test_ignored_settings_warn_with_line_number():
+    """Each section takes one line. Only tracing and runtime.gogc have no effect and cause a
+    warning, as do http2 in the web configuration and --web.page-title."""
     directory = scratch()
     sections = {
         "tracing": "{endpoint: localhost:1}",
@@ -278,6 +284,7 @@ def test_ignored_settings_warn_with_line_number():
     assert "file=" in log and "line=2" in log and "HTTP/2 is not served" in log, log
     assert log.count("flag=web.page-title\n") == 1 and "Event recorder enabled" in log, log
 
+    # An unsupported listen address cannot be ignored, so it is an error.
     code, _, err = run(
         [
             TOCSIN,
@@ -298,6 +305,8 @@ def root_pages():
 
 
 def test_api_documentation_lists_served_and_missing_paths():
+    """Each path in api.md must be served, and none that server.md lists as unavailable."""
+
     def named(text):
         """Expands a cell such as `/a/b`, `/c`. A later entry replaces the last component of the
         first one.
@@ -321,6 +330,7 @@ def test_api_documentation_lists_served_and_missing_paths():
     )
 
     def status(path):
+        """Returns whether the server has a handler for the path with any method."""
         path = re.sub(r"\{id\}", "11111111-2222-4333-8444-555555555555", path).replace(
             "{name}", "job"
         )
@@ -376,6 +386,7 @@ def test_documented_metrics_are_exposed():
 
 
 def test_documented_layout_matches_the_source_tree():
+    """ARCHITECTURE.md must list each directory of src/, and the server's README each thread."""
     page = text_of(os.path.join(ROOT, "ARCHITECTURE.md"))
     directories = {entry.name for entry in os.scandir(os.path.join(ROOT, "src")) if entry.is_dir()}
     assert set(re.findall(r"^\| \[`(\w+)`\]\(src/", page, re.M)) == directories

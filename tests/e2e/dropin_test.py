@@ -107,6 +107,7 @@ def running(workload):
 
 
 def fire(kube, *names):
+    """Posts the alerts to all pods, and waits until every pod knows that the last was notified."""
     for pod in kube.pods:
         pod.send_request(
             "POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names]
@@ -136,6 +137,8 @@ def reload_all(kube, text, status):
 
 
 def life_of_a_cluster(workload, health_check=("sh", "-c", EXEC_PROBE % 9093)):
+    """Takes the pods through a failed reload, a successful one and a rolling restart. A silence
+    must survive, and each alert must be notified exactly once."""
     with running(workload) as kube:
         kube.whole()
         fire(kube, "first")
@@ -229,6 +232,8 @@ def test_operator_and_helm_prometheus_pods_run_with_tocsin():
 
 
 def test_each_container_image_runs_standalone():
+    """Starts each image with its default command, and checks its version label, its health checks,
+    its shell tools, its user (nobody) and its software bill of materials."""
     for output, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"]).stdout.split()[2]
         assert f'image.version="{version}"' in output["LABEL"]

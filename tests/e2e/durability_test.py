@@ -52,6 +52,8 @@ class Ledger:
 
 
 def write_until_it_breaks(port, ledger, seed):
+    """Writes random alerts and silences until the connection fails. The ledger records a change as
+    doubtful while it is in flight, and as acknowledged after a 200."""
     rng = random.Random(seed)
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
 
@@ -124,6 +126,8 @@ def write_until_it_breaks(port, ledger, seed):
 
 
 def settle_silences(ledger, port):
+    """Checks that each silence has its acknowledged state or that of a write in flight. Updates the
+    ledger to match, and returns the number of silences on the server."""
     found = {s["id"]: s for s in get_json(port, "/api/v2/silences", timeout=60)}
     for name, state in ledger.silences.items():
         allowed = [state] + ([ledger.doubtful[name]] if name in ledger.doubtful else [])
@@ -141,6 +145,8 @@ def settle_silences(ledger, port):
 
 
 def settle_alerts(ledger, port):
+    """Checks that each alert has its acknowledged annotation or that of a write in flight. Updates
+    the ledger to match, and returns the number of alerts on the server."""
     found = {
         a["labels"]["alertname"]: a["annotations"]["n"]
         for a in get_json(port, "/api/v2/alerts", timeout=60)
@@ -223,6 +229,8 @@ def test_alerts_are_restored_unchanged_after_restart():
 
 
 def test_restart_notifies_at_once_only_if_route_changed():
+    """The alert Lost first goes to a receiver without integrations. After a restart that routes it
+    to a webhook, it must be notified without waiting for the group_interval of 1h."""
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = (
@@ -261,6 +269,8 @@ def test_restart_notifies_at_once_only_if_route_changed():
         )
         all_is_written(server)
         end(server)
+
+        # With an unchanged route, the second Lost alert keeps waiting after a restart.
         server = Server(config, storage=server.directory)
         post_alerts(server.port, alert("Barrier", ends=FAR_FUTURE))
         wait_for("a later group is paged", lambda: len(sink.calls) >= 2)
@@ -269,6 +279,8 @@ def test_restart_notifies_at_once_only_if_route_changed():
 
 
 def test_alert_resolution_during_downtime_is_notified():
+    """ByItself and Returns expire while the server is down. After the restart, Returns is sent
+    again and BySender is resolved, so only ByItself and BySender are notified as resolved."""
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = "global: {resolve_timeout: 2s}\n" + GROUPED % sink.url
@@ -365,6 +377,8 @@ def test_restart_with_1000_alerts_notifies_only_changes():
 
 
 def test_data_directory_round_trips_with_alertmanager():
+    """Alertmanager, tocsin and Alertmanager again use one directory in turn. Each must see all
+    earlier silences and must not repeat an earlier notification."""
     sink = Sink()
     config = GROUPED % sink.url
     config = config.replace("group_by: ['...']", "group_by: [alertname]")
@@ -427,6 +441,8 @@ def test_data_directory_round_trips_with_alertmanager():
 
 @pytest.mark.release  # The memory of a sanitizer would count against the limit.
 def test_alert_flood_is_rejected_while_other_alerts_are_notified():
+    """Batches of large alerts exhaust the memory for alerts and get 429. An alert with another name
+    must still be accepted, even in the same request or after a restart."""
     sink = Sink()
     config = GROUPED.replace("'...'", "alertname") % sink.url
     limit = ["--memory.limit=32MiB"]
@@ -517,6 +533,8 @@ def test_full_disk_is_reported_and_survived():
         server = Server(
             GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"]
         )
+
+        # Ten silences of 100 kB fit into the reserve, and one is stored already.
         results = [post_large() for _ in range(10)]
         assert [status for status, _ in results] == [200] * 9 + [500]
         assert b"no space left on device" in results[-1][1].lower(), results[-1]
@@ -543,6 +561,8 @@ def test_full_disk_is_reported_and_survived():
         )
         lines = len(server.output().splitlines())
         assert lines < 60, f"{lines} lines of log for a full disk"
+
+        # With free space, writes succeed again, and no acknowledged silence has been lost.
         disk.empty()
 
         def accepted():

@@ -134,6 +134,7 @@ class SmtpServer:
 
 
 def configuration(receivers):
+    """Returns a configuration that sends every alert to each of {name: email configuration}."""
     return json.dumps(
         {
             "route": {
@@ -194,6 +195,8 @@ def test_long_email_arrives_intact():
 
 
 def test_email_has_expected_parts_and_headers():
+    """One alert goes to three receivers: with custom text, HTML and headers, with the default HTML,
+    and with text only."""
     post = SmtpServer()
     html_only = SmtpServer()
     text_only = SmtpServer()
@@ -254,11 +257,13 @@ def test_email_has_expected_parts_and_headers():
     post_alerts(server.port, alert("Mail", {"markup": "<b>"}, ends=time.time() - 1))
     wait_for("the resolved email", lambda: len(post.mails) == 2, deadline=15)
     assert read(post.mails[1])["Subject"] == "[resolved] žluť"
-    assert len(html_only.mails) == 1, "send_resolved is off for mail unless asked for"
+    assert len(html_only.mails) == 1, "send_resolved must default to false for email"
     server.stop()
 
 
 def test_emails_of_an_alert_group_share_a_thread():
+    """The firing and the resolved email refer to the same thread ID. It consists of a hash of the
+    group key and, for daily threads, the date."""
     daily, never = SmtpServer(), SmtpServer()
     group = hashlib.sha256(b'{}/{}:{alertname="Mail"}').hexdigest()[:16]
     server = Server(
@@ -346,6 +351,9 @@ def test_smtp_client_certificate_is_presented():
 
 
 def test_each_smtp_auth_mechanism_works():
+    """The client must use the first offered mechanism that it supports and has credentials for: a
+    password for PLAIN and LOGIN, or a secret for CRAM-MD5. Without an offer or a user name, it does
+    not authenticate."""
     directory = scratch()
     password = write(os.path.join(directory, "password"), PASSWORD + "\n")
     secret = write(os.path.join(directory, "secret"), SECRET)
@@ -397,6 +405,8 @@ def test_each_smtp_auth_mechanism_works():
 
 
 def test_smtp_rejections_are_reported_and_retried_as_upstream():
+    """Each receiver but "good" has one fault, whose message must be logged with its name. Failed
+    SMTP sessions are retried. After a template error, the email is sent with the error text."""
     ca = Authority("mail")
     smarthosts = {
         "no starttls": SmtpServer(),
@@ -575,6 +585,8 @@ cram:
 
 
 def test_exim_accepts_each_mechanism_with_8bitmime():
+    """Exim offers PLAIN, LOGIN and CRAM-MD5 on one port each. Its log must show a message for each
+    that used TLS and authentication (P=esmtpsa) and 8BITMIME (M8S=8)."""
     program = os.path.join(PEERS, "root/usr/sbin/exim4")
     if not os.path.exists(program):
         skip_missing("exim4")
@@ -635,7 +647,7 @@ def test_exim_accepts_each_mechanism_with_8bitmime():
 
 
 def test_hung_sessions_do_not_keep_an_email_from_its_smarthost():
-    """Alertmanager opens one session for each email."""
+    """The smarthost never greets. As in Alertmanager, each of 100 emails must still connect."""
     with socket.create_server(("127.0.0.1", 0), backlog=200) as smarthost:
         address = f"127.0.0.1:{smarthost.getsockname()[1]}"
         email = {"smarthost": address, "from": "a@example.com", "to": "b@example.com"}

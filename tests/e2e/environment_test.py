@@ -124,6 +124,7 @@ def test_sns_endpoint_follows_the_partition_and_variant(program, variants):
 
 
 def test_aws_ca_bundle_adds_to_the_configured_ca(program):
+    """AWS_CA_BUNDLE has the first server's CA, which must be trusted with and without ca_file."""
     (first, bundle), (second, ca_file) = aws_with_own_ca("first"), aws_with_own_ca("second")
     plain = {"sigv4": {**KEYS, "region": "r"}, "api_url": first.url}
     with_ca = {**plain, "http_config": {"tls_config": {"ca_file": ca_file}}}
@@ -147,6 +148,8 @@ def test_profile_supplies_the_region_and_endpoint(program):
 
 
 def test_roles_of_profiles_are_assumed_in_turn(program):
+    """The key "base" assumes the role inner, whose key assumes outer, whose key assumes last. The
+    fake STS names each key after its role and a serial number."""
     aws = Aws()
     path = aws_file(
         "[profile pager]\nregion=r\nrole_arn=outer\nsource_profile=hop\nexternal_id=ext\n"
@@ -170,6 +173,7 @@ def test_roles_of_profiles_are_assumed_in_turn(program):
 
 
 def test_aws_session_is_replaced_after_a_rejection_or_reload(program):
+    """The fake STS issues the keys role1, role2 and role3 for successive sessions."""
     aws = Aws()
     text = sns({"sigv4": {**KEYS, "region": "r", "role_arn": "role"}}).replace('"1s"', '"1h"')
     server = fire(program, text, AWS_ENDPOINT_URL=aws.url)
@@ -186,6 +190,8 @@ def test_aws_session_is_replaced_after_a_rejection_or_reload(program):
 
 @pytest.mark.parametrize("skew_s", [0, -3600])
 def test_sns_retries_temporary_errors_within_the_flush(program, skew_s):
+    """Each region fails once. All but d, whose error is permanent, must be retried before the next
+    flush in an hour, even if AWS's clock is an hour behind."""
     aws = Aws()
     temporary = {"a": (400, "Throttling"), "b": (429, "Throttling"), "c": (400, "RequestTimeout")}
     aws.skew_s = skew_s
@@ -200,6 +206,8 @@ def test_sns_retries_temporary_errors_within_the_flush(program, skew_s):
 
 
 def test_unsupported_setting_fails_only_the_checks():
+    """The server only logs the unsupported credential_process and ZONEINFO. A check fails if the
+    configuration depends on an unsupported setting, which True marks in the table."""
     env = {"AWS_CONFIG_FILE": aws_file("[default]\ncredential_process=x\n"), "ZONEINFO": "/z"}
     server = fire(TOCSIN, sns({}), **env)
     assert call(server.port, "POST", "/-/reload").status == 200
@@ -240,6 +248,7 @@ def test_sandbox_allows_a_ca_directory_among_the_data():
 
 
 def test_default_times_are_in_the_local_zone(program):
+    """The first alert has no start time and gets the server's zone. The second keeps its UTC."""
     sink = Sink()
     text = '{{ range .Alerts }}{{ .StartsAt.Format "-0700 MST" }},{{ end }}'
     server = fire(

@@ -39,6 +39,7 @@ HEARTBEATS = "/api/v2/tocsin/heartbeats"
 
 
 def new_sink():
+    """Returns a receiver that responds with the status in the URL's path, or else with 200."""
     return Sink(respond=lambda n, path, body: int(path[1:] or 200))
 
 
@@ -78,6 +79,8 @@ def heartbeat(node, name):
 
 
 def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
+    """Alerts of team db go to `first`, after 3 s to `second` and after 12 s to `third`. Between the
+    two steps, one alert is acknowledged and the sending replica is killed."""
     sink, (sender, second, last) = three_replicas()
     posted = time.time()
     post_alerts(
@@ -110,6 +113,9 @@ def test_steps_survive_the_sender_and_stop_at_an_acknowledgement():
 
 
 def test_heartbeats_and_fallbacks_count_for_all_replicas():
+    """The heartbeats watchdog and cron (timeout 5 s) each reach only one replica, and `never`
+    reaches none. The receivers of Rejected and Failing return 400 and 503, and fall back to
+    `second`. The cluster must notify each missed heartbeat and each fallback once."""
     sink, nodes = three_replicas()
     posted = time.time()
     post_alerts(nodes[1].port, alert("Rejected"), alert("Failing"))
@@ -129,6 +135,8 @@ def test_heartbeats_and_fallbacks_count_for_all_replicas():
         assert set(beat()) == {"ok"}
 
     wait_notified(sink, "first", "never")
+
+    # Failing falls back after group_wait (1 s) plus 3 s. A rejection does not wait.
     assert wait_notified(sink, "second", "Failing") >= posted + 4
     wait_notified(sink, "second", "Rejected")
     assert "(as the fallback for rejecting)" in ctl(nodes[0], "why", "Rejected")
@@ -136,6 +144,7 @@ def test_heartbeats_and_fallbacks_count_for_all_replicas():
     assert len(times(sink, "failing", "Failing")) > 1
     post_alerts(nodes[1].port, alert("Rejected", ends=time.time()))
 
+    # The heartbeats have stopped, so both are missed after their timeout.
     missed = lambda name, status="firing": [
         t for t in times(sink, "first", name, status) if t > last_beat
     ]
@@ -168,6 +177,7 @@ def test_step_and_heartbeat_times_survive_a_crash():
     post_alerts(server.port, alert("Open", {"team": "db"}))
 
     def state():
+        """Returns the times of the steps, of cron's last ping and of the deadline of `never`."""
         [why] = get_json(server.port, "/api/v2/tocsin/why?filter=alertname=Open")
         steps = [s["text"].split()[-1] for s in why["steps"] if s["step"] == "escalation"]
         return (
@@ -233,11 +243,14 @@ heartbeats:
     ],
 )
 def test_configuration_error_names_file_and_line(old, new, line, message):
+    """Each case replaces `old` with `new` in the valid configuration to make one mistake."""
     code, output = check(VALID.replace(old, new))
     assert code != 0 and message in output and f"alerting.yml:{line}" in output, output
 
 
 def test_heartbeats_need_a_gossip_secret_if_the_server_requires_one():
+    """VALID has heartbeats from line 13 on. With --cluster.require-secret, the check and a reload
+    reject them unless there is a gossip key or clustering is off."""
     cluster = ["--cluster.require-secret", f"--cluster.listen-address=127.0.0.1:{free_port()}"]
     code, output = check(VALID, *cluster)
     assert code != 0 and "alerting.yml:13: heartbeats cannot be replicated" in output, output
@@ -257,6 +270,8 @@ def test_heartbeats_need_a_gossip_secret_if_the_server_requires_one():
 
 
 def test_repeated_end_of_a_partner_does_not_restart_the_steps():
+    """One Prometheus of a pair reports the alert as firing, and the other keeps resending an old
+    resolution. The step after 6 s must be reached although no single firing lasts that long."""
     sink = new_sink()
     server = Server(CONFIG % {"url": sink.url})
     started = time.time() - 60

@@ -45,6 +45,8 @@ def kind_of(event):
 
 
 def test_event_recorder_writes_to_every_output():
+    """CONFIG records to a file, a webhook and stdout. Of the four alerts in one group, Silenced is
+    silenced and Target is inhibited by Source."""
     pager = Sink()
     hook = Sink(respond=lambda n, path, body: 500 if n == 0 else 200)
     server = Server(
@@ -67,6 +69,7 @@ def test_event_recorder_writes_to_every_output():
     assert notified["groupInfo"]["receiverName"] == "pager", notified
     assert notified["repeatInterval"] == "14400s", notified
 
+    # After a rotation, the recorder creates the file again.
     os.rename(file, file + ".1")
     post_alerts(server.port, alert("Later"))
     wait_for("a file of that name again", lambda: "Later" in str(read_events(file)))
@@ -82,6 +85,7 @@ def test_event_recorder_writes_to_every_output():
 
 
 def test_unnamed_output_warns_and_is_labelled_by_index():
+    """The URL has credentials, so the metric label must be the output's index and not its URL."""
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     server = Server(
@@ -216,6 +220,8 @@ def test_kafka_protobuf_events_equal_the_json_events():
 
 
 def test_stalled_webhook_keeps_one_bounded_queue_across_reloads():
+    """4500 alerts are recorded across three reloads while the webhook does not respond. Some events
+    must be dropped, and all others must arrive once it responds."""
     may_respond = threading.Event()
     hook = Sink(lambda *_: 200 if may_respond.wait(120) else 500)
     output = {"name": "audit", "url": hook.url, "batch": True, "workers": 1, "timeout": "5m"}

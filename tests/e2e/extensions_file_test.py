@@ -79,6 +79,8 @@ def ctl(server, *arguments):
 
 
 def test_every_extension_works_with_a_main_file_that_amtool_accepts():
+    """The extensions file adds a heartbeat that is missed. Its receiver, pager, rejects the
+    notification, so the fallback (chat) and the escalation (manager) are notified too."""
     sink, _, server = start(
         EVERY_EXTENSION,
         lambda n, path, body: 400 if json.loads(body)["receiver"] == "pager" else 200,
@@ -104,6 +106,7 @@ def test_every_extension_works_with_a_main_file_that_amtool_accepts():
 
 
 def test_change_applies_while_the_main_files_are_invalid():
+    """An escalation to manager is added after a reload of the main file has failed."""
     sink, file, server = start("")
     post_alerts(server.port, alert("Down"))
     wait_notified(sink, "pager", "Down")
@@ -121,6 +124,8 @@ def test_change_applies_while_the_main_files_are_invalid():
 
 
 def test_invalid_file_keeps_the_last_good_version():
+    """The escalation to manager stays active while the file has an unknown key, is missing, or
+    names the receiver `broken`, whose CA file does not exist."""
     sink, file, server = start(STEP % "manager")
     file.update("receivers: [{name: pager, escalate: []}]")
     wait_notified(sink, "manager", "TocsinConfigInvalid")
@@ -140,6 +145,7 @@ def test_invalid_file_keeps_the_last_good_version():
 
 @pytest.mark.parametrize("text", [None, "receivers: [", STEP % "broken", STEP % "nobody"])
 def test_mistake_fails_the_check_but_not_the_startup(text):
+    """The file is missing, is not YAML, or escalates to an unusable or an undefined receiver."""
     sink, file, server = start(text)
     wait_notified(sink, "pager", "TocsinConfigInvalid")
     assert server.stop() == 0
@@ -190,6 +196,7 @@ def test_series_limit_changes_while_the_main_file_is_invalid(combined):
 
 
 def test_change_reaches_both_processes_in_the_sandbox():
+    """The metrics process reports the unknown job, and the main process applies the step."""
     file = ConfigMap("")
     server = Server(
         MAIN % {"url": Sink().url},

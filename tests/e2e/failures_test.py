@@ -41,6 +41,7 @@ def test_group_wait_continues_after_kill_9():
 
 
 def test_alerts_resolve_after_their_sender_dies():
+    """Neither alert is sent again. One ends at its endsAt, the other after resolve_timeout."""
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     post_alerts(server.port, alert("NamedAnEnd", ends=time.time() + 3), alert("NamedNone"))
@@ -101,6 +102,7 @@ def test_lost_data_directory_is_restored_from_peers():
 
 
 def test_rejoining_peer_receives_old_resolutions():
+    """While one replica is down, the other learns that the alert ended five minutes ago."""
     cluster = Cluster("tocsin", "tocsin")
     away, other = cluster.nodes
     began = time.time() - 600
@@ -219,6 +221,8 @@ def test_unwritable_directory_in_use_fails_second_start():
 
 
 def test_corrupt_snapshot_loses_only_corrupt_records():
+    """The first record of both snapshots is damaged. The other four silences must load, and the
+    damaged notification log must be kept for inspection."""
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     kept = {post_silence(server.port, silence({"alertname": f"Quiet{i}"})) for i in range(5)}
@@ -267,6 +271,8 @@ def test_corrupt_snapshot_byte_is_repaired_by_peers():
 
 
 def test_snapshot_of_another_program_loads_without_a_warning():
+    """A replaced snapshot with a newer modification time, as after a run of Alertmanager, is not
+    corruption, although the stored checksum no longer matches."""
     config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
     own, other = Server(config), Server(config)
     for server in own, other:
@@ -284,6 +290,7 @@ def test_snapshot_of_another_program_loads_without_a_warning():
 
 
 def test_clock_skew_is_reported_and_not_corrected():
+    """One replica's clock is 40 s behind. All report that, and its timestamps stay behind."""
     cluster, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     node = cluster.nodes[2]
     assert node.stop() == 0

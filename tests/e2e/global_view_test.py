@@ -35,6 +35,7 @@ from tsdb_lib import write_request
 
 
 def role(name, *more, preexec=None):
+    """Starts a Thanos component and waits until it is ready. Its ports are `port` and `grpc`."""
     port, grpc = free_port(), free_port()
     process = Process(
         [
@@ -59,6 +60,8 @@ def send_request(querier, query, t, **more):
 
 
 def test_querier_deduplicates_ha_pair_and_reports_missing_store():
+    """Servers a and b each have m{n="0"} to m{n="2"}, with the value t % 9973 + n every five
+    minutes, or 48 samples in four hours. `above` reads them through the first querier."""
     bucket = make_bucket(4, servers=("a", "b"))
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
     store = role("store", f"--objstore.config={config}", f"--data-dir={scratch()}")
@@ -88,6 +91,8 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
             "thanos_store_bucket_operations_total",
         )
     )
+
+    # The gateway keeps no index or chunk file open after the queries.
     assert not [
         fd
         for fd in os.scandir(f"/proc/{store.pid}/fd")
@@ -107,6 +112,9 @@ def test_querier_deduplicates_ha_pair_and_reports_missing_store():
 
 
 def test_lost_endpoint_warns_and_fails_strict_queries():
+    """The store of server a dies. A query without partial responses then fails, unless b counts as
+    a replica of a or the query selects only b."""
+
     def store_of(name):
         config = {"type": "FILESYSTEM", "config": {"directory": make_bucket(2, servers=(name,))}}
         return role("store", f"--objstore.config={json.dumps(config)}", f"--data-dir={scratch()}")
@@ -148,6 +156,7 @@ def test_lost_endpoint_warns_and_fails_strict_queries():
 
 
 def gateway(*more):
+    """Starts a store gateway with four hours of six series: m{n="0|1|2", server="a|b"}."""
     config = json.dumps(
         {"type": "FILESYSTEM", "config": {"directory": make_bucket(4, servers=("a", "b"))}}
     )
@@ -159,6 +168,7 @@ def querier_of(store, *more):
 
 
 def is_rejected(why, *flags):
+    """Asserts that a querier with these flags exits with an error that contains `why`."""
     code, out, err = run(
         [TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags]
     )
@@ -233,6 +243,8 @@ def test_store_gateway_rejects_zero_interval_or_empty_time_range():
 
 
 def test_tenant_sees_only_its_own_series():
+    """The store has m with server a or b and n from 0 to 2. Only the configured header, Team,
+    selects the tenant. The default header names another one and must be ignored."""
     store = gateway()
     # Test an external label and a series label.
     for label, own, other in (
@@ -269,6 +281,8 @@ def test_tenant_sees_only_its_own_series():
 
 
 def test_store_api_request_over_the_limits_fails():
+    """Each of two servers has three series with 12 samples an hour. All six exceed the series
+    limit. Over three hours, two series stay within 96 samples and three do not."""
     querier = querier_of(
         gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96")
     )
@@ -307,6 +321,7 @@ def certificate():
 
 
 def test_tls_store_api_serves_only_trusted_clients():
+    """A querier gets the store's six series only if it trusts the CA and has a certificate."""
     directory = certificate()
     cert = directory + "/public.crt"
     key = directory + "/private.key"
@@ -324,6 +339,7 @@ def test_tls_store_api_serves_only_trusted_clients():
 
 
 def test_query_shards_partition_the_series():
+    """The label n has the values 0 to 2, and each must appear in exactly one shard."""
     querier = querier_of(gateway())
     shards = [
         send_request(
@@ -344,6 +360,7 @@ def test_query_shards_partition_the_series():
 
 
 def test_store_match_parameter_selects_the_queried_stores():
+    """Selects the store with six series, the unreachable endpoint, and an unknown address."""
     store = gateway()
     querier = role(
         "query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1"
@@ -364,6 +381,7 @@ def test_store_match_parameter_selects_the_queried_stores():
 
 
 def test_relative_store_time_limit_advances_with_the_clock():
+    """The limit starts 3 s before the second two-hour block of each of the two servers."""
     store = gateway(
         f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s"
     )
@@ -393,6 +411,7 @@ def replica_with(name, points):
 
 
 def test_interval_deduplication_has_no_gap_and_keeps_counter_resets():
+    """Replica a misses the scrape at 30 s, so b's sample at 32 s fills in. a resets at 40 s."""
     querier = role(
         "query",
         "--query.replica-label=replica",
@@ -410,6 +429,7 @@ def test_interval_deduplication_has_no_gap_and_keeps_counter_resets():
 
 
 def test_ended_series_disappears_from_deduplicated_ha_pair():
+    """Both replicas end the series with a staleness marker."""
     (marker,) = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
     querier = role(
         "query",
@@ -427,13 +447,15 @@ def test_store_api_regex_dot_matches_newline():
     )["data"]["result"]
 
 
-def test_querier_external_prefix_follows_route_prefix():
+def test_querier_route_prefix_follows_external_prefix():
     assert (
         get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
     )
 
 
 def grpc_call(process, method, *messages, packed=False):
+    """Returns the raw response, with a 5-byte prefix on each message. `packed` marks the request's
+    messages as compressed."""
     return subprocess.check_output(
         [
             "curl",
@@ -449,6 +471,8 @@ def grpc_call(process, method, *messages, packed=False):
 
 
 def test_snappy_compressed_grpc_request_is_accepted():
+    """Asks for the values of __name__ in Snappy's framing format: the stream identifier, an
+    uncompressed chunk and a compressed one. The store's only metric is m."""
     plain, packed = field(1, "__name__"), field(5, 1 << 60)
     pieces = (
         (0xFF, b"sNaPpY"),
@@ -489,6 +513,7 @@ def test_exemplars_of_an_ha_pair_are_merged():
 
 
 def test_grpc_reflection_responds_to_each_stream_request():
+    """Field 7 lists the services, 4 finds a symbol and 3 a file. The last symbol is unknown."""
     queries = (
         field(7, ""),
         field(4, "thanos.info.Info.Info"),
@@ -563,7 +588,7 @@ def test_querier_finishes_running_queries_at_sigterm():
 
 
 def test_stopping_grpc_server_does_not_serve_freed_rules():
-    # This delays the shutdown.
+    # The slow Alertmanager delays the shutdown, during which the Rules API is called in a loop.
     rules = os.path.join(scratch(), "rules.yml")
     grpc = free_port()
     slow = Sink(delay=2)
@@ -669,6 +694,8 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{web_por
 
 
 def test_query_shows_no_gap_for_restarted_replica():
+    """Replica b is down for five seconds. Its queries must fill that gap from replica a, and show
+    the gap with a warning once a is down too."""
     ports = [free_port() for _ in range(3)]
     stays = QueryingServer("a", "127.0.0.2", ports, "127.0.0.3")
     goes = QueryingServer("b", "127.0.0.3", ports, "127.0.0.2")

@@ -108,6 +108,7 @@ static void on_left(void *arg)
     loop_stop(loop);
 }
 
+/* Returns the state that is stored under key, and adds an empty one if there is none. */
 static struct buf *state_of(struct str key)
 {
     for (size_t i = 0; i < states_count; i++)
@@ -119,6 +120,7 @@ static struct buf *state_of(struct str key)
     return &states[states_count++].data;
 }
 
+/* Runs one line of standard input. The commands are listed at the top of this file. */
 static void command(struct str line)
 {
     struct str rest = line, verb, key, name = STR_EMPTY;

@@ -52,6 +52,7 @@ class Peer(Process):
         return None
 
     def delivered(self, key, since=0.0):
+        """Returns the payloads that the member has received for a state key such as "sil"."""
         return [
             bytes.fromhex(line.split()[3])
             for t, line in list(self.lines)
@@ -137,6 +138,8 @@ def uuid(n):
 
 
 def agree(*nodes, count=None):
+    """Returns a condition for wait_for(): all nodes list the same, complete set of members."""
+
     def same():
         views = [node.members() for node in nodes]
         return all(v == views[0] for v in views) and len(views[0]) == (count or len(nodes))
@@ -222,6 +225,7 @@ def test_joining_peer_receives_state_by_push_pull():
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{gossip_port}")
     wait_for("its state", lambda: any(len(d) > 30000 for d in peer.delivered("sil")), deadline=5)
 
+    # In the other direction, an Alertmanager joins a member that holds 2000 silences.
     late = Alertmanager(free_port())
     holder = Peer(free_port())
     holder.command(
@@ -269,7 +273,7 @@ def test_alertmanager_detects_killed_and_leaving_tocsin():
         lambda: leaver.node not in am.members() and leaver.node not in third.members(),
         deadline=3,
     )
-    assert time.monotonic() - started < 2, "it took as long as a death"
+    assert time.monotonic() - started < 2, "a graceful leave must be noticed sooner than a failure"
     assert leaver.p.wait(10) == 0 and leaver.find("left")
 
     killed = time.monotonic()
@@ -468,6 +472,8 @@ def test_tocsin_only_gossip_messages_skip_alertmanager_peers():
 
 
 def test_peer_with_wrong_cluster_label_or_key_cannot_join():
+    """The untrusted peers have no key, another label and another key. `rotating` knows the
+    cluster's key but encrypts with another, so it cannot join either."""
     directory = scratch()
     keys = [base64.b64encode(bytes([n]) * 32).decode() for n in range(2)]
     for n, text in (("first", keys[0]), ("both", keys[1] + "\n" + keys[0]), ("other", keys[1])):

@@ -101,6 +101,7 @@ def integer_setting(name, default):
 
 
 def scratch():
+    """Returns a new temporary directory, which is removed when the test run ends."""
     directory = tempfile.mkdtemp(prefix="tocsin-e2e-")
     _directories.append(directory)
     return directory
@@ -129,6 +130,7 @@ def free_port():
 
 
 def _die_with_parent():
+    """Has the kernel kill the calling process when its parent dies (1 is PR_SET_PDEATHSIG)."""
     _libc.prctl(1, signal.SIGKILL)
 
 
@@ -398,6 +400,7 @@ def samples(port):
 
 
 def alert(name, labels=None, annotations=None, starts=None, ends=None):
+    """Returns an alert for POST /api/v2/alerts. `starts` and `ends` are Unix times in seconds."""
     a = {"labels": {"alertname": name, **(labels or {})}, "annotations": annotations or {}}
     if starts is not None:
         a["startsAt"] = rfc3339(starts)

@@ -157,6 +157,8 @@ def test_helm_completes_the_configuration_and_keeps_user_settings():
     assert sorted(names) == ["apiserver", "kubelet", "mine", "pods", "services", "tocsin"]
     assert jobs_of(config)["services"] == {"job_name": "services"}
     assert jobs_of(config)["pods"]["sample_limit"] == 5000000
+
+    # The retention size is 80% of the volume's 100 GiB.
     assert "--storage.tsdb.retention.size=81920Mi" in deploy_test.container_of(documents)["args"]
 
 
@@ -211,6 +213,8 @@ def dry_run_in_cluster(objects, *arguments):
 
 
 def test_helm_warns_of_the_rollback_of_a_volume_size():
+    """A new installation gets no warning. A changed volume size of a running StatefulSet is an
+    error. If pods exist without their StatefulSets, the output gives the command to use."""
     code, out, err = dry_run_in_cluster({})
     assert code == 0 and "helm rollback" not in out, err
 
@@ -381,6 +385,7 @@ def rule_file(expression):
     ],
 )
 def test_helm_upgrade_hook_rejects_invalid_files(values, error):
+    """Runs the pre-upgrade hook's commands on its files. `error` is None for valid values."""
     arguments = (f"--set-json={key}={json.dumps(value)}" for key, value in values.items())
     hook = [d for d in all_documents(*arguments) if is_upgrade_hook(d)]
     pod, directory = only(hook, "Pod")["spec"], scratch()
@@ -406,6 +411,8 @@ def test_helm_loads_an_extensions_file_only_if_there_is_one():
 
 
 def test_helm_alerts_lose_only_the_labels_of_their_pod():
+    """The labels replica and shard are removed only if they have the pod's own values. The test
+    applies the alert relabeling to scrape targets, whose labels the API shows."""
     config = config_of(rendered("sharded-bucket"), "t-tocsin-shard-1")
     job = {"job_name": "j", "relabel_configs": config["alerting"]["alert_relabel_configs"]}
     job["relabel_configs"] = [
@@ -487,6 +494,7 @@ def test_helm_shards_divide_the_targets_and_form_one_cluster():
         found = [t["scrapeUrl"] for j in jobs for t in targets_after_relabeling(j[name], pods)]
         assert len(found) == len(set(found)) == len(pods), name
 
+    # Each shard peers with all pods, and scrapes the pods of the other shard.
     hosts = [[f"{name}-{n}.t-tocsin-mesh" for n in range(2)] for name in shards]
     for index, name in enumerate(shards):
         pod = only(documents, "StatefulSet", name)["spec"]["template"]["spec"]

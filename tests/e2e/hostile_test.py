@@ -115,6 +115,7 @@ PIECES = [
 
 
 def mutated(text, rng):
+    """Returns the text after one to four random edits of its lines, indentation or characters."""
     lines = text.splitlines()
     for _ in range(rng.randint(1, 4)):
         kind, i = rng.randrange(9), rng.randrange(len(lines))
@@ -145,6 +146,7 @@ def mutated(text, rng):
 
 
 def no_sanitizer_spoke(process):
+    """Asserts that the output has no sanitizer report and no failed assertion."""
     text = process.output()
     for sign in ("runtime error", "AddressSanitizer", "LeakSanitizer", "ASSERT", "assertion"):
         assert sign not in text, text[text.index(sign) - 200 :][:3000]
@@ -163,6 +165,7 @@ class Canary:
         )
 
     def sings(self):
+        """Asserts that the alert and the silence are unchanged and that new alerts are accepted."""
         assert call(self.port, "GET", "/-/healthy").status == 200
         found = get_json(self.port, "/api/v2/alerts?filter=alertname%3DCanary")
         assert len(found) == 1, found
@@ -188,6 +191,8 @@ CONFIGS = 1000
 
 
 def test_check_config_and_reload_agree_on_broken_configs():
+    """Mutates a valid configuration at random. A reload must accept exactly the variants that
+    check-config accepts, and the server's alerts and silences must survive."""
     rng, directory = random.Random(1), scratch()
     texts = [mutated(RICH, rng) for _ in range(CONFIGS)]
     names = []
@@ -209,7 +214,7 @@ def test_check_config_and_reload_agree_on_broken_configs():
 
     failed = [n for n in names if verdicts[n].startswith("FAILED: ")]
     assert all(len(verdicts[n].partition("FAILED: ")[2].strip()) > 5 for n in failed), (
-        "a failure without a text"
+        "a failure has no error message"
     )
     assert 0.3 * CONFIGS < len(failed) < CONFIGS, len(failed)
 
@@ -328,6 +333,7 @@ HEADERS = [
 
 
 def mutated_body(body, rng):
+    """Returns the JSON body with one member replaced by an odd value, or with damaged bytes."""
     if body is None:
         return rng.randbytes(rng.randrange(100)) if rng.random() < 0.1 else None
     if rng.random() < 0.4:
@@ -456,6 +462,8 @@ class ReconnectingClient:
 
 
 def talk(port, seed, count, problems, figures):
+    """Sends `count` mutated requests. Adds missing responses, server errors and errors without a
+    message to `problems`, and counts the status classes (2 for 2xx) in `figures`."""
     rng, talker = random.Random(seed), ReconnectingClient(port)
     fresh = True
     for i in range(count):
@@ -508,6 +516,8 @@ def test_mutated_api_requests_get_responses_and_change_nothing():
         assert not thread.is_alive(), "a request got no answer"
     assert server.alive(), server.output()[-3000:]
     assert not problems, f"{len(problems)}:\n" + "\n".join(problems[:20])
+
+    # The mutations must have produced both accepted (2xx) and rejected (4xx) requests.
     assert figures.get(2, 0) > 500 and figures.get(4, 0) > 2000, figures
 
     canary.sings()
@@ -569,6 +579,8 @@ def seconds_until_end(s, began):
 
 
 def test_misbehaving_http_clients_are_disconnected_within_20_s():
+    """Stalled, malformed, slow and non-reading clients connect at the same time. The server must
+    close all of them, stay responsive meanwhile, and release their resources."""
     server = Server(
         QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"}
     )
@@ -589,6 +601,8 @@ def test_misbehaving_http_clients_are_disconnected_within_20_s():
     took, lock = {}, threading.Lock()
 
     def watch(name, raw, closes=False, trickle=None):
+        """Sends `raw` and records in `took` when the server disconnects. `closes` shuts down the
+        sending side, and `trickle` is sent every half second."""
         began = time.monotonic()
         s = dial(server.port)
         try:
@@ -658,6 +672,7 @@ def test_misbehaving_http_clients_are_disconnected_within_20_s():
 
 
 def test_http_connection_resets_leak_nothing():
+    """Each client sends a random part of a request, and resets the connection (SO_LINGER 0)."""
     server = Server(QUIET)
     canary = Canary(server.port)
     base = len(os.listdir(f"/proc/{server.pid}/fd"))

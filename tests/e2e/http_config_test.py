@@ -15,6 +15,7 @@ def b64url(text):
 
 
 def wants(name, value):
+    """Returns a check for Gate that rejects a request unless the header has this value."""
     return lambda r: (
         None if r.headers.get(name.lower()) == value else f"{name}: {r.headers.get(name.lower())!r}"
     )
@@ -87,7 +88,8 @@ def configuration(receivers):
 
 
 def drive(make_rows, env=None):
-    """Sends each case twice from one server, to the paths /with and /without."""
+    """Notifies each Row's server twice. The request with the row's fields must be accepted, and the
+    one without them must not, unless the row sets passes_without."""
     fixture = Fixture()
     rows = make_rows(fixture)
     receivers = []
@@ -133,6 +135,8 @@ def drive(make_rows, env=None):
 
 
 def test_each_http_config_credential_form_is_sent():
+    """Each row has a server that requires a header, and the http_config that must produce it."""
+
     def rows(w):
         user = w.file("user", " alice\n")
         password = w.file("password", "se cret\n")
@@ -191,6 +195,8 @@ def test_each_http_config_credential_form_is_sent():
 
 
 def test_each_http_config_tls_setting_is_applied():
+    """Each row has a TLS server and the setting that is needed, besides `base`, to reach it."""
+
     def rows(w):
         ca = {"tls_config": {"ca_file": w.ca.crt}}
         pem = text_of(w.ca.crt)
@@ -279,6 +285,7 @@ def test_tls_min_version_rejects_older_servers():
 
 
 def test_http2_is_offered_unless_switched_off():
+    """Both servers prefer HTTP/2 in ALPN but cannot speak it, so only `off` can deliver."""
     fixture = Fixture()
     trusted = {"tls_config": {"ca_file": fixture.ca.crt}}
     off, on = (
@@ -308,6 +315,9 @@ def test_http2_is_offered_unless_switched_off():
 
 
 def test_http_requests_use_the_configured_proxy():
+    """Each row must reach its receiver with its settings, and not with `base` alone. Only a proxy
+    can reach receiver.invalid. The no_proxy rows must bypass a proxy that rejects all."""
+
     def rows(w):
         ca = {"tls_config": {"ca_file": w.ca.crt}}
         plain, auth, header = (Gate() for _ in range(3))
@@ -446,6 +456,7 @@ def test_http_config_no_proxy_entry_with_other_port_does_not_match():
 
 
 def test_http_config_proxy_with_wrong_server_name_is_rejected():
+    """server_name also applies to the proxy, but only the receiver's certificate has that name."""
     fixture = Fixture()
     gate = Gate(tls=server_tls(fixture.inside))
     proxy = Proxy(gate, tls=server_tls(fixture.pair))
@@ -490,6 +501,7 @@ def test_http_proxy_is_read_from_the_environment():
 
 
 def test_ca_certificates_are_read_from_the_environment():
+    """The CA from the environment is trusted only if the configuration names no CA file."""
     ca = Authority("company")
     pair = ca.issue("server")
     for env in (
@@ -544,6 +556,8 @@ def test_http_redirects_are_followed_unless_disabled():
 
 
 def test_http_credentials_are_not_sent_to_another_host():
+    """A receiver on 127.0.0.1 redirects to the same host, which gets the secrets, or to localhost,
+    which counts as another host and gets only the public header."""
     fixture = Fixture()
     secret = fixture.file("secret", "topsecret")
     configs = {
@@ -607,6 +621,7 @@ class TokenServer(Gate):
         super().__init__(check=check, respond=respond, tls=tls)
 
     def known(self, r):
+        """A check for Gate that accepts only requests with a token from this server."""
         return (
             None
             if r.headers.get("authorization", "")[7:] in self.given
@@ -615,6 +630,7 @@ class TokenServer(Gate):
 
 
 def verify_jwt(public, token, algorithm):
+    """Returns a JWT's header and claims if its signature is valid, or else None and the error."""
     head, claims, signature = token.split(".")
     directory = scratch()
     with open(os.path.join(directory, "sig"), "wb") as f:
@@ -640,6 +656,9 @@ def verify_jwt(public, token, algorithm):
 
 
 def test_each_oauth2_grant_yields_a_bearer_token():
+    """In each row, a token server verifies one form of token request, and the receiver accepts only
+    that server's tokens. The checks return None or the reason for a rejection."""
+
     def rows(w):
         secret = w.file("oauth", "s3cr&t\n")
         rsa = os.path.join(w.directory, "rsa.key")

@@ -73,6 +73,7 @@ FORMS = {
 
 
 def plain(status, headers, body):
+    """Reduces a response to its status and whether its decompressed body has any content."""
     if headers.get("Content-Encoding") == "gzip":
         body = gzip.decompress(body)
     return status, len(body) > 0
@@ -93,6 +94,8 @@ def request_ready(port):
 
 
 def check_phrasings(server, endpoints, peer):
+    """Requests each endpoint in every form of PHRASINGS. The result must be that of the plain
+    request or a redirect to it, and have the same status class as the upstream `peer`."""
     for method, path in endpoints:
         want = plain(*send_request(server.port, method, PREFIX + path + "?" + QUERY, {}))
         assert want[0] < 300, (method, path, want)
@@ -110,6 +113,7 @@ def check_phrasings(server, endpoints, peer):
 
 
 def peer_of(name, debian, argv):
+    """Starts the upstream program, or returns None if it is missing. argv[0] sets its address."""
     newest = os.path.join(os.environ.get("TOCSIN_PEERS", ""), name)
     binary = newest if os.access(newest, os.X_OK) else shutil.which(debian)
     if not binary:
@@ -223,6 +227,7 @@ def test_unusual_request_headers_are_parsed_as_in_go():
 
 
 def test_redirect_that_is_too_long_gets_a_response():
+    """The double slash causes a redirect. In its Location, each quote takes three bytes."""
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     assert send_request(server.port, "GET", "/a//" + "a" * 50_000, {})[0] == 307
     for path in ("a" * 120_000, '"' * 60_000):
@@ -230,6 +235,7 @@ def test_redirect_that_is_too_long_gets_a_response():
 
 
 def test_long_http_headers_get_a_response_on_a_reused_connection():
+    """Each long request follows a POST on the same connection, and is repeated on a new one."""
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [
         http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)

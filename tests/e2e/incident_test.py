@@ -41,6 +41,9 @@ def escalation_link(sink, size):
 
 
 def wait_incident(server, query, counts, notified=None):
+    """Waits until the incident has these numbers of alerts by state and, if given, exactly the
+    (integration, kind) deliveries in `notified`. Returns the incident."""
+
     def fetch():
         incident = get_json(server.port, API + urllib.parse.urlencode(query))
         sent = {(d["integration"], d["kind"]) for d in incident["deliveries"] if "sentAt" in d}
@@ -51,6 +54,8 @@ def wait_incident(server, query, counts, notified=None):
 
 
 def test_link_follows_its_alerts_on_every_replica():
+    """The link covers the two notified alerts and not a later one. Both replicas must show the
+    deliveries of the route and of the first step, and the step to manager after an hour."""
     sink = Sink()
     nodes = Cluster("tocsin", "tocsin", config=ROUTES % sink.url, peer_timeout=1).nodes
     started = time.time()
@@ -79,6 +84,8 @@ def test_link_follows_its_alerts_on_every_replica():
 
 
 def test_large_notification_is_found_after_its_alerts_left_the_store():
+    """The link covers the 200 alerts of one group, of which the response lists 50. The alert of the
+    other team takes another route and is not included."""
     sink = Sink()
     server = Server(ROUTES % sink.url, extra=["--alerts.gc-interval=1s"])
     storm = lambda **times: [alert("Storm", {"n": str(n)}, **times) for n in range(200)]
@@ -102,6 +109,7 @@ def test_large_notification_is_found_after_its_alerts_left_the_store():
 
 
 def test_muted_unknown_and_invalid_alerts_are_distinguished():
+    """In ROUTES, a time interval mutes Night, and Source inhibits Target."""
     server = Server(ROUTES % Sink().url)
     post_alerts(server.port, alert("Night"), alert("Source"), alert("Target"))
     wait_incident(server, {}, {"active": 1, "inhibited": 1, "muted": 1})
@@ -112,6 +120,8 @@ def test_muted_unknown_and_invalid_alerts_are_distinguished():
 
 
 def test_step_that_was_due_during_a_silence_is_shown_as_postponed():
+    """The step after 4 s falls into the silence. It stays postponed when the silence ends, because
+    the next flush is an hour away."""
     sink = Sink()
     config = ROUTES.replace("group_interval: 1s", "group_interval: 1h")
     server = Server(config.replace("after: 1s", "after: 4s") % sink.url)

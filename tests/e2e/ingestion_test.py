@@ -102,6 +102,7 @@ def unix_exporter(value, tls=None):
 
 
 def test_unix_socket_label_selects_the_connection():
+    """Each exporter has its own value. "+ 0" drops the metric name, so results are keyed by job."""
     factory = Factory(scratch())
     authority = factory.issue("ca", None, "basicConstraints=critical,CA:TRUE")
     certificate = factory.issue("tank", authority, "subjectAltName=DNS:tank.invalid")
@@ -181,6 +182,9 @@ def test_scraped_exemplar_with_repeated_label_is_dropped():
 
 
 def test_empty_and_mixed_histograms_scrape_and_federate():
+    """One protobuf family has a classic histogram and three native ones, of which `idle` is empty.
+    The native buckets start at index 2 of schema 0, so their bounds are 4 and 8."""
+
     def native(*counts):
         span = field(12, field(1, zigzag(2)) + field(2, len(counts)))
         return (
@@ -267,6 +271,7 @@ def test_otlp_trace_id_replaces_attribute_of_that_name():
 
 
 def test_otlp_explicit_infinite_bound_gives_one_bucket():
+    """The count of the implicit overflow bucket is added to +Inf: 2 + 3 + 1."""
     store, now = start(), int(time.time())
     post_otlp(store, otlp_histogram("size", now, [5, "Infinity"], [2, 3, 1]))
     assert values(store, "size_bucket") == {"5": 2, "+Inf": 6}
@@ -302,6 +307,7 @@ def histogram(seconds, buckets, bounds=None):
 
 
 def test_bucket_index_beyond_int32_is_rejected():
+    """The first histogram ends at index 2**31 - 1, and the second at 2**31 + 3."""
     store, now = start(), int(time.time())
     assert post_series(store, "fits", histogram(now, [(2**31 - 2, 1), (0, 1)]))[0] == 204
     status, body = post_series(store, "wraps", histogram(now, [(2**31 - 3, 1), (5, 1)]))
@@ -310,6 +316,8 @@ def test_bucket_index_beyond_int32_is_rejected():
 
 @pytest.mark.parametrize("message", ["prometheus.WriteRequest", "io.prometheus.write.v2.Request"])
 def test_custom_buckets_are_sent_as_classic_series(message):
+    """The sender converts the series `raw` and renames it to `wait`. Each step has a sample and all
+    series that the receiver must then show, so series of earlier steps must end."""
     receiver = start(f"--web.remote-write-receiver.accepted-protobuf-messages={message}")
     rename = {"source_labels": ["__name__"], "regex": "raw", "replacement": "wait"}
     endpoint = {
@@ -369,6 +377,8 @@ def test_runtime_log_level_overrides_the_flag_until_removed():
     assert reload({"log_level": "error"}) == 200
     assert reload({}) == 200
     store.stop()
+
+    # Only the first two reloads begin at the level INFO.
     assert store.output().count('msg="Loading configuration file"') == 2
 
 

@@ -75,6 +75,7 @@ def test_http_server_passes_its_tests_on_debian_13():
 
 
 def test_host_with_only_public_ip_gets_cluster_flag_hints():
+    """The start fails with an error that suggests two flags, each of which must then work."""
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"]).returncode != 0:
         pytest.skip("no network namespaces here")

@@ -202,6 +202,9 @@ def hold_wal():
 
 @pytest.mark.parametrize("env", [{}, SANDBOX], ids=["plain", "sandbox"])
 def test_alerting_survives_the_same_fault_in_all_metrics_processes(env):
+    """The metrics processes of three replicas crash, are killed and hang, all at once. Each time,
+    posted alerts are still notified, the processes restart, and one built-in alert fires and
+    resolves. No alert of a rule may resolve."""
     sink = Sink()
     replicas = start_cluster(sink, 3, env=env, resend="1m")  # The alerts outlive each outage.
     wait_for_more(sink, "Scraped")
@@ -256,6 +259,9 @@ def test_builtin_alert_fires_until_the_last_replica_leaves_its_crash_loop():
 
 
 def test_metrics_outage_expires_alerts_and_stops_repeats_and_inhibition(hold_wal):
+    """The rules fire Watchdog and Inhibitor, which inhibits the posted alert. While the restarted
+    metrics process is blocked in WAL replay, those two expire: Watchdog is no longer repeated, and
+    the posted alert is notified."""
     sink = Sink()
     replica = Replica(sink, "--alerts.builtin=off")
     wait_for_more(sink, "Scraped")
@@ -321,6 +327,8 @@ def test_alert_of_unevaluated_rule_is_resolved_after_it_expires(fault):
 
 
 def test_restarted_metrics_process_runs_the_last_accepted_config():
+    """config(name) names both the scrape job and the receiver. The metrics process accepts "second"
+    and rejects "third", so it must run "second" after a crash."""
     replica = Replica(Sink())
     replica.write_rules(RULES[:2])
     Path(replica.config_path).write_text(replica.config("second"))
@@ -343,6 +351,7 @@ def test_restarted_metrics_process_runs_the_last_accepted_config():
         lambda: samples(replica.port)["prometheus_config_last_reload_successful"] == 0,
     )
 
+    # Even a suspended metrics process ends with the main process.
     pid = replica.child()
     os.kill(pid, signal.SIGSTOP)
     replica.kill()
@@ -350,6 +359,8 @@ def test_restarted_metrics_process_runs_the_last_accepted_config():
 
 
 def test_each_component_applies_its_sections_and_reports_its_error():
+    """config(name) names both the receiver and the scrape job, which start as "first". A component
+    with an error keeps its previous name, while the other takes the new one."""
     sink = Sink()
     replica = Replica(sink)
     wait_for("the metrics process", replica.pools, deadline=PATIENCE)
@@ -469,6 +480,8 @@ def test_startup_is_restarted_only_without_progress():
 
 
 def test_startup_waits_for_wal_replay_only_while_a_peer_is_ready(hold_wal):
+    """WAL replay is blocked on both replicas. The first has no peer and becomes ready anyway. The
+    second accepts alerts but is not ready until its replay can finish."""
     sink = Sink()
     first = f"127.0.0.1:{free_port()}"
     second = f"127.0.0.1:{free_port()}"

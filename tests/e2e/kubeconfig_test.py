@@ -85,6 +85,7 @@ class Setup:
 
 
 def test_plugin_runs_again_when_token_is_rejected(api_url):
+    """The plugin adds a line to `runs` and prints its run number. The API accepts only "2"."""
     setup = Setup(api_url, COUNTING_PLUGIN)
     server = Process(setup.argv)
     setup.wait_for_jobs("nodes", "static")

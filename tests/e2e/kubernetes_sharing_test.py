@@ -108,6 +108,8 @@ class Scraper:
 
 
 def test_jobs_share_one_watch_across_reloads(api):
+    """api.lists has the encoding of each list request, and api.watches the resource version at
+    which each watch began. After the reload, the watch resumes at 2 without another list."""
     attached = {"attach_metadata": {"namespace": True}}
     scraper = Scraper(api, a={}, b=attached, c={"role": "endpointslice"})
     scraper.wait_for_all_pods_in("a", "b")

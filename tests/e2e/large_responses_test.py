@@ -72,6 +72,8 @@ TOO_LARGE = {
 
 @pytest.mark.parametrize("kind", TOO_LARGE)
 def test_remote_read_response_that_does_not_fit_fails_only_its_query(kind):
+    """The response exceeds the limit when it is received, decompressed or decoded. A later one of
+    50 MiB, with one sample of the value 7, must work."""
     remote = RemoteRead(TOO_LARGE[kind]())
     server = start({}, "--memory.limit=128MiB", remote_read=[remote.config])
     assert_does_not_fit(*query(server.port, "m"))
@@ -88,6 +90,7 @@ def test_remote_read_response_that_does_not_fit_fails_only_its_query(kind):
 
 
 def test_corrupt_length_is_a_failure_of_the_endpoint():
+    """The Snappy header claims 900 MiB for one byte. That is a warning, not a memory error."""
     remote = RemoteRead([varint(900 * MIB), b"\x00x"])
     server = start({}, "--memory.limit=128MiB", remote_read=[remote.config])
     status, response = query(server.port, "m")
@@ -158,6 +161,9 @@ class Store:
 
 
 def test_store_response_that_does_not_fit_fails_only_its_query(cgroup):  # noqa: F811
+    """A querier in a memory cgroup gets 600 MiB, which fails, and then 70 MiB with one sample of
+    the value 7. A second querier, which reads through it, reports the failure as a warning."""
+
     def start_querier(address, preexec=None):
         querier = role("query", f"--endpoint={address}", preexec=preexec)
         wait_for("the endpoint", lambda: get_json(querier.port, "/api/v1/stores")["data"])

@@ -47,6 +47,8 @@ def read_response(connection):
 
 
 def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
+    """At SIGTERM, one connection is idle and another has sent part of an alert. That request must
+    complete, and the alert and an earlier silence must exist after a restart."""
     server = Server(QUIET)
     kept = post_silence(server.port, silence({"alertname": "Kept"}))
     body = json.dumps([alert("Late")]).encode()
@@ -65,7 +67,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
     time.sleep(0.3)  # A client cannot see when the server marks the connection as idle.
     server.signal(signal.SIGTERM)
     wait_for("the listener closes", lambda: connection_refused(server.port), deadline=5)
-    assert read_response(idle) == b"", "an idle connection ends"
+    assert read_response(idle) == b"", "an idle connection must be closed"
 
     running.sendall(body[5:])
     response = read_response(running)
@@ -92,6 +94,7 @@ def test_sigterm_drains_requests_writes_snapshots_and_exits_0():
 
 
 def test_notification_in_flight_at_sigterm_completes_and_is_logged():
+    """Slow must not be notified again after the restart. Marker shows that groups have flushed."""
     sink = Sink(delay=1.5)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Slow"))
@@ -194,6 +197,8 @@ def test_failed_reload_keeps_old_config_and_reports_error():
     assert len(lines) == 1 and "level=ERROR" in lines[0] and "nobody" in lines[0], lines
 
     post_alerts(server.port, alert("StillTaken"))
+
+    # Invalid YAML and a missing file fail too.
     write(server.config_path, "route: {receiver: none\n")
     server.signal(signal.SIGHUP)
     wait_for(
@@ -204,6 +209,7 @@ def test_failed_reload_keeps_old_config_and_reports_error():
     status, _, body = call(server.port, "POST", "/-/reload")
     assert status == 500 and b"no such file or directory" in body, (status, body)
 
+    # A valid file ends the failure.
     write(server.config_path, OTHER)
     status, _, body = call(server.port, "POST", "/-/reload")
     assert (status, body) == (200, b""), (status, body)
@@ -310,6 +316,7 @@ def test_default_15_day_retention_applies_only_if_none_is_set():
 
 
 def test_flags_endpoint_shows_effective_values():
+    """The file's retention overrides the flag, and the longest block is a tenth of it."""
     server = Server(
         "storage: {tsdb: {retention: {time: 20h}}}\n",
         extra=[f"--storage.tsdb.path={scratch()}", "--storage.tsdb.retention.time=1y"],
@@ -326,6 +333,8 @@ def test_flags_endpoint_shows_effective_values():
 
 
 def test_flags_have_their_documented_effect():
+    """The HA tracker's flag for all users also enables the tracker, and the feature flag
+    native-histograms logs a reference to the setting scrape_native_histograms."""
     server = Server(
         "scrape_configs: []\n",
         extra=[
@@ -358,6 +367,8 @@ def test_feature_flags_apply_and_unknown_ones_warn():
 
 
 def test_auto_reload_loads_a_changed_file():
+    """With either flag, four loads succeed: the start and the changes to the rules, the template
+    and the configuration. A version with an undefined receiver is rejected."""
     directory = scratch()
     rules = os.path.join(directory, "rules.yml")
     template = os.path.join(directory, "t.tmpl")
@@ -459,6 +470,8 @@ def test_auto_reload_sees_changes_during_start_and_retries():
 
 
 def test_inserted_alertmanager_section_leaks_no_credentials():
+    """A reload inserts an entry, whose discovery never responds, before the existing one. The
+    existing target must not receive the token of the entry that took its position."""
     sink = Sink()
     silent = socket.create_server(("127.0.0.1", 0))
     rules = scratch() + "/rules.yml"
@@ -995,6 +1008,8 @@ def test_invalid_flags_exit_1_with_kingpin_messages():
         assert (
             code == 1 and out == "" and (err == text if text else err.startswith("tocsin: error: "))
         ), (flags, code, out, err)
+
+    # These flags parse, but their values are rejected later with a log message.
     base = [
         TOCSIN,
         f"--storage.path={scratch()}",
@@ -1075,7 +1090,7 @@ def test_config_check_reports_what_would_run():
     assert code == 0, (code, out, err)
     assert "Alertmanager component: yes" in out, (code, out, err)
     assert "Prometheus component: no" in out, (code, out, err)
-    assert not os.path.exists(f"{directory}/data"), "a check leaves nothing behind"
+    assert not os.path.exists(f"{directory}/data"), "the check must not create the data directory"
 
     code, _, err = run(
         [TOCSIN, "--config.check", f"--config.file={bad}", f"--storage.path={directory}/data"]
@@ -1124,6 +1139,8 @@ def test_config_check_reports_files_of_another_user():
 
 
 def test_data_files_of_another_user_allow_silences_and_keep_the_lock():
+    """A server runs as root. Another user's server must respect its lock, and after its death must
+    load root's silence and store a new one."""
     if os.getuid() != 0:
         return  # Only root can switch users.
     first = Server(QUIET, preexec=lambda: os.umask(0o022))
@@ -1173,6 +1190,8 @@ def test_low_descriptor_limit_fails_start_with_error():
 
 
 def test_secrets_of_all_sections_are_checked_on_load():
+    """Each reference to the missing file `lost` causes a warning but no failure. The discovery file
+    and the log file are missing too, but are not secrets."""
     directory = scratch()
     write(f"{directory}/token", "t")
     write(f"{directory}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
@@ -1320,6 +1339,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
     directory = scratch()
 
     def check(more, *flags):
+        """Appends `more` to the receiver r. Returns the errors, or "" if the check passes."""
         write(f"{directory}/c.yml", "route: {receiver: r}\nreceivers:\n- name: r\n" + more)
         code, _, err = run(
             [
@@ -1332,6 +1352,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
         )
         return err if code else ""
 
+    # Keys that only look like file settings, and the files of an unused receiver, pass.
     assert not check(
         "  labels: {owners_file: x}\n  pagerduty_configs: [{routing_key: k, details: {log_file: x, files: [x]}}]\n"
         "- {name: unused, webhook_configs: [{url_file: /nowhere}]}",
@@ -1363,6 +1384,7 @@ def test_config_check_fails_only_if_start_or_notify_would():
 
 
 def test_reload_counts_receivers_and_names_removed_component():
+    """The metric counts only receivers that a route uses, here b."""
     server = Server(QUIET)
     write(server.config_path, "route: {receiver: b}\nreceivers: [{name: a}, {name: b}]\n")
     assert call(server.port, "POST", "/-/reload").status == 200

@@ -74,6 +74,8 @@ class Pod:
                 f.write(text)
 
     def command(self, container):
+        """Returns the container's command line from GUIDE and HASTE, with paths moved below the
+        pod's directory and ports replaced by the pod's loopback ports."""
         line = f"{GUIDE[container]} {HASTE.get(container, '')}".replace(
             "=/", f"={self.root}/"
         ).replace("0.0.0.0", "127.0.0.1")
@@ -123,6 +125,8 @@ class CompactorKillingS3(S3):
 
 
 def points(n, start, end):
+    """Returns the (Unix seconds, value) samples of series n. The values are arbitrary, but vary
+    with the time and the series so that a misplaced sample is detected."""
     return [(t, t % 9973 + n) for t in range(start, end, STEP)]
 
 
@@ -225,6 +229,9 @@ class Fixture:
 
 
 def test_long_term_storage_loses_nothing_and_warns_if_partial():
+    """The fixture writes samples and queries them continuously, while the compactor is killed at
+    random. Through a sidecar outage and a bucket outage, no response may be "wrong", that is,
+    incomplete without a warning."""
     need_own_mounts()
     fixture = Fixture()
     fixture.pass_hours(12)
@@ -234,6 +241,7 @@ def test_long_term_storage_loses_nothing_and_warns_if_partial():
     fixture.deploy(fixture.servers[:1], "sidecar", 10902)
     fixture.pass_hours(8)
 
+    # While the bucket is unavailable, queries return partial results with a warning.
     fixture.s3.away = True
     fixture.write(BLOCK)
     for pod in fixture.stores:  # They have no cached state and cannot reach the bucket.
@@ -249,6 +257,7 @@ def test_long_term_storage_loses_nothing_and_warns_if_partial():
         samples(pod.ports[10902])["thanos_sidecar_prometheus_up"] == 1 for pod in fixture.servers
     )
 
+    # Let the compactor finish its work in one undisturbed run.
     fixture.ends.set()
     fixture.query_thread.join()
     fixture.compactor.containers["compact"].kill()
@@ -265,6 +274,7 @@ def test_long_term_storage_loses_nothing_and_warns_if_partial():
     )
     assert "wrong" not in fixture.responses
 
+    # The bucket contains exactly the samples that were written.
     end = fixture.start + HOURS * HOUR
     assert (
         set(dump(fixture.s3.bucket(), all_blocks=True))

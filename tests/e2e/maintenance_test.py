@@ -49,6 +49,8 @@ def stored(server):
 
 
 def test_recurring_silence_mutes_only_in_a_known_open_window():
+    """The time interval "open" covers today and tomorrow, and "closed" begins in three days. Only
+    the silence for "open" mutes its alert."""
     sink = Sink()
     server = Server(ROUTES % sink.url + INTERVALS)
     notified = lambda: {body["groupLabels"]["team"] for body in sink.bodies()}
@@ -72,6 +74,7 @@ def test_recurring_silence_mutes_only_in_a_known_open_window():
     ]
     assert notified() == {"web"}
 
+    # Remove both intervals from the configuration. Both silences then mute nothing.
     pathlib.Path(server.config_path).write_text(ROUTES % sink.url)
     diff = ctl(server, "config", "diff", server.config_path, code=1)
     assert f"{muting} would mute nothing" in diff
@@ -82,6 +85,8 @@ def test_recurring_silence_mutes_only_in_a_known_open_window():
 
 
 def test_why_says_when_the_window_of_a_route_ends():
+    """One child route is muted during "open" (today and tomorrow). The other is active only during
+    "closed" (in three days). The explanation gives the time at which each is unmuted."""
     routes = "[{mute_time_intervals: [open], continue: true}, {active_time_intervals: [closed]}]"
     server = Server(QUIET.replace("{receiver: r}", f"{{receiver: r, routes: {routes}}}"))
     why = json.dumps(get_json(server.port, "/api/v2/tocsin/why?filter=team=db"))
@@ -98,6 +103,8 @@ def test_range_across_midnight_gets_a_hint():
 
 
 def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
+    """Recurring silences replicate to an Alertmanager peer, where they mute nothing. After an edit
+    with amtool on either node, tocsin still mutes only team=db, whose window is open."""
     require_program(AM)
     require_program("amtool")
     flags = ["--cluster.pushpull-interval=2s"]
@@ -118,6 +125,7 @@ def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
             fire(node, "db", "web")
         assert (silenced(ours), silenced(peer)) == ({"db"}, set())
 
+    # The same holds when Alertmanager, and then tocsin again, starts on tocsin's data.
     peer.kill()
     server = ours
     for binary, expected in ((AM, set()), (TOCSIN, {"db"})):
@@ -128,6 +136,7 @@ def test_alertmanager_mutes_nothing_and_its_edits_keep_the_window():
 
 
 def entry(name, **keys):
+    """Returns an entry of a `silence sync` file that silences the team `name` for years."""
     matchers = [f"team={name}", "env=~prod|"]
     return {"name": name, "matchers": matchers, "comment": "c", "ends_at": FUTURE, **keys}
 
@@ -146,6 +155,8 @@ def test_sync_converges_and_leaves_other_silences_alone():
     fire(server, "a", "b", "c")
 
     def converge(entries, summary, muted):
+        """Syncs the entries and expects `summary` in the output. Each letter of `muted` is a team
+        that must then be silenced. A dry run and a repeated sync must change nothing."""
         before = stored(server)
         assert summary in sync(server, entries, "--dry-run")
         assert stored(server) == before
@@ -162,6 +173,7 @@ def test_sync_converges_and_leaves_other_silences_alone():
     entries = [entry("a", comment="new"), entry("b", during="closed"), entry("c")]
     converge(entries, "0 created, 3 updated", "ac")
 
+    # Expire "a" and duplicate "c" by hand. The next sync undoes both changes.
     ids = {step["name"]: step["id"] for step in json.loads(sync(server, entries, "-ojson"))}
     ctl(server, "silence", "expire", ids["a"])
     post_silence(server.port, {**stored(server)[ids["c"]], "id": ""})

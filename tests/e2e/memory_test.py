@@ -145,6 +145,9 @@ def test_large_reply_of_a_receiver_takes_little_memory():
 
 
 def test_memory_overload_fails_only_the_offending_client_or_target():
+    """Under a 56 MB limit, "exploding" exposes 2,500 new series in each scrape, "bomb" decompresses
+    to 60 MiB, and "metadata" has 300,000 HELP lines. They fail, as do expensive rules, queries and
+    writes, while the target "healthy" still causes a notification."""
     scrapes = itertools.count()
     series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(2500))
     bomb = gzip.compress((b"# " + b"x" * 1021 + b"\n") * 60 * 1024, 1)
@@ -251,10 +254,12 @@ def test_alerts_of_one_rule_are_rejected_in_the_order_of_their_importance(muted)
     post_silence(port, silence({"fate": "silenced"}))
     post_alerts(port, alert("Maintenance", {"role": "source", "namespace": "other"}))
 
+    # Muted alerts are rejected first (status 429), which leaves room for alerts that notify.
     flood_until_rejected(port, "PodDown", namespace="test", fate=muted)
     assert samples(port)["tocsin_memory_used_bytes"] > 30 << 20
     assert post_pods(port, "PodDown", "notified", 200, namespace="test") == 200
 
+    # When those are rejected too, room remains for inhibiting alerts and for a new group.
     flood_until_rejected(port, "PodDown", namespace="test")
     assert post_pods(port, "PodDown", "inhibiting", 200, namespace="test", role="source") == 200
     assert post_pods(port, "PodDown", "first", 20, namespace="prod") == 200
@@ -297,6 +302,9 @@ def cgroup():
 
 
 def test_simultaneous_overloads_stay_within_a_kernel_enforced_limit(cgroup):
+    """In a 192 MiB cgroup, an alert flood, three expensive queries and a target with ever new
+    series run at once. Unrelated alerts must still be notified. The cgroup fixture checks that the
+    kernel killed no process."""
     scrapes, done = itertools.count(), threading.Event()
     series = b"".join(b'm{url="/@/%d/%s"} 1\n' % (i, b"x" * 1000) for i in range(10000))
     targets = Targets(
@@ -381,6 +389,8 @@ def add_invalid_rule_file(node):
 
 
 def test_server_with_alertmanager_starts_despite_bad_files():
+    """The corrupt block is quarantined and the invalid rule file is skipped, each with a built-in
+    alert. The node's valid rule, Trouble, still fires."""
     node = Node()
     block = add_corrupt_block(node)
     add_invalid_rule_file(node)
@@ -396,6 +406,7 @@ def test_server_with_alertmanager_starts_despite_bad_files():
     metrics = samples(node.port)
     assert metrics["tocsin_tsdb_blocks_quarantined"] == metrics["tocsin_rule_files_skipped"] == 1
 
+    # Unlike the start, a reload fails until the rule file is repaired.
     assert call(node.port, "POST", "/-/reload").status == 500
     node.add_rules("bad", {"record": "typo", "expr": "sum(up)"})
     assert call(node.port, "POST", "/-/reload").status == 200
@@ -407,6 +418,8 @@ def test_rules_are_evaluated_despite_a_corrupt_wal_checkpoint():
     node = Node()
     checkpoint = node.home / "tsdb/wal/checkpoint.00000000"
     checkpoint.mkdir(parents=True)
+
+    # The segment has one 4-byte record with a wrong checksum.
     (checkpoint / "00000000").write_bytes(b"\x01\x00\x04" + bytes(8))
     (node.home / "tsdb/wal/00000001").touch()
     node.start()

@@ -89,6 +89,7 @@ def preview(server, receiver, **members):
 
 
 def check_acceptable(messages):
+    """Asserts that each message keeps its service's size limits and has no unescaped markup."""
     [attachment], [embed] = messages["slack"]["attachments"], messages["discord"]["embeds"]
     for field in ("title", "text", "fallback"):
         assert not re.search("[<>]", re.sub(r"<http[^\s<>|]+(\|\w+)?>", "", attachment[field]))
@@ -101,6 +102,7 @@ def check_acceptable(messages):
     assert "Bcc" not in messages["email"]
     assert "<!channel>" not in messages["email"]["html"]
 
+    # These are the Telegram messages, one for each parse mode. The limit is 4,096 UTF-16 units.
     for mode in ("html", "plain", "markdown", "markdownv2"):
         assert len(messages[mode]["text"].encode("utf-16-le")) <= 2 * 4096
     tree = ElementTree.fromstring(f"<b>{messages['html']['text']}</b>")
@@ -113,6 +115,8 @@ def check_acceptable(messages):
 
 
 def hostile_alerts(count, text):
+    """Returns `count` alerts named Disk with `text` in a label. The first also has it in its
+    annotations, and has a runbook URL that needs escaping."""
     annotations = {
         "summary": text,
         "description": text,
@@ -141,6 +145,7 @@ def test_every_service_gets_the_summary_and_the_links():
     assert "[RESOLVED] TestNotification: Disk is full" in resolved["slack[0]"]
     assert "Acknowledge" not in str(resolved)
 
+    # An invalid or overlong runbook URL is left out, and the other links remain.
     invalid = ["see wiki", "/a", "javascript:a", "http://", "http://a b/", "http://u:p@a/"]
     for url in [*invalid, RUNBOOK + "a" * 9000]:
         bodies = str(preview(server, "all", annotations={"runbook_url": url}))
@@ -181,6 +186,8 @@ def test_example_groups_have_distinct_titles_that_say_what_is_affected(group_by)
 
 
 def test_message_leads_with_the_most_severe_alert_and_keeps_all_annotations():
+    """Alerts 0 to 10 have the severity info, 11 an unknown one, 12 warn and 13 Error, so 13, 12 and
+    11 are listed first. The annotation that all of them share appears once."""
     services = Services()
     server = start(STYLE + ROUTE + services.fill(RECEIVERS))
     alerts = [
@@ -251,6 +258,8 @@ def test_hostile_alerts_give_acceptable_messages(count, text):
 
 @pytest.mark.parametrize("status", [400, 500])
 def test_rejected_message_is_replaced_by_the_default(status):
+    """The services reject every actionable message, which they recognize by its link to
+    /notification. Each HTTP integration must then send Alertmanager's default message."""
     services = Services(lambda name, body: status if "/notification?" in body else 200)
     server = start(STYLE + ROUTE + services.fill(RECEIVERS))
     post_alerts(server.port, alert("Disk"))
@@ -278,6 +287,8 @@ def test_email_that_is_rejected_twice_is_replaced_by_the_default():
 
 
 def test_escalation_and_fallback_state_their_reason():
+    """The receiver "pager" responds with 401, so "chat" gets a fallback message. Nobody
+    acknowledges the alert, so "manager" gets an escalation after one second."""
     # A single server error must not cost the manager the actionable message.
     errors = {"manager": [503]}
 
@@ -306,6 +317,8 @@ receivers:
 
 
 def test_own_templates_win(tmp_path):
+    """A redefined default template, an explicit text and a webhook payload each take precedence
+    over the actionable style."""
     (tmp_path / "own.tmpl").write_text('{{ define "__subject" }}own subject{{ end }}')
     receivers = """
 receivers:
@@ -350,11 +363,14 @@ receivers:
         for text in ("own text", "not acknowledged after 5m", "Acknowledge", "Runbook", "Silence"):
             assert text in body.replace("=\r\n", ""), (name, text)
 
+    # Nothing is appended to a text that nearly fills Discord's limit of 4,096 characters.
     full = json.loads(preview(server, "full")["discord[0]"])
     assert full["embeds"][0]["description"] == "0" * 4090
 
 
 def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
+    """message_style is set only in the extensions file. It takes effect, but the status API does
+    not show it in the Alertmanager configuration."""
     config = ROUTE + Services().fill(RECEIVERS)
     extensions = tmp_path / "extensions.yml"
     proposed = tmp_path / "proposed.yml"
@@ -372,6 +388,7 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
     ]
     assert run(diff).returncode == 0
 
+    # The diff reports a receiver that returns to the default style.
     proposed.write_text(STYLE + "receivers: [{name: all, message_style: alertmanager}]")
     code, out, _ = run([*diff, f"--config.extensions-file={proposed}"])
     assert code == 1
@@ -385,6 +402,7 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
         every=0.2,
     )
 
+    # In the main file, the setting would prevent a rollback to Alertmanager.
     proposed.write_text(STYLE + config)
     code, out, err = run([TOCSINCTL, "check-config", "--rollback", proposed])
     assert code == 1
@@ -392,6 +410,8 @@ def test_extensions_file_diff_and_rollback_know_the_style(tmp_path):
 
 
 def test_style_of_a_shadow_is_no_difference():
+    """Only the shadow uses the actionable style. Its notifications must still count as matching
+    those of production: one for each HTTP integration, and one email."""
     services, address = Services(), f"127.0.0.1:{free_port()}"
     config = ROUTE.replace("1s", "1m") + services.fill(RECEIVERS)
     production = start_member(config, address, binary=TOCSIN)

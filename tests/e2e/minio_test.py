@@ -69,8 +69,12 @@ class Minio(Process):
 
 
 def there_and_back(tls, **more):
+    """Uploads six two-hour blocks to MinIO, compacts them, and reads all samples through a store
+    gateway. `more` has additional settings for the bucket."""
     minio, data = Minio(tls), make_data(12)
     bucket = flag("S3", **minio.config, **more)
+
+    # Pad one chunk file with 27 MiB, so that its upload needs six parts of up to 5 MiB.
     with open(f"{data}/{next(metas(data))[0]['ulid']}/chunks/000001", "ab") as f:
         f.write(random.Random(1).randbytes(27 << 20))
     shipper = server(
@@ -107,6 +111,8 @@ def there_and_back(tls, **more):
     assert [s["values"] for s in found] == [
         [[t, str(t % 9973 + n)] for t in range(START, START + 12 * HOUR, 300)] for n in range(3)
     ]
+
+    # A wrong secret key is reported with MinIO's error code.
     code, output = compact(flag("S3", **{**minio.config, "secret_key": "another"}, region=REGION))
     assert code == 1 and "SignatureDoesNotMatch" in output, output
 

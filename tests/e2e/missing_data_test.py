@@ -50,6 +50,7 @@ class Target(HttpServer):
         super().__init__(self.Handler)
 
     def fail_for(self, *replicas):
+        """Makes the scrapes of exactly these replicas fail. Without arguments, all succeed."""
         self.fails = lambda replica, _: replica in replicas
 
     def wait_for_scrapes(self, count):
@@ -123,6 +124,8 @@ EVENTS = "/api/v2/tocsin/events?filter=alertname=DiskFull"
 
 @contextlib.contextmanager
 def deployment(replicas=1, grace="1h", pending="0s", fails=None):
+    """Runs replicas that scrape a target whose disk is full. `grace` is the value of
+    --rules.alert.missing-data-grace, and `pending` the `for` duration of the rule DiskFull."""
     with Target() as target:
         target.fails = fails or target.fails
         deployed = Deployment(target, replicas, grace, pending)
@@ -138,6 +141,8 @@ def disk_rule(node):
 
 
 def test_target_that_drops_scrapes_pages():
+    """Every third one-second scrape fails, so DiskFull never has data for its whole `for` duration
+    of 6 s. With a missing-data grace, it must fire nevertheless."""
     with deployment(pending="6s", fails=lambda _, number: number % 3 == 0) as d:
         d.wait_for_cause(WHY)
         d.wait_for_notifications("firing")
@@ -166,6 +171,8 @@ def test_failed_scrape_without_the_flag_resolves_and_is_explained():
 
 
 def test_held_alert_is_stale_until_its_target_returns():
+    """While the scrapes of the only replica (0) fail, DiskFull is held as stale for the grace of
+    one hour. When they succeed again, the receiver has seen no resolution and no second page."""
     with deployment() as d:
         port = d.nodes[0].port
         d.wait_for_notifications("firing")

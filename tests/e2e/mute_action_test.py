@@ -25,6 +25,9 @@ def wait_explained(node, matcher, text):
 
 
 def test_cluster_resolves_silenced_alert_once_after_sender_dies():
+    """With send_resolved_when_muted, silenced alerts that were notified get one resolution: Before
+    ends before the sending replica is killed, and After ends afterwards. Unnotified is silenced
+    before it fires, so it causes no notification."""
     sink = Sink()
     cluster = Cluster(*["tocsin"] * 3, sink=sink, config=CONFIG % (sink.url, ACTION))
     sender, *others = sorted(cluster.nodes, key=lambda n: n.status()["name"])
@@ -47,6 +50,8 @@ def test_cluster_resolves_silenced_alert_once_after_sender_dies():
 
 
 def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
+    """The extensions file sets send_resolved_when_muted. Of two notified alerts in one group,
+    host=a is silenced and host=b ends. The resolution waits, across a restart, until a ends too."""
     sink = Sink()
     extensions = tmp_path / "extensions.yml"
     proposed = tmp_path / "proposed.yml"
@@ -58,6 +63,7 @@ def test_extensions_file_holds_a_resolution_across_a_restart(tmp_path):
         wait_explained(server, f"host={host}", "pager/webhook[0] was notified")
     pages = len(sink.bodies())
 
+    # `config diff` takes the setting from the extensions file into account.
     proposed.write_text(CONFIG % (sink.url, "mute_action: ignore"))
     code, out, _ = ctl(server, "config", "diff", str(proposed))
     assert code == 1

@@ -191,6 +191,7 @@ class Resolver:
 
     @staticmethod
     def name_of(q):
+        """Returns the name in a DNS query and the offset at which its question ends."""
         labels, at = [], 12
         while q[at]:
             labels.append(q[at + 1 : at + 1 + q[at]].decode("ascii", "replace"))
@@ -199,6 +200,7 @@ class Resolver:
 
     @staticmethod
     def service(name, port):
+        """Encodes the data of an SRV record with priority and weight 0."""
         return struct.pack(">HHH", 0, 0, port) + b"".join(
             bytes([len(label)]) + label.encode() for label in (name + ".").split(".")
         )
@@ -214,6 +216,7 @@ class Resolver:
                 continue
             kind = struct.unpack(">H", q[end - 4 : end - 2])[0]
             known = self.find(name)
+            # Record type 33 is SRV and 1 is A. The last digit of the flags is the response code.
             found = known if known and kind == (33 if isinstance(known[0], tuple) else 1) else []
             flags = 0x8583 if known is None else 0x8582 if known is self.FAILURE else 0x8580
             response = q[:2] + struct.pack(">HHHHH", flags, 1, len(found), 0, 0) + q[12:end]

@@ -162,6 +162,8 @@ def test_million_alerts_stay_within_the_memory_limit():
 
 @pytest.mark.long
 def test_restart_after_a_flood_fits_into_a_lower_memory_limit():
+    """A server stores 96 MiB of annotations and is killed. It must restart on that data with a
+    limit of 64 MiB and notify a new alert."""
     sink = Sink()
     server = Server(config(sink), extra=["--memory.limit=4GiB"])
     for batch in range(32):
@@ -219,6 +221,8 @@ def test_alert_resolved_during_a_restart_is_not_notified_again():
 
 @pytest.mark.long
 def test_dns_outage_for_many_targets_starts_a_bounded_pool():
+    """The name server never responds, so the lookups for 400 targets hang. Alerts must still be
+    notified, and the server must not start a thread for each lookup."""
     sink = Sink()
     address = f"127.58.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = Path(scratch(), "resolv.conf")

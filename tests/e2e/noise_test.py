@@ -29,6 +29,8 @@ def ctl_alert(server, *arguments):
 
 
 def test_replicas_agree_after_downtime_and_disk_loss():
+    """One replica is down while Steady is acknowledged and Flaky fires and resolves twice. Another
+    then starts with an empty disk. All three must end with the same noise report."""
     sink = Sink()
     cluster = Cluster("tocsin", "tocsin", "tocsin", config=NOISE_CONFIG % sink.url, peer_timeout=30)
     first, replaced, stopped = cluster.nodes
@@ -104,6 +106,7 @@ def test_full_history_is_reported_and_events_are_paged():
     assert "older events" in ctl_alert(server, "history")[1]
     assert "the history is full" not in ctl_alert(server, "top")[0]
 
+    # These 1.5 MB of labels exceed the history's size of 1 MiB.
     post_storm(server, 3000)
     wait_for(
         "the notice", lambda: "the history is full" in ctl_alert(server, "top")[0], deadline=60
@@ -116,6 +119,8 @@ def test_full_history_is_reported_and_events_are_paged():
 
 
 def test_filtered_report_says_that_it_may_lack_a_large_notification():
+    """One notification covers 201 alerts, and only the last has team=pay. A report for that team
+    must warn that the notification could be attributed only in part."""
     server = Server(NOISE_CONFIG % Sink().url)
     others = [alert("Down", {"n": str(n), "team": "web"}) for n in range(200)]
     post_alerts(server.port, *others, alert("Down", {"n": "last", "team": "pay"}))
@@ -130,6 +135,8 @@ def test_filtered_report_says_that_it_may_lack_a_large_notification():
 
 @pytest.mark.long
 def test_storm_keeps_earlier_events_with_default_flags():
+    """After one alert, 20,000 alerts with 2,000 names fire and resolve. After a restart, the report
+    must count all of them and still have the first alert's notification."""
     sink = Sink()
     server = Server(NOISE_CONFIG % sink.url)
     post_alerts(server.port, alert("Before"))

@@ -133,6 +133,8 @@ def test_webhook_gets_one_firing_and_one_resolved_notification():
 
 
 def test_recovered_receiver_is_notified_once_per_group():
+    """The receiver fails three requests and accepts the fourth. That counts as one successful
+    notification, and the repeated error is logged once."""
     sink = Sink(respond=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
@@ -141,7 +143,7 @@ def test_recovered_receiver_is_notified_once_per_group():
 
     time.sleep(2.5)  # Nothing more may be sent in two further group intervals.
     assert len(sink.calls) == 4, len(sink.calls)
-    assert len({body for _, _, _, body in sink.calls}) == 1, "every attempt says the same"
+    assert len({body for _, _, _, body in sink.calls}) == 1, "the retries must have the same body"
     assert count(server, "notifications_total", "hook") == 1
     assert count(server, "notification_requests_failed_total", "hook") == 3
     assert count(server, "notifications_failed_total", "hook", "serverError") == 0
@@ -153,6 +155,8 @@ def test_recovered_receiver_is_notified_once_per_group():
 
 
 def test_receiver_outage_ends_with_one_message_per_group():
+    """Fifty groups fire while the receiver responds with 503, and G0 to G9 resolve during the
+    outage. Afterwards, each of the other 40 must be notified exactly once."""
     down = threading.Event()
     down.set()
     sink = Sink(respond=lambda n, path, body: 503 if down.is_set() else 200)
@@ -315,6 +319,8 @@ def resident_mb(server):
 
 
 def test_each_receiver_response_is_retried_and_counted_correctly():
+    """Sends one alert to a receiver for each entry of OUTCOMES, and checks the retries and the
+    failure reason. Huge responses must not fill the memory or the log."""
     sink = ScriptedReceiver()
     receivers = [
         (receiver_of(p), '{url: "%s/%s"%s}' % (sink.url, p, more)) for p, more, _, _ in OUTCOMES
@@ -371,8 +377,8 @@ def test_each_receiver_response_is_retried_and_counted_correctly():
     assert most - base < 100, f"resident memory went from {base} to {most} MB"
 
     lines = server.output().splitlines()
-    assert any("<redacted>" in l for l in lines), "the URL is a secret"
-    assert not any(sink.url in l for l in lines), "the URL is a secret"
+    assert any("<redacted>" in l for l in lines), "the log must show the URL as <redacted>"
+    assert not any(sink.url in l for l in lines), "the log reveals the webhook URL"
     assert max(len(l) for l in lines) < 10_000, "a log line contains a whole response"
     assert server.stop() == 0
 
@@ -419,6 +425,7 @@ def test_dead_hosts_do_not_starve_other_receivers():
     )
     wait_for("every resolution", lambda: len(sink.calls) >= 250, deadline=30)
 
+    # The hanging requests block neither the API nor the shutdown.
     began = time.monotonic()
     assert call(server.port, "GET", "/api/v2/alerts/groups").status == 200
     assert time.monotonic() - began < 2

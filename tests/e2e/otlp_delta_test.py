@@ -81,6 +81,7 @@ def test_sdk_deltas_add_up_to_its_cumulative_values():
     )
     assert code == 0 and "Failed to export" not in errors, errors
 
+    # APPLICATION records eight values in each histogram.
     expected = current_values(plain)
     assert expected[("__name__", "latency_count"), ("job", "shop")] == "8"
     assert expected[("__name__", "size"), ("job", "shop")]["count"] == "8"
@@ -109,6 +110,7 @@ def test_deltas_of_two_processes_are_each_added_once():
         )
         return current_values(store)[("__name__", "sold"), ("job", "shop")]
 
+    # Both processes write one series. The third export repeats the second and adds nothing.
     assert export("1", 10, 20, 1) == "1"
     assert export("2", 5, 15, 10) == "11"
     assert export("2", 5, 15, 10) == "11"

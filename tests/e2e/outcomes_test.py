@@ -50,6 +50,8 @@ def post(servers, *names, **times):
 
 @pytest.mark.parametrize("first", ["tocsin", "am"])
 def test_missed_incidents_are_listed_on_every_replica(first):
+    """Outage goes to a receiver that responds with 400, and Brief ends within its group_wait, so
+    both are missed. Delivered is notified. The first node is tocsin or Alertmanager."""
     sink, config = start_sink()
     cluster = Cluster(first, "tocsin", "tocsin", config=config)
     replicas = cluster.nodes if first == "tocsin" else cluster.nodes[1:]
@@ -86,6 +88,8 @@ def test_missed_incidents_are_listed_on_every_replica(first):
 
 
 def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
+    """Outage has the label team=secret and ends while its receiver, "down", rejects every request.
+    The built-in warning goes to another receiver and must not reveal that label."""
     sink, config = start_sink()
     server = Server(config, extra=["--alerts.builtin=on"])
     post([server], "Outage")
@@ -104,6 +108,10 @@ def test_failed_outcome_raises_a_warning_without_labels_of_the_alert():
 
 
 def test_message_that_may_lack_the_alert_is_not_notified_on_any_replica():
+    """Four deliveries are doubtful: one is redirected to a login page, one gets no response, one
+    has a broken template, and one is too long for Telegram. Both replicas must give the matching
+    reason for each."""
+
     class Service(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))

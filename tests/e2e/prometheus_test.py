@@ -37,6 +37,8 @@ groups:
 
 
 def test_prometheus_alert_fires_and_resolves_once_each():
+    """Nothing listens on the target's port at first, so the rule TargetDown (up == 0) fires. It
+    resolves when the test starts the target."""
     sink, directory, target = Sink(), scratch(), free_port()
     server = Server(ALERT_CONFIG % sink.url)
     rules = os.path.join(directory, "rules.yml")

@@ -191,6 +191,8 @@ def hostile():
 
 
 def test_hostile_queries_stay_within_limits():
+    """Each query of hostile() must end in time with an expected status. Meanwhile, health checks
+    must be answered and the memory must stay bounded."""
     series = 100000 if LONG_RUN else 20000
     data = blocks(["# TYPE x gauge\n"] + [f'x{{i="n{i}"}} {i} {BASE}\n' for i in range(series)])
     server = Store(data, extra=["--query.timeout=60s"])
@@ -258,6 +260,8 @@ def result_of(s, timeout=60):
 
 
 def few_series():
+    """Returns a data directory with 200 series x{i="n0"} to x{i="n199"}. Each has samples at BASE,
+    BASE + 60 s and BASE + 120 s."""
     return blocks(
         ["# TYPE x gauge\n"]
         + [f'x{{i="n{i}"}} {k} {BASE + k * 60}\n' for i in range(200) for k in range(3)]
@@ -265,6 +269,7 @@ def few_series():
 
 
 def busy(server):
+    """Returns the number of queries that are running or queued."""
     return samples(server.port)["prometheus_engine_queries"]
 
 
@@ -291,6 +296,8 @@ def test_query_concurrency_limit_is_global():
 
 
 def test_query_limits_come_from_the_flags():
+    """The 200 series of x exceed the limit of 100 samples. Their sample at BASE is visible for less
+    than the lookback delta of 10 s."""
     server = Store(
         few_series(),
         extra=["--query.max-samples=100", "--query.lookback-delta=10s", "--query.timeout=1s"],
@@ -316,6 +323,8 @@ def test_query_active_at_crash_is_logged_at_next_start():
     again = Store(server.data)
     line = next(l for l in again.output().splitlines() if "were still running" in l)
     assert "max_over_time" in line and "timestamp_sec" in line, line
+
+    # The file is reset: "[" and an empty 1,000-byte slot for each of 20 concurrent queries.
     assert open(path, "rb").read(2) == b"[\0"
     assert len(open(path, "rb").read()) == 1 + 20 * 1000
 
@@ -354,6 +363,7 @@ def test_queries_are_logged_to_the_configured_file():
     assert lines[1]["params"]["end"] == "2023-11-14T22:14:20.000Z"
     assert "many-to-many" in lines[2]["error"], lines[2]
 
+    # A reload without query_log_file stops the logging.
     with open(server.config, "w", encoding="utf-8") as f:
         f.write(prometheus_config())
     assert call(server.port, "POST", "/-/reload").status == 200
@@ -383,6 +393,8 @@ def test_anchored_modifier_needs_no_feature_flag():
 
 
 def test_query_sample_statistics_match_upstream_per_step():
+    """x has 200 series with samples at 0, 60 and 120 s after BASE. Each case is a query and the
+    number of samples that it reads at each of the three steps."""
     server = Store(few_series(), extra=["--enable-feature=promql-per-step-stats"])
     for query, each in (
         ("x", 200),

@@ -221,6 +221,7 @@ class Generator:
         return out
 
     def modifier(self, pinned=True):
+        """Returns random offset and @ modifiers, usually none. `pinned` allows the @ modifier."""
         out = ""
         if self.r.random() < 0.12:
             out += f" offset {self.pick('', '', '-')}{self.r.randrange(1, 1800)}s"
@@ -294,6 +295,8 @@ class Generator:
         )
 
     def binary(self, depth, exact, inside):
+        """Returns a set operation (kind 0), a comparison (1), or arithmetic with a scalar (2) or
+        with a vector (3)."""
         kind = self.r.randrange(4)
         if kind == 0:
             op = self.r.choice(["and", "or", "unless"])
@@ -443,6 +446,8 @@ def rows(data):
 
 
 def close(a, b, scale):
+    """Returns whether two values are both NaN or differ by at most 1e-9 of the larger of their
+    magnitudes and `scale`."""
     x, y = float(a), float(b)
     return a == b or (x != x and y != y) or abs(x - y) <= 1e-9 * max(abs(x), abs(y), scale)
 
@@ -534,4 +539,4 @@ def test_random_queries_match_prometheus():
         flush=True,
     )
     assert differ == 0, differ
-    assert errors + empty < COUNT / 2, "most queries should say something"
+    assert errors + empty < COUNT / 2, "most queries must return a result that is not empty"

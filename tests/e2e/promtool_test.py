@@ -74,6 +74,7 @@ Done = collections.namedtuple("Done", "returncode stdout stderr")
 
 
 def send_request(program, at, *words, stdin=None):
+    """Runs a program in the directory `at` and returns its exit code and output."""
     return Done(*run([os.path.abspath(program), *words], cwd=at, stdin=stdin))
 
 
@@ -99,6 +100,8 @@ def test_tocsinctl_output_matches_debian_promtool():
 
 
 def test_backfill_rounds_the_block_duration_only_by_default():
+    """Backfills 12 hours with a maximum block duration of 4 h. By default, it is rounded down to 2
+    h, which gives six blocks instead of three."""
     at = scratch()
     with open(os.path.join(at, "hours.om"), "w", encoding="utf-8") as f:
         f.write("".join(f"level 1 {hour * 3600}\n" for hour in range(12)) + "# EOF\n")
@@ -109,6 +112,8 @@ def test_backfill_rounds_the_block_duration_only_by_default():
 
 
 def test_rule_lint_failure_has_its_own_exit_code():
+    """A lint finding exits with 3 under --lint-fatal, and an invalid file with 1. twice.yml has a
+    duplicate rule, prometheus.yml a scrape interval of 10m, and extra.yml an unknown field."""
     at = directory()
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
@@ -129,6 +134,8 @@ def test_rule_lint_failure_has_its_own_exit_code():
 
 
 def test_failed_rule_unit_tests_show_the_difference():
+    """test.yml has two tests: "goes down" passes, and "is wrong" expects job="c" where the alert
+    has job="b"."""
     at = directory()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
@@ -141,6 +148,8 @@ def test_failed_rule_unit_tests_show_the_difference():
     assert [len(case) for case in suite] == [0, 1]
     assert ctl(at, "test", "rules", "--run=goes", "test.yml").returncode == 0
     assert "- Labels" in ctl(at, "test", "rules", "--diff", "test.yml").stderr
+
+    # Add two rules that never have a result to the two that the passing test covers.
     with open(os.path.join(at, "rules.yml"), "a", encoding="utf-8") as f:
         f.write("  - {alert: Never, expr: up > 2}\n  - {record: 'up:none', expr: up > 2}\n")
     got = ctl(at, "test", "rules", "--run=goes", "--coverage", "test.yml").stdout
@@ -155,6 +164,8 @@ def test_rule_test_input_series_are_read_as_by_promtool():
     at = directory()
 
     def run_test(series, expected, *flags):
+        """Runs a rule test with the (series, values) inputs that expects the (series, value)
+        samples at 2m. Returns the standard error, which is empty on success."""
         test = {
             "input_series": [{"series": s, "values": v} for s, v in series],
             "promql_expr_test": [
@@ -169,10 +180,19 @@ def test_rule_test_input_series_are_read_as_by_promtool():
             json.dump({"tests": [test]}, f)
         return ctl(at, "test", "rules", *flags, "input.yml").stderr
 
+    # A repeated series replaces the earlier one.
     assert run_test([("a", "1x5"), ("b", "5"), ("a", "2 3")], [("a", 3), ("b", 5)]) == ""
+
+    # Ten million repetitions are accepted.
     assert run_test([("a", "0+1x10000000"), ("b", "_x10000000 1")], [("a", 2)]) == ""
+
+    # A trailing newline ends the input, so b is not loaded.
     assert run_test([("a", "1 2 3\n"), ("b", "1x3")], [("a", 3)]) == ""
+
+    # An invalid value is reported even if it lies after the evaluation time.
     assert '\n3: bad sample "x"\n' in run_test([("a", "1"), ("b", "1x10000000 x")], [])
+
+    # --debug prints the loaded samples.
     assert '{__name__="a"} =>\n4 @[60000]\n' in run_test([("a", "_ 4")], [("a", 4)], "--debug")
 
 
@@ -232,6 +252,8 @@ def test_pushed_exposition_is_parsed_as_by_pushgateway():
             1,
             f"error while linting: text format parsing error in line {messages}\n",
         ), (page, got)
+
+    # Indentation, quoted names, a capitalized type and a trailing comma are valid.
     got = send_request(
         TOCSINCTL,
         at,
@@ -269,6 +291,8 @@ class QueryApiHandler(HttpHandler):
 
 
 def test_query_results_are_formatted_as_by_promtool():
+    """QueryApiHandler returns one float series and one native histogram for any query. It rejects
+    POST with 405, so the client must fall back to GET. Below /closed it responds with 401."""
     at, url = scratch(), HttpServer(QueryApiHandler).url
     got = ctl(at, "query", "range", "--step=0.5s", url, "x")
     assert got.stdout == (
@@ -286,6 +310,8 @@ def test_query_results_are_formatted_as_by_promtool():
 
 
 def test_rule_backfill_may_exceed_the_request_timeout():
+    """The 32 two-hour blocks need queries of 0.1 s each, which together exceed --timeout=3s."""
+
     class SlowQueryApiHandler(QueryApiHandler):
         result = []
 
@@ -319,10 +345,14 @@ def test_check_service_discovery_shows_relabeling_results():
     found = json.loads(ctl(at, "check", "service-discovery", "sd.yml", "a").stdout)
     assert found[0]["labels"]["instance"] == "x:1", found
     assert found[0]["discoveredLabels"]["__address__"] == "x:1" and found[1]["labels"] == {}, found
+
+    # For an unknown job, the error lists the existing jobs.
     assert "\ta\n" in ctl(at, "check", "service-discovery", "sd.yml", "b").stderr
 
 
 def test_push_metrics_is_retried_while_the_server_is_busy():
+    """Each case is the status of the first response, the expected exit code and the expected number
+    of requests. Later requests succeed."""
     for first, code, calls in ((503, 0, 2), (429, 0, 2), (400, 1, 1)):
         sink = Sink(respond=lambda n, path, body, first=first: 200 if n else first)
         got = send_request(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
@@ -330,6 +360,8 @@ def test_push_metrics_is_retried_while_the_server_is_busy():
 
 
 def test_pushed_samples_can_be_queried():
+    """Pushes three buckets whose values add up to 15, and runs the query, debug and backfill
+    commands against that server."""
     server = Server(
         "global: {}\n",
         extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"],
@@ -389,6 +421,7 @@ def test_pushed_samples_can_be_queried():
     assert got.returncode == 0, got
     assert '{__name__="h:sum", a="b"} 15 ' in ctl(at, "tsdb", "dump", "out").stdout
 
+    # A pushed job label becomes exported_job, `le` is normalized, and +Inf is added.
     page = '# TYPE took histogram\ntook_bucket{job="own",le="1.0"} 1\ntook_count{job="own"} 2\n'
     assert (
         send_request(
@@ -401,6 +434,7 @@ def test_pushed_samples_can_be_queried():
         for le in ("+Inf", "1")
     ]
 
+    # With a block duration of 18 h, a backfill of 5.6 hours creates one block.
     with open(os.path.join(at, "b.yml"), "w", encoding="utf-8") as f:
         f.write(
             'groups: [{name: g, interval: 1h, rules: [{record: one, expr: vector(1), labels: {a: "\\t"}}]}]\n'

@@ -39,6 +39,8 @@ class CombinedServer:
         self.configure()
 
     def configure(self, hook=None, settings=None, **more):
+        """Replaces the files atomically, as the kubelet does. `hook` is the webhook configuration,
+        `settings` extends `global`, and `more` has further top-level sections."""
         new = Path(tempfile.mkdtemp(prefix="..", dir=self.map))
         (new / "rules.yml").write_text(
             "groups: [{name: g, rules: [{alert: Trouble, expr: trouble > 0}]}]"
@@ -139,6 +141,9 @@ class RecordingEndpoint:
 
 
 def test_crash_dumps_no_core():
+    """With TOCSIN_CORE_DUMPS=true, the server keeps the inherited coredump_filter. With false, it
+    clears the filter, and SIGABRT leaves no core file although the resource limit allows one."""
+
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
 
@@ -159,6 +164,8 @@ def test_crash_dumps_no_core():
 
 
 def test_sandboxed_config_reload_may_name_new_files():
+    """Reloads name log files and a url_file in a directory that the sandboxed server did not know
+    at its start. It must be able to use them, also after a log rotation."""
     server = CombinedServer("--enable-feature=event-recorder").start(env=SANDBOX)
     endpoint = Path(scratch())
     if "landlock=true seccomp=true" not in server.process.output():
@@ -189,6 +196,7 @@ def test_sandboxed_config_reload_may_name_new_files():
     wait_for("a new log of events", (endpoint / "events").read_text, deadline=PATIENCE)
     assert call(server.port, "POST", "/api/v1/admin/tsdb/snapshot").status == 200
 
+    # Other writes to that directory are denied, here a snapshot through a symbolic link.
     shutil.rmtree(server.data + "/store/snapshots")
     os.symlink(endpoint, server.data + "/store/snapshots")
     assert b"permission denied" in call(server.port, "POST", "/api/v1/admin/tsdb/snapshot").body
@@ -211,6 +219,8 @@ def test_missing_landlock_is_reported_and_server_runs():
     assert "Landlock is unavailable" in server.process.output()
     assert server.write(trouble=1) == 204
     server.wait_for_notification("Trouble")
+
+    # --no-sandbox overrides the environment variable.
     assert "sandbox" not in CombinedServer("--no-sandbox").start(env=SANDBOX).process.output()
 
 
@@ -218,6 +228,8 @@ def test_missing_landlock_is_reported_and_server_runs():
 
 
 def test_alert_labels_affect_only_templated_webhook_urls():
+    """URLs in an alert cause no request. Only if the webhook URL is a template can a label choose
+    the destination, which then also receives the credentials."""
     server, inner = CombinedServer().start(), Sink()
     post_alerts(
         server.port,
@@ -241,6 +253,8 @@ def test_alert_labels_affect_only_templated_webhook_urls():
 
 
 def test_discovery_response_controls_the_targets():
+    """HTTP service discovery can direct a scrape, with the job's credentials, to any path. A
+    relabeling rule restricts that: /admin is scraped and /forbidden is not."""
     server = CombinedServer()
     inner = RecordingEndpoint(lambda _: (200, {}, ""))
     groups = [
@@ -268,6 +282,8 @@ def test_discovery_response_controls_the_targets():
 
 
 def test_http_redirect_may_reach_any_address_but_only_by_http():
+    """Three targets redirect the scrape. The HTTP redirect is followed, which shows in a parse
+    error that quotes the private page. The file and gopher redirects are rejected."""
     server = CombinedServer()
     inner = RecordingEndpoint(lambda _: (200, {}, "private page\n"))
     places = {

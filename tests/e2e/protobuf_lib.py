@@ -23,6 +23,7 @@ def unsnappy(packed):
     out = bytearray()
     at = next(i for i, byte in enumerate(packed) if byte < 0x80) + 1
     while at < len(packed):
+        # The tag's low bits select a literal (0) or a copy with 1, 2 or 4 offset bytes.
         kind, n = packed[at] & 3, packed[at] >> 2
         width = (max(n - 59, 0), 1, 2, 4)[kind]
         number = int.from_bytes(packed[at + 1 : at + 1 + width], "little")

@@ -173,6 +173,8 @@ def cluster(directory, flags):
 
 
 def one_turn(replicas, n):
+    """Runs round n of the client load: a silence and two queries on one replica and, in every fifth
+    round, alerts on all replicas."""
     now, one = time.time(), replicas[n % 3]
     if n % 5 == 0:
         for replica in replicas:

@@ -35,6 +35,8 @@ http {
 
 
 def test_hundred_groups_pass_a_rate_limit():
+    """nginx passes 10 requests a second and rejects the rest with 429. Three replicas must deliver
+    all 100 groups, with at most five duplicates, before the next flush in 5 minutes."""
     program = os.path.join(PEERS, "root/usr/sbin/nginx")
     if not os.path.exists(program):
         skip_missing("nginx")

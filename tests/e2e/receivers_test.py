@@ -377,6 +377,7 @@ IGNORED = {
 
 
 def body_value(kind, request):
+    """Decodes a request body, and removes the known differences between Alertmanager versions."""
     text = request.body.decode()
     if kind == "sns":  # The SDK in 0.34 no longer sends the empty list.
         text = text.replace("&MessageAttributes=&", "&")
@@ -400,6 +401,7 @@ def body_value(kind, request):
 
 
 def comparable(kind, request):
+    """Returns the parts of a recorded request or email that must be equal for both programs."""
     if kind == "email":
         return plain_mail(request)
     url = urllib.parse.urlsplit(request.path)
@@ -430,6 +432,8 @@ def comparable(kind, request):
 
 
 def difference(a, b, path=""):
+    """Describes the first difference between tocsin's value a and Alertmanager's value b, or
+    returns None if they are equal."""
     if isinstance(a, dict) and isinstance(b, dict):
         for k in sorted(set(a) | set(b)):
             if k not in a or k not in b:
@@ -454,6 +458,8 @@ def difference(a, b, path=""):
 
 
 def test_every_receiver_integration_matches_debian_alertmanager():
+    """Both programs get two alerts that fire and then resolve one after the other. In each phase,
+    every entry of INTEGRATIONS must receive equivalent requests from both."""
     pair = Authority("capture").issue("any")
     own = ServerWithReceivers(None, "tocsin", pair)
     peer = ServerWithReceivers(PEER, "alertmanager", pair)
@@ -573,6 +579,9 @@ def metadata_service():
 
 
 def test_sns_receiver_finds_aws_credentials_of_the_host():
+    """Without configured keys, the credentials come from EC2 instance metadata, a container
+    endpoint or a web identity. Each fake source returns its own name as the access key, and is
+    asked only once for two notifications."""
     directory = scratch()
     token = os.path.join(directory, "jwt")
     with open(token, "w", encoding="utf-8") as f:
@@ -653,4 +662,4 @@ def test_sns_receiver_finds_aws_credentials_of_the_host():
         server.stop()
     assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"], instance.rejected
     assert not instance.rejected, instance.rejected
-    assert len(container.passed) == 1 and len(sts.passed) == 1, "credentials are remembered"
+    assert len(container.passed) == 1 and len(sts.passed) == 1, "the credentials must be cached"

@@ -221,6 +221,8 @@ def test_openapi_lists_the_routes_of_the_server():
 
 
 def test_responses_match_the_openapi_schemas():
+    """Calls the extension endpoints of a running cluster. request() checks each response against
+    the schema that openapi.yaml gives for its status."""
     spec = load_openapi()
     port = start_cluster()
     shadow = Server(

@@ -253,6 +253,9 @@ def archive_command(architecture, path):
 
 
 def test_release_binary_notifies_and_keeps_silence_after_kill():
+    """Runs each archive's server through a link named alertmanager. It scrapes itself as the job
+    "größe". A rule matches that name by regex and converts it to uppercase, which exercises the
+    bundled Unicode support. A silence must then survive SIGKILL."""
     for architecture, root in unpacked().items():
         sink, port, directory = Sink(), free_port(), scratch()
         for name, text in (
@@ -415,6 +418,8 @@ def check_alerting(system, program, name_server, **environment):
     "glibc", [None, *(pytest.param(v, marks=pytest.mark.long) for v in ("2.28", "2.34"))]
 )
 def test_archive_works_with_any_c_library(glibc, name_server):
+    """Runs the archive in a root that has no glibc or an older one, from a path with a space. The
+    library in LD_PRELOAD crashes any process that loads it, so it must be ignored."""
     system = System(scratch())
     if glibc:
         sysroot = f"{ROOT}/build/glibc-{glibc}/{platform.machine()}-conda-linux-gnu/sysroot"

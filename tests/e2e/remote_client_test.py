@@ -41,6 +41,8 @@ class ManualEndpoint(Gate):
         return request.responses.get()
 
     def next(self, response=None):
+        """Waits for the next request and returns it. It is answered with `response`, which is
+        (status, headers, body), or stays pending if there is none."""
         wait_for("a request", self.waiting.qsize, every=0.005)
         request = self.waiting.get()
         if response:
@@ -80,6 +82,7 @@ def reload(store, config):
 
 
 def ends_well(store):
+    """Stops the server, and asserts a clean exit and a log without the test secret "sesame"."""
     assert store.stop() == 0 and "sesame" not in store.output(), store.output()[-3000:]
 
 
@@ -122,6 +125,8 @@ def signer(request):
 
 
 def test_remote_write_caches_aws_role_and_signs_every_request():
+    """The sender signs AssumeRole with its configured key, OWN. STS rejects the first request and
+    then returns the key ROLE, which must sign three write attempts without another call to STS."""
     endpoint, sts = ManualEndpoint(), ManualEndpoint()
     sender = start(
         writing(endpoint, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}),
@@ -143,6 +148,8 @@ def test_remote_write_caches_aws_role_and_signs_every_request():
 
 
 def test_alerts_to_an_alertmanager_with_sigv4_are_signed(tmp_path):
+    """STS rejects the first AssumeRole request, which is logged, and then returns the key ROLE.
+    Both following alert requests must be signed with it for region "r" and service "aps"."""
     endpoint, sts = ManualEndpoint(), ManualEndpoint()
     rules = tmp_path / "rules.yml"
     rules.write_text("groups: [{name: g, interval: 200ms, rules: [{alert: A, expr: vector(1)}]}]")
@@ -165,6 +172,8 @@ def test_alerts_to_an_alertmanager_with_sigv4_are_signed(tmp_path):
 
 
 def test_remote_write_sigv4_request_survives_a_reload():
+    """The endpoint first serves container credentials. It then holds the signed write during a
+    reload and redirects it. The redirected request must still have its session token."""
     endpoint = ManualEndpoint()
     config = writing(endpoint, sigv4={"region": "r"})
     sender = start(
@@ -185,6 +194,8 @@ def test_remote_write_sigv4_request_survives_a_reload():
 
 
 def test_remote_write_authentication_errors_are_reported():
+    """Three entries cannot get credentials: no region, an unreachable STS, and a missing file. Each
+    logs the error that is its key in `ways`, and none sends a request."""
     endpoint, lost = ManualEndpoint(), scratch() + "/lost"
     ways = {
         "region not configured": {"sigv4": {}},
@@ -216,6 +227,8 @@ def entra(endpoint, secret="sesame", **more):
 
 
 def test_remote_write_shards_share_one_oauth_token_request():
+    """Two shards wait for a token request that gets no response. After a reload changes the client
+    secret from "old" to "sesame", one new token request must serve both."""
     endpoint, login = ManualEndpoint(), ManualEndpoint()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
     sender = start(entra(endpoint, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
@@ -230,6 +243,7 @@ def test_remote_write_shards_share_one_oauth_token_request():
     assert [endpoint.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2
     assert len(login.passed) == 2
 
+    # The next write needs a new token. The pending request must not block the shutdown.
     put(sender, "late")
     login.next()
     ends_well(sender)
@@ -309,6 +323,10 @@ def test_error_for_duplicate_remote_write_url_omits_the_password():
 
 
 def test_remote_write_2_0_falls_back_to_1_0():
+    """A 1.0 receiver answers a 2.0 request with 415, or with 204 but no Samples-Written header. The
+    sender must then repeat that sample ("same") in 1.0 and keep that version. A header with the
+    value 0, as for m0, only counts the sample as failed."""
+
     def version(request):
         return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
 
@@ -334,6 +352,9 @@ def test_remote_write_2_0_falls_back_to_1_0():
 
 
 def test_remote_write_metadata_is_batched_and_retried_like_samples():
+    """The metadata of two metrics is sent in one request each. The first gets 503, is retried
+    across a reload, and fails with 400. The second succeeds: three sent, one retried, one
+    failed."""
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
     endpoint = ManualEndpoint()
     target = Gate(respond=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page))
@@ -391,6 +412,8 @@ def query(store, text, t=NOW):
 
 
 def test_remote_read_covers_times_before_local_storage():
+    """The reader's local storage begins five hours ago. A query for that time also reads the
+    endpoint. A query for the present does so only with read_recent, and label queries never do."""
     old, endpoint = NOW - 5 * 3600000, start({})
     put(endpoint, "theirs", old)
     put(endpoint, "theirs")
@@ -409,6 +432,8 @@ def test_remote_read_covers_times_before_local_storage():
 
 
 def test_remote_read_survives_config_removal_and_errors_only_warn():
+    """A reload removes remote_read while a query waits for the endpoint. Each case is the response
+    that then arrives, the expected series, and the expected warning."""
     endpoint, got = ManualEndpoint(), queue.Queue()
     config = {"remote_read": [{"url": endpoint.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
@@ -439,6 +464,8 @@ def test_remote_read_survives_config_removal_and_errors_only_warn():
 
 
 def test_shutdown_cancels_rule_blocked_on_remote_read():
+    """The endpoint never responds. The canceled read must not count as an empty result, for which
+    absent(m) would record a sample."""
     endpoint = ManualEndpoint()
     rule = {"record": "missed", "expr": "absent(m)"}
     rules = write_file(

@@ -28,6 +28,8 @@ FLAGS_OF_THE_TRACKER = [
 
 
 def test_remote_write_ha_failover_leaves_no_gaps_or_duplicates():
+    """The elected replica a is killed, so b takes over. Then b is suspended, so the restarted a
+    takes over. `up` must have about one sample for each scrape interval throughout."""
     exporter, endpoint = free_port(), free_port()
     Process(
         [

@@ -28,6 +28,8 @@ def stored(store):
 
 
 def test_remote_write_histogram_may_lose_all_its_buckets():
+    """A histogram is (count, sum, buckets). One with a bucket and a later one with none are both
+    stored."""
     store = Store(TOCSIN, scratch())
     assert (
         write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])])
@@ -37,6 +39,8 @@ def test_remote_write_histogram_may_lose_all_its_buckets():
 
 
 def test_remote_write_limit_counts_exemplars_and_histograms():
+    """Two requests exceed the size limit once decoded: 300 exemplars of a series with a 1 MB label,
+    and 70,000 histograms."""
     store = Store(TOCSIN, scratch())
     for status, text in (
         push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
@@ -46,6 +50,8 @@ def test_remote_write_limit_counts_exemplars_and_histograms():
 
 
 def test_remote_write_receiver_drops_only_the_oversized_series():
+    """Each request has a valid series and one with too many labels, too long a value or too many
+    buckets. With and without HA labels, it gets one error and the valid series is stored."""
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     pair = {"cluster": "c", "__replica__": "a"}
     giants = [
@@ -69,11 +75,14 @@ def test_remote_write_receiver_drops_only_the_oversized_series():
 
 
 def test_remote_write_ignores_replica_label_on_only_some_series():
+    """If only some series of a request have the label `replica`, it is an ordinary label."""
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     lags = [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"]
     other = {"__name__": "up", "cluster": "db"}
     assert [push(store, [(lag, ONE), (other, ONE)])[0] for lag in lags] == [204, 204]
     assert stored(store) == [*lags, other], stored(store)
+
+    # If all have it, the HA tracker elects replica 1 and drops the request of 2 (status 202).
     assert [push(store, [(lag, ONE), ({**lag, **other}, ONE)])[0] for lag in lags] == [204, 202]
     assert "longer than" in push(store, [({**other, "replica": "x" * 2000}, ONE)])[1]
 

@@ -43,6 +43,8 @@ def without_replica(found):
 
 
 def test_remote_write_delivers_all_despite_outages_and_crashes():
+    """While the receiving Prometheus is down, tocsin keeps scraping and is restarted, once cleanly
+    and once after SIGKILL. In the end, the receiver must have exactly tocsin's samples."""
     exporter = free_port()
     endpoint = free_port()
     theirs = scratch() + "/data"
@@ -90,6 +92,8 @@ def test_remote_write_delivers_all_despite_outages_and_crashes():
 
 
 def test_prometheus_remote_write_and_read_survive_outages():
+    """One Prometheus writes to tocsin and another reads from it. After tocsin is killed and the
+    writer is suspended, the reader must see exactly the writer's samples."""
     exporter = free_port()
     endpoint = free_port()
     theirs = scratch() + "/data"
@@ -147,9 +151,9 @@ def test_remote_write_continues_after_the_wal_was_removed():
 
 
 def test_remote_write_keeps_backlog_when_config_entry_is_renamed():
-    """Both entries have the same URL, as tenants do. The first sends nothing, so it is always at
-    the end of the WAL.
-    """
+    """While the receiver is down, an entry with an unsent sample moves up, moves down or gets a
+    name. The sample must arrive after a reload and a restart. The entry `idle` has the same URL but
+    drops everything, so inheriting its WAL position would lose the sample."""
     port = free_port()
     entry = f"url: 'http://127.0.0.1:{port}/api/v1/write', queue_config: {{batch_send_deadline: 50ms, max_backoff: 200ms}}"
     idle = f"{{{entry}, write_relabel_configs: [{{action: drop}}]}}"
@@ -181,6 +185,8 @@ def test_remote_write_keeps_backlog_when_config_entry_is_renamed():
 
 
 def test_remote_write_shards_stay_in_step_through_hours_of_backlog():
+    """Four shards send five hours of samples. If one ran far ahead, the receiver would reject the
+    samples of the others as too old."""
     receiver = Store(TOCSIN, scratch())
     now = int(time.time() * 1000)
     entry = {
@@ -275,8 +281,12 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
         write(sender.port, [({"__name__": f"m{n}"}, [(int(time.time() * 1000), 1)])])
         wait_for(f"request {n} to be taken", lambda n=n: len(taken) > n, deadline=30, every=0.005)
     assert len(set(taken)) == len(taken) == 4 * len(faults) + 2
+
+    # The second request opens the keep-alive connection, and the next two reuse it.
     assert requested[0][0] != requested[1][0] == requested[2][0] == requested[3][0]
     assert [path for _, path, _ in requested if path != "/push?a=b"] == ["/other"]
+
+    # Both clients send the same headers.
     assert (
         len(
             {
@@ -326,12 +336,15 @@ def test_agent_mode_scrapes_and_sends_but_rejects_queries():
     status, _, body = call(port, "GET", "/api/v1/query?query=up")
     assert status == 422 and b"unavailable with Prometheus Agent" in body, (status, body)
     assert call(port, "GET", "/federate?match[]=up").status == 500
+
+    # An invalid remote read request gets 400, and a valid one fails with 500.
     assert [
         call(port, "POST", "/api/v1/read", body).status
         for body in (b"junk", b"\x04\x0c\x0a\x02\x10\x02")
     ] == [400, 500]
     assert get_json(port, "/api/v1/targets")["data"]["activeTargets"]
 
+    # Flags and configuration sections of the server mode prevent the start of an agent.
     agent.stop()
     code, _, err = run(argv + ["--storage.tsdb.path=x"])
     assert code == 3 and '["--storage.tsdb.path"]' in err, (code, err)

@@ -52,6 +52,9 @@ class Role(Process):
 
 
 def test_all_thanos_components_work_in_the_sandbox():
+    """The sidecar uploads six two-hour blocks and rewrites a configuration file, the compactor
+    merges the blocks, the querier reads them, and the ruler uploads its own. None may be denied
+    access to a file."""
     data, bucket, port = make_data(12), scratch(), free_port()
     prometheus = server(
         data,

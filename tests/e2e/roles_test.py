@@ -196,6 +196,9 @@ def test_route_tables_give_every_write_a_role_that_read_lacks():
 
 @pytest.mark.parametrize("deployment", DEPLOYMENTS)
 def test_every_route_with_every_role_on_every_listener(deployment):
+    """Requests each route without a token, with an unknown one, with one that has no role ("none"),
+    and with the token of each role. The first two get 401, and a missing role gets 403. Each
+    authenticated request to a silence or admin route must have one audit record."""
     service = DEPLOYMENTS[deployment]()
     has_router = deployment not in ("store", "compact", "sidecar")
     wrong, audited = [], collections.Counter()
@@ -327,6 +330,8 @@ def test_no_spelling_of_a_request_reaches_a_handler_without_its_role(prefix):
 
 
 def test_options_needs_a_role_and_changes_nothing():
+    """OPTIONS gets 401 without a token and 403 without a role, but any role suffices. The server
+    still runs afterwards, so the handler of /-/quit was not called."""
     service = combined(with_tokens())
     for path, status in ((SNAPSHOT, 204), ("/-/quit", 200), ("/config/v1/rules/n", 200)):
         clients = ({}, bearer("none"), bearer("send"))
@@ -395,6 +400,8 @@ def test_hash_of_a_token_is_not_a_token():
 
 
 def test_proxy_headers_count_only_from_a_trusted_address():
+    """Only 127.0.0.2 is a trusted proxy. Each case is the source address, the request headers, and
+    the expected (user, roles) or error status."""
     proxy = {
         "trusted_addresses": ["127.0.0.2"],
         "user_header": "X-User",
@@ -473,10 +480,16 @@ def test_verified_client_certificate_has_the_roles_of_its_name():
     ann = ca.issue("ann", "DNS:laptop,email:ann@example.com")
     wait_for("the server", lambda: request(ann, "/-/ready") == 200, deadline=DEADLINE)
     assert request(ann) == "ann@example.com"
+
+    # This name is listed, but its role, send, may not read the session.
     assert request(ca.issue("prometheus", "URI:spiffe://example.com/prometheus")) == 403
+
+    # Neither the common name nor an alternative name of the wrong type identifies a user.
     assert request(ca.issue("ann@example.com", "DNS:unlisted")) == 401
     assert request(ca.issue("other-type", "URI:ann@example.com")) == 401
     assert request(None) == 401
+
+    # A token takes precedence over the certificate, even if it is invalid.
     assert request(ann, headers=bearer("read")) == "read"
     assert request(ann, headers=bearer("unknown")) == 401
 
@@ -492,6 +505,8 @@ def test_verified_client_certificate_has_the_roles_of_its_name():
 
 
 def test_changed_roles_apply_to_an_open_connection_and_cannot_be_disabled():
+    """Each case is a new web configuration and the statuses with and without the token "read", on
+    the same connection. A file that would disable roles makes every request fail with 500."""
     service = Service(with_tokens())
     connection = http.client.HTTPConnection("127.0.0.1", service.port, timeout=DEADLINE)
 
@@ -516,6 +531,8 @@ def test_changed_roles_apply_to_an_open_connection_and_cannot_be_disabled():
 
 
 def test_file_without_the_new_keys_has_no_roles_and_no_audit_log():
+    """With only basic_auth_users, a user has every role and may name any author. Nothing is audited
+    until audit_log is set, so only the last request has a record."""
     service = Service({"basic_auth_users": {"ann": SECRET}})
     body = silence({"a": "b"}, author="bob", ends=time.time() + 1e8)
     assert service.status("POST", "/api/v2/silences", basic("ann"), body) == 200
@@ -533,6 +550,9 @@ def test_file_without_the_new_keys_has_no_roles_and_no_audit_log():
 
 
 def test_identity_is_the_author_and_every_action_is_audited():
+    """The token's name, "silence", replaces the claimed author "mallory". `expected` has one audit
+    record for each silence or admin request, in order, even at log level error. The first comment
+    tries to inject a forged record."""
     service = combined(with_tokens(), ["--log.level=error"])
     me = bearer("silence")
 
@@ -583,6 +603,8 @@ def test_identity_is_the_author_and_every_action_is_audited():
 
 
 def test_padding_does_not_hide_matchers_from_the_audit_log():
+    """Overlong fields are cut in the first audit record and continued in further records. The
+    denied reload only marks the end of those records."""
     service = Service(with_tokens())
     body = silence({"a": "\x01" * 3000 + "ü" * 2000, "z": "last"}, comment="\x01" * 5000)
     assert service.status("POST", "/api/v2/silences", bearer("silence"), body) == 200
@@ -599,6 +621,8 @@ def test_padding_does_not_hide_matchers_from_the_audit_log():
 
 
 def test_silence_cannot_pose_as_an_unlimited_acknowledgement():
+    """A silence with the annotations of an acknowledgement is rejected if it claims a future
+    creation or an expiry in years. The times of each case are seconds from now."""
     service = Service(with_tokens())
     for created, expires, status in ((-10, 60, 200), (3600, 3700, 400), (0, 1e8, 400)):
         times = {"ack_created_at": created, "ack_expires_at": expires}
@@ -729,6 +753,8 @@ def test_tocsinctl_reports_mistakes_in_the_web_configuration():
 
 
 def test_replicas_with_roles_share_state_and_fill_each_others_gaps():
+    """Two replicas require tokens but trust each other's addresses for gRPC. After a restart, the
+    second must return the first's samples for its downtime, and receive its alerts."""
     port, grpc, gossip = free_port(), free_port(), free_port()
     web = replace_file(
         scratch() + "/web.yml", with_tokens({"grpc": {"trusted_addresses": ["127.0.0.0/8"]}})
@@ -877,6 +903,8 @@ def test_every_grpc_method_with_every_role(deployment):
 
 
 def test_grpc_port_follows_changes_of_the_web_configuration():
+    """Each case is a new web configuration and the kinds of call that succeed. The port is open
+    until roles are configured. From then on, an empty or invalid file closes it to everyone."""
     port = free_port()
     service = combined({"basic_auth_users": {"ann": SECRET}}, [f"--grpc-address=127.0.0.1:{port}"])
     wait_for_grpc(port)
@@ -961,12 +989,15 @@ def test_access_file_works_without_a_web_configuration():
 
 
 def test_access_file_combines_with_the_web_configuration():
+    """ann's password is only in the web configuration. bob has a wrong hash there and the right one
+    in the access file, which takes precedence."""
     users = [{"name": name, "roles": ["silence"]} for name in ("ann", "bob")]
     web = {"basic_auth_users": {"ann": SECRET, "bob": SECRET.replace("wdTr", "xxxx")}}
     content = with_tokens({"users": users}, basic_auth_users={"bob": SECRET})
     service, path = with_access_file(content, web)
     assert [silence_status(service, basic(name)) for name in ("ann", "bob")] == [200, 200]
 
+    # An invalid web configuration fails requests, even after the access file changes.
     replace_file(service.web, "invalid")
     assert silence_status(service, basic("bob")) == 500
     replace_file(path, {**content, "audit_log": False})
@@ -999,6 +1030,7 @@ def test_invalid_access_file_keeps_its_last_version_and_alerts():
     metrics = service.request("GET", "/metrics", bearer("read"))[2]
     assert b'tocsin_config_load_successful{component="access"} 0' in metrics
 
+    # With each invalid version, or without the file (None), the original tokens stay in effect.
     unverified = with_tokens({"client_certificates": [{"name": "a", "roles": ["admin"]}]})
     for content in ("", "{}", "access_control:", "acces_control: {}", "[", unverified, None):
         if content is None:
@@ -1036,6 +1068,8 @@ def test_invalid_access_file_prevents_the_start(content, web, error):
     path = scratch() + "/access.yml"
     if content:
         replace_file(path, content)
+
+    # The case with a web configuration fails only because both files have access_control.
     assert (run([TOCSINCTL, "check", path]).returncode == 0) == bool(web)
 
     argv = [
@@ -1066,6 +1100,8 @@ def test_local_reload_exemption_opens_no_other_route():
 
 
 def test_grpc_port_follows_the_access_file():
+    """Each case is a new access file and the only token that is then accepted. An invalid or empty
+    file leaves the previous tokens in effect."""
     port = free_port()
     flags = [f"--grpc-address=127.0.0.1:{port}"]
     _, path = with_access_file(with_tokens(), config=QUIET + METRICS, flags=flags)

@@ -46,6 +46,9 @@ def directory_with_later_snapshot():
 
 
 def test_rollback_to_alertmanager_has_no_loss_or_duplicates():
+    """Replaces three tocsin nodes with Alertmanager, one at a time. All silences must survive, and
+    100 firing alerts must not be notified again. The silence ONLY_SETS, stored in a newer format,
+    must still mute the alert "quiet" and no other."""
     cluster = Cluster(
         "tocsin",
         "tocsin",

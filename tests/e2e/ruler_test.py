@@ -122,6 +122,9 @@ def write_rules(directory, text):
 
 
 def test_ruler_queries_alerts_and_resumes_after_restart():
+    """The fake querier answers with the series {job="a", replica="q"}. In RULES, group "all"
+    records a:recorded, fires Up and keeps Later pending. Group "some" allows partial responses. The
+    ruler adds ruler="r" to alerts and drops their replica label."""
     directory, querier, sink = scratch(), Querier(), Sink()
     write_rules(directory, RULES)
     flags = (
@@ -166,6 +169,7 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
         {"__name__": "a:recorded", "job": "a", "replica": "q"}
     ], stored
 
+    # A reload adds or removes groups. An invalid file keeps the current ones.
     write_rules(directory, RULES + "- {name: more, rules: [{record: m, expr: nothing}]}\n")
     ruler.signal(signal.SIGHUP)
     wait_for("the new group", lambda: "more" in ruler.groups())
@@ -192,6 +196,8 @@ def test_ruler_queries_alerts_and_resumes_after_restart():
 
 
 def test_new_ruler_restores_for_state_from_its_replicas():
+    """The querier's ALERTS_FOR_STATE says that the alert Later has been pending for 30 minutes on
+    another replica. A ruler without data of its own must adopt that start time."""
     directory, querier = scratch(), Querier()
     write_rules(directory, RULES)
     querier.since = int(time.time()) - 1800
@@ -202,6 +208,8 @@ def test_new_ruler_restores_for_state_from_its_replicas():
 
 
 def test_querier_deduplicates_rules_of_two_replicas():
+    """Two rulers load RULES, in which Up fires and Later is pending. The querier must list each
+    rule once, without the replica label, and keep both groups when one ruler stops."""
     directory, querier = scratch(), Querier()
     write_rules(directory, RULES)
     rulers = [
@@ -308,7 +316,9 @@ def test_ruler_uploads_its_blocks():
     } == {("ruler", '{"replica": "x", "ruler": "r"}')}
 
 
-def test_ruler_with_remote_write_is_not_a_store_api_source():
+def test_ruler_with_remote_write_sends_its_series_and_restores_alerts():
+    """A ruler with remote write sends its recorded series and ALERTS_FOR_STATE to the endpoint.
+    After a restart, it restores its pending alert although the endpoint is down."""
     directory, querier, port = scratch(), Querier(), free_port()
     write_rules(directory, RULES)
     endpoint = server(scratch(), port, "--web.enable-remote-write-receiver")
@@ -377,6 +387,7 @@ def test_invalid_ruler_flags_exit_with_error():
     ids=["write-key", "write-url", "client-key", "dns-port", "relabel-rule", "query-key"],
 )
 def test_error_in_ruler_input_names_its_file_and_line(tmp_path, flag, text):
+    """Each input has its mistake in line 3."""
     path = tmp_path / "input.yml"
     path.write_text(text)
     flags = [f"--data-dir={scratch()}", f"--{flag}-file={path}"]

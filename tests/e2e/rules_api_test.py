@@ -54,6 +54,7 @@ def value(server, series):
 
 
 def post(server, path, name, record, number):
+    """Stores the group `name`, whose only rule records the constant `number` as `record`."""
     status, headers, body = call(
         server.port,
         "POST",
@@ -65,6 +66,8 @@ def post(server, path, name, record, number):
 
 
 def test_replicas_have_the_same_rules():
+    """Groups posted to either replica, under each of the three API prefixes, must run on both. They
+    run beside the group "of a file", which start() writes to rules.yml."""
     ports = [free_port(), free_port()]
     a = start("a", ports[0], ports[1])
     b = start("b", ports[1], ports[0])
@@ -106,6 +109,7 @@ def test_replicas_have_the_same_rules():
     assert call(a.port, "POST", "/-/reload").status == 200
     assert groups(a) == everything, groups(a)
 
+    # A replica catches up on a deletion and a change that happened while it was down.
     assert b.stop() == 0
     assert call(a.port, "DELETE", "/config/v1/rules/other").status == 202
     post(a, "/config/v1/rules/team%2Fone", "g1", "one", 11)
@@ -138,6 +142,9 @@ def test_api_changes_and_reloads_preserve_each_other():
 
 
 def test_deletion_is_persisted_by_retry_after_disk_error():
+    """A directory in place of the groups file makes the deletion fail on disk. The retry gets 404,
+    because the group is gone from memory, but must still save the deletion. After a kill, only the
+    group from rules.yml remains."""
     server = start("a", free_port(), free_port())
     post(server, "/config/v1/rules/space", "g", "one", 1)
     kept = server.directory + "/ruler/groups"
@@ -171,6 +178,8 @@ def test_truncated_groups_file_is_reported_and_intact_groups_run():
 
 
 def test_failed_rule_file_does_not_block_others_and_is_retried():
+    """A directory prevents writing the rule file of the namespace "blocked". Requests fail with
+    500, but the group is saved and the other file is written. A later change retries the file."""
     server = start("a", free_port(), free_port())
     blocked = server.directory + "/ruler/blocked.yaml"
     os.mkdir(blocked)

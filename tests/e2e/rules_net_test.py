@@ -47,6 +47,7 @@ class RuleNode(NetNode):
         super().begin(storage=self.home, env={"REPLICA": str(self.index)})
 
     def holds(self, event):
+        """Returns whether this replica's own rule has a pending or firing alert for the event."""
         return any(
             a["labels"]["event"] == event
             for a in self.send_request("GET", "/api/v1/alerts")["data"]["alerts"]
@@ -55,6 +56,8 @@ class RuleNode(NetNode):
 
 @contextlib.contextmanager
 def cluster(*flags, pending="5s"):
+    """Runs three replicas whose rule Trouble has the `for` duration `pending`. Its condition holds
+    while TargetHandler.event is set. Scrapes from TargetHandler.hidden_from fail."""
     TargetHandler.event, TargetHandler.hidden_from = None, ()
     c = NetCluster(3, start=False)
     rules = os.path.join(scratch(), "rules.yml")
@@ -203,7 +206,9 @@ def test_stored_alert_is_stale_while_restarted_rules_are_pending():
 
 
 def test_alert_ending_while_pending_everywhere_resolves_promptly():
-    """Otherwise the alert would inhibit others for four more minutes."""
+    """A rolling restart adds `for: 5m` to a firing rule, which is then pending on every replica.
+    When the condition ends, the stored alert must resolve at once. Otherwise it would inhibit
+    others for four more minutes."""
     with cluster(pending="0s") as c:
         TargetHandler.event = "upgrade"
         TargetHandler.hidden_from = ()
@@ -229,9 +234,9 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
 
 
 def test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.stop):
-    """The replica's own rule resolves, because its scrapes start to fail. The other replicas would
-    not resend for minutes.
-    """
+    """All replicas fire an alert. One restarts, and its rule then resolves because its scrapes
+    fail. It must know that its peers still fire the alert, although they will not resend it for
+    minutes, and must not notify a resolution."""
     with cluster(pending="0s") as c:
         first = c.nodes[0]
         TargetHandler.event, TargetHandler.hidden_from = "blind", ()

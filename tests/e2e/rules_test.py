@@ -61,6 +61,8 @@ def notified(sink):
 
 
 def test_rule_fires_and_resolves_with_one_notification_each():
+    """The rules record load * 2 and fire Loaded above 100, so a load of 75 fires with the value
+    150. A failed reload in between must leave the rules running."""
     sink = Sink()
     server = start("alone", sink, ["--alerts.builtin=off"])  # The failed reload would alert too.
     server.target.body = b"load 75\n"
@@ -90,6 +92,8 @@ def test_rule_fires_and_resolves_with_one_notification_each():
 
 
 def test_replica_without_data_does_not_resolve_peers_alert():
+    """The rule fires at a load of 75 but not at 1, and each replica has its own target. The alert
+    must resolve only after it has ended on both replicas."""
     sink, ports = Sink(), [free_port(), free_port()]
     pair = [
         start(
@@ -139,7 +143,9 @@ def test_replica_without_data_does_not_resolve_peers_alert():
 
 @pytest.mark.parametrize("posts", [False, True])
 def test_departed_replica_delays_resolution_only_as_an_http_client(posts):
-    """The record of its rule would last four minutes. One that it has posted must expire."""
+    """Two replicas fire an alert. One stops, and the alert ends on the other. The stopped replica's
+    rule must not keep the alert firing for its validity of four minutes. If it also posted the
+    alert by HTTP, that copy has to expire, so this case uses a short resend delay."""
     sink, gossip = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, gossip)

@@ -103,9 +103,8 @@ class S3:
         )
 
     def contents(self, key):
-        """Returns the modification time, which a compactor uses to distinguish a running upload
-        from an abandoned one.
-        """
+        """Returns the <Contents> element of a listing. A compactor uses its modification time to
+        distinguish a running upload from an abandoned one."""
         try:
             st = os.stat(os.path.join(self.bucket(), key))
         except FileNotFoundError:

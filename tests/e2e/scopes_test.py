@@ -66,6 +66,8 @@ def client(server, headers):
 
 @pytest.mark.parametrize("kind", CLIENTS)
 def test_scoped_client_changes_only_its_own_alerts(kind):
+    """Each kind of client has the roles read and silence with the scope team="db". The last
+    argument of a request is the expected status, by default 200."""
     server = start()
     admin = client(server, bearer("admin"))
     db = client(server, CLIENTS[kind])
@@ -78,6 +80,7 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
     incident = db("GET", "/tocsin/incident?alerts=" + ",".join(fingerprints.values()))
     assert incident["unacknowledged"] == [fingerprints["db"]]
 
+    # It may not silence or acknowledge anything outside its scope, or post any alert.
     for change in (
         {"value": "web"},
         {"value": "db|web", "isRegex": True},
@@ -92,11 +95,14 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
     db("POST", "/alerts", [alert("A", {"team": "web"}, ends=time.time())], 403)
     db("POST", "/alerts", [alert("Inhibitor", {"team": "db"})], 403)
 
+    # It may not copy another team's acknowledgement into a silence of its own.
     web_ack = admin("POST", "/tocsin/acks", ack("web"))["id"]
     own_ack = db("POST", "/tocsin/acks", ack("db"))["id"]
     annotations = lambda ack_id: {"annotations": db("GET", f"/silence/{ack_id}")["annotations"]}
     db("POST", "/silences", {**own, **annotations(web_ack)}, 403)
 
+    # It may not expire or replace a silence that reaches outside its scope. TWO_SETS, from the
+    # server's snapshot, matches team="db" or team="other".
     foreign = [TWO_SETS, web_ack, admin("POST", "/tocsin/acks", ack("db", "web"))["id"]]
     for body in (
         silence({"team": "web"}),
@@ -109,6 +115,7 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
         db("DELETE", f"/silence/{silence_id}", status=403)
         db("POST", "/silences", {**own, "id": silence_id}, 403)
 
+    # It may narrow and expire its own silence, but not widen it.
     own_id = db("POST", "/silences", own)["silenceID"]
     db("POST", "/silences", {**silence({"alertname": "A"}), "id": own_id}, 403)
     narrower = {**silence({"alertname": "A", "team": "db"}), "id": own_id}
@@ -122,6 +129,8 @@ def test_scoped_client_changes_only_its_own_alerts(kind):
 
 
 def test_scopes_of_several_groups_are_alternatives():
+    """The group db may silence team="db", and web-test may silence team="web" with env="test". The
+    group sre has no scope, which lifts the restriction."""
     server = start()
     both = client(server, {"X-User": "bob", "X-Groups": "db,web-test"})
     both("POST", "/silences", silence({"team": "db"}))
@@ -134,6 +143,8 @@ def test_scopes_of_several_groups_are_alternatives():
 
 
 def test_another_team_cannot_block_a_sync(tmp_path):
+    """The web team forges two silences with the sync annotations of the owner "db". The db team
+    cannot change them, so its sync must warn about both, skip them and succeed."""
     server = start()
     client(server, bearer("admin"))("DELETE", f"/silence/{TWO_SETS}")
     web = client(server, {"X-User": "eve", "X-Groups": "web-test"})

@@ -208,6 +208,9 @@ def test_hostile_scrape_targets_do_not_affect_others():
 
 
 def test_scrape_decompresses_large_body_and_rejects_endless_one():
+    """The gzip and zstd pages expand to a 3 MiB comment and one sample, which is stored. The page
+    with 12 million empty lines is rejected and counted as exceeding the sample limit."""
+
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
         return lambda c: respond(c, body, b"Content-Encoding: gzip\r\n")
@@ -244,6 +247,7 @@ def test_scrape_decompresses_large_body_and_rejects_endless_one():
 
 
 def test_size_of_a_scrape_follows_the_memory_limit():
+    """A page that expands to 270 MiB is accepted with a memory limit of 1 GB, but not 256 MB."""
     body = zlib.compress((b"#" * (1 << 20) + b"\n") * 270 + b"a 1\n", 1, 31)
     exporter = Exporter({"metrics": lambda c: respond(c, body, b"Content-Encoding: gzip\r\n")})
     config = CONFIG % job(
@@ -288,6 +292,8 @@ def test_dead_scrape_targets_do_not_delay_others():
 
 
 def test_stalled_dns_and_fifo_do_not_delay_other_targets():
+    """The job "dead" has 16 names that the DNS server never resolves, and a discovery file that is
+    a FIFO without a writer. The job "alive" must still be scraped repeatedly."""
     if run(["unshare", "--mount", "true"]).returncode != 0:
         pytest.skip("no mount namespace")
     exporter = Exporter({"metrics": good})
@@ -338,6 +344,9 @@ def targets_of(server, pool):
 
 
 def pages_though_scrapes_give_way(exporter, server, sink):
+    """Asserts that scrapes of the job "dead" are refused before file descriptors run out, while
+    notifications, reloads and scrapes of the job "alive" keep working."""
+
     def gave_way():
         if len(os.listdir(f"/proc/{server.pid}/fd")) > FEW_FILES * 7 // 8:
             raise RuntimeError("the descriptors are used up")
@@ -367,7 +376,8 @@ def pages_though_scrapes_give_way(exporter, server, sink):
 
 
 def test_hanging_targets_leave_descriptors_for_notifications():
-    """The healthy target also hangs on its first scrape, so it must be admitted again."""
+    """The server has 512 file descriptors and 500 targets that never respond. The healthy target
+    also hangs on its first scrape, so it must be admitted again."""
     exporter = Exporter(
         {"metrics": lambda c: good(c) if len(exporter.requested) > 1 else c.recv(1)}
     )
@@ -449,6 +459,7 @@ def test_dns_servers_are_tried_in_order_in_any_notation():
         query, peer = udp.recvfrom(512)
         udp.sendto(bytes([query[0] ^ 1]) + query[1:], peer)  # forged
         udp.sendto(query[:2] + b"\x83\x80" + query[4:], peer)
+        # The first TCP reply lacks its last byte. The second is complete, with address 127.0.0.9.
         for responses in False, True:
             with tcp.accept()[0] as connection:
                 query = connection.recv(512)[2:]
@@ -466,6 +477,8 @@ def test_dns_servers_are_tried_in_order_in_any_notation():
 
 
 def test_target_over_series_limit_loses_only_new_series():
+    """From the third scrape, the target exposes 1,000 series besides a and b. A series_limit of 10
+    admits 8 of them and drops 992, and the target stays up."""
     exporter = Exporter(
         {
             "metrics": lambda c: respond(
@@ -565,6 +578,8 @@ def test_scrape_certificates_are_verified_as_in_go():
     broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
     def case(tls, error="", **config):
+        """Describes a target with the server context `tls`, scraped with the tls_config `config`.
+        `error` is the end of the expected scrape error; empty means success."""
         return good, {"tls_config": {"ca": text_of(ca.crt), **config}}, tls, "127.0.0.1", error
 
     expect_errors(
@@ -606,6 +621,8 @@ def test_scrape_certificates_are_verified_as_in_go():
 
 
 def test_scrape_responses_are_accepted_and_reported_as_in_go():
+    """Each raw response is paired with the expected scrape error, or "" for success. It is served
+    by IP address, by host name and over TLS, and the connection is then closed."""
     tls = server_tls(Authority("exporters").issue("plain"))
     unchecked = {"tls_config": {"insecure_skip_verify": True}}
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n"
@@ -625,6 +642,8 @@ def test_scrape_responses_are_accepted_and_reported_as_in_go():
 
 
 def test_replica_marks_series_stale_that_ended_during_downtime():
+    """The series `goes` disappears while two servers are down. After the restart, the one with a
+    --cluster.peer marks it stale. The single server keeps returning it, as Prometheus does."""
     body = [b"stays 1\ngoes 1\n"]
     exporter = Exporter({"metrics": lambda connection: respond(connection, body[0])})
     config = (

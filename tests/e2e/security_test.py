@@ -137,7 +137,9 @@ def test_peer_without_key_cannot_join():
     assert a.members() == b.members() == 1 and not b.silence_comments()
 
 
-def test_connection_flood_does_not_block_notifications():
+def test_connection_flood_does_not_block_health_checks():
+    """Opens 900 idle connections, twice, to a server with 1,024 file descriptors. Health checks
+    must succeed during and after each flood."""
     server = Server(QUIET, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024)))
     for _ in range(2):
         held = []
@@ -207,6 +209,7 @@ def test_group_with_huge_label_notifies_once_and_restarts():
 
 
 def test_regexes_of_a_request_share_one_limit():
+    """On each endpoint, one LARGE_REGEX fits the size limit of a request, but four do not."""
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     one = 'a=~"' + LARGE_REGEX + '"'
     for path, name, values in [
@@ -305,6 +308,9 @@ def test_error_response_quoting_secret_url_is_redacted():
 
 
 def test_error_response_quoting_credentials_is_redacted():
+    """The receiver echoes credentials in its error response. Each case is (integration, settings,
+    http_config) with a secret that contains "hidden". Neither the log nor the API may show it. The
+    OAuth case is named "None" because its token request has no X-Case header to echo."""
     sent = []
 
     class Quoting(HttpHandler):
@@ -451,6 +457,8 @@ def packet_payload(packet):
 
 
 def test_rules_are_not_gossiped_without_a_secret():
+    """A UDP socket joins the cluster of a password-protected node with a forged alive message. It
+    receives the silence "Later", but must not receive the rule group that was stored before."""
     a = Member(
         web=with_password(),
         extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
@@ -506,6 +514,8 @@ def gossip_silences(to, values, is_regex=False):
 
 
 def test_costly_gossiped_silences_do_not_block_other_work():
+    """One packet carries 200 silences with expensive regexes. The API must respond while only some
+    of them have been merged."""
     a = Member()
     gossip_silences(
         a,
@@ -517,6 +527,8 @@ def test_costly_gossiped_silences_do_not_block_other_work():
 
 
 def test_too_costly_peer_silence_is_reported_and_mutes_nothing():
+    """The API rejects this regex, but a peer's silence with it is stored. After a restart, it still
+    shows its error, does not mute the matching alert, and can be expired."""
     a = Member()
     pattern = "([ -z]*){1000}" * 60 + "!"
     post_alerts(a.port, alert("A", {"a": "matching!"}))
@@ -556,6 +568,8 @@ def test_peer_silence_with_any_id_can_be_expired():
 
 
 def test_unusual_rule_alerts_do_not_block_gossip_of_others():
+    """Relabeling removes the only label of the alert Bare, and the annotation of Cut ends within a
+    UTF-8 character. Bare is dropped, and Cut and Whole must reach the peer."""
     b = Member()
     a = Member(
         b,
@@ -600,6 +614,7 @@ def test_cross_site_request_cannot_set_rules():
 
 
 def test_selectors_of_a_querier_request_share_one_limit():
+    """One LARGE_REGEX fits the size limit of a request, but four do not."""
     port = free_port()
     querier = Process(
         [
@@ -622,6 +637,8 @@ def test_selectors_of_a_querier_request_share_one_limit():
 
 
 def test_client_cert_config_on_plain_port_denies_access():
+    """The web configuration of a running plain HTTP server changes from a password to client
+    certificates. The port cannot check those, so it must fail requests instead of serving all."""
     web, ca = with_password(), Authority("one")
     a, (crt, key) = Member(web=web), ca.issue("server")
     with open(web + ".new", "w", encoding="utf-8") as f:
@@ -633,6 +650,9 @@ def test_client_cert_config_on_plain_port_denies_access():
 
 
 def test_password_cache_reveals_nothing_to_guessing_client():
+    """The admin's password is cached, and 127.0.0.2 floods the server with guesses. A correct guess
+    from there must be refused or wait like the wrong ones, because a fast response would reveal it.
+    Other addresses are still served."""
     server = Member(web=with_password())
 
     def send(credentials, source):
@@ -650,12 +670,14 @@ def test_password_cache_reveals_nothing_to_guessing_client():
     assert b" 200 " in send(b"admin:secret", "127.0.0.1").recv(100)
     response = send(b"admin:secret", "127.0.0.2").recv(100)
     assert b" 503 " in response or len(select.select(guesses, [], [], 0)[0]) == len(guesses), (
-        "it was answered before its turn"
+        "the correct guess was answered before the earlier wrong ones"
     )
     server.kill()
 
 
 def test_grpc_port_leaves_descriptors_for_other_listeners():
+    """With 512 file descriptors and 600 connections to the gRPC port, the newest connection gets a
+    reply to its HTTP/2 preface, and the web port still responds."""
     port = free_port()
     server = Server(
         QUIET + "global: {external_labels: {a: b}}\n",
@@ -674,7 +696,9 @@ COSTLY = "[ab]*a" + "[ab]{999}" * 10
 
 
 def test_costly_regex_is_not_run_on_a_huge_label():
-    """Running the regex would take minutes, and one of the two operators would match."""
+    """Running COSTLY on a 1 MB value would take minutes. It is skipped, so neither =~ nor !~
+    matches that value, in silences and in filters. A simple regex still runs on the huge value, and
+    a large regex on short values."""
     server = Server(QUIET)
     huge = os.urandom(1000000).translate(b"ab" * 128).decode()
     post_alerts(server.port, alert("Huge", {"x": huge}), alert("Small", {"x": "ab"}))
@@ -718,6 +742,8 @@ def test_costly_regex_is_not_run_on_a_huge_label():
 
 
 def test_costly_filter_yields_to_other_requests():
+    """A filter that would need minutes for 2,000 alerts must not block a status request, and must
+    be canceled with 503 when its client closes the connection."""
     server = Server(QUIET)
     post_alerts(
         server.port,
@@ -734,7 +760,7 @@ def test_costly_filter_yields_to_other_requests():
             )
             assert call(server.port, "GET", "/api/v2/status", timeout=30).status == 200
             connection.shutdown(socket.SHUT_WR)
-            assert b" 503 " in connection.recv(100), "the whole would take minutes"
+            assert b" 503 " in connection.recv(100), "the abandoned request was not canceled"
     cheap = "c" + COSTLY  # This is equally large, but finishes immediately.
     post_alerts(server.port, alert("One"))
     found = get_json(
@@ -808,6 +834,8 @@ def test_hundreds_of_costly_requests_leave_the_workers_free():
 
 
 def test_a_deep_query_is_formatted_in_one_pass():
+    """The first two queries nest a 300 kB selector 990 levels deep, and must be formatted within
+    the timeout. The indentation of the third makes its output exceed the size limit."""
     server = start_with_tsdb()
     wide = "label_join(m" + ',"a"' * 1000 + ")"
     for text, status in (
@@ -832,6 +860,8 @@ def test_a_deep_query_is_formatted_in_one_pass():
 
 
 def test_label_replace_is_bounded_like_a_selector():
+    """The regexes of all label_replace calls share one size limit: one LARGE_REGEX or 500 small
+    ones fit, but four large ones do not."""
     server = start_with_tsdb()
     for n, status in (1, 200), (4, 400):
         assert (
@@ -849,6 +879,7 @@ def test_label_replace_is_bounded_like_a_selector():
         == 200
     )
 
+    # A 100 kB value is accepted for a simple regex, but not for a costly one.
     long = 'label_replace(vector(1), "x", "' + "ab" * 50000 + '", "", "")'
     assert query(server, f'label_replace({long}, "x", "$1", "x", "(a.).*")')[0] == 200
     assert (
@@ -858,6 +889,10 @@ def test_label_replace_is_bounded_like_a_selector():
 
 
 def test_regexes_of_a_posted_rule_group_share_one_limit():
+    """A rule file may have four large regexes, but a posted group has the limit of one request.
+    Each case is (number of rules, expression, status). The regexes of expressions with a syntax
+    error count too."""
+
     def group(n, expr):
         return {
             "name": "g",
@@ -885,6 +920,8 @@ def test_regexes_of_a_posted_rule_group_share_one_limit():
 
 
 def test_endless_templates_block_neither_changes_nor_shutdown():
+    """A label template runs ten million queries; the query log shows when it has started. Replacing
+    its group, reloading and stopping the server must not wait for it."""
     log = scratch() + "/queries"
     server = start_with_tsdb(
         "--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n"
@@ -1031,6 +1068,8 @@ def test_replicas_are_not_queried_over_tls():
 
 
 def test_gossip_is_secured_by_client_certs_not_by_tls_alone():
+    """a and b use mutual TLS, so they share alerts despite their web passwords. The third node has
+    no client certificate and requires none: it cannot join, and warns that it has no secret."""
     web, mutual = with_password(), certificates(scratch())
     a = Member(web=web, extra=["--cluster.tls-config=" + mutual])
     b = Member(a, web=web, extra=["--cluster.tls-config=" + mutual])
@@ -1061,12 +1100,15 @@ def test_keys_are_rotated_by_reloads():
     b = Member(a, extra=["--cluster.secret-key-file=" + files[1]])
     wait_for("both are members", lambda: a.members() == b.members() == 2)
 
+    # Add the new key, move it to the front, and remove the old one. Gossip works at each step.
     for i, keys in enumerate((old + new, new + old, new)):
         for member, path in zip((a, b), files):
             write(path, keys)
             assert member.send_request("POST", "/-/reload").status == 200
             member.post_alert_and_silence(name := f"Round{i}At{member.port}")
             wait_for(name, lambda: name in a.alert_names() & b.alert_names())
+
+    # An invalid key file leaves the current keys in use.
     write(files[0], "no key\n")
     assert a.send_request("POST", "/-/reload").status == 200
     assert "keeping the current keys" in a.output()
@@ -1076,9 +1118,9 @@ def test_keys_are_rotated_by_reloads():
 
 
 def test_ha_elections_are_not_gossiped_without_a_secret():
-    """This covers the Alertmanager component's cluster, and the HA tracker's own cluster when that
-    component is disabled.
-    """
+    """In a cluster without a secret, a node with a web password or --cluster.require-secret neither
+    accepts nor sends HA tracker elections. The two configurations cover the Alertmanager
+    component's cluster and the HA tracker's own."""
 
     def node(config, *others, **how):
         data = scratch()
@@ -1113,12 +1155,16 @@ def test_ha_elections_are_not_gossiped_without_a_secret():
 
 
 def test_web_config_change_applies_to_gossip_immediately():
+    """Once a password is added to a node without a cluster secret, it stops accepting gossiped
+    alerts. Silences still replicate."""
     web = write(scratch() + "/web.yml", "")
     a = Member(web=web)
     b = Member(a)
     post_to_both(a, b)
     wait_for("the alert to replicate", lambda: "FromB" in a.alert_names())
-    assert call(a.port, "GET", "/api/v2/alerts").status == 200, "an empty one lets everybody in"
+    assert call(a.port, "GET", "/api/v2/alerts").status == 200, (
+        "an empty web configuration must allow every client"
+    )
 
     os.rename(with_password(), web)
     wait_for(
@@ -1131,6 +1177,8 @@ def test_web_config_change_applies_to_gossip_immediately():
 
 
 def test_secrets_are_hidden_and_other_values_are_shown():
+    """Secret fields contain "hidden", which must not appear in the API, the log or a configuration
+    diff. The values "shown1" and so on are in fields that are not redacted, and must all appear."""
     sink = Sink(respond=lambda *_: 400)
     config = (
         QUIET.replace(
@@ -1176,11 +1224,14 @@ def test_secrets_are_hidden_and_other_values_are_shown():
         re.findall(r"shown\d|.{40}hidden", seen)
     )
 
+    # A reload error quotes the invalid key.
     write(server.config_path, QUIET + "pasword_quoted: x\n")
     assert b"pasword_quoted" in call(server.port, "POST", "/-/reload").body
 
 
 def test_data_directory_follows_umask_and_symlinks():
+    """The server writes through a symbolic link in place of a data file, but leaves the targets of
+    links with temporary names unchanged. Its files are not encrypted and respect the umask."""
     directory, outside = scratch(), scratch()
     kept = write(outside + "/kept", "x")
     through = write(outside + "/through", "")

@@ -26,6 +26,8 @@ def muted_by(server, proposal):
 
 
 def test_random_selection_is_muted_exactly():
+    """The 23 alerts have all combinations of missing labels and values with regex metacharacters.
+    For any subset, the proposed silences must mute exactly that subset."""
     server, rng = Server(CONFIG), random.Random(1)
     values = {
         "alertname": ["", "A", "B"],
@@ -46,6 +48,8 @@ def test_random_selection_is_muted_exactly():
 
 
 def test_storm_takes_one_small_silence():
+    """For 400 crashing pods, or all but one, the proposal is one silence that does not list the
+    values of the labels pod and uid."""
     server = Server(CONFIG)
     post_alerts(
         server.port, *[alert("Crash", example.kube_pod("shop", "cart", i)) for i in range(400)]
@@ -58,6 +62,8 @@ def test_storm_takes_one_small_silence():
 
 
 def test_selection_that_needs_too_many_silences_reports_the_other_alerts():
+    """The 200 selected alerts and 200 others combine the same names and hosts differently, so only
+    many silences could separate them. The proposal mutes more and says how many more."""
     server = Server(CONFIG)
     post_alerts(server.port, *[alert(f"A{i}", {"host": str(i)}) for i in range(200)])
     selected = fingerprints(server)
@@ -76,11 +82,16 @@ def test_proposal_satisfies_the_silence_policy(tmp_path):
 
 
 def test_edited_silences_count_each_alert_once():
+    """The filter selects A{n="1"}. Each `size` takes that many matchers for one silence, here
+    alertname=A and n=2. They mute two alerts, of which A{n="2"} is not selected and matches
+    both."""
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"n": "1"}), alert("A", {"n": "2"}), alert("B"))
     query = "filter=n=1&matcher=alertname=A&matcher=n=2&size=1"
     edited = propose(server, query + "&size=1")
     assert (edited["count"], edited["others"]) == (2, 1)
+
+    # The sizes must be positive numbers that add up to the number of matchers.
     for sizes in ("", "&size=2", "&size=0", "&size=x"):
         assert call(server.port, "GET", f"/api/v2/tocsin/incident?{query}{sizes}").status == 400
 

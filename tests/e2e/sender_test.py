@@ -100,6 +100,8 @@ class Setup:
 
 
 def test_crash_names_its_integration(library):
+    """The reply to the alert "crash" causes SIGSEGV in the sender process. The built-in alert and
+    the metric name the receiver, and the history gives the signal."""
     setup = Setup(library, "--alerts.builtin=on")
 
     setup.page("crash", to="chat")
@@ -114,6 +116,8 @@ def test_crash_names_its_integration(library):
 
 @pytest.mark.parametrize("bystander", ["pager", "chat"])
 def test_repeated_crash_stops_interrupting_another_group(library, bystander):
+    """The request for "waiting" gets no reply, so it is repeated only if its sender process dies.
+    Every attempt for "crash" kills a sender, but must soon be isolated from the other group."""
     setup = Setup(library)
     setup.page("waiting", to=bystander)
 
@@ -128,6 +132,8 @@ def test_repeated_crash_stops_interrupting_another_group(library, bystander):
 
 
 def test_new_groups_of_crashing_integration_spare_others(library):
+    """After "chat" has crashed a sender process, 99 more of its groups do the same. The request for
+    "waiting", which stays open at another receiver, must not be interrupted and repeated."""
     setup = Setup(library)
     setup.page("crash", to="chat")
     setup.wait_for_failures("signal")
@@ -143,6 +149,8 @@ def test_new_groups_of_crashing_integration_spare_others(library):
 
 
 def test_endless_loop_does_not_stop_other_pages(library):
+    """The reply to "hang" blocks its sender process forever. page() fails unless DiskFull still
+    reaches its receiver."""
     setup = Setup(library)
     setup.page("hang", to="chat")
 
@@ -153,6 +161,8 @@ def test_endless_loop_does_not_stop_other_pages(library):
 
 
 def test_slow_work_completes_in_isolation(library):
+    """Reading the reply to "slow" blocks the sender process for six seconds. That looks like a
+    hang, but the notification must eventually succeed."""
     setup = Setup(library)
 
     setup.page("slow")
@@ -161,6 +171,8 @@ def test_slow_work_completes_in_isolation(library):
 
 
 def test_repeated_leak_spares_the_shared_sender(library):
+    """The reply to "leak" makes a sender process exceed the memory limit. Its retries must not
+    interrupt the open request for "waiting", which would then be sent twice."""
     setup = Setup(library, "--memory.limit=128MiB")
 
     setup.page("leak", to="chat")
@@ -185,6 +197,7 @@ def test_crash_in_receiver_test_spares_real_pages(library):
 
 
 def test_new_sender_uses_accepted_configuration(library):
+    """A sender process that replaces a killed one must notify although the file is now invalid."""
     setup = Setup(library)
     Path(setup.server.config_path).write_text("not: valid")
     assert call(setup.server.port, "POST", "/-/reload").status == 500
@@ -195,6 +208,8 @@ def test_new_sender_uses_accepted_configuration(library):
 
 
 def test_server_exits_without_sender_and_broker(library):
+    """Without the broker, which starts sender processes, the running sender still notifies. When
+    that dies too, nothing can notify, so the server exits with an error."""
     setup = Setup(library)
     setup.page("DiskFull")
     os.kill(setup.children("tocsin-broker")[0], signal.SIGKILL)
@@ -214,12 +229,15 @@ def test_pages_need_no_new_thread_or_process(library):
 
     wait_for("the sender's last thread", lambda: "log\n" in thread_names())
 
+    # While this file exists, the preloaded library makes fork() and pthread_create() fail.
     (setup.directory / "task-limit").touch()
 
     assert setup.page("DiskFull")["token"] == "Bearer first"
 
 
 def test_suspects_are_delivered_without_a_further_process(library):
+    """The receiver "chat" has crashed senders, so its notifications would get a separate process.
+    They must still be sent when the file task-limit makes fork() fail."""
     setup = Setup(library)
     setup.page("crash", to="chat")
     setup.wait_for_failures("signal", count=2)
@@ -258,6 +276,8 @@ def test_hung_sender_ends_with_its_server(library):
 
 @pytest.mark.parametrize("flag", ["--sandbox", "--no-sandbox"])
 def test_sandbox_hides_data_but_not_a_secret_beside_it(library, flag):
+    """The reply to "read" makes the sender open a file in the data directory, which must fail under
+    Landlock. The token file next to that directory stays readable, also after it is replaced."""
     setup = Setup(library, flag)
     outcome = "failed" if "landlock=true" in setup.server.output() else "worked"
 

@@ -198,6 +198,8 @@ def play(reference, sequences, replicas, operation):
 
 
 def compare(reference, events, depth, replicas=1, operation=None):
+    """Plays all sequences of `depth` events on tocsin and on the reference, and fails if one
+    differs in every pass. operation(ours, theirs) runs before step OPERATION_STEP."""
     sequences = ["".join(sequence) for sequence in itertools.product(events, repeat=depth)]
     if selected := os.environ.get("TOCSIN_SEQUENCES"):
         sequences = [sequence.ljust(depth, ".") for sequence in selected.split(",")]

@@ -85,6 +85,10 @@ def from_shadow(sink):
 
 
 def test_report_shows_matches_and_differences():
+    """One shadow has production's configuration. The other routes team=db to "chat" instead of
+    "pager", which causes missing notifications, and lets Down no longer inhibit Slow, which causes
+    extra ones. `shadow report` exits with 0 for a match, 1 for a difference, and 2 if it has no
+    result."""
     sink, address = Sink(), f"127.0.0.1:{free_port()}"
     config = short_config(sink)
     production = start_member(config, address)
@@ -142,6 +146,8 @@ def test_report_shows_matches_and_differences():
 
 
 def test_equal_files_stay_equal_after_production_has_paged():
+    """After a PagerDuty notification, comparing equal configurations must find no difference.
+    Changing the shadow's PagerDuty details and Slack color must then be reported."""
     sink, address = Sink(), f"127.0.0.1:{free_port()}"
     config = f"""
 route: {{receiver: pager, group_wait: 1s}}
@@ -195,6 +201,8 @@ def test_longer_group_wait_fails_without_comparing_the_configurations():
 
 
 def test_shadow_sends_nothing_and_its_log_is_not_reused():
+    """Every network output of the configuration points at one sink, which must get no request from
+    the shadow. The broken PagerDuty template shows when the shadow has rendered a notification."""
     sink, address, directory = Sink(), f"127.0.0.1:{free_port()}", Path(scratch())
     production = start_member(short_config(sink), address)
     silence_id = post_silence(production.port, silence({"alertname": "Silenced"}))
@@ -226,6 +234,7 @@ receivers:
     assert not [name for name in samples(shadow.port) if name.startswith("thanos_shipper")]
     assert "is a shadow" in ctl(shadow, "alert", "why", "Always")[1]
 
+    # A shadow rejects silences, acknowledgements and test notifications.
     for method, path, body in [
         ("POST", "/silences", silence({"a": "b"})),
         ("DELETE", f"/silence/{silence_id}", None),
@@ -236,6 +245,7 @@ receivers:
     test = {"receiver": "pager", "send": True}
     assert b"is a shadow" in call(shadow.port, "POST", "/api/v2/tocsin/receivers/test", test)[2]
 
+    # Its backup has an empty notification log, because those notifications were never sent.
     (directory / "backup").write_bytes(call(shadow.port, "POST", "/api/v2/tocsin/backup")[2])
     with tarfile.open(directory / "backup") as archive:
         assert [file.size for file in archive if file.name.endswith("nflog")] == [0]
@@ -256,6 +266,8 @@ receivers:
 
 
 def test_email_templates_and_credential_files_are_checked():
+    """The first webhook and the first email are valid. The other three of each refer to a missing
+    file or template, which the shadow must report without sending anything."""
     sink, address, secret = Sink(), f"127.0.0.1:{free_port()}", Path(scratch(), "secret")
     secret.write_text("secret")
     start_member(short_config(sink), address)
@@ -358,6 +370,9 @@ class Faults:
 @pytest.mark.long
 @pytest.mark.parametrize("variant", ["steady", "restarts"])
 def test_random_incidents_beside_three_alertmanagers(variant):
+    """Prometheus sends random incidents to three Alertmanagers and three shadows. The shadow with
+    the same configuration must miss nothing. The one with a changed route must report missing
+    notifications, and the one without inhibition extra ones."""
     seconds, rng = integer_setting("SECONDS", 180), random.Random(integer_setting("SEED", 1))
     sink, faults, hosts = Sink(), Faults(), 18
     config = CONFIG.format(url=sink.url, wait="2s", interval="8s", repeat="30s") + INHIBITION

@@ -23,6 +23,8 @@ def give_shard_1_other_rules(shards):
 
 
 def test_shards_with_different_files_are_consistent_until_a_replica_differs():
+    """Two shards of two replicas have different rules, which is not a problem. When only the last
+    replica reloads an edited rule, the other replica of its shard must report it."""
     shards = Shards()
     give_shard_1_other_rules(shards)
 
@@ -52,6 +54,9 @@ def test_shards_with_different_files_are_consistent_until_a_replica_differs():
 
 
 def test_external_label_that_duplicates_alerts_is_reported_until_dropped():
+    """Each replica gets its own value of the external label `host`, so the two replicas of shard 0
+    would send each alert twice. The warning ends when relabeling removes that label from the alert
+    Down."""
     shards = Shards()
     shards.edit("with-querier.yml", "    replica:", "    host: ${REPLICA}\n    replica:")
     give_shard_1_other_rules(shards)
@@ -79,6 +84,8 @@ def test_external_label_that_duplicates_alerts_is_reported_until_dropped():
 
 @pytest.mark.parametrize("rules", ["same", "different"])
 def test_alerts_of_a_failed_shard_fire_until_they_expire(rules):
+    """A target of shard 1 is down, and then both replicas of that shard are killed. Shard 0 must
+    not resolve the alert before its end time, whether or not it has the same rules."""
     shards = Shards()
     if rules == "different":
         give_shard_1_other_rules(shards)

@@ -59,6 +59,9 @@ def value_at(port, t, expression='m{n="0"}'):
 
 
 def test_server_keeps_blocks_until_uploaded_and_reads_them_back():
+    """The data is six two-hour blocks, in which m{n="0"} has the value t % 9973 every five minutes.
+    All must be uploaded before retention deletes any, and queries must then combine the bucket with
+    the two local blocks."""
     data, bucket, port = make_data(12), scratch(), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     store = (
@@ -102,11 +105,14 @@ def test_server_keeps_blocks_until_uploaded_and_reads_them_back():
         ).stdout
     )
 
+    # A server with a bucket but without external labels does not start.
     third = server(data, port, store, labels="{}")
     assert third.p.wait(20) != 0 and "external_labels" in third.output(), third.output()
 
 
 def test_compaction_waits_for_external_uploader():
+    """Six blocks are ready for compaction. They must stay while the uploader's file lists none of
+    them, and be compacted once it lists all."""
     data, port = make_data(12), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     uploads = os.path.join(scratch(), "thanos.shipper.json")
@@ -129,6 +135,8 @@ def test_compaction_waits_for_external_uploader():
 
 
 def test_sidecar_uploads_reloads_and_tracks_prometheus_readiness():
+    """The sidecar expands a variable of a template into the server's configuration, reloads the
+    server, and uploads its two blocks. It becomes unready when the server is killed."""
     data = make_data(4)
     bucket = scratch()
     port = free_port()
@@ -216,6 +224,8 @@ class ListingDeniedS3(S3):
 
 
 def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
+    """The bucket accepts all six blocks but denies listing, so they cannot be read back. A sample
+    past the local retention must therefore stay queryable. Its value is t % 9973."""
     data = make_data(12)
     s3 = ListingDeniedS3()
     port = free_port()
@@ -236,6 +246,8 @@ def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
 
 
 def reader_of(bucket, data, *more):
+    """Starts a server with this bucket directory, and returns its port once it has loaded
+    blocks."""
     port = free_port()
     server(data, port, command(bucket)[4], *more, labels="{server: a}")
     wait_for("the bucket", lambda: samples(port)["thanos_bucket_store_blocks_loaded"])
@@ -247,6 +259,8 @@ def oldest_first(directory):
 
 
 def test_block_that_fails_to_upload_is_kept_and_hides_no_data():
+    """The oldest of six blocks is marked as compacted, so it is not uploaded. Retention deletes
+    newer, uploaded blocks, but a query must still find all 12 hours of 12 samples each."""
     data = make_data(12)
     stuck = oldest_first(data)[0]
     stuck["compaction"]["level"] = 2
@@ -264,6 +278,9 @@ def test_block_that_fails_to_upload_is_kept_and_hides_no_data():
 
 
 def test_downsampled_long_step_queries_match_raw_samples():
+    """The compactor adds two downsampled copies of a block that has three series with one sample a
+    minute. Queries with a 6 h step, 90 minutes into the data, must return all three series and
+    count 91 samples."""
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
@@ -283,11 +300,14 @@ def test_downsampled_long_step_queries_match_raw_samples():
             == 3
         ), query
 
+    # Without the raw block, the series are still listed.
     shutil.rmtree(f"{bucket}/{meta['ulid']}")
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 
 
 def test_corrupt_block_download_is_reported_and_fetched_again():
+    """While a byte of the index in the bucket is damaged, a query warns about the checksum. After
+    the repair, the same server returns the sample, whose value is t % 9973."""
     bucket = make_bucket(2)
     with open(f"{bucket}/{oldest_first(bucket)[0]['ulid']}/index", "r+b", buffering=0) as index:
         whole, port = index.read(), reader_of(bucket, scratch())
@@ -308,6 +328,7 @@ class TruncatingEndpoint(S3):
 
 
 def test_remote_read_truncated_between_frames_is_incomplete():
+    """The endpoint announces 100 bytes but closes after one complete frame. The query must warn."""
     port = free_port()
     server(
         scratch(),

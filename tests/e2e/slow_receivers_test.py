@@ -50,6 +50,7 @@ def raise_own_limit(files):
 
 
 def post_slow(server, host_of):
+    """Posts SLOW alerts in separate groups. Alert n goes to 127.a.b.1 for (a, b) = host_of(n)."""
     for i in range(0, SLOW, 500):
         labels = [(n, host_of(n)) for n in range(i, i + 500)]
         post_alerts(
@@ -58,6 +59,8 @@ def post_slow(server, host_of):
 
 
 def assert_live_groups_notified(server, sink):
+    """Posts five rounds of 20 groups for the healthy receiver. After the group_wait of 0.1 s, every
+    round must arrive within 3 s, and the fastest within 0.5 s."""
     took = []
     for turn in range(5):
         began, before = time.time(), len(sink.calls)
@@ -73,7 +76,7 @@ def nothing_failed(server):
         for k, v in samples(server.port).items()
         if k.startswith("alertmanager_notifications_failed_total") and v
     }
-    assert not failed, f"who waits has not failed: {failed}"
+    assert not failed, f"waiting notifications were counted as failed: {failed}"
     assert not [
         line for line in server.output().splitlines() if "too many open files" in line.lower()
     ]
@@ -97,6 +100,8 @@ def test_five_thousand_slow_receivers_do_not_delay_others():
 
 
 def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
+    """5,000 groups go to one host that never responds. At most half of the 1,024 file descriptors
+    may be used for them. The rest must queue without failing or delaying a healthy receiver."""
     files = 1024
     sink, silent = Sink(), UnresponsiveReceiver()
     server = Server(
@@ -133,7 +138,9 @@ def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def test_dead_receiver_hosts_leave_a_quarter_of_the_sockets_free():
+def test_dead_receiver_hosts_leave_sockets_for_a_healthy_receiver():
+    """5,000 hosts never respond, and the server has 1,024 file descriptors. A receiver that has
+    responded before must still be notified promptly."""
     sink, silent = Sink(), UnresponsiveReceiver()
     server = Server(
         CONFIG % (silent.port, sink.url),

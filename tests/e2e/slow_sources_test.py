@@ -92,6 +92,8 @@ class StallingS3(S3):
 
 
 def test_hanging_bucket_times_out_queries_and_does_not_delay_rules():
+    """The bucket never serves an index. A rule over 50 years must keep running, and report how many
+    seconds of its range exceed the default retention of 15 days."""
     server = StallingS3(0).start_reader({"g": [{"record": "r", "expr": "rate(m[50y])"}, LOCAL]})
     await_evaluations(server, "g")
     excess = [rule.get("beyondRetention") for rule in rules_of(server, "g")]
@@ -104,6 +106,9 @@ def test_hanging_bucket_times_out_queries_and_does_not_delay_rules():
 
 
 def test_interrupted_index_download_is_continued():
+    """Each index is padded to 17 MiB and ends with its 52-byte table of contents. The bucket stalls
+    from offset 16 MiB, so queries time out. After it recovers, only the rest may be requested, and
+    the query returns the stored value, t % 9973."""
     s3 = StallingS3(16 * MIB)
     for meta, _ in metas(s3.bucket()):
         with open(f"{s3.bucket()}/{meta['ulid']}/index", "r+b") as f:
@@ -123,6 +128,7 @@ def test_interrupted_index_download_is_continued():
 
 
 def test_remote_read_endpoints_are_queried_together():
+    """Each endpoint fails only once all three have a request, so sequential reads would hang."""
     barrier = threading.Barrier(3)
     server = start({}, remote_read=[endpoint(barrier.wait) for _ in range(3)])
     assert len(get_json(server.port, "/api/v1/query?query=m")["warnings"]) == 3
@@ -130,6 +136,8 @@ def test_remote_read_endpoints_are_queried_together():
 
 
 def test_blocked_groups_leave_room_for_local_rules_and_queries():
+    """More groups than processors block on a remote read that never returns. A group that reads no
+    series must keep running, and a query must still end at its timeout."""
     groups = {f"g{i}": remote_rules(1) for i in range(os.cpu_count() + 4)} | {"local": [LOCAL]}
     server = start(
         groups, "--query.max-concurrency=1", remote_read=[endpoint(threading.Event().wait)]
@@ -141,6 +149,8 @@ def test_blocked_groups_leave_room_for_local_rules_and_queries():
 
 @pytest.mark.parametrize("flags", [[], ["--enable-feature=concurrent-rule-eval"]])
 def test_more_slow_groups_than_threads_take_turns(flags):
+    """Each slow group needs 150 remote reads of 0.5 s. A group that reads no series must be
+    evaluated repeatedly in the meantime."""
     groups = {f"g{i}": remote_rules(150) for i in range(5 * (os.cpu_count() + 3))}
     slow = endpoint(lambda: time.sleep(0.5))  # Each remote read is slow.
     server = start(
@@ -151,6 +161,8 @@ def test_more_slow_groups_than_threads_take_turns(flags):
 
 
 def test_independent_rules_run_concurrently_before_their_dependents():
+    """The endpoint responds only when r0, r1 and r2 all wait for it. Each records the evaluation
+    time, so `lag` is 0 only if it runs after all three in the same evaluation."""
     together = endpoint(threading.Barrier(3).wait) | {"required_matchers": {"remote": "yes"}}
     rules = [{"record": f"r{i}", "expr": 'm{remote="yes"} or vector(time())'} for i in range(3)]
     rules.append({"record": "lag", "expr": "3 * time() - r0 - r1 - r2"})

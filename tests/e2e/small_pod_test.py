@@ -47,6 +47,7 @@ class Pod(Server):
 
 
 def test_alerts_with_a_long_common_url_are_accepted():
+    """15,000 alerts with the same 1.5 kB generator URL must fit into the 100 MiB limit."""
     pod = Pod()
     url = {"generatorURL": "http://prometheus/graph?g0.expr=" + "q" * 1500}
     for team in range(60):
@@ -62,6 +63,8 @@ def test_small_alert_in_a_large_batch_is_notified(count, text_bytes):
 
 
 def test_attempts_to_a_stalled_receiver_yield_to_alerts():
+    """400 large requests wait for a stalled receiver. To admit 50 more groups within 100 MiB, the
+    server must abandon some attempts, and repeat them when the receiver recovers."""
     recovered, delivered = threading.Event(), set()
 
     def respond(n, path, body):
@@ -90,6 +93,8 @@ def test_attempts_to_a_stalled_receiver_yield_to_alerts():
 
 
 def test_rejected_posts_are_counted_logged_and_alerted():
+    """Under a 100 MiB limit, an announced 40 MiB body and a 31 MB alert are too large. Three
+    unfinished 32 MiB posts do not fit together, so at least one more post is rejected."""
     pod = Pod()
     with pod.start_post(40 << 20) as connection:
         assert connection.recv(12) == b"HTTP/1.1 413"
@@ -122,6 +127,9 @@ def test_150_senders_can_post_at_once():
 
 
 def test_silence_is_rejected_before_it_takes_the_memory():
+    """Under a 100 MiB limit, two 1 MB regexes and a 30 MB value are rejected, while a plain list of
+    30,000 hosts is accepted. check_page() verifies the peak memory use."""
+
     def with_pattern(pattern):
         return silence({}) | {"matchers": [{"name": "pod", "value": pattern, "isRegex": True}]}
 
@@ -135,6 +143,7 @@ def test_silence_is_rejected_before_it_takes_the_memory():
 
 
 def test_filter_is_rejected_before_it_takes_the_memory():
+    """Under a 100 MiB limit, a 100 kB regex is rejected, but a list of 2,000 prefixes works."""
     pod, path = Pod(), "/api/v2/alerts?filter=pod=~"
     assert call(pod.port, "GET", path + "aa." * 34_000).status == 503
     assert get_json(pod.port, path + "|".join(f"web-{i}-.*" for i in range(2000))) == []

@@ -53,6 +53,9 @@ class Exporter(HttpHandler):
 
 
 def test_scrape_and_otlp_start_times_become_zero_samples():
+    """The start time START + 0.5 is given for c_total{a="1"}, the histogram h and the summary s in
+    OpenMetrics, for p_total in protobuf, and for o_total in OTLP. Exactly these get a zero at that
+    time. names() appends the value of the label a to each metric name."""
     exporter = HttpServer(Exporter)
     store = Store(
         TOCSIN,
@@ -107,6 +110,8 @@ def test_scrape_and_otlp_start_times_become_zero_samples():
     ]
     assert names('{job=~"default|",__name__!=""} == 0', START + 0.5) == ["o_total", "p_total"]
     assert found('histogram_count(h{job="nhcb"}) == 0', START + 0.5)
+
+    # Only the gauge g_created is stored; the other _created lines are not among the 8 samples.
     assert names('last_over_time({job="text",__name__=~".*_created"}[5m])', time.time()) == [
         "g_created"
     ]

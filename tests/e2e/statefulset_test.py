@@ -99,6 +99,7 @@ class Pod:
         os.chmod(self.volume, mode)
 
     def inside(self, read_only=False):
+        """Enters the pod's network, root directory and user. `read_only` applies to its volume."""
         uid, gid = self.workload.user
         enter(self.kube.net.spaces[self.ordinal])
         own_mounts()
@@ -207,6 +208,7 @@ class Kube:
         return self.records.get(name)
 
     def whole(self, states=("ready",)):
+        """Waits until every pod has one of the cluster states and lists all pods as peers."""
         for pod in self.pods:
 
             def sees_all(pod=pod):
@@ -296,9 +298,8 @@ def test_statefulset_replicas_join_by_dns_and_notify_once():
 
 
 def test_statefulset_restart_loses_and_duplicates_no_notification():
-    """As the controller does, restart from the highest ordinal to the lowest, and wait for each pod
-    to be ready.
-    """
+    """New alerts keep arriving while the pods restart from the highest ordinal to the lowest, as in
+    a rolling update. Each alert must be notified exactly once, and a silence must survive."""
     kube = Kube(workload_from_manifests())
     try:
         kube.whole()

@@ -52,6 +52,7 @@ class Machine(System):
         return code, out + err
 
     def type(self, line):
+        """Runs a shell command after checking that the manual contains it."""
         assert line in text_of(PAGE) + text_of(MIGRATION_PAGE), f"the manual lacks {line}"
         return self.must("sh", "-ec", line)
 
@@ -171,7 +172,9 @@ def booted(name):
 @each_system
 def test_systemd_unit_runs_sandboxed_and_reloads(name):
     with booted(name) as m:
-        assert m.show("tocsin", "ActiveState") == "inactive", "the package starts nothing"
+        assert m.show("tocsin", "ActiveState") == "inactive", (
+            "installing the package must not start the service"
+        )
         m.type("systemctl enable --now tocsin")
         m.silence("kept")
         wait_for(
@@ -181,6 +184,7 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
             every=0.2,
         )
 
+        # A failed reload is logged with a journal priority above that of informational lines.
         m.write("/etc/tocsin/tocsin.yml", "route: {receiver: nobody}\n")
         m.must("systemctl", "reload", "tocsin")
         wait_for(
@@ -191,6 +195,7 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
         )
         assert "Listening" not in m.type("journalctl -u tocsin -p warning")
 
+        # The service can read a secret of the group tocsin-files, scrape, and notify the watchdog.
         m.write("/FILE", "secret")
         m.type("chgrp tocsin-files FILE; chmod 640 FILE")
         m.write(
@@ -210,6 +215,7 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
         )
         assert m.show("tocsin", "NRestarts") == "0"
 
+        # systemd restarts a killed server, which keeps its silence.
         m.must("kill", "-KILL", m.show("tocsin", "MainPID"))
         wait_for("a restart", lambda: m.show("tocsin", "NRestarts") == "1", deadline=60, every=0.5)
         assert m.silences() == ["kept"]
@@ -219,6 +225,8 @@ def test_systemd_unit_runs_sandboxed_and_reloads(name):
 
 @each_system
 def test_systemd_unit_accepts_old_arguments_and_data_directory(name):
+    """With the unit override from the installation guide, tocsin runs on the files of Debian's
+    Alertmanager (OLD). After its removal, Alertmanager has the silences created by both."""
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -238,6 +246,8 @@ def test_systemd_unit_accepts_old_arguments_and_data_directory(name):
 
 @each_system
 def test_replacing_the_alertmanager_service_can_be_reverted(name):
+    """tocsin takes over the unit of Debian's Alertmanager (OLD) and gives it back. The silences of
+    both survive, and Alertmanager does not repeat tocsin's notification of "first"."""
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -264,6 +274,7 @@ def test_replacing_the_alertmanager_service_can_be_reverted(name):
             "third",
         ], m.received()
 
+        # If the new program passes the configuration check but fails to start, the old one returns.
         m.write(
             "/usr/local/bin/broken",
             '#!/bin/sh\ncase "$*" in *--config.check) ;; *) exit 1 ;; esac\n',

@@ -179,6 +179,8 @@ def test_failing_alertmanager_service_replacement_changes_nothing():
 
 
 def test_replaced_service_keeps_edited_flags_and_removal_reverts():
+    """A user's drop-in selects another configuration file, which tocsin must use after the
+    takeover. The package's prerm script restores Alertmanager and leaves only that drop-in."""
     machine = Machine()
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
     os.mkdir(os.path.join(machine.root, dropins))

@@ -107,6 +107,8 @@ def test_sending_without_roles_needs_a_flag():
 
 
 def test_preview_does_not_reveal_which_guess_is_a_secret():
+    """A label lists one wrong guess and several real secrets of the receiver "all". It must appear
+    unchanged, because redacting the real ones would confirm them."""
     server, _ = start()
     guesses = "wrong SECRET-templated SECRET-opsgenie SECRET-header SECRET-rocket SECRET-token"
     for preview in report(server, "all", labels={"guesses": guesses}):
@@ -114,6 +116,8 @@ def test_preview_does_not_reveal_which_guess_is_a_secret():
 
 
 def test_preview_of_each_integration_uses_placeholders():
+    """`settings` has each integration's other required fields and the name of its secret field. The
+    secret is given once inline and once as a file, and no preview may contain it."""
     path = os.path.join(scratch(), "secret")
     with open(path, "w", encoding="utf-8") as f:
         f.write("http://host/SECRET")
@@ -144,6 +148,9 @@ def test_preview_of_each_integration_uses_placeholders():
 
 
 def test_reports_contain_no_secret():
+    """Every secret of the configuration starts with SECRET, and the fake services echo each
+    request. The secrets must reach them but appear in no report. Only Pushover fails, because its
+    proxy is unreachable."""
     server, received = start()
     previews = report(server, "all")
     sent = report(server, "all", send=True)
@@ -160,6 +167,9 @@ def test_reports_contain_no_secret():
 
 @pytest.mark.parametrize("status", [200, 403])
 def test_partial_and_escaped_quotes_of_secrets_are_redacted(status):
+    """Every secret contains QQ. The proxy echoes parts of them, also escaped for JSON, HTML and
+    URLs. The alert name occurs in the secret URL too, but must stay visible in the body."""
+
     class Handler(HttpHandler):
         def do_POST(self):
             self.read_body()
@@ -204,6 +214,8 @@ receivers:
 
 
 def test_failures_are_reported_without_a_retry():
+    """ "denied" responds with 403 and echoes the request, "typo" uses the undefined template
+    "absent", and "mail" has an SMTP server that refuses connections."""
     server, received = start()
     [denied] = report(server, "denied", send=True)
     assert (denied["result"], denied["requests"][0]["status"], len(received)) == ("failed", 403, 1)
@@ -247,6 +259,8 @@ def test_command_prints_the_report_and_exits_with_the_result():
 
 
 def test_command_tests_a_file_without_a_server():
+    """With --config.file, tocsinctl sends by itself and must get the same results as the server. It
+    can also test the receiver "unused", to which no route leads."""
     server, received = start()
     expected = [(i["name"], i["result"]) for i in report(server, "all", send=True)]
     server.stop()

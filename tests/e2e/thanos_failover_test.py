@@ -88,6 +88,8 @@ def two_stores(*querier_flags):
 
 
 def test_sidecar_without_prometheus_withdraws_and_returns():
+    """When one of two Prometheus replicas is killed, queries and rules that forbid partial
+    responses must succeed again with the other. The replica is used again after its restart."""
     rules = scratch()
     write_rules(rules, "groups: [{name: g, interval: 1s, rules: [{record: x, expr: vector(1)}]}]")
 
@@ -123,6 +125,8 @@ def test_sidecar_without_prometheus_withdraws_and_returns():
 
 
 def test_stopped_store_leaves_the_set():
+    """Two stores serve the same bucket. After one is killed, strict queries and rules must recover,
+    and a query that allows partial responses names that store in a warning."""
     querier, stores = two_stores()
     ruler = start_ruler(querier, f"m @ {START}")
 
@@ -176,7 +180,8 @@ def test_query_timeout_ends_the_wait_for_a_store():
 
 
 def test_slow_store_passes_keepalives_and_health_checks():
-    """The Prometheus behind a sidecar is suspended, so its calls take all of the sidecar's threads."""
+    """The Prometheus behind a sidecar is suspended, so 24 queries take all of the sidecar's
+    threads. The sidecar must stay healthy, and the queries must succeed when Prometheus resumes."""
     port = free_port()
     prometheus = server(scratch(), port)
     wait_for("Prometheus", ready(port), deadline=60)

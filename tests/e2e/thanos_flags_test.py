@@ -25,6 +25,8 @@ def servers_in(querier, selector="m"):
 
 
 def test_selector_relabel_config_chooses_external_label_sets():
+    """The store has three values of the external label `server`. Each case drops those that match a
+    regex. "a." would match "ab" if the querier failed to escape the values that it keeps."""
     bucket = {
         "type": "FILESYSTEM",
         "config": {"directory": make_bucket(2, servers=("a.", "ab", "c"))},
@@ -39,6 +41,8 @@ def test_selector_relabel_config_chooses_external_label_sets():
 
 
 def test_selector_label_is_announced_and_matched():
+    """Two queriers are chained above a store with series of the servers a and b. The lower one
+    announces region="eu", so a selector for that region matches all series, and another none."""
     lower = querier_of(gateway(), '--selector-label=region="eu"')
     upper = querier_of(lower)
     announced = get_json(upper.port, "/api/v1/stores")["data"]["query"][0]["labelSets"]
@@ -50,6 +54,8 @@ def test_selector_label_is_announced_and_matched():
 
 
 def test_range_query_without_step_uses_the_default():
+    """The step is the larger of the default and 1/250 of the range: 7200 s / 250 gives 28 s."""
+
     def step(querier, length):
         path = f"/api/v1/query_range?query=1&start={START}&end={START + length}"
         values = get_json(querier.port, path)["data"]["result"][0]["values"]
@@ -60,6 +66,7 @@ def test_range_query_without_step_uses_the_default():
 
 
 def test_metadata_time_range_applies_without_start():
+    """The store's samples, at START, are older than the default range of one hour."""
     querier = querier_of(gateway(), "--query.metadata.default-time-range=1h")
     for path in ("labels?", "label/n/values?", "series?match[]=m&"):
         assert not get_json(querier.port, f"/api/v1/{path}")["data"]
@@ -67,6 +74,8 @@ def test_metadata_time_range_applies_without_start():
 
 
 def test_partial_response_flags_apply_to_their_own_apis():
+    """Each of four queriers forbids partial responses for one API. After their only endpoint is
+    killed, exactly that API must fail on each."""
     port, grpc = free_port(), free_port()
     source = server(scratch(), port, f"--grpc-address=127.0.0.1:{grpc}")
     source.grpc = grpc
@@ -102,6 +111,8 @@ def test_older_endpoint_flags_add_endpoints():
 
 
 def test_x_functions_need_their_flag():
+    """m is 10, 15 and 17 at 0, 600 and 660 s. xincrease includes the last sample before its range,
+    so it returns 17 - 10."""
     endpoint = replica_with("a", [(0, 10), (600, 15), (660, 17)])
     assert (
         call(role("query", endpoint).port, "GET", "/api/v1/query?query=xincrease(m[2m])").status
@@ -119,6 +130,8 @@ def test_x_functions_need_their_flag():
 
 
 def test_ruler_restores_alert_state_without_ignored_labels():
+    """The querier reports an alert as pending for 30 minutes, with an extra label tenant_id. The
+    ruler must ignore that label and adopt the start time."""
     directory, querier = scratch(), Querier()
     write_rules(directory, RULES)
     querier.since = int(time.time()) - 1800

@@ -35,6 +35,8 @@ def test_querier_counts_http_requests_by_handler_and_status():
 
 
 def test_grpc_calls_are_counted_on_both_sides():
+    """The store has three series for each of two servers. The first query meets its limit of three
+    series, and the second exceeds it."""
     store = gateway("--store.limits.request-series=3")
     querier = querier_of(store)
     send_request(querier, 'm{server="a"}', START)

@@ -121,7 +121,10 @@ class Hierarchy:
 
 
 def hierarchies(factory, purpose):
-    """Returns the named cases for a peer whose purpose is serverAuth or clientAuth."""
+    """Returns the named cases for a peer whose purpose is serverAuth or clientAuth. In each case,
+    the boolean after the name says whether the peer must be accepted. case() then takes the trusted
+    certificates and those that the peer sends. The with_* helpers vary one certificate of an
+    otherwise valid chain."""
     issue, cases = factory.issue, {}
     other_purpose = "clientAuth" if purpose == "serverAuth" else "serverAuth"
     expired = {"days": -1}

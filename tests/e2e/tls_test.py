@@ -231,6 +231,8 @@ NEEDS_ANOTHER_CHAIN = {
 
 @pytest.mark.parametrize("client", CLIENTS)
 def test_client_accepts_the_same_servers_as_go(server_cases, client):
+    """Each case has Go's verdict on a server's certificates. Only the Kafka client may differ: it
+    rejects the cases that need another chain than the first that OpenSSL builds."""
     known = dict.fromkeys(NEEDS_ANOTHER_CHAIN, False) if client is kafka else {}
     assert wrong_outcomes(outcomes(client, server_cases), server_cases) == known
 
@@ -284,6 +286,8 @@ def test_listener_accepts_the_same_clients_as_go(factory, identity, program):
 def test_only_a_trusted_server_receives_the_client_certificate(
     server_cases, identity, client, version
 ):
+    """Three servers request a client certificate: a valid one, one from an unknown CA, and one with
+    the wrong host name."""
     names = ["direct", "other CA", "DNS:host.example.com for other.example.com"]
     own = {"cert_file": identity.chain_file, "key_file": identity.key_file}
     targets = []
@@ -394,6 +398,8 @@ def test_client_sends_its_intermediates(factory, identity, client):
 
 
 def test_proxy_and_server_are_each_verified_for_their_own_name(factory):
+    """`near` is valid for the proxy's address and `far` for the server's. The request must pass
+    only if each presents its own certificate."""
     root = factory.issue("root", None, CA)
     near, far = (
         factory.issue("leaf", root, f"subjectAltName=IP:{ip}") for ip in ("127.0.0.1", "10.1.2.3")
@@ -426,6 +432,9 @@ class ClosingGate(Gate):
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_session_is_resumed_only_with_the_same_settings(factory, identity, version):
+    """The server closes each connection. "trusting" must not resume the unverified session of
+    "insecure", but resumes its own twice. "distrusting" must not bypass verification by
+    resuming."""
     gate = ClosingGate(server_tls((identity.chain_file, identity.key_file), max_version=version))
     unrelated = factory.issue("unrelated", None, CA)
     settings = {

@@ -73,6 +73,8 @@ def test_openmetrics_import_normalizes_bounds_in_every_block():
 
 
 def test_openmetrics_import_creates_the_same_blocks_as_promtool():
+    """Both tools import 10 series of 300 samples. Their blocks must agree in time range, number of
+    samples and number of series, and have the same content."""
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]
     # Older releases cut float chunks only by sample count, and newer ones also at 1 KiB. Block
@@ -119,6 +121,7 @@ def normal(section):
 
 
 def test_label_values_of_a_directory_are_limited_to_the_selectors():
+    """Of the metrics a_total, g and h_bucket, the selectors match g once and h_bucket twice."""
     _, directory, _ = directories()
     selectors = ['--match={le="0.5"}', "--match=g", "--match=h_bucket", "--match=absent"]
     command = [TOCSINCTL, "query", "labels", "__name__", f"--storage.tsdb.path={directory}"]
@@ -166,6 +169,7 @@ def test_openmetrics_import_error_names_the_line():
 
 
 def test_openmetrics_import_has_no_size_limit():
+    """The error for line 1 of a sparse 1 GiB file shows that its size did not prevent parsing."""
     path = scratch() + "/large.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1\n")

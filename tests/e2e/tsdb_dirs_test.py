@@ -39,7 +39,9 @@ def histogram_at(i, t):
 
 
 def send_hours(store, first, last, skip=(), status=204):
-    """Writes floats and histograms for the hours [first, last) after START, one hour per request."""
+    """Writes 12 float and 4 histogram series with one sample a minute, for the hours [first, last)
+    after START. The floats omit the minutes in `skip`. Each hour is one request, which must get
+    `status`."""
     for hour in range(first, last):
         times = range(START + hour * HOUR, START + (hour + 1) * HOUR, STEP)
         series = [
@@ -112,6 +114,7 @@ def test_prometheus_reads_tsdb_directory_written_by_tocsin():
         same(want, contents(store), what + ", after the kill")
         return want
 
+    # 12 float and 4 histogram series get a sample a minute. Three minutes of floats come late.
     send_hours(store, 0, 2, skip={100, 101, 102})
     first = count(compare("ingest"))
     assert first == 12 * (120 - 3) + 4 * 120, first
@@ -149,6 +152,8 @@ def test_prometheus_reads_tsdb_directory_written_by_tocsin():
             ),
         ).status
         assert status == 204, status
+
+    # Each deleted half hour includes both ends, so it has 31 samples.
     left = count(compare("deletion"))
     assert left == 16 * 540 - 2 * 31, left
     assert call(store.port, "POST", "/api/v1/admin/tsdb/clean_tombstones", timeout=60).status == 204
@@ -167,6 +172,9 @@ def test_prometheus_reads_tsdb_directory_written_by_tocsin():
 
 
 def test_prometheus_tsdb_directory_round_trips_through_tocsin():
+    """Prometheus and tocsin take turns on one directory, after kills and clean stops, and each must
+    read what the other left. send_hours() writes 16 series with one sample a minute, and tocsin
+    also gets 12 out-of-order samples."""
     data = scratch() + "/data"
     peer = Store("prometheus", data, LATE)
     send_hours(peer, 0, 3)
@@ -201,6 +209,8 @@ def test_head_snapshot_is_used_only_directly_after_a_clean_shutdown():
     data = scratch() + "/data"
 
     def start(from_snapshot, want):
+        """Starts tocsin, and checks whether it loaded a snapshot and that it has the samples
+        `want`."""
         store = Store(TOCSIN, data, LATE)
         assert metric(store.port, "tocsin_tsdb_head_snapshot_loaded") == from_snapshot
         assert metric(store.port, "prometheus_tsdb_snapshot_replay_error_total") == 0
@@ -219,6 +229,7 @@ def test_head_snapshot_is_used_only_directly_after_a_clean_shutdown():
     store.kill()
     assert start(False, want).stop() == 0
 
+    # Prometheus adds a third hour of the 16 series, which makes tocsin's snapshot outdated.
     peer = Store("prometheus", data, LATE)
     send_hours(peer, 2, 3)
     want = contents(peer)

@@ -19,6 +19,9 @@ heartbeats: [{name: backup, timeout: 1h}, {name: lost, timeout: 1s}]
 
 
 def test_ui_acknowledgement_link_and_heartbeats():
+    """The link in a notification opens its incident, and only pressing Ack acknowledges it and
+    stops the escalation. The status page shows the heartbeat "backup" as ok, and "lost", which is
+    never sent, as missed."""
     sink = Sink()
     server = Server(ESCALATING % sink.url)
     if b'id="app"' not in call(server.port, "GET", "/").body:
@@ -67,6 +70,8 @@ def test_ui_acknowledgement_link_and_heartbeats():
 
 @pytest.mark.parametrize("first_resolves", [False, True], ids=["spreading", "moving"])
 def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves):
+    """The link is sent for node a. Nodes b and c then join its group, and a may resolve. The page
+    must offer to acknowledge all that fire now, on a phone's first screen."""
     sink = Sink()
     server = Server(ESCALATING.replace("[team]", "[alertname]").split("heartbeats")[0] % sink.url)
     if b'id="app"' not in call(server.port, "GET", "/").body:
@@ -102,6 +107,8 @@ def test_ui_link_covers_the_alerts_that_joined_after_its_message(first_resolves)
 
     browser.find("[name=author]").send_keys("ann\n")
     browser.see(f"{firing} acknowledged", "Stopped")
+
+    # An alert that joins after the acknowledgement is not covered by it.
     post_alerts(server.port, node("d"))
     browser.refresh()
     browser.see("1 firing", "Node d is down")

@@ -6,6 +6,8 @@ from ui_lib import Browser
 
 
 def test_only_an_admin_can_cancel_a_query_on_the_queries_page():
+    """While a slow query runs, "reader" sees it without a Cancel button. The admin "root" cancels
+    it, and its client gets status 499."""
     server = start_server()
     if b'id="app"' not in call(server.port, "GET", "/", None, READER).body:
         skip_missing("esbuild, which builds the web UI")

@@ -11,6 +11,8 @@ receivers:
 
 
 def test_ui_shadow_report_lists_errors_and_gaps():
+    """The shadow uses an undefined template and cannot reach its peer. The page must show both
+    problems, with the same summary and conclusion as tocsinctl."""
     flags = [f"--shadow.peer=127.0.0.1:{free_port()}", "--shadow.poll-interval=500ms"]
     server = Server(BROKEN_TEMPLATE, extra=flags)
     if b'id="app"' not in call(server.port, "GET", "/").body:

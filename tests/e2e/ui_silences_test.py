@@ -12,6 +12,9 @@ BY_ALERTNAME = "route: {receiver: r, group_by: [alertname]}\nreceivers: [{name: 
 
 
 def test_ui_keeps_a_recurring_silence_within_the_scope():
+    """The user dba may silence only team="db". The time interval "open" is active now, and "closed"
+    begins in three days. The UI must offer actions only for that team, and add the team's matcher
+    to a new silence."""
     access = pathlib.Path(scratch(), "access.yml")
     access.write_text(json.dumps(ACCESS))
     server = Server(BY_ALERTNAME + INTERVALS, extra=[f"--web.access-file={access}"])

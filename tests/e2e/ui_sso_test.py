@@ -109,6 +109,9 @@ def follow(browser, link, user="ann"):
 
 
 def test_links_survive_the_login_and_one_tap_acknowledges(browser):
+    """Each case is a notification ("receiver alertname"), the link to follow while logged out, and
+    the delivery and next escalation step that the page must show. Only the tap on Ack may create an
+    acknowledgement."""
     site = Site()
     cases = (
         ("primary First", "default", "primary by webhook at", "Step 1 to manager in"),
@@ -139,6 +142,7 @@ def test_links_survive_the_login_and_one_tap_acknowledges(browser):
     browser.see("broken by webhook failed")
     assert browser.violations() == []
 
+    # The silence link offers no action to a guest, and opens a form for ann.
     link = site.links("primary First")["silence"]
     follow(browser, link, "guest")
     browser.see("Acknowledged by ann@example.com")
@@ -174,6 +178,8 @@ def test_expired_session_offers_a_login_that_returns_to_the_page(browser):
 
 
 def test_sign_in_page_keeps_the_default_link_of_alertmanager(browser):
+    """The URL fragment with the receiver filter must survive the proxy's sign-in page. The alerts
+    First and Escalated are routed to "primary", and Rejected is not."""
     site = Site("--skip-provider-button=false")
     site.links("primary First")
     log_out(browser)

@@ -144,6 +144,8 @@ return [...document.querySelectorAll('.first a')].map((link) => {
 def test_cards_show_what_is_affected_and_the_description_without_a_click(
     shared_browser, port, screen
 ):
+    """The server has the 40 example alerts. The cards list up to three alerts of each rule, whose
+    affected objects and descriptions must not be cut off."""
     browser = shared_browser
     browser.resize(*screen)
     browser.load(port, "#/alerts")
@@ -169,6 +171,9 @@ def test_cards_show_what_is_affected_and_the_description_without_a_click(
 
 
 def test_groups_are_sorted_as_chosen(browser, port):
+    """The 40 example alerts are grouped by namespace; "" is the group without one. Each case is a
+    sort order and the namespaces that must come first."""
+
     def namespaces():
         return [
             "".join(re.findall(r"namespace=(\S+)", text)) for text in browser.texts(".row > .head")
@@ -227,6 +232,8 @@ def test_hidden_label_is_remembered_and_still_used_in_a_silence(browser, port):
 
 
 def test_silence_preview_lists_the_largest_names_and_offers_the_rest(browser, port):
+    """The example has 18 alerts with six names in the namespace checkout. The preview lists the
+    five most frequent names until it is expanded."""
     expected = [
         "KubePodCrashLooping × 6",
         "CPUThrottlingHigh × 5",
@@ -246,6 +253,8 @@ def test_silence_preview_lists_the_largest_names_and_offers_the_rest(browser, po
 
 
 def test_edited_silence_counts_its_own_alerts_as_muted(browser, port):
+    """Of the 18 example alerts in the namespace checkout, another silence mutes the 12 warnings.
+    Only those count as already silenced, not the 6 that the edited silence alone mutes."""
     edited = post_silence(port, silence({"namespace": "checkout"}))
     other = post_silence(port, silence({"namespace": "checkout", "severity": "warning"}))
     try:
@@ -261,6 +270,7 @@ def test_edited_silence_counts_its_own_alerts_as_muted(browser, port):
 
 
 def test_running_query_hides_the_old_result_and_can_be_canceled(browser, port):
+    """HOLD_QUERIES delays the page's queries until release(), so the second query stays running."""
     browser.load(port, "query?g0.expr=" + quote("vector(100 + 11)"))
     browser.see("111", "1 series")
     browser.driver.execute_script(HOLD_QUERIES)
@@ -279,6 +289,8 @@ def test_running_query_hides_the_old_result_and_can_be_canceled(browser, port):
 
 
 def test_explanation_shows_an_error_at_the_node_that_causes_it(browser, port):
+    """Neither of the two `depth` series has the label x, so the division fails. The error must
+    appear once, at the division, and not again at sum()."""
     browser.load(port, "query?g0.tab=explain&g0.expr=" + quote("sum(depth / on (x) depth)"))
     browser.see("2 series", "found duplicate series")
     wait_for("all counts", lambda: "counting" not in browser.text(), deadline=20, every=0.05)
@@ -288,6 +300,8 @@ def test_explanation_shows_an_error_at_the_node_that_causes_it(browser, port):
 
 
 def test_graph_tooltip_describes_the_nearest_sample(browser, port):
+    """`depth` is 900 for the queue video and 0.1 + 0.2 for mail. The pointer moves above and then
+    below the center of the plot. The tooltip must round the value and stay on the screen."""
     browser.load(port, "query?g0.tab=graph&g0.range_input=30m&g0.expr=depth")
     plot = browser.find(".u-over")
     browser.driver.execute_script("arguments[0].scrollIntoView({block: 'center'})", plot)
@@ -303,6 +317,8 @@ def test_graph_tooltip_describes_the_nearest_sample(browser, port):
 
 
 def test_metrics_explorer_builds_and_runs_a_selector(browser, port):
+    """The server has the metrics `first` and `depth`; depth{queue="video"} is 900. The search
+    matches any part of a name and ignores case."""
     browser.load(port, "query")
     browser.find(".editor:not([hidden])")
     browser.click(".expression button", "Metrics")
@@ -322,6 +338,8 @@ def test_metrics_explorer_builds_and_runs_a_selector(browser, port):
 
 
 def test_rules_are_listed_by_group_with_problems_first(browser, port):
+    """The group "healthy" has 40 inactive alerts, Calm0 to Calm39, and starts collapsed. "broken"
+    comes later in the file, but is listed first and expanded because its rule `ambiguous` fails."""
     browser.load(port, "rules")
     browser.see("found duplicate series", "every 2s, took", "every 1s, took", "40 inactive")
     assert browser.texts(".rule-group h2") == ["broken", "healthy"]
@@ -334,6 +352,8 @@ def test_rules_are_listed_by_group_with_problems_first(browser, port):
 
 
 def test_rule_without_series_is_marked_and_can_be_filtered(browser, port):
+    """Of the loaded rules, only Calm0 selects a metric that does not exist, the misspelled
+    dpeth."""
     browser.load(port, "rules")
     browser.click(".tools button", "without series")
     wait_for(
@@ -424,6 +444,8 @@ def test_banner_shows_a_built_in_alert_until_it_is_silenced(browser, with_invali
     ids=["emptied", "edited"],
 )
 def test_replica_with_different_rules_is_reported(shared_browser, replicas, rules, count):
+    """Both replicas have 42 rules. node-b then loads none, or 42 with one changed expression."""
+
     def status():
         return get_json(replicas[0].port, "/api/v2/tocsin/cluster")
 
@@ -458,6 +480,9 @@ receivers:
 
 
 def test_filtered_incidents_have_one_card_and_are_handled_together(browser):
+    """Every alert is routed to both PagerDuty and Slack. The three services in zone a must each
+    have one card for both receivers, and "Ack all" and "Silence all" must cover only those
+    three."""
     server = Server(TWO_ROUTES % {"url": Sink().url})
     browser.load(server.port, "#/alerts")
     browser.see("No alerts are firing", "no record that any sender has reported")

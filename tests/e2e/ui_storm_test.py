@@ -101,7 +101,8 @@ def assert_refresh_is_small(browser):
 
 
 def check_storm(browser, count):
-    """Posts `count` groups of ten alerts, and checks each view."""
+    """Posts `count` groups of ten warnings beside the three critical alerts of start_replicas(),
+    and checks each view. One alert of each group is in the zone eu-west-1b."""
     # The second replica has no history, as if a storm had displaced its events.
     servers = first, second = start_replicas("--history.retention=0s")
     alerts = [storm_alert(NAMES[i // 10 % 4], f"team-{i // 40}", i) for i in range(count * 10)]
@@ -154,6 +155,8 @@ def test_storm_of_20000_alerts_has_every_result(browser):
 
 
 def test_huge_group_shows_its_most_severe_alert_and_its_size(browser):
+    """One group has 19,999 warnings and one critical alert, Worst. It must be listed first, and be
+    among the 5,000 alerts that one acknowledgement can cover."""
     server = Server(
         "global: {resolve_timeout: 1h}\n"
         "route: {receiver: r, group_wait: 1h}\nreceivers: [{name: r}]\n"
@@ -183,6 +186,8 @@ def test_huge_group_shows_its_most_severe_alert_and_its_size(browser):
 
 
 def test_receiver_link_shows_escalations_and_fallbacks(browser):
+    """No route leads to "manager", but DatabaseDown has escalated to it and QueueStuck has fallen
+    back to it. The UI's receiver filter must show both, unlike that of API v2."""
     server, _ = start_replicas()
     assert get_json(server.port, "/api/v2/alerts/groups?receiver=manager") == []
     browser.phone(True)

@@ -125,6 +125,8 @@ class Fixture:
 
 
 def in_browser(test):
+    """Decorates a test so that it gets the shared Fixture and its browser, at desktop size."""
+
     def run():
         global shared_fixture
         shared_fixture = shared_fixture or Fixture()
@@ -139,6 +141,8 @@ def in_browser(test):
 
 @in_browser
 def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, browser):
+    """The fixture has five DiskFull alerts, db0 to db4, for the receiver "oncall". Their summary
+    contains HTML, which must be shown as text. The acknowledgement must reach the other replica."""
     notified = wait_for(
         "the notification", lambda: [x for x in fixture.sink.bodies() if x["receiver"] == "oncall"]
     )[0]
@@ -176,6 +180,8 @@ def test_ui_notification_link_opens_the_group_for_acknowledgement(fixture, brows
 
 @in_browser
 def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
+    """Silences the fixture's alert ToNotify from its card, finds the silence on the other replica,
+    extends it to a week, and expires it."""
     browser.open(fixture.port, "#/alerts?filter=" + quote('{alertname="ToNotify"}'))
     browser.press(".row > .actions button", "Silence")
     browser.see("Mutes now: 1 alert")
@@ -215,6 +221,8 @@ def test_ui_group_silence_is_previewed_edited_and_expired(fixture, browser):
 
 @in_browser
 def test_ui_group_silence_leaves_other_critical_alerts_paging(fixture, browser):
+    """The silence for a group of three example alerts must mute exactly those. Later alerts that
+    differ only in their name or namespace must still page."""
     server, sink = start_example(group_interval="1s")
     names = ["KubeAPIErrorBudgetBurn", "KubeControllerManagerDown", "KubeSchedulerDown"]
     pages = lambda text: [n for n in sink.bodies() if n["receiver"] == "on-call" and text in str(n)]
@@ -274,9 +282,12 @@ def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(fixture, browser)
     made = [s for s in get_json(fixture.port, "/api/v2/silences") if s["comment"] == "strange"][0]
     assert {(m["name"], m["value"], m["isRegex"]) for m in made["matchers"]} == set(wanted), made
 
+    # A second value for a label makes a regex. The fixture has alerts for db1 and db2.
     browser.open(fixture.port, "#/silences/new?filter=instance%3Ddb1")
     browser.find(".add input").send_keys("instance=db2" + Keys.ENTER)
     browser.see('instance=~"db1|db2"', "Mutes now: 2 alerts")
+
+    # A matcher that cannot be parsed prevents the submission.
     browser.open(
         fixture.port,
         "#/silences/new?author=ann&comment=broken&filter=" + quote('{a="b", nonsense}'),
@@ -288,6 +299,9 @@ def test_ui_unusual_labels_round_trip_and_invalid_input_blocks(fixture, browser)
 
 @in_browser
 def test_ui_alert_explanation_is_correct_on_both_replicas(fixture, browser):
+    """Each case is an alert of the fixture and a part of its explanation: notified, silenced,
+    inhibited, outside its time interval, without an integration, and rejected by the receiver
+    "chat". The last page links to that route in the configuration."""
     for name, words in (
         ("Source", "pager (webhook) was notified"),
         ("Quiet", "being fixed"),
@@ -309,6 +323,8 @@ def test_ui_alert_explanation_is_correct_on_both_replicas(fixture, browser):
 
 @in_browser
 def test_ui_upstream_link_formats_open_the_right_page(fixture, browser):
+    """Each case is a link, including old, badly escaped and invalid ones, and texts that identify
+    the expected page. DiskFull, Slow, Quiet and TargetDown are alerts of the fixture."""
     for address, seen in (
         (
             "#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'),
@@ -367,6 +383,8 @@ def silences_of(fixture, name):
 
 @in_browser
 def test_ui_acknowledges_only_the_alert_group_of_the_link(fixture, browser):
+    """Two alerts named Shared have equal group labels but different receivers. The link sent to the
+    db team must acknowledge only its alert, so that one stays active."""
     post_alerts(fixture.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
     link = wait_for(
         "the notification",
@@ -386,6 +404,8 @@ def test_ui_acknowledges_only_the_alert_group_of_the_link(fixture, browser):
     browser.load(fixture.port, link)
     browser.see("1 resolved", "db+(eu) by webhook at")
     browser.shot("late to the link")
+
+    # Likewise, an alert's page must not acknowledge another that has its labels and one more.
     post_alerts(fixture.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
     browser.load(
         fixture.port,
@@ -448,6 +468,8 @@ def server_with_mixed_group():
 
 @in_browser
 def test_ui_group_of_different_alerts_shows_shared_annotations(fixture, browser):
+    """The group "shop" has four alerts with three names. Their common dashboard link appears once
+    for the group, and each summary and runbook once for its alert name."""
     server = server_with_mixed_group()
     for phone in False, True:
         browser.phone(phone)
@@ -484,6 +506,8 @@ def test_ui_group_of_different_alerts_shows_shared_annotations(fixture, browser)
 
 @in_browser
 def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
+    """The group "shop" has four alerts. One is acknowledged from its row and the other three from
+    the group's dialog. An alert that arrives while the dialog is open must stay unacknowledged."""
     server = server_with_mixed_group()
     browser.load(server.port, "#/alerts?filter=namespace%3Dshop")
     browser.press(".members button", "Ack")
@@ -505,6 +529,7 @@ def test_ui_acknowledge_dialog_covers_only_the_listed_alerts(fixture, browser):
 
 @in_browser
 def test_ui_history_marks_notifications_with_several_alert_names(fixture, browser):
+    """One notification covers 14 alert names, and must be marked in the timeline lane of each."""
     sink = Sink()
     config = BY_NAMESPACE.replace("group_wait: 0s", "group_wait: 0s, group_interval: 1s")
     server = Server(config % sink.url)
@@ -542,6 +567,9 @@ def test_ui_history_marks_notifications_with_several_alert_names(fixture, browse
 
 @in_browser
 def test_ui_draws_alert_graph_only_if_this_server_has_the_data(fixture, browser):
+    """Both alerts have another server's generator URL. Foreign only links to it. TargetDown matches
+    a rule of this server, so its graph is drawn here."""
+
     def open_alert(name, expression):
         url = "http://other.example:9090/graph?g0.expr=" + quote(expression)
         post_alerts(fixture.port, {**alert(name, {"cluster": "other"}), "generatorURL": url})
@@ -568,6 +596,8 @@ def test_ui_draws_alert_graph_only_if_this_server_has_the_data(fixture, browser)
 
 @in_browser
 def test_ui_link_shows_its_alerts_regardless_of_page_state(fixture, browser):
+    """The link for "pager" must say that its last notification was for Brief, which has resolved.
+    After a group was toggled there, the link for "chat (eu)" must still show its own alerts."""
     sink = Sink()
     server = Server(
         "route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
@@ -613,6 +643,8 @@ def test_ui_unnamed_replica_is_shown_by_address(fixture, browser):
 
 @in_browser
 def test_ui_routing_tree_links_to_alerts_with_activity_bars(fixture, browser):
+    """team=db is routed to "db+(eu)", and another route has the fixture's five DiskFull alerts. The
+    new alert began 5.5 hours ago, so six hours of its activity bar are filled."""
     post_alerts(
         fixture.port,
         alert(
@@ -637,6 +669,9 @@ def test_ui_routing_tree_links_to_alerts_with_activity_bars(fixture, browser):
 
 @in_browser
 def test_ui_silences_show_muted_alerts_and_expire_in_bulk(fixture, browser):
+    """Three silences end in ten minutes, and one of them mutes an alert. Their comment looks like
+    an invalid date and must be shown unchanged. Expiring the search results must spare the
+    fixture's silence for Quiet."""
     post_alerts(fixture.port, alert("Bulk", {"n": "0"}))
     for n in "012":
         post_silence(
@@ -661,6 +696,8 @@ def test_ui_silences_show_muted_alerts_and_expire_in_bulk(fixture, browser):
 
 @in_browser
 def test_ui_silence_is_created_once_using_the_server_clock(fixture, browser):
+    """The browser's clock is five hours behind. The first submission gets a login page, and the
+    second is a double click. The result must be exactly one silence that is active now."""
     browser.load(fixture.port, "#/help")
     browser.see("Shortcuts")
     browser.driver.execute_script(
@@ -687,6 +724,9 @@ def test_ui_silence_is_created_once_using_the_server_clock(fixture, browser):
 
 @in_browser
 def test_ui_buttons_affect_only_the_displayed_silence_or_alert(fixture, browser):
+    """Covers three cases in which a button could affect something other than what the page
+    shows."""
+    # Extending a silence that has just been expired elsewhere must not recreate it.
     id = post_silence(fixture.port, silence({"alertname": "Stale"}))
     browser.load(fixture.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
@@ -696,6 +736,8 @@ def test_ui_buttons_affect_only_the_displayed_silence_or_alert(fixture, browser)
     browser.see("has already expired")
     assert not silences_of(fixture, "Stale")
 
+    # Two alerts share an acknowledgement. Removing it from one alert's page asks for confirmation,
+    # which the test withholds.
     odd = {"i": "\x1b[2J\r\tz"}
     post_alerts(fixture.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
     assert (
@@ -729,6 +771,7 @@ def test_ui_buttons_affect_only_the_displayed_silence_or_alert(fixture, browser)
     browser.see("also unacknowledges 1 alert")
     assert fixture.groups(fixture.a, "Family")["totals"]["acknowledged"] == 2
 
+    # An open silence form closes when the page changes.
     browser.load(fixture.port, "#/alerts?filter=alertname%3DFamily")
     browser.press(".row > .actions button", "Silence")
     browser.see("Mutes now: 2 alerts")
@@ -757,6 +800,9 @@ def test_ui_huge_labels_keep_buttons_visible_on_a_phone(fixture, browser):
 
 @in_browser
 def test_ui_query_is_typed_run_and_shared(fixture, browser):
+    """Types sum(up{job="gone",instance!=""}) with completion of functions, metrics and label
+    values; the editor closes the quote and brackets. The job has three targets. The page's URL must
+    then draw a graph on the other replica."""
     browser.open(fixture.port, "query")
     browser.click(".editor:not([hidden])")
     assert (
@@ -813,6 +859,8 @@ def test_ui_query_is_typed_run_and_shared(fixture, browser):
 
 @in_browser
 def test_ui_rule_shows_graph_and_dropped_target_shows_cause(fixture, browser):
+    """The fixture's rule TargetDown fires for 127.0.0.2:1. The relabeling of the job "spare" sets
+    role=spare and then drops the target."""
     browser.open(fixture.port, "rules")
     browser.click("button.name", "TargetDown")
     browser.find(".chart canvas")
@@ -826,6 +874,7 @@ def test_ui_rule_shows_graph_and_dropped_target_shows_cause(fixture, browser):
 
 @in_browser
 def test_ui_native_histograms_and_exemplars_are_drawn(fixture, browser):
+    """Each histogram is (count, sum, buckets). The table shows the last one, with i = 39."""
     now = int(time.time() * 1000)
     points = [
         (
@@ -852,6 +901,9 @@ def test_ui_native_histograms_and_exemplars_are_drawn(fixture, browser):
 
 @in_browser
 def test_every_ui_graph_link_parameter_is_applied(fixture, browser):
+    """Opens a heatmap, a stacked graph and a query tree from one link. The settings must take
+    effect, and stay in the URL when a panel is added. In the tree, only one of the fixture's four
+    `up` series has job="self"."""
     now = int(time.time() * 1000)
     write(
         fixture.port,
@@ -919,6 +971,8 @@ def test_ui_defers_new_alert_rows_while_scrolled_down(fixture, browser):
     browser.shot("three new")
     browser.click(".updates")
     browser.see("Fresh2")
+
+    # The flags page lists the six flags that were set before those with default values.
     browser.phone(True)
     browser.click("nav a", "Server")
     browser.press("a", "Flags")
@@ -955,6 +1009,8 @@ def test_ui_startup_shows_progress(fixture, browser):
 
 @in_browser
 def test_ui_uses_login_proxy_user_as_silence_author(fixture, browser):
+    """The proxy serves the UI below /am/, adds X-User: grace, and rejects DELETE with its own
+    message. That user must replace the author "mallory" from the link or the request body."""
     proxy = LoginProxy(fixture.port, "grace")
     browser.open(
         proxy.port,
@@ -992,6 +1048,8 @@ def test_ui_uses_login_proxy_user_as_silence_author(fixture, browser):
 
 @in_browser
 def test_ui_hides_the_controls_that_the_roles_do_not_permit(fixture, browser):
+    """Each entry of `pages` is an address, a text that shows that it has loaded, and the controls
+    that grace, who has the silence role, must see. A reader must see none of them."""
     web = os.path.join(scratch(), "web.yml")
     with open(web, "w", encoding="utf-8") as f:
         f.write("""
@@ -1114,6 +1172,8 @@ def test_ui_dead_replica_is_reported_and_the_page_recovers(fixture, browser):
 
 @in_browser
 def test_ui_performance_budgets_are_met(fixture, browser):
+    """With 20,000 alerts, checks the compressed download sizes, the number of DOM nodes, and the
+    heap before and after 60 refreshes. All exceeded budgets are reported together."""
     server = Server(BY_NAME + "global: {resolve_timeout: 1h}\n")
     over = []
 
@@ -1192,6 +1252,8 @@ def test_ui_performance_budgets_are_met(fixture, browser):
 
 
 def test_ui_names_alerts_like_the_server():
+    """Runs the UI's naming code on the cases of the server's unit test. Each case has three lines:
+    the labels, the expected alert text, and the expected ranking of the labels."""
     with open(os.path.join(ROOT, "tests/unit/alert/naming_cases.txt"), encoding="utf-8") as f:
         lines = [line.strip() for line in f if line[0] not in "#\n"]
     cases = [dict(pair.split("=") for pair in line.split()) for line in lines[::3]]

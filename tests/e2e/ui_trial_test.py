@@ -28,6 +28,8 @@ def check_page(browser, name):
 
 @WIDTHS
 def test_receiver_is_previewed_and_then_notified(phone):
+    """A preview sends nothing. "Send test" sends one request, which "chat" rejects with 401. The
+    HTML in HOSTILE would set the page title to "owned" if it were not escaped."""
     sink, server, browser = fixture()
     name = f"Trial{phone}"
     received = lambda: [body for body in sink.bodies() if name in str(body)]
@@ -68,6 +70,7 @@ def test_backtest_is_cancelled_and_then_compares_the_notifications(phone):
     browser.press("button", "Run backtest")
     browser.see("parse error")
 
+    # This backtest is slow enough to be canceled.
     browser.fill("Rule file", rules % ("1s", "count_over_time(vector(1)[1h:1s] @ end())"))
     browser.fill("Period", "80d")
     browser.press("button", "Run backtest")
@@ -111,6 +114,8 @@ time_intervals: [{name: always, time_intervals: [{}]}]
 
 
 def test_route_shows_its_settings_and_links_to_a_preview():
+    """In ON_CALL, the root route notifies "chat" with a fallback and an escalation. Its child has
+    neither, inherits the group_wait of 90 s, and is always muted."""
     browser = fixture()[2]
     server = Server(ON_CALL)
     browser.load(server.port, "#/routes")
@@ -122,6 +127,7 @@ def test_route_shows_its_settings_and_links_to_a_preview():
     assert "muted now" in child and "muted now" not in root
     check_page(browser, "route settings")
 
+    # The preview renders Slack's link markup, and strips scripts and unsafe HTML from the email.
     browser.press(".route a", "chat")
     assert browser.find(".message a", "Runbook").get_attribute("href") == "https://example.com/a"
     browser.fill("Receiver", "mail")
@@ -130,6 +136,7 @@ def test_route_shows_its_settings_and_links_to_a_preview():
 
 
 def test_alert_graph_has_only_the_series_of_the_alert():
+    """TargetDown (up == 0) fires for three targets. One alert's graph shows only its own target."""
     _, server, browser = fixture()
     path = "/api/v2/alerts?filter=instance%3D%22127.0.0.2:1%22"
     [down] = wait_for("the alert", lambda: get_json(server.port, path), deadline=60)

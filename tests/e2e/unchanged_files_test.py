@@ -73,6 +73,7 @@ def double(number, value):
 
 
 def family(name, *histograms):
+    """Encodes a length-prefixed MetricFamily of type histogram with the unit "seconds"."""
     message = (
         field(1, name)
         + field(3, 4)
@@ -104,6 +105,8 @@ def test_scraped_zero_bucket_bound_has_no_sign():
 
 
 def test_metric_type_and_unit_become_labels():
+    """TYPE and UNIT lines override a series' own __type__ label, which is kept if there are none.
+    They also apply to series that appear in a later scrape, and to protobuf metadata."""
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
     server = ScrapingServer(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
     server.finds(
@@ -116,6 +119,8 @@ def test_metric_type_and_unit_become_labels():
 
 
 def test_scrape_metadata_is_reparsed_after_format_change():
+    """The text format ignores the UNIT line. It must take effect when the same lines are served as
+    OpenMetrics."""
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
     server = ScrapingServer(page)
     server.finds("a_bytes")
@@ -151,6 +156,8 @@ def test_native_histogram_gets_classic_bucket_exemplars():
 
 
 def test_empty_buckets_and_families_do_not_count_toward_limits():
+    """The histogram has the buckets 1, 0, 0, 1, so it fits a limit of two at its full resolution.
+    The family "none" has no metrics and gets no metadata."""
     server = ScrapingServer(
         family("none") + family("h", native()),
         PROTOBUF,
@@ -183,7 +190,9 @@ def test_config_without_scrape_jobs_is_valid():
     assert call(server.port, "POST", "/-/reload").status == 200
 
 
-def test_huge_scrape_limit_values_are_harmless():
+def test_huge_limit_values_are_harmless():
+    """The server starts with the largest query concurrency, and rejects the largest max_exemplars
+    with an error instead of allocating it."""
     server = Server(
         "scrape_configs: []",
         extra=[
@@ -203,7 +212,7 @@ def test_default_relabel_regex_is_not_shown():
     server = ScrapingServer(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )
-    # keepequal could not be loaded with it
+    # keepequal allows no regex, so a configuration that showed one could not be loaded again.
     assert "regex" not in server.send_request("status/config")["yaml"]
 
 
@@ -237,6 +246,7 @@ groups:
 
 
 def test_templates_can_read_histograms():
+    """The scraped histogram has the count 3 and the sum 4."""
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
     server = ScrapingServer(
         HISTOGRAM,

@@ -53,6 +53,8 @@ def write_bill(directory, distro=None):
     ],
 )
 def test_release_fails_only_if_newer_source_exists(tmp_path, check, available, is_update):
+    """The release bundles libbell1 1:2.0-1+deb12u9. The archive offers the same version, a newer
+    one, an older one, or a rebuild of the same source."""
     code, out, err = check([write_bill(tmp_path)], [f"Package: libbell1\nVersion: {available}"])
     assert (code, err) == (int(is_update), "")
     assert ("--only-upgrade libbell1\n" in out) == is_update
@@ -68,6 +70,8 @@ def test_release_fails_only_if_newer_source_exists(tmp_path, check, available, i
     ],
 )
 def test_check_without_reliable_lists_fails(tmp_path, check, records, label, distro, reason):
+    """The check cannot decide, and exits with 2, if the archive is unreachable, is not a security
+    archive, lacks the bundled package, or belongs to another distribution than the release."""
     code, _, err = check([write_bill(tmp_path, distro)], records, label)
     assert code == 2 and reason in err, err
 

@@ -44,6 +44,8 @@ def ctl(tmp_path):
 
 
 def test_tocsinctl_takes_the_server_from_flag_or_environment(ctl, tmp_path):
+    """ctl() sets TOCSIN_URL from `url` and returns (exit code, stdout, stderr). Nothing listens on
+    port 1, so a success with that address shows that the command line takes precedence."""
     server = Server(CONFIG, extra=["--web.enable-remote-write-receiver", "--memory.limit=4Gi"])
     url = f"http://127.0.0.1:{server.port}"
     (tmp_path / "samples.txt").write_text("pushed 7\n")
@@ -67,6 +69,8 @@ def test_tocsinctl_takes_the_server_from_flag_or_environment(ctl, tmp_path):
 
 
 def test_alert_history_lists_failures_and_amtool_mode_is_unchanged(ctl):
+    """The webhook is unreachable, so every notification fails. One alert is named "history", to
+    distinguish the subcommand from a query for that name."""
     server = Server(CONFIG)
     url = f"--alertmanager.url=http://127.0.0.1:{server.port}"
     post_alerts(server.port, alert("history"), alert("DiskFull"))
@@ -86,10 +90,14 @@ def test_alert_history_lists_failures_and_amtool_mode_is_unchanged(ctl):
     for word in ("list", "histroy"):
         assert ctl(url, "alert", word, "-o", "json", name="amtool")[:2] == (0, "[]\n")
     assert ctl(url, "alert", "histroy")[0] == 1
+
+    # amtool ignores TOCSIN_URL.
     assert ctl("alert", name="amtool", url=f"127.0.0.1:{server.port}")[0] == 1
 
 
 def test_command_line_typos_get_a_suggestion(ctl, tmp_path):
+    """Index 2 of a result is stderr. Under the names amtool and promtool, there are no
+    suggestions."""
     (tmp_path / "tocsin.yml").write_text("route: {receiver: r, group_wiat: 1s}\n")
     (tmp_path / "rules.yml").write_text("groups: [{name: g, rules: [{alert: A, exp: up}]}]\n")
     assert 'Did you mean "silence"?' in ctl("silense")[2]
@@ -111,6 +119,7 @@ def test_command_line_typos_get_a_suggestion(ctl, tmp_path):
 
 
 def test_common_command_line_errors_get_a_hint(ctl):
+    # Without scrape_configs, the server runs only its Alertmanager component.
     server = Server(CONFIG.replace("scrape_configs: []", ""))
     url = f"127.0.0.1:{server.port}"
     for command, hint in (
@@ -136,12 +145,16 @@ def test_common_command_line_errors_get_a_hint(ctl):
 
 
 def test_error_quotes_the_input_unchanged(ctl):
+    """User input that resembles a Go type name or an error prefix must be quoted as it was
+    typed."""
     errors = ctl("template", "render", "--template.glob=x", "--template.text={{.float64}}")[2]
     assert "can't evaluate field float64 in the notification" in errors
     assert "'--query error: x'" in ctl("--query error: x")[2]
 
 
 def test_upstream_wording_is_kept_only_under_upstream_names(ctl):
+    """Each command fails. Its error has upstream's text when the program is called amtool or
+    promtool, and a different text when it is called tocsinctl."""
     url = f"--url=http://127.0.0.1:{Server(ROUTE).port}"
     for name, command, upstream in (
         ("amtool", f"{url} silence add a=~.* -c x", "[POST /silences][400] postSilencesBadRequest"),
@@ -174,12 +187,15 @@ def test_tls_mistakes_get_a_hint(ctl, tmp_path):
     )
     wait_for("the listener", lambda: "TLS is enabled" in server.output())
 
+    # Plain HTTP gets a hint to use HTTPS. With HTTPS, the unknown CA gets a hint about ca_file.
     for scheme, hint in (("", "https://."), ("http://", "https://."), ("https://", "ca_file")):
         errors = ctl("--verbose", "alert", url=scheme + address)[2]
         assert hint in errors.splitlines()[-1], errors
 
 
 def test_config_check_prints_each_error_with_file_and_line(tmp_path):
+    """Each case is the text of c.yml and the start of each expected error line. Loading an empty
+    second file as well must not change the errors."""
     (tmp_path / "jobs.yml").write_text("scrape_configs:\n- {job_name: a, colour: red}\n")
     (tmp_path / "other.yml").write_text("")
     for text, *expected in (
@@ -223,13 +239,18 @@ def test_config_check_explains_passwords_and_unused_peers(tmp_path):
         return run([TOCSIN, "--config.check", *files, *flags], cwd=tmp_path)[::2]
 
     route = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: 'http://a/'}]}]\n"
+
+    # A plain password is an error that explains how to hash it and does not reveal it.
     code, errors = check(route, "hunter2")
     assert code == 1 and errors.startswith("error: web.yml: ") and "hunter2" not in errors
     assert "basic_auth_users.ann" in errors and "htpasswd" in errors
 
+    # A hashed password and a cluster key pass without a warning.
     hashed = "$2y$04$" + "a" * 53
     (tmp_path / "keys").write_text("A" * 43 + "=\n")
     assert check(route, hashed, "--cluster.secret-key-file=keys") == (0, "")
+
+    # A peer causes a warning without a cluster key, without clustering, or without routes.
     for config, flags, warning in (
         (route, [], "alerts are not shared"),
         (route, ["--cluster.listen-address="], "--cluster.peer has no effect"),
@@ -241,6 +262,8 @@ def test_config_check_explains_passwords_and_unused_peers(tmp_path):
 
 def test_history_omits_the_newline_after_a_response_body(ctl):
     receiver = Server(ROUTE)  # Its response for an unknown path ends with a newline.
+
+    # Point the webhook at that unknown path.
     server = Server(CONFIG.replace(":1/", f":{receiver.port}/absent"))
     post_alerts(server.port, alert("DiskFull"))
 
@@ -271,6 +294,7 @@ def test_cluster_peers_are_shown_by_host_name(ctl):
     url = f"127.0.0.1:{b.port}"
     wait_for("the peer's event", lambda: host_a in ctl("alert", "history", "--failed", url=url)[1])
 
+    # Only tocsinctl's verbose text output adds host names: for this replica and for both members.
     show = (f"--alertmanager.url=http://{url}", "cluster", "show", "-o")
     host = f" ({socket.gethostname()})"
     assert ctl(*show, "extended", "-v")[1].count(host) == 3

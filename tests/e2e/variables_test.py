@@ -10,6 +10,8 @@ CONFIG = "route: {receiver: a}\nreceivers: [{name: a}]\n"
 
 
 def test_command_line_wins_and_commas_separate_values(tmp_path):
+    """The variable names two files, and the flag only a.yml. The output mentions scrape_configs
+    only if p.yml was loaded."""
     (tmp_path / "a.yml").write_text(CONFIG)
     (tmp_path / "p.yml").write_text("scrape_configs: [{job_name: j}]")
     env = {"TOCSIN_CONFIG_FILE": "a.yml,p.yml"}
@@ -24,6 +26,8 @@ def test_invalid_value_names_its_variable():
 
 
 def test_variables_of_kubernetes_services_are_never_flags():
+    """Kubernetes sets variables such as TOCSIN_PORT for a service named tocsin. The server must
+    ignore them silently, and no role may have a flag whose variable could collide with them."""
     env = {
         f"TOCSIN{service}_{suffix}": "tcp://10.0.0.1:9094"
         for service in ("", "_CLUSTER", "_SHADOW", "_CLUSTER_PEER")
@@ -38,6 +42,8 @@ def test_variables_of_kubernetes_services_are_never_flags():
 
 
 def test_following_the_hints_keeps_the_rollback_possible():
+    """Two denied requests each name the variable that permits them. Unlike additional flags, these
+    variables do not prevent Alertmanager from starting on the same data and finding the silence."""
     require_program("prometheus-alertmanager")
     directory = scratch()
     access = Path(directory, "access.yml")

@@ -94,6 +94,9 @@ def test_rollback_during_a_storm_keeps_silences():
 
 
 def test_volume_recovers_after_a_storm():
+    """The storm does not fit on the volume, so the server keeps alerts in memory and still
+    notifies. After the storm resolves, it must free space and store the one alert that still
+    fires."""
     sink = Sink()
     config, began = CONFIG % sink.url, time.time()
     with Tmpfs(f"{VOLUME_MIB}m") as volume:
@@ -104,6 +107,7 @@ def test_volume_recovers_after_a_storm():
         assert "keeps alerts only in memory" in problems(server)
         assert samples(server.port)["tocsin_storage_alerts_memory_only"] == 1
 
+        # Resolve all alerts of the storm.
         post_storm(server, volume, began, time.time())
         wait_for(
             "the alerts are stored, and half of the volume is free",

@@ -130,6 +130,8 @@ def test_web_tls_versions_outside_the_range_are_rejected():
 
 
 def test_web_client_certificates_are_requested_as_configured():
+    """Each case is a client_auth_type, further TLS settings, and whether each client is accepted.
+    None is a client without a certificate."""
     ca, untrusted = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
     known = ca.issue("client")
@@ -171,6 +173,7 @@ def test_web_client_certificates_are_requested_as_configured():
 
 
 def test_web_config_certificate_key_usage_is_ignored():
+    """Neither certificate permits digital signatures, but the handshake must succeed."""
     ca = Authority("one")
     server, client = (
         ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client")
@@ -294,7 +297,7 @@ def test_invalid_web_config_returns_500_until_fixed():
         wait_for("500", lambda: web.get("/-/healthy", "ann", "secret")[0] == 500)
         assert web.get()[0] == 500
         assert web.server.output().count("Failed to load web configuration") < 20, (
-            "one line per change, not per request"
+            "the error must be logged once per change of the file, not once per request"
         )
         web.rewrite(good)
         wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
@@ -307,6 +310,8 @@ def test_invalid_web_config_returns_500_until_fixed():
 
 
 def test_invalid_web_config_at_start_exits_with_error():
+    """The cases are an unknown key, a certificate without a key, a missing file, client
+    verification without a CA, a CA without client_auth_type, and a password that is not hashed."""
     ca = Authority("one")
     crt, key = ca.issue("server")
     for text in (

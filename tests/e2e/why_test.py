@@ -11,6 +11,7 @@ import socket
 from cluster_lib import Cluster
 from harness import *
 
+# An alert's name selects its outcome. Names without a route of their own go to the working pager.
 CONFIG = """
 route:
   receiver: pager
@@ -39,6 +40,8 @@ inhibit_rules:
 time_intervals:
 - {name: never, time_intervals: [{years: ['1999']}]}
 """
+
+# The text that the explanation of each alert must contain. Unknown is never posted.
 OUTCOMES = {
     "ToNotify": "pager/webhook[0] was notified",
     "Silenced": "muted by silence",
@@ -53,6 +56,8 @@ OUTCOMES = {
 
 
 def strict_sink():
+    """Returns a webhook server that rejects the receiver `strict` with 401 and accepts the
+    others."""
     return Sink(respond=lambda n, path, body: 401 if path == "/strict" else 200)
 
 
@@ -61,6 +66,7 @@ def config(sink):
 
 
 def why(port, name, host=""):
+    """Returns the explanation of the first alert with this name and, if given, this host label."""
     status, _, body = call(
         port,
         "GET",
@@ -71,6 +77,8 @@ def why(port, name, host=""):
 
 
 def true_reason(port, name, words, host=""):
+    """Waits until the summary of the alert's explanation contains `words`. A leading "Z" in `words`
+    matches the end of a timestamp."""
     wait_for(
         f"{name}: {words}",
         lambda: words in why(port, name, host)["summary"],
@@ -80,6 +88,8 @@ def true_reason(port, name, words, host=""):
 
 
 def on_disk(s, text):
+    """Waits until a history file of server `s` contains the bytes, and returns its path."""
+
     def find():
         paths = pathlib.Path(s.storage).glob("history*")
         return next((path for path in paths if text in path.read_bytes()), None)
@@ -92,6 +102,8 @@ def events(port, query):
 
 
 def test_alert_explanation_has_right_reason_also_after_kill():
+    """Posts one alert for each outcome in OUTCOMES and checks its explanation. Source inhibits
+    Target, and the receiver of Dead is unreachable."""
     sink = strict_sink()
     server = Server(config(sink))
     post_silence(server.port, silence({"alertname": "Silenced"}, comment="being fixed"))
@@ -103,6 +115,7 @@ def test_alert_explanation_has_right_reason_also_after_kill():
     )
     assert "connection refused" in out and "-> dead" in out, out
 
+    # The record of a sent notification must survive a kill once it is on disk.
     time_of = lambda name: [
         step["text"] for step in why(server.port, name)["steps"] if step["step"] == "sent"
     ]
@@ -134,6 +147,9 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 
 
 def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
+    """No rule in RULES delivers an alert. ToNotify is pending for the host "soon" and dropped by
+    relabeling for the host "test". Broken has an invalid regex, and Quiet never matches. The route
+    to the receiver `dead` is changed to match the rules' label team="db"."""
     directory = scratch()
     pathlib.Path(directory, "rules.yml").write_text(RULES)
     server = Server(
@@ -145,6 +161,8 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
     true_reason(server.port, "ToNotify", "alert_relabel_configs would drop this alert", "test")
     true_reason(server.port, "ToNotify", "rule does not currently match these labels", "other")
     true_reason(server.port, "Broken", "rule failed to evaluate: invalid regular expression")
+
+    # Static and external labels apply. The templated label and the dropped `replica` do not.
     assert why(server.port, "Quiet")["labels"] == {
         "alertname": "Quiet",
         "cluster": "eu",
@@ -168,6 +186,8 @@ def test_unsent_alert_is_explained_by_its_rule_with_rule_labels():
 
 
 def test_missing_notification_is_explained_with_a_reason():
+    """Rare has a group_interval of 1h, so it is not sent after its silence is deleted. Waits has a
+    group_wait of 1h and resolves before its first flush."""
     server = Server(config(strict_sink()))
     id = post_silence(server.port, silence({"alertname": "Rare"}, author="ann"))
     post_alerts(server.port, alert("Rare"), alert("Waits"))
@@ -187,6 +207,7 @@ def test_missing_notification_is_explained_with_a_reason():
 
 
 def test_alert_history_events_are_listed_newest_first():
+    """The receiver of ToNotify works, and that of Dead is unreachable."""
     sink = strict_sink()
     server = Server(config(sink))
     post_alerts(server.port, alert("ToNotify", {"host": "a"}), alert("Dead"))
@@ -217,9 +238,12 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
                     "generatorURL": f"http://{sender}/",
                 },
             )
+
+    # Only the first four of the 19 annotation changes are recorded, once for both senders.
     changes = ['changed {alertname="ToNotify"} to {value="%d"}' % n for n in (1, 2, 3, 4)]
     assert texts("kind=alert")[1:] == changes, texts("kind=alert")
 
+    # A second alert joins the group and resolves. The group has one event for each of its sizes.
     true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"])
     post_alerts(server.port, host("b"))
     true_reason(server.port, "ToNotify", OUTCOMES["ToNotify"], "b")
@@ -229,6 +253,7 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
         'flush due pager for %s {alertname="ToNotify"}' % n for n in ("1 alert", "2 alerts")
     ]
 
+    # Editing a silence is an event too.
     made = get_json(
         server.port,
         "/api/v2/silence/" + post_silence(server.port, silence({"a": "b"}, author="ann")),
@@ -238,6 +263,7 @@ def test_alert_history_reports_changes_and_groups_due_to_notify():
         texts("kind=silence")[1] == f'silence changed by ann: other (a="b") until {made["endsAt"]}'
     ), texts("kind=silence")
 
+    # A restart neither loses nor adds alert events, and new ones are still recorded.
     before = texts("kind=alert")
     server.stop()
     server = Server(config(strict_sink()), storage=server.directory)
@@ -270,6 +296,8 @@ def sent(port, name):
 
 
 def test_alert_is_not_shown_as_notified_just_because_its_group_was():
+    """The Rare alerts share a group with a group_interval of 1h. Only the host "first" is sent:
+    "quiet" is silenced, and "late" arrives after the flush."""
     server = Server(config(strict_sink()))
     post_silence(server.port, silence({"host": "quiet"}))
     post_alerts(
@@ -290,9 +318,13 @@ def test_alert_is_not_shown_as_notified_just_because_its_group_was():
         "No notification was sent. The group for pager is waiting for its next flush at 2",
         "late",
     )
+
+    # Both matches a route that is never active and a normal one, so it does not count as muted.
     true_reason(server.port, "Both", "Z. The route to strict is active only during")
     totals = get_json(server.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
     assert (totals["active"], totals["muted"]) == (1, 0), totals
+
+    # Target was never posted, but Source would inhibit it.
     true_reason(server.port, "Target", "would be muted by an inhibition rule")
 
 
@@ -309,6 +341,8 @@ def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
         "Silenced",
         f"The alert was muted by silence {id} of ann. No notification was sent",
     )
+
+    # Lapses is not posted again, so its expiry after 3 s must add an event by itself.
     wait_for(
         "its end",
         lambda: (
@@ -323,10 +357,13 @@ def test_alert_history_keeps_muting_and_expiry_of_a_past_alert():
 
 
 def host(name, **times):
+    """Returns an alert for the working receiver, with the label host=name."""
     return alert("ToNotify", {"host": name}, **times)
 
 
 def test_past_notifications_are_not_explained_by_current_routes():
+    """Two alerts are sent to the pager, grouped by dc. The host "over" resolves and "on" keeps
+    firing. After the routes change, both explanations must still show the notification."""
     text = config(strict_sink())
     server = Server(text.replace("[alertname]", "[dc]"))
     post_alerts(server.port, host("over"), host("on"))
@@ -336,6 +373,7 @@ def test_past_notifications_are_not_explained_by_current_routes():
     notified = [e["text"] for e in events(server.port, "kind=notification&filter=host%3Dover")]
     assert "(1 resolved)" in notified[0] and "resolved" not in notified[-1], notified
 
+    # Route ToNotify to the receiver without integrations, and group by alertname.
     pathlib.Path(server.config_path).write_text(text.replace("Nowhere", "ToNotify"))
     assert call(server.port, "POST", "/-/reload").status == 200
     true_reason(
@@ -348,6 +386,8 @@ def test_past_notifications_are_not_explained_by_current_routes():
 
 
 def test_each_alert_of_a_group_has_its_own_history():
+    """Four alerts share a group and differ in their host. a, b and c are notified, and b is
+    silenced afterwards. "never" is silenced for as long as it fires."""
     status = [200]
     server = Server(config(Sink(respond=lambda n, path, body: status[0])))
     post_silence(server.port, silence({"host": "never"}))
@@ -362,6 +402,7 @@ def test_each_alert_of_a_group_has_its_own_history():
         server.port, "kind=notification&filter=alertname%3DToNotify&filter=host%3Dnever"
     )
 
+    # The receiver now rejects the notification that resolves a and repeats c.
     status[0] = 401
     post_alerts(server.port, host("a", ends=time.time()))
     true_reason(
@@ -374,6 +415,9 @@ def test_each_alert_of_a_group_has_its_own_history():
 
 
 def test_alert_omitted_from_notification_is_not_shown_as_notified():
+    """Refused goes to a webhook with max_alerts: 1 and send_resolved: false, so only the firing of
+    host a is sent. The 130 other alerts go to a webhook without a limit, so even the last is
+    notified."""
     server = Server(
         config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}')
     )
@@ -394,6 +438,8 @@ def test_alert_omitted_from_notification_is_not_shown_as_notified():
 
 
 def test_alert_flap_within_group_interval_continues_its_incident():
+    """Rare has a group_interval of 1h. It resolves, fires and resolves before the next flush, and
+    must still be explained by its first notification."""
     server = Server(config(strict_sink()))
     post_alerts(server.port, alert("Rare"))
     true_reason(server.port, "Rare", OUTCOMES["ToNotify"])
@@ -404,6 +450,8 @@ def test_alert_flap_within_group_interval_continues_its_incident():
 
 
 def test_restarted_replica_knows_when_an_alert_ended():
+    """While one replica is down, ToNotify resolves, and Missed fires and resolves. After its
+    restart, the replica must explain both, with the real end time of ToNotify."""
     cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = cluster.nodes
     post_alerts(here.port, alert("ToNotify"))
@@ -423,11 +471,12 @@ def test_restarted_replica_knows_when_an_alert_ended():
     away.restart()
     for name in ("ToNotify", "Missed"):
         wait_for(
-            "its story",
+            "the sent resolution in the explanation",
             lambda n=name: "Z; the resolution was sent" in why(away.port, n)["summary"],
             deadline=60,
         )
 
+    # The summary starts with "The alert resolved at TIME."
     output = lambda: datetime.datetime.strptime(
         why(away.port, "ToNotify")["summary"].split()[4][:-1], "%Y-%m-%dT%H:%M:%S.%f%z"
     ).timestamp()
@@ -436,6 +485,8 @@ def test_restarted_replica_knows_when_an_alert_ended():
 
 
 def test_replica_rejoining_with_same_name_gets_missed_history():
+    """The second replica gets a fixed peer name, and is stopped while the first sends a
+    notification. That event must reach its history file after it rejoins."""
     cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = cluster.nodes
     away.more.append("--cluster.peer-name=away")
@@ -450,6 +501,7 @@ def test_replica_rejoining_with_same_name_gets_missed_history():
 
 
 def test_hanging_receiver_is_reported_as_not_reached():
+    """The webhook for the alert Dead is pointed at a socket that listens but never responds."""
     with socket.create_server(("127.0.0.1", 0)) as mute:
         server = Server(
             config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/")
@@ -464,6 +516,9 @@ def test_hanging_receiver_is_reported_as_not_reached():
 
 
 def test_torn_alert_history_file_loses_no_later_events():
+    """Twice kills the server and appends an incomplete record to its history file. The firing and
+    the resolution of each round must survive. A marker alert, posted last, shows when they are on
+    disk."""
     server = Server(config(strict_sink()))
     for host in ("before", "after"):
         post_alerts(server.port, alert("Waits", {"host": host}))
@@ -500,6 +555,8 @@ def test_labels_cannot_inject_escapes_into_alert_explanation():
 
 
 def test_duplicate_notification_is_explained_by_a_partition():
+    """Two servers that do not know each other both notify one alert. A third joins both, and must
+    find the duplicate in their histories."""
     text = config(strict_sink())
     addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
     for address in addresses[:2]:
@@ -531,12 +588,16 @@ def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
     post_alerts(server.port, alert("ToNotify", {"host": "a"}))
     group = own("groups?filter=host%3Db")["groups"][0]
     b = group["examples"][0]["fingerprint"]
+
+    # Activity is the number of firing alerts in each of the last 24 hours. Host a spans five of
+    # them, and b two. An unknown ID gets zeros, and a malformed one is omitted.
     assert own(f"activity?ids={group['id']},{b},0,nonsense") == {
         group["id"]: [0] * 19 + [1, 1, 1, 2, 2],
         b: [0] * 22 + [1, 1],
         "0": [0] * 24,
     }
 
+    # The root route has the two ToNotify alerts. Both matches two child routes and counts once.
     routes = own("routes?filter=alertname%3DBoth")["routes"]
     assert (routes[0]["alerts"], routes[0]["subtreeAlerts"]) == (2, 3), routes
     assert [(r["receiver"], r["alerts"]) for r in routes if r["matched"]] == [
@@ -547,6 +608,7 @@ def test_alerts_are_counted_by_hour_route_and_cause_of_muting():
 
 
 def test_alert_history_includes_the_actions_of_peers():
+    """Alerts with every outcome are posted to one replica, and both must explain them."""
     cluster = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     post_silence(cluster.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
     post_alerts(
@@ -563,6 +625,7 @@ def test_alert_history_includes_the_actions_of_peers():
         ),
     )
 
+    # A restarted replica fetches the event that it missed, without duplicating the earlier one.
     cluster.nodes[1].kill()
     post_silence(cluster.nodes[0].port, silence({"alertname": "x"}, comment="meanwhile"))
     cluster.nodes[1].restart()
@@ -581,6 +644,9 @@ def replicas(port):
 
 
 def test_inconsistent_or_missing_replicas_are_reported():
+    """The cluster has three tocsin replicas and an Alertmanager, which reports no version. A
+    changed configuration and a crash are reported as problems, and a replica that shuts down is
+    removed."""
     cluster = Cluster("tocsin", "tocsin", "tocsin", "am")
     send_request = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
     names = {node.port: node.status()["name"] for node in cluster.nodes}
@@ -665,7 +731,7 @@ def test_replica_that_never_joined_its_peers_is_reported():
         extra=[f"--cluster.peer=127.0.0.1:{free_port()}", "--cluster.settle-timeout=0s"],
     )
     wait_for(
-        "the trouble",
+        "the unreached peer to be reported",
         lambda: list(replicas(server.port).values()) == [["has never reached 1 of its peers"]],
     )
 
@@ -678,4 +744,4 @@ def test_replicas_stopped_together_exit_promptly():
         os.kill(node.pid, signal.SIGTERM)
     for node in cluster.nodes:
         node.p.wait(20)
-    assert time.monotonic() - started < 8, "they waited for each other"
+    assert time.monotonic() - started < 8, "the replicas delayed each other's shutdown"

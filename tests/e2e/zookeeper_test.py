@@ -117,10 +117,12 @@ class Monitor(Process):
 
 
 def member(host, port, **more):
+    """Returns the data of a serverset node."""
     return json.dumps({"serviceEndpoint": {"host": host, "port": port}, **more}).encode()
 
 
 def entry(host, port, **more):
+    """Returns the data of a Nerve node."""
     return json.dumps({"host": host, "port": port, **more}).encode()
 
 
@@ -130,6 +132,8 @@ def zookeeper():
 
 
 def test_labels_equal_prometheus(zookeeper):
+    """Both programs watch /sets for serversets and /nerve for Nerve. They must skip the nodes with
+    a non-integer port or invalid JSON, and the node outside those paths."""
     extra = {"http-admin": {"host": "admin", "port": 9990}, "empty": {}}
     nodes = {
         "/sets/a/member_1": member("a", 1, status="ALIVE", shard=3, additionalEndpoints=extra),
@@ -172,17 +176,20 @@ def test_changes_are_followed_in_sandbox(zookeeper):
         client.set("/nerve/1", entry("again", 1))
         tocsin.expect("again:1")
 
+        # An ephemeral node disappears with the session that created it.
         with zookeeper.client() as service:
             service.create("/nerve/new/2", entry("ephemeral", 2), ephemeral=True, makepath=True)
             tocsin.expect("again:1", "ephemeral:2")
         tocsin.expect("again:1")
 
+        # The configured path /later/set does not exist at first. It is created and deleted twice.
         for port in 3, 4:
             client.create("/later/set/m", member("later", port), makepath=True)
             tocsin.expect("again:1", f"later:{port}")
             client.delete("/later", recursive=True)
             tocsin.expect("again:1")
 
+        # A reload replaces the watched Nerve path.
         client.create("/other/1", entry("other", 5), makepath=True)
         tocsin.write_config(servers, "30s", ["/other/"])
         assert call(tocsin.port, "POST", "/-/reload", timeout=DEADLINE).status == 200

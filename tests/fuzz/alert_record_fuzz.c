@@ -12,6 +12,8 @@ static void require(bool ok)
 
 static const struct wire_time now = { 1767225600, 0 };
 
+/* Encodes the alert as for a snapshot. Each record must parse, and contain only reports that the
+ * alert already has. */
 static void check_written(struct arena *a, const struct alert_slot *s)
 {
     struct buf written = { 0 };
@@ -27,6 +29,8 @@ static void check_written(struct arena *a, const struct alert_slot *s)
     buf_deinit(&written);
 }
 
+/* Merges the bytes into the store if they are a valid record of reports, and checks the encoding of
+ * the resulting alert. */
 static void check_record(struct alert_store *st, struct str bytes, enum alert_origin origin)
 {
     struct arena a;

@@ -11,6 +11,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* The two low bits of the first byte select alerts (1, or 3 with classic names), the silence,
+ * acknowledgement and test requests (2), or timestamps (0). Results are ignored: the decoders only
+ * must not crash or leak. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0)

@@ -6,6 +6,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Reads the input as a peer message and as a file, and writes the resulting groups in both formats.
+ * Errors are allowed; crashes and leaks are not. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct api_groups g = { 0 };

@@ -20,6 +20,7 @@ static struct config *config;
 static struct history *history;
 static fingerprint last_alert;
 
+/* Posts a firing alert, and adds one history event of every kind for it, five seconds apart. */
 static void add_alert(const char *labels)
 {
     struct buf list = { 0 };
@@ -40,6 +41,8 @@ static void add_alert(const char *labels)
     buf_deinit(&list);
 }
 
+/* Creates three alerts with history: that of team c is silenced, and that of team a inhibits that
+ * of team b. */
 static void create_state(void)
 {
     const struct config_options options = { .path = STR("tocsin.yml") };
@@ -54,6 +57,8 @@ static void create_state(void)
     add_alert("alertname=Down,team=a");
 }
 
+/* The API's backend. Answers each read at once from the fixture. A lookup of a silence by ID always
+ * fails. */
 static void submit(void *arg, struct api_op *op)
 {
     (void)arg;

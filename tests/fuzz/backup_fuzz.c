@@ -18,6 +18,8 @@ static bool store(void *unpacker, const struct backup_file *file, uint64_t offse
     return backup_unpacker_write(unpacker, file, offset, bytes, err);
 }
 
+/* Restores an archive, in pieces of chunk_bytes, to a new file system. Returns whether that
+ * succeeded, and checks that nothing was written outside the destination. */
 static bool restore(struct str archive, size_t chunk_bytes)
 {
     static const struct str dirs[BACKUP_PARTS] = { STR_INIT("top/a/data"),
@@ -39,6 +41,8 @@ static bool restore(struct str archive, size_t chunk_bytes)
     backup_reader_free(r);
 
     ASSERT(ok || !fs_exists(fs, STR("top/a")));
+
+    /* Without the destination, only the one byte of top/other may remain. */
     bool removed = fs_remove_tree(fs, dirs[0], &err);
     ASSERT(removed && memfs_bytes(m) == 1);
     memfs_free(m);

@@ -54,6 +54,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ok = base64_decode(in, (enum base64_shape)(data[0] / 5 % 4), &out);
         break;
     }
+
+    /* A failure must leave no output. A success must keep the limit, except for base64, which has
+     * none. */
     if (ok ? out.n > limit && data[0] % 5 != 4 : out.n != 0)
         abort();
     buf_deinit(&out);

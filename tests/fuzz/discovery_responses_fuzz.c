@@ -75,6 +75,8 @@ static struct str next_response(struct str *rest)
     return respond;
 }
 
+/* Delivers the bytes as a successful response. For ZooKeeper, the first byte is the node's path. A
+ * streamed response arrives in two halves. */
 static void respond(struct mechanism *mechanism, struct sd_request *request, struct str bytes)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
@@ -96,7 +98,7 @@ static void respond(struct mechanism *mechanism, struct sd_request *request, str
     mechanism->type->on_response(mechanism, request);
 }
 
-static void land(struct mechanism *mechanism)
+static void free_dropped_requests(struct mechanism *mechanism)
 {
     for (struct sd_request *request; (request = mechanism->dropped) != NULL;) {
         mechanism->dropped = request->next;
@@ -104,11 +106,13 @@ static void land(struct mechanism *mechanism)
     }
 }
 
-static void play(struct mechanism *mechanism, struct str data)
+/* Starts the provider and answers each request with the next response from `data`. While no request
+ * is pending, the clock jumps to the provider's timer. */
+static void run_provider_with_responses(struct mechanism *mechanism, struct str data)
 {
     mechanism->type->start(mechanism);
     for (int round = 0; round < ROUNDS_MAX && data.n; round++) {
-        land(mechanism);
+        free_dropped_requests(mechanism);
         struct sd_request *request = mechanism->requests;
         if (request) {
             mechanism->requests = request->next;
@@ -120,13 +124,14 @@ static void play(struct mechanism *mechanism, struct str data)
         }
     }
     mechanism_stop(mechanism);
-    land(mechanism);
+    free_dropped_requests(mechanism);
 }
 
 /* State that does not depend on the input and is created once. */
 static struct mechanism_env fixture;
 static const struct provider_config *configs[ARRAY_LEN(mechanisms)];
 
+/* Creates the shared environment and parses the configuration of every provider. */
 static void prepare(void)
 {
     static struct arena arena;
@@ -165,7 +170,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *p, size_t n)
     struct mechanism *mechanism =
         mechanism_new(mechanisms[i].kind, configs[i], &fixture, STR("job"));
     mechanism->now = (mono_ms){ 1000 };
-    play(mechanism, str_of((const char *)p + 1, n - 1));
+    run_provider_with_responses(mechanism, str_of((const char *)p + 1, n - 1));
     mechanism_free(mechanism);
     return 0;
 }

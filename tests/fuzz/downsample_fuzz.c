@@ -11,7 +11,7 @@
 #define FIVE_MINUTES_MS 300000
 #define HOUR_MS         3600000
 
-static void check(const struct chunk_list *out)
+static void check_aggregates_decode(const struct chunk_list *out)
 {
     struct columns c = { 0 };
     struct aggr_chunk aggr;
@@ -27,13 +27,15 @@ static void check(const struct chunk_list *out)
     columns_deinit(&c);
 }
 
+/* Downsamples raw chunks (from_ms is 0) to five minutes, and five-minute chunks to one hour. Each
+ * result must be readable. */
 static void downsample(const struct chunk_list *in, int64_t from_ms)
 {
     struct downsampler d = { .from_ms = from_ms, .to_ms = from_ms ? HOUR_MS : FIVE_MINUTES_MS };
     struct chunk_list out = { .arena = in->arena };
     struct err err;
     if (in->n && downsample_series(&d, in, &out, &err)) {
-        check(&out);
+        check_aggregates_decode(&out);
         if (from_ms == 0)
             downsample(&out, d.to_ms);
     }

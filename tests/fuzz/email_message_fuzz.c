@@ -23,12 +23,15 @@ static void check_addresses(struct str text)
     arena_deinit(&a);
 }
 
+/* Checks quoted-printable output: lines of at most 76 printable characters that end with CRLF. */
 static void check_written(struct str s)
 {
     for (size_t i = 0, line = 0; i < s.n; i++, line++) {
         if (s.p[i] == '\r') {
             ASSERT(i + 1 < s.n && s.p[i + 1] == '\n');
             ASSERT(line <= 76);
+
+            /* The increments for the CR and the LF bring the column back to 0. */
             line = (size_t)-2;
         } else if (s.p[i] == '\n') {
             ASSERT(i > 0 && s.p[i - 1] == '\r');

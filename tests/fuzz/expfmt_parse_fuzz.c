@@ -27,7 +27,9 @@ static void labels_are_sorted(const struct labels *ls)
         ASSERT(str_cmp(ls->v[i - 1].name, ls->v[i].name) <= 0);
 }
 
-static void look(struct expfmt_parser *parser, struct arena *arena)
+/* Decodes the labels of the current series and of its exemplars. Those that decode must be
+ * sorted. */
+static void check_series_labels(struct expfmt_parser *parser, struct arena *arena)
 {
     struct labels ls;
     struct err err = { 0 };
@@ -80,7 +82,7 @@ static size_t pass(struct expfmt_parser *parser, struct seen *seen, const struct
             memcpy(&seen[n].value, &parser->value, sizeof parser->value);
         if (series) {
             seen[n].series = parser->series;
-            look(parser, &arena);
+            check_series_labels(parser, &arena);
         }
         n++;
     }
@@ -91,7 +93,9 @@ static size_t pass(struct expfmt_parser *parser, struct seen *seen, const struct
     return n;
 }
 
-static void convert(struct expfmt_parser *parser)
+/* Reads all entries from a parser that converts classic histograms. A histogram entry must have
+ * either an integer or a float histogram, but not both. */
+static void check_converted_histograms(struct expfmt_parser *parser)
 {
     struct arena arena;
     struct err err = { 0 };
@@ -108,7 +112,7 @@ static void convert(struct expfmt_parser *parser)
             (void)expfmt_start_of(&starts, parser, &start);
         ASSERT(entry != EXPFMT_HISTOGRAM || (parser->h == NULL) != (parser->fh == NULL));
         if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
-            look(parser, &arena);
+            check_series_labels(parser, &arena);
     }
     arena_deinit(&arena);
     expfmt_starts_deinit(&starts);
@@ -129,12 +133,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     expfmt_parser_native(&parser, native, keep_classic);
     if (data[0] & 0x20) {
         expfmt_parser_nhcb(&parser, keep_classic);
-        convert(&parser);
+        check_converted_histograms(&parser);
         expfmt_parser_deinit(&parser);
         return 0;
     }
 
     size_t n = pass(&parser, first, NULL, &failed);
+
+    /* Parse a text format again, predicting each entry from the first pass. The entries must be
+     * equal. */
     if (syntax != EXPFMT_SYNTAX_PROTOBUF) {
         if (n < ENTRIES_MAX)
             first[n] = (struct seen){ 0 };

@@ -42,6 +42,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct alert_sync_event ev = { .kind = ALERT_SYNC_PEER_UP, .name = STR("you") };
     mono_ms now = { 0 };
     alert_sync_step(s, now, wall, &ev, &out);
+
+    /* Each message has a control byte, a 16-bit length and a body. Bits 0 and 1 of the control byte
+     * select the type and bit 2 the round. Unless bit 7 is set, a header that names the peer is
+     * prepended. */
     for (size_t at = 0; at + 3 <= size;) {
         size_t n = (size_t)data[at + 1] << 8 | data[at + 2];
         struct buf bytes = { 0 };
@@ -60,6 +64,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         buf_deinit(&bytes);
         at += 3 + n;
     }
+
+    /* The work that the messages caused must end within 1000 timer steps. */
     ev = (struct alert_sync_event){ .kind = ALERT_SYNC_TIMER };
     for (unsigned i = 0; i < 1000 && !mono_before(now, alert_sync_deadline(s)); i++) {
         alert_sync_out_reset(&out);

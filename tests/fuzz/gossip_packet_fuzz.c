@@ -18,6 +18,7 @@ static void visit(void *arg, uint8_t type, struct str body)
         abort();
 }
 
+/* Passes an event to the node, and aborts if the node sends a packet that does not decode. */
 static void step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
                  struct gossip_out *out)
 {
@@ -37,8 +38,9 @@ static void step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
     }
 }
 
-static void know(struct gossip *g, const char *name, unsigned n, struct str meta,
-                 struct gossip_out *out)
+/* Delivers an alive message for a peer at 10.0.0.n:9094. */
+static void announce_peer(struct gossip *g, const char *name, unsigned n, struct str meta,
+                          struct gossip_out *out)
 {
     struct buf b = { 0 };
     struct gossip_addr a = gossip_addr_v4(0x0a000000u + n, 9094);
@@ -67,8 +69,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gossip_event ev = { .kind = GOSSIP_START };
     mono_ms now = { 10 };
     step(g, now, &ev, &out);
-    know(g, "a", 2, STR_EMPTY, &out);
-    know(g, "t", 3, STR(GOSSIP_META), &out);
+    announce_peer(g, "a", 2, STR_EMPTY, &out);
+    announce_peer(g, "t", 3, STR(GOSSIP_META), &out);
     ev = (struct gossip_event){ .kind = GOSSIP_PACKET,
                                 .addr = gossip_addr_v4(0x0a000009, 7),
                                 .bytes = str_of((const char *)data, size) };

@@ -9,6 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static struct gossip_stats stats;
 static struct gossip_out out;
 
+/* Passes an event to the node. If the node asks for the local state, supplies a minimal one. */
 static void step(struct gossip *g, const struct gossip_event *ev)
 {
     gossip_out_reset(&out);
@@ -23,6 +24,7 @@ static void step(struct gossip *g, const struct gossip_event *ev)
         }
 }
 
+/* Delivers the bytes to stream `id` in fragments of `piece` bytes, and then closes the stream. */
 static void feed(struct gossip *g, uint64_t id, struct str bytes, size_t piece)
 {
     struct gossip_event ev = { .kind = GOSSIP_STREAM_BYTES, .stream = id };
@@ -36,7 +38,9 @@ static void feed(struct gossip *g, uint64_t id, struct str bytes, size_t piece)
     step(g, &ev);
 }
 
-static void whole_and_in_pieces(struct str bytes, bool accepted, size_t piece)
+/* Reads the stream at once (result a) and in fragments (result b). A complete message must be the
+ * same both ways, and fragments must not complete an incomplete one. */
+static void compare_whole_and_fragmented(struct str bytes, bool accepted, size_t piece)
 {
     static const struct seal plain = { .label = { "", 0 } };
     struct stream_reader whole = { .accepted = accepted }, pieces = { .accepted = accepted };
@@ -92,6 +96,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         abort();
     gossip_free(g);
     if (size < 2000) /* Single-byte fragments are slow for large inputs. */
-        whole_and_in_pieces(bytes, accepted, piece);
+        compare_whole_and_fragmented(bytes, accepted, piece);
     return 0;
 }

@@ -1,5 +1,5 @@
-/* Fuzzes Go time layouts and texts. A parsed time must format with the same layout to text that
- * parses again. */
+/* Fuzzes the parsing and formatting of times with Go layouts, which must not crash. The first byte
+ * is the length of the layout, and the text follows the layout. */
 #include "model/gotime.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -21,6 +21,7 @@ static struct buf peer_address;
 static struct mutex lock; /* Protects `wire`. */
 static struct buf wire;
 
+/* Appends an HTTP/2 frame to `wire`. SETTINGS uses stream 0, and all other frames stream 1. */
 static void frame(unsigned type, int flags, struct str payload)
 {
     buf_be32(&wire, (uint32_t)payload.n << 8 | type);
@@ -29,17 +30,19 @@ static void frame(unsigned type, int flags, struct str payload)
     buf_str(&wire, payload);
 }
 
+/* Fills `wire` with one side of a connection. After the preface, the input is either raw frames or,
+ * with is_body, the DATA frame of a valid request or response. */
 static void make_wire(bool is_response, bool is_body, struct str input)
 {
     buf_reset(&wire);
     if (!is_response)
         buf_c(&wire, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-    frame(SETTINGS, 0, STR_EMPTY);
+    frame(SETTINGS, /*flags=*/0, STR_EMPTY);
     if (!is_body) {
         buf_str(&wire, input);
     } else if (is_response) {
         frame(HEADERS, END_HEADERS, STR("\210")); /* HPACK: status 200 */
-        frame(DATA, 0, input);
+        frame(DATA, /*flags=*/0, input);
         frame(HEADERS, END_HEADERS | END_STREAM, STR("\0\13grpc-status\0010"));
     } else {
         frame(HEADERS, END_HEADERS,
@@ -78,6 +81,8 @@ static void echo(void *arg, struct grpc_call *call)
                      call->method);
 }
 
+/* Starts the gRPC server under test, and a thread that answers the client under test with the bytes
+ * in `wire`. */
 static void begin(void)
 {
     static struct thread peer;
@@ -116,6 +121,8 @@ static void try_server(void)
         close(fd); /* no port is free for the moment */
 }
 
+/* Calls the fake peer, which responds with the fuzz input. A successful call must yield only
+ * complete messages. */
 static void try_client(void)
 {
     struct grpc_client *client = grpc_client_new();

@@ -6,6 +6,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Merges the input as a peer's message, and then uses and encodes the resulting state. Errors are
+ * allowed; crashes and leaks are not. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct ha_tracker_config c = { .update_ms = 1000,

@@ -18,6 +18,8 @@ static uint8_t byte(struct str *in)
     return (uint8_t)*in->p++;
 }
 
+/* Builds the positive or negative buckets of a histogram from input bytes, and adds their counts to
+ * *total. */
 static struct int_side any_side(struct arena *arena, struct str *in, uint64_t *total)
 {
     static const int32_t offsets[] = {
@@ -42,6 +44,9 @@ static struct int_side any_side(struct arena *arena, struct str *in, uint64_t *t
     return side;
 }
 
+/* Builds a histogram with consistent counts. Its first input byte sets the reset hint (bits 0 and
+ * 1), the schema (bit 2) and the zero count (bit 3). A high nibble of 14 widens the zero bucket,
+ * and 15 makes a staleness marker. */
 static struct int_histogram any_histogram(struct arena *arena, struct str *in)
 {
     const uint8_t kind = byte(in);

@@ -19,6 +19,8 @@ static bool read_event(void *count, const struct history_event *event)
     return true;
 }
 
+/* Loads a history file, checks that forward and backward reads find equally many events, and
+ * returns the length of the file's valid part. */
 static size_t restore(struct str file)
 {
     struct history *history = history_new(HISTORY_BYTES_MIN);

@@ -86,6 +86,8 @@ static void on_done(void *copy, const struct http_result *result)
     }
 }
 
+/* Makes one call to the fake server. input has a byte of `enum option` flags, the number of loop
+ * iterations before the call is cancelled, and the server's response. */
 static void make_call(unsigned port, struct str input)
 {
     struct buf url = { 0 }, proxy = { 0 }, copy = { 0 };

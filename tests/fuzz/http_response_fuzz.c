@@ -4,6 +4,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Parses a response in fragments of `step` bytes. Writes the body and a summary of the parser's
+ * final state to `out`, so that two runs can be compared. */
 static void read_all(struct str text, size_t step, struct buf *out)
 {
     struct http_response_parser a = { 0 };

@@ -32,6 +32,8 @@ static bool pull_parameter(void *rest, struct buf *out, bool *done)
     return true;
 }
 
+/* Checks that the request is within the limits and has valid headers. Echoes its body, and streams
+ * its query parameters if it has any. */
 static void handle(void *arg, struct http_exchange *exchange)
 {
     const struct http_request *request = &exchange->request;

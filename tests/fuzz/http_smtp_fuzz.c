@@ -29,6 +29,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (session.state == SMTP_HANDSHAKE)
             smtp_session_secured(&session, &sent);
 
+        /* Credentials and mail must wait for TLS if it is required. PLAIN must never be used
+         * without TLS. */
         const bool sends_data = session.state >= SMTP_AUTH && session.state <= SMTP_MESSAGE;
         ASSERT(!sends_data || session.has_started_tls == job.require_tls);
         ASSERT(session.auth != SMTP_AUTH_CRAM_MD5 || job.auth_secret.n > 0);

@@ -11,6 +11,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* The first line of the input is a URL, and the rest is a reference to resolve against it. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct str text = str_of((const char *)data, size), ref = STR_EMPTY;
@@ -44,6 +45,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     (void)!http_url_parse_request(&a, text, &u, &err);
     buf_reset(&b);
     (void)!http_query_unescape(&b, text, &err);
+
+    /* Any text must survive query escaping and unescaping. */
     buf_reset(&b);
     http_query_escape(&b, text);
     buf_reset(&c);

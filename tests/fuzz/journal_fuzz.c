@@ -22,6 +22,7 @@ static bool count(void *arg, uint8_t type, struct str payload, struct err *err)
     return true;
 }
 
+/* Opens and closes the journal, and returns the total bytes of the replayed types and payloads. */
 static uint64_t replay(struct memfs *m, struct journal_stats *stats)
 {
     struct journal *j;
@@ -33,6 +34,8 @@ static uint64_t replay(struct memfs *m, struct journal_stats *stats)
     return seen;
 }
 
+/* Writes up to seven valid frames (length, CRC, type, payload) from the input, appends the rest of
+ * the input, and flips one bit at an offset that its last two bytes select. */
 static void build_segment(struct str in, struct buf *out)
 {
     size_t frames = in.n ? (uint8_t)in.p[0] % 8 : 0;

@@ -76,6 +76,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct json_reader skipper;
     json_reader_init(&skipper, text, &arena);
     bool skipped = jr_skip(&skipper) && jr_finish(&skipper, &err);
+
+    /* A document that can be read must also be skippable without memory, and a copy of its copy
+     * must be identical. */
     if (copy_text(text, &once, &err)) {
         if (!skipped || !copy_text(buf_view(&once), &twice, &err) ||
             !str_eq(buf_view(&once), buf_view(&twice)))

@@ -8,6 +8,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Reads a map, choosing each value's type by the length of its key. A successful read must consume
+ * as many bytes as skipping the value. */
 static void walk(struct msgpack_reader r)
 {
     struct str key, s;
@@ -41,6 +43,8 @@ static void walk(struct msgpack_reader r)
     }
 }
 
+/* If the input starts with a non-negative integer, checks that it survives encoding and
+ * decoding. */
 static void check_integer(struct msgpack_reader r)
 {
     int64_t v, back;

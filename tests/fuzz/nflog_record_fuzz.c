@@ -28,6 +28,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct nflog_entry e;
         if (nflog_query(l, &a, STR("g:r/webhook/0"), &e))
             require(e.firing_count + e.resolved_count <= size);
+
+        /* The encoded log must load into a second log, which must encode to the same bytes. */
         struct buf once = { 0 }, twice = { 0 };
         replica_encode_all(&r, &once);
         require(ra.check(buf_view(&once), &err));

@@ -8,6 +8,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+/* Formats v in the shortest %g, %e and %f forms. Unless it is NaN, each must parse to the same
+ * bits. */
 static void check_round_trip(double v)
 {
     static const char forms[] = "gef";
@@ -27,6 +29,8 @@ static void check_round_trip(double v)
     }
 }
 
+/* Any bytes must quote to valid UTF-8 that unquotes to the same bytes. Unquoting the raw input only
+ * must not crash. */
 static void check_quoting(struct str s)
 {
     struct buf quoted = { 0 }, back = { 0 };

@@ -32,7 +32,9 @@ static void copy_field(const struct pb_field *f, struct buf *out)
     }
 }
 
-static void walk(struct str message, int depth)
+/* Encodes the message's fields again and checks that the copy has the same fields. Length-delimited
+ * fields are checked as nested messages until depth reaches 4. */
+static void check_fields_round_trip(struct str message, int depth)
 {
     struct pb_reader r, again;
     struct pb_field f, g;
@@ -47,7 +49,7 @@ static void walk(struct str message, int depth)
             f.value != g.value || !str_eq(f.bytes, g.bytes))
             abort();
         if (f.type == PB_LEN && depth < 4)
-            walk(f.bytes, depth + 1);
+            check_fields_round_trip(f.bytes, depth + 1);
     }
     if (pb_next(&again, &g) || again.failed)
         abort();
@@ -59,9 +61,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str all = str_of((const char *)data, size), message;
     bool failed = false;
     uint64_t v;
-    walk(all, 0);
+    check_fields_round_trip(all, /*depth=*/0);
     for (struct str rest = all; pb_delimited(&rest, &message, &failed);)
-        walk(message, 3);
+        check_fields_round_trip(message, /*depth=*/3);
     for (struct str rest = all; pb_packed_varint(&rest, &v, &failed);) {
     }
     return 0;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 /* Checks that an event survives encoding and decoding. */
-static void again(const struct history_event *e, struct arena *a)
+static void check_event_round_trip(const struct history_event *e, struct arena *a)
 {
     struct history *h = history_new(0);
     struct history_event same;
@@ -38,7 +38,7 @@ static void receive_events(struct str bytes)
             abort(); /* A single message must leave the events in order. */
         last = e.at;
         if (n < 8)
-            again(&e, &a);
+            check_event_round_trip(&e, &a);
     }
     history_view_free(v);
 
@@ -54,6 +54,8 @@ static void receive_events(struct str bytes)
     arena_deinit(&a);
 }
 
+/* Delivers a sequence of status messages from one peer. The list of replicas must then be non-empty
+ * and within its limit, and each replica must have a name. */
 static void receive_statuses(struct str bytes)
 {
     struct peer_status_table *c = peer_status_table_new(1000);

@@ -51,6 +51,7 @@ static bool read_file(void *arg, struct str path, struct buf *out, struct err *e
     return true;
 }
 
+/* Creates the templates and parses the configuration of every integration, once per process. */
 static void prepare(void)
 {
     static struct yaml_doc docs[RECEIVER_KINDS];
@@ -84,6 +85,8 @@ static void prepare(void)
  * instance. */
 static unsigned source;
 
+/* A fake getenv(). Each row has a name, a value, and the credential source for which the variable
+ * is set. */
 static struct str environment(const char *name)
 {
     static const char *const variables[][3] = {
@@ -136,6 +139,8 @@ static void take_response(struct str *in, struct http_header *type, struct send_
     struct str rest = str_from(*in, 2);
     size_t end = str_find_byte(rest, '\0');
     res->arrived = true;
+
+    /* Half of the byte values give a status from 200 to 203. The others cover 100 to 608. */
     res->status = 100 + (status & 0x7f) * 4;
     if (status & 0x80)
         res->status = 200 + (status & 3);
@@ -147,6 +152,8 @@ static void take_response(struct str *in, struct http_header *type, struct send_
         *in = str_from(rest, end + 1);
 }
 
+/* Runs one notification attempt with the responses in `in`. Each step must produce a usable
+ * request, succeed, or fail with an error code. */
 static void run(enum receiver_kind kind, struct str in, bool resolved)
 {
     struct receiver_env env = {

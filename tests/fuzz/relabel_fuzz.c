@@ -17,6 +17,8 @@ static struct str next_line(struct str *rest)
     return str_split(rest, '\n', &line) ? line : STR_EMPTY;
 }
 
+/* Builds a rule from the next four lines, and returns false if it is invalid. The first byte
+ * selects the action (low four bits), legacy names (bit 4) and a repeated source label (bit 7). */
 static bool take_rule(struct str *rest, struct str sources[2], struct relabel_rule *r)
 {
     struct err err;

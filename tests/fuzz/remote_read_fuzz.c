@@ -8,7 +8,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static bool look(void *arg, const struct encoded_chunk *c, struct err *err)
+static bool add_chunk_bytes(void *arg, const struct encoded_chunk *c, struct err *err)
 {
     (void)err;
     *(uint64_t *)arg += c->bytes.n;
@@ -23,13 +23,15 @@ static void read_all(struct series_set *set)
     while (series_set_next(set, &s, &err) && s) {
         uint64_t bytes = 0;
         columns_reset(&c);
-        (void)!series_chunks(s, INT64_MIN, INT64_MAX, look, &bytes, &err);
+        (void)!series_chunks(s, INT64_MIN, INT64_MAX, add_chunk_bytes, &bytes, &err);
         if (!series_read(s, INT64_MIN, INT64_MAX, &c, &err))
             break;
     }
     columns_deinit(&c);
 }
 
+/* The first byte selects a request, a response of samples or a streamed response. Input that parses
+ * is executed or read to its end, which must not crash. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct arena a;

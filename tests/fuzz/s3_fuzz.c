@@ -7,7 +7,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
-static bool look(void *arg, const struct bucket_object *o, struct err *err)
+static bool add_name_length(void *arg, const struct bucket_object *o, struct err *err)
 {
     size_t *bytes = arg;
     (void)err;
@@ -26,8 +26,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     size_t bytes = 0;
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < 2; i++)
-        (void)!s3_list_page(&a, &configs[i], STR("X/"), text, look, &bytes, &after, &err);
-    (void)!azure_list_page(&a, text, look, &bytes, &after, &err);
+        (void)!s3_list_page(&a, &configs[i], STR("X/"), text, add_name_length, &bytes, &after,
+                            &err);
+    (void)!azure_list_page(&a, text, add_name_length, &bytes, &after, &err);
     (void)rest_response_error(&a, 400, text, &err);
     arena_deinit(&a);
     return 0;

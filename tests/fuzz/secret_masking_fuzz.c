@@ -18,6 +18,8 @@ static void ignore_report(struct test_report *report)
     (void)report;
 }
 
+/* Checks that the report of a failed test notification does not show a secret of at least 8 bytes
+ * that the response quotes. */
 static void check_report(struct str secret, struct str response)
 {
     struct arena arena;
@@ -35,6 +37,8 @@ static void check_report(struct str secret, struct str response)
     arena_deinit(&arena);
 }
 
+/* Checks that masking changes the secret at the end of the response. Secrets that contain x, the
+ * masking character, are exempt. */
 static void check_fragments(struct str secret, struct buf *response)
 {
     struct map64 fragments = { 0 };

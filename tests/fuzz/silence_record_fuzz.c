@@ -32,6 +32,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct silence_view *view = silence_store_view(b);
         ack_index_free(ack_index_new(view, now));
         silence_view_release(view);
+
+        /* The written file must load into a new store, which must write the same bytes. */
         struct buf once = { 0 }, twice = { 0 };
         write_silences_file(b, &once);
         require(rb.check(buf_view(&once), &err));

@@ -14,7 +14,8 @@ struct seen {
     struct columns columns;
 };
 
-static bool look(void *arg, const struct store_series *s, struct err *err)
+/* Reads up to 64 chunks of a decoded series as each kind of aggregate. Errors are allowed. */
+static bool read_every_aggregate(void *arg, const struct store_series *s, struct err *err)
 {
     struct seen *seen = arg;
     struct str rest = s->message;
@@ -36,13 +37,13 @@ static bool look(void *arg, const struct store_series *s, struct err *err)
     return true;
 }
 
-static void receive(void *arg, struct str text)
+static void ignore_warning(void *arg, struct str text)
 {
     (void)arg;
     (void)text;
 }
 
-static bool take(void *arg, struct str message)
+static bool discard_message(void *arg, struct str message)
 {
     (void)arg;
     (void)message;
@@ -93,13 +94,18 @@ static void show_topics(struct arena *a, struct str message)
     buf_deinit(&out);
 }
 
+/* The first byte selects the decoder: requests below 100, series frames below 220, lists and store
+ * information below 240, and otherwise the conversions for Prometheus's API. Errors are allowed;
+ * crashes and leaks are not. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     if (n == 0)
         return 0;
     struct str message = str_of((const char *)data + 1, n - 1);
     struct seen seen = { 0 };
-    const struct store_frame_calls calls = { .series = look, .warning = receive, .arg = &seen };
+    const struct store_frame_calls calls = { .series = read_every_aggregate,
+                                             .warning = ignore_warning,
+                                             .arg = &seen };
     struct store_request q;
     struct store_info info;
     struct strs texts, warnings;
@@ -115,7 +121,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         struct buf path = { 0 };
         enum metadata_api t = (enum metadata_api)(data[0] % METADATA_APIS);
         (void)!metadata_api_path(t, message, &path, &err);
-        (void)!metadata_api_send(t, message, (struct labels){ NULL, 0 }, take, NULL, &err);
+        (void)!metadata_api_send(t, message, (struct labels){ NULL, 0 }, discard_message, NULL,
+                                 &err);
         buf_deinit(&path);
     } else {
         (void)!store_texts_read(&a, message, &texts, &warnings, &err);

@@ -16,6 +16,8 @@ static void check_sorted_and_valid(struct labels ls)
             abort();
 }
 
+/* Passes the same bytes to every decoder. Decoded labels must be sorted, and labels and conditions
+ * must be valid UTF-8. The metrics and the file snapshot only must not cause a crash. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct str bytes = str_of((const char *)data, size);

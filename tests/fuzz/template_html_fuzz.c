@@ -43,6 +43,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_reset(&with);
     buf_str(&text, around);
     buf_c(&text, "{{ . }}");
+
+    /* If the surrounding text has no action of its own, the value must produce as many < and "
+     * characters as the harmless value "x". */
     bool literal =
         str_find(around, STR("{{")) == STR_NPOS && (around.n == 0 || around.p[around.n - 1] != '{');
     if (render(set, buf_view(&text), value, &with) &&

@@ -4,8 +4,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void numbers(bool (*parse)(struct str, struct interval_range *, struct err *),
-                    struct str text)
+static void check_numeric_range_round_trip(bool (*parse)(struct str, struct interval_range *,
+                                                         struct err *),
+                                           struct str text)
 {
     struct interval_range r, again;
     struct err err;
@@ -25,9 +26,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str text = str_of((const char *)data, size);
     struct interval_range r;
     struct err err;
-    numbers(interval_parse_days_of_month, text);
-    numbers(interval_parse_months, text);
-    numbers(interval_parse_years, text);
+    check_numeric_range_round_trip(interval_parse_days_of_month, text);
+    check_numeric_range_round_trip(interval_parse_months, text);
+    check_numeric_range_round_trip(interval_parse_years, text);
     if (interval_parse_weekdays(text, &r, &err)) {
         struct buf b = { 0 };
         interval_write_weekdays(&b, r);

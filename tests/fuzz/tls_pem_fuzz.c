@@ -23,6 +23,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ASSERT(!tls_verify_der(NULL, &(struct tls_peer){ .role = TLS_PEER_CLIENT }, split, count,
                                &err));
 
+    /* Use the input's certificates as a server's chain. It may verify against those in the second
+     * half of the input, but never without trusted CAs. */
     struct tls_trust *all = tls_trust_new(text), *later = tls_trust_new(str_from(text, size / 2));
     struct str sent[8];
     size_t n = 0;

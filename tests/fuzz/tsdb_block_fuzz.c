@@ -33,6 +33,9 @@ struct file {
 static struct file index_file, chunk_file;
 static struct buf meta_json;
 
+/* Appends 130 samples, 15 s apart, to each series. The series are named m0 to m2 and numbered by
+ * the label n, and every second one has z="same". The first two change from floats to
+ * histograms. */
 static void append_all(struct appender *app)
 {
     static const struct histogram_span spans[] = { { 1, 2 }, { 2, 1 } };
@@ -76,6 +79,8 @@ static uint64_t add_section(struct file *file, uint64_t at)
     return end + 4;
 }
 
+/* Records the positions of the checksums in a valid index, so that they can be recomputed after
+ * edits. */
 static void find_index_checksums(struct file *file)
 {
     const char *p = file->bytes.p;
@@ -111,6 +116,8 @@ static void find_index_checksums(struct file *file)
     add_checksum(file, toc, toc + INDEX_TOC_BYTES - 4);
 }
 
+/* Records the position of each chunk's checksum. After the 8-byte file header, a chunk is a varint
+ * length, an encoding byte, the data, and a CRC of the last two. */
 static void find_chunk_checksums(struct file *file)
 {
     for (uint64_t at = 8; at < file->bytes.n;) {
@@ -121,6 +128,8 @@ static void find_chunk_checksums(struct file *file)
     }
 }
 
+/* Builds the block that every input modifies, and stores its files in index_file, chunk_file and
+ * meta_json. */
 static void build_valid_block(void)
 {
     struct memfs *disk = memfs_new();
@@ -193,6 +202,8 @@ static bool count_chunk_bytes(void *arg, const struct encoded_chunk *chunk, stru
     return true;
 }
 
+/* Reads the samples, chunks and labels that one matcher selects. The block may be corrupt, so any
+ * call may fail, but none may crash. */
 static void query_block(struct block *block, enum match_op op, struct str name, struct str value)
 {
     struct arena arena;
@@ -233,6 +244,7 @@ static void query_block(struct block *block, enum match_op op, struct str name, 
     arena_deinit(&arena);
 }
 
+/* Compacts the modified block with the valid one. If that writes a block, the block must open. */
 static void merge(struct memfs *disk, struct block *bad, struct block *good)
 {
     struct block *blocks[] = { bad, good };

@@ -17,6 +17,7 @@ static uint64_t bits_of(double v)
     return u;
 }
 
+/* Encodes the float samples as an XOR chunk, and checks that it decodes to the same bits. */
 static void floats_survive(const struct columns *columns)
 {
     uint8_t *bytes = mem_alloc(columns->n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES + 2);
@@ -30,6 +31,8 @@ static void floats_survive(const struct columns *columns)
         size_t n = xor_bytes(&state);
         xor_append(&state, n ? bytes[n - 1] : 0, columns->t[i], bits_of(columns->v[i]), &step);
         memcpy(bytes + step.at, step.bytes, step.n);
+
+        /* A chunk starts with its 16-bit sample count. */
         bytes[0] = (uint8_t)(state.n >> 8);
         bytes[1] = (uint8_t)state.n;
     }
@@ -119,6 +122,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ASSERT(columns.t[i - 1] < columns.t[i]);
     for (size_t i = 1; i < columns.hn; i++)
         ASSERT(columns.ht[i - 1] < columns.ht[i]);
+
+    /* A narrower time range must omit exactly the first and the last sample. */
     if (columns.n > 2) {
         ASSERT(chunk_decode(encoding, bytes, columns.t[1], columns.t[columns.n - 2], &part, &err));
         ASSERT(part.n == columns.n - 2 && part.t[0] == columns.t[1]);

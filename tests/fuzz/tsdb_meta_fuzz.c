@@ -44,8 +44,7 @@ static void check_tombstones(struct str in)
         ASSERT(tombstones_decode(buf_view(&once), &again, &err));
         tombstones_encode(&again, &twice);
         ASSERT(once.n == twice.n && tombstones_count(&t) == tombstones_count(&again));
-        for (size_t i = 0; i < once.n;
-             i += 1 + once.n / 16) { /* no flipped byte is taken for a good one */
+        for (size_t i = 0; i < once.n; i += 1 + once.n / 16) { /* A flipped bit must be detected. */
             struct tombstones bad = { 0 };
             once.p[i] ^= 0x10;
             ASSERT(!tombstones_decode(buf_view(&once), &bad, &err));

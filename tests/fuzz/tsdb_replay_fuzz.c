@@ -19,6 +19,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 enum { TO_WAL, TO_WBL, TO_CHECKPOINT, TO_NOWHERE, TO_CHUNKS, TO_RAW, DESTINATIONS };
 #define NOW INT64_C(1700006400000)
 
+/* Writes the input items for `dest` as records of a log in `dir`. In an item's destination byte,
+ * bit 7 compresses the record and bit 6 starts a new segment after it. */
 static void put_records(struct memfs *disk, struct str dir, struct str in, uint8_t dest)
 {
     struct wal w;
@@ -75,6 +77,7 @@ static void put_chunks(struct memfs *disk, struct str in)
     buf_deinit(&file);
 }
 
+/* Writes the TO_RAW items of the input, without framing, as an additional WAL segment. */
 static void put_raw(struct memfs *disk, struct str in)
 {
     struct buf file = { 0 };
@@ -90,7 +93,8 @@ static void put_raw(struct memfs *disk, struct str in)
     buf_deinit(&file);
 }
 
-static uint64_t count(struct tsdb *db)
+/* Reads every series, checks that float timestamps ascend, and returns the number of samples. */
+static uint64_t count_readable_samples(struct tsdb *db)
 {
     struct arena arena;
     struct err err = { 0 };
@@ -126,6 +130,8 @@ static uint64_t count(struct tsdb *db)
     return total;
 }
 
+/* Appends three samples and commits. The fuzzed data may cause them to be rejected, but only
+ * because of their timestamps. */
 static void write_some(struct tsdb *db)
 {
     struct appender *app;
@@ -170,15 +176,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
 
-    count(db);
+    /* A restart must not change the number of samples. */
+    count_readable_samples(db);
     write_some(db);
-    uint64_t before = count(db);
+    uint64_t before = count_readable_samples(db);
     tsdb_close(db);
     ASSERT(tsdb_open(&options, NOW, &db, &err));
-    ASSERT(count(db) == before);
+    ASSERT(count_readable_samples(db) == before);
 
+    /* The TSDB must also remain usable after maintenance. */
     tsdb_maintain(db, NOW, NULL);
-    count(db);
+    count_readable_samples(db);
     write_some(db);
     tsdb_close(db);
     ASSERT(tsdb_open(&options, NOW, &db, &err));

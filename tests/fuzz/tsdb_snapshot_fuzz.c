@@ -56,7 +56,9 @@ static size_t count_samples(struct tsdb *db)
     return total;
 }
 
-/* Modifies a snapshot that consists of two frames. */
+/* Modifies a snapshot that consists of two frames. XOR_FILE applies the data from the start of the
+ * file and leaves the checksums stale. The other modes change the items in the second frame and
+ * correct its length and checksum. */
 static void modify(struct memfs *disk, enum modification how, struct str data)
 {
     struct buf valid = { 0 }, file = { 0 };

@@ -32,7 +32,7 @@ static bool acceptable(const struct yaml_node *root)
     return ok;
 }
 
-static bool write_again(struct str text, struct buf *out)
+static bool parse_and_emit(struct str text, struct buf *out)
 {
     struct yaml_doc doc;
     struct err err = { 0 };
@@ -49,7 +49,7 @@ static bool write_again(struct str text, struct buf *out)
 
 /* Returns true for strings that do not survive a round trip. libyaml changes line separators,
  * paragraph separators and byte order marks. The key -.0 becomes -0, which equals the key 0. */
-static bool cannot_come_back(struct str s)
+static bool is_lossy_in_round_trip(struct str s)
 {
     return str_contains(s, STR("-0")) || str_contains(s, STR("\xe2\x80\xa8")) ||
            str_contains(s, STR("\xe2\x80\xa9")) || str_contains(s, STR("\xc2\x85")) ||
@@ -59,10 +59,10 @@ static bool cannot_come_back(struct str s)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf first = { 0 }, second = { 0 }, third = { 0 };
-    bool taken = size <= 4096 && write_again(str_of((const char *)data, size), &first) &&
-                 first.n < 65536 && !cannot_come_back(buf_view(&first));
-    if (taken && (!write_again(buf_view(&first), &second) ||
-                  !write_again(buf_view(&second), &third) || second.n != third.n))
+    bool taken = size <= 4096 && parse_and_emit(str_of((const char *)data, size), &first) &&
+                 first.n < 65536 && !is_lossy_in_round_trip(buf_view(&first));
+    if (taken && (!parse_and_emit(buf_view(&first), &second) ||
+                  !parse_and_emit(buf_view(&second), &third) || second.n != third.n))
         abort();
     buf_deinit(&first);
     buf_deinit(&second);

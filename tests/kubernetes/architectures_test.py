@@ -119,6 +119,8 @@ def assert_notified_once(release, alertname):
 
 @pytest.mark.parametrize("volume", ["writable", "root-owned"])
 def test_alerting_cluster_notifies_and_keeps_silences_after_a_kill(release, manifests, volume):
+    """Without fsGroup, the volume belongs to root and the server cannot write to it. It must report
+    that and still work. Mode 292 (0444) keeps the mounted secret readable without the group."""
     if volume == "root-owned":
         manifests.edit("base/statefulset.yaml", "        fsGroup: 65534\n", "")
         manifests.edit("base/statefulset.yaml", "defaultMode: 288", "defaultMode: 292")
@@ -146,6 +148,8 @@ def test_alerting_cluster_notifies_and_keeps_silences_after_a_kill(release, mani
 
 
 def test_pair_serves_queries_and_alerts_after_a_kill(release, manifests):
+    """The two metrics servers each scrape five targets: themselves and the three alerting replicas.
+    The fixture adds the rule Always, which always fires."""
     manifests.apply("architectures/pair")
     for address in (f"prometheus-{i}.prometheus-replicas:9090" for i in range(2)):
         wait_for_series(release, address, "sum(up) == 5 and count(ALERTS) == 1")
@@ -226,6 +230,8 @@ def start_cortex(release, program):
 
 
 def test_cortex_continues_each_series_after_its_writer_is_killed(cortex, release, manifests):
+    """Two replicas write to Cortex, which accepts only the elected one. After that one is killed,
+    new samples must arrive with the same labels."""
     querier = "cortex:9009/prometheus"
     start_cortex(release, cortex)
     manifests.apply("architectures/remote-write")

@@ -77,6 +77,7 @@ def test_default_installation_scrapes_everything_and_notifies_once(release):
         alerts = release.notified("ScrapeFailing")
         return [(a["job"], a["pod"]) for a in alerts if a.get("namespace") == release.namespace]
 
+    # Removing the sample application's metrics file makes its scrape fail.
     release.shell("rm /tmp/pod.txt", pod="shop")
     wait_for("the notification", failing)
     wait_for_duplicates(release)
@@ -85,6 +86,9 @@ def test_default_installation_scrapes_everything_and_notifies_once(release):
 
 
 def test_rollout_rollback_and_pod_deletion_notify_each_alert_once(release):
+    """A background script posts alerts with unique IDs and lists the accepted ones in
+    /tmp/accepted. Meanwhile, an upgrade and a rollback replace every pod, and one pod is
+    deleted."""
     release.deploy({"config": FAST_ROUTE})
     release.helm("test", "tocsin")
     silence_id = create_silence(release, "tocsin:9093")
@@ -129,6 +133,8 @@ def test_rollout_rollback_and_pod_deletion_notify_each_alert_once(release):
 
 
 def test_enabling_scraping_works_or_changes_nothing(release):
+    """An upgrade from alerting only to the default shape would resize the 1Gi volumes. It must fail
+    without changing any object, and succeed if the size is kept."""
     values = {"replicas": 1, "config": FAST_ROUTE}
     release.deploy(values, shape="alerts")
     silence_id = create_silence(release, "tocsin:9093")
@@ -168,6 +174,8 @@ def test_rollback_of_a_volume_size_works_as_announced(release):
         release.helm("rollback", "tocsin", "1")
         release.wait_for_rollout()
         arguments = release.servers()[0]["spec"]["containers"][0]["args"]
+
+        # The retention size of the first revision is 80% of its 1Gi volume.
         assert "--storage.tsdb.retention.size=819Mi" in arguments
         wait_for_silence(release, silence_id)
 
@@ -195,6 +203,8 @@ def test_invalid_web_configuration_changes_nothing_and_roles_can_be_removed(rele
 
     release.deploy(with_role("read"), shape="alerts")
     before = release.get("secret/tocsin-web-roles")["data"]
+
+    # "silences" is not a valid role, so the chart's check must stop the upgrade.
     with pytest.raises(CommandError, match="tocsin-check"):
         release.deploy(with_role("silences"), shape="alerts")
     assert release.get("secret/tocsin-web-roles")["data"] == before
@@ -265,6 +275,8 @@ def test_shards_with_roles_scrape_each_target_once_and_notify_a_global_rule_once
     release.token = token
 
     def targets():
+        """Returns the healthy targets once all jobs, servers and other components are among
+        them."""
         found = release.query("tocsin-query:10902", f'up{{namespace=~"|{release.namespace}"}} == 1')
         jobs = collections.Counter(series["job"] for series in found)
         return len(jobs) == 7 and (jobs["tocsin"], jobs["tocsin-components"]) == (4, 6) and found

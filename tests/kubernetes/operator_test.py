@@ -105,6 +105,8 @@ def chart(request):
 
 
 def check_roles(release):
+    """Checks each replica: Grafana's read-only token cannot create a silence, an anonymous client
+    cannot reload, and the user oncall can create a silence and is recorded as its author."""
     matcher = {"name": "alertname", "value": "Other", "isRegex": False}
     silence = {
         "matchers": [matcher],
@@ -123,6 +125,8 @@ def check_roles(release):
 
 
 def test_values_file_gives_escalation_fallback_and_roles(chart, release, tmp_path):
+    """The values file sends critical alerts to `pager`, escalates unacknowledged ones to `manager`,
+    and falls back to `chat` when the pager fails."""
     stack = Stack(release, chart, tmp_path)
     stack.deploy()
     stack.wait_for_series("count(alertmanager_cluster_members == 3) == 3")

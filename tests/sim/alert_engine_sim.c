@@ -3,8 +3,7 @@
  *
  *      alert_engine_sim [--seeds N] [--seed S]
  *
- * Clients create, edit and expire silences and post alerts, and a peer sends its own silences. The
- * checks are:
+ * Clients create, edit and expire silences and post alerts. The checks are:
  *
  * - responses: Every request gets a response within 5 s, regardless of the disk.
  * - silences: An acknowledged silence survives every power failure unchanged. A rejected or pending
@@ -13,7 +12,7 @@
  *   then.
  * - alerts: Acknowledged alerts survive a process crash. A power failure loses at most the last
  *   second. On a small volume, that does not apply while the engine reports that they do not fit.
- * - recovery: After the disk recovers, a silence is accepted and the engine reports no fault.
+ * - recovery: After the disk recovers, the engine reports no fault.
  * - notifications: Restarts and reloads cause no duplicates, and every change is sent in time.
  *
  * The seed determines the whole run. The program prints it and, on failure, how to replay it. */
@@ -183,6 +182,7 @@ static void expect_silence(struct sim *sim, struct str id, int version)
     expected->version = version;
 }
 
+/* Returns the number of the request that wrote the silence, which is its comment, or EXPIRED. */
 static int version_of(const struct silence *silence, struct wire_time time)
 {
     int64_t number = 0;
@@ -368,6 +368,8 @@ static void record_attempt(struct sim *sim, const struct notify_attempt *attempt
     notify_receivers_release(attempt->receivers);
 }
 
+/* Checks that each alert's last change was notified within the group interval, plus the downtime of
+ * the process and some slack. */
 static void check_notified(struct sim *sim)
 {
     for (size_t i = 0; i < ALERTS; i++) {
@@ -381,6 +383,8 @@ static void check_notified(struct sim *sim)
 
 /* ---- Effects ---- */
 
+/* Handles the engine's pending output, as the server would. Checks that it broadcasts as many
+ * silences as it applies, and that the store then matches the expected state. */
 static void perform_effects(struct sim *sim)
 {
     struct engine_output *out = alert_engine_output(sim->engine);
@@ -434,6 +438,7 @@ static void end_loop_iteration(struct sim *sim)
 
 /* ---- Time ---- */
 
+/* Acts as the disk thread: runs the queued jobs in turn and reports their results to the engine. */
 static void run_jobs(struct sim *sim)
 {
     while (sim->jobs_count && !sim->is_blocked_in_sync && !sim->killed) {
@@ -689,8 +694,7 @@ static void configure(struct sim *sim)
     notify_receivers_release(config.receivers);
 }
 
-/* Starts the engine with random options, and checks the state that it restores. power_cut is true
- * if the previous process ended with a power failure. */
+/* The running simulation. It is global because measure_free() has no context argument. */
 static struct sim current_sim;
 
 static bool measure_free(struct str dir, uint64_t *free_bytes)
@@ -709,6 +713,8 @@ static bool alerts_exceed_volume(struct sim *sim)
            gauge_get(&alert_engine_stats(sim->engine)->alerts_memory_only) != 0;
 }
 
+/* Starts the engine with random options, and checks the state that it restores. power_cut is true
+ * if the previous process ended with a power failure. */
 static void start_process(struct sim *sim, bool power_cut)
 {
     struct alert_engine_options options = {
@@ -782,6 +788,7 @@ static void kill_process(struct sim *sim, bool power_cut)
         memfs_crash(sim->disk, &sim->rng);
 }
 
+/* Shuts the engine down cleanly, which must take at most 10 simulated seconds, and frees it. */
 static void stop_process(struct sim *sim)
 {
     trace(sim, "stop", STR_EMPTY, 0);
@@ -804,6 +811,8 @@ static void stop_process(struct sim *sim)
     kill_process(sim, /*power_cut=*/false);
 }
 
+/* Ends the process by a shutdown, a kill or a power failure, and starts it again up to 3 s later on
+ * a healthy disk. */
 static void restart_process(struct sim *sim)
 {
     bool power_cut = sim->has_disk_faults && one_in(sim, 3);
@@ -854,6 +863,9 @@ static void check_recovered(struct sim *sim)
     }
 }
 
+/* Runs one seed: 60 rounds of 500 ms of client requests, with random restarts between them. Half of
+ * the seeds inject disk faults, and the others reload and check the timing of notifications.
+ * Returns true if all checks pass. */
 static bool simulate(uint64_t seed, bool verbose)
 {
     struct sim *sim = &current_sim;

@@ -100,6 +100,8 @@ static bool fill_bucket(struct sim *sim)
 
 /* ---- Checking the bucket ---- */
 
+/* Counts each raw sample in copies_found, or adds the counts of a downsampled chunk to
+ * downsampled_count. Fails on a raw sample that was never uploaded. */
 static bool count_chunk_samples(struct sim *sim, int64_t resolution_ms,
                                 const struct chunk_bytes *chunk, struct err *err)
 {
@@ -198,6 +200,8 @@ static bool check_bucket(struct sim *sim, bool ended)
 
 /* ---- Compactor runs ---- */
 
+/* Runs one round of a new compactor. The uploaded blocks are all valid, so a quarantined group
+ * counts as a failure. */
 static bool run_compactor(struct sim *sim, int64_t delete_delay_ms, struct err *err)
 {
     static const struct str replica[] = { STR_INIT("replica") };
@@ -255,7 +259,8 @@ static bool run_faulty_process(struct sim *sim)
     return check_bucket(sim, /*ended=*/false);
 }
 
-/* Runs the compactor without faults, days apart, until the bucket stops changing. */
+/* Runs the compactor four times without faults, and then checks the final bucket. The runs are 50
+ * hours apart, so that the 48-hour deletion delay passes between them. */
 static bool run_without_faults(struct sim *sim)
 {
     struct err err = { 0 };

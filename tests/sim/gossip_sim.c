@@ -233,6 +233,8 @@ static const char *check_convergence(struct cluster *cluster)
     return gossip_sim_converged(cluster->sim) ? "records differ" : "members differ";
 }
 
+/* Checks that, without faults, new records reach all nodes in time and no running node is declared
+ * dead. */
 static const char *check_healthy_cluster(struct cluster *cluster)
 {
     add_record_at_every_node(cluster);
@@ -373,6 +375,8 @@ static struct cluster idle_cluster(size_t nodes, unsigned loss_percent)
     return cluster;
 }
 
+/* Broadcasts one record in an idle cluster, and prints the time and traffic until all nodes have
+ * it. */
 static void measure_propagation(size_t nodes, unsigned loss_percent)
 {
     enum { LIMIT_MS = 20000, RESOLUTION_MS = 5, ROUND_MS = 200 };

@@ -290,6 +290,8 @@ static void write_expr(struct sim *sim, struct buf *out, int depth)
     }
 }
 
+/* Builds a group of random rules named r0, r1 and so on, of which r3 is an alerting rule. For each,
+ * it also parses the reference query and a selector for the rule's output. */
 static struct rule_group *make_group(struct sim *sim, int64_t query_offset_ms, bool verbose)
 {
     struct err err = { 0 };
@@ -338,6 +340,7 @@ static void on_report(void *arg, const struct rule_report *report)
         fail(sim, report->index, "fails");
 }
 
+/* Checks that the series written by each recording rule equal the result of its reference query. */
 static void compare_rule_results(struct sim *sim, int64_t time_ms)
 {
     struct query_result written = { 0 };
@@ -356,6 +359,7 @@ static void compare_rule_results(struct sim *sim, int64_t time_ms)
 
 /* ---- Range queries ---- */
 
+/* Creates the random range queries and their result cache, which is small in one run of four. */
 static void make_panels(struct sim *sim)
 {
     sim->cache = result_cache_new(one_in(sim, 4) ? 40000 : 1 << 20);
@@ -492,6 +496,8 @@ static void delete_random_samples(struct sim *sim)
         &err);
 }
 
+/* On each turn, appends scrapes, evaluates the rules, and compares them and two range queries with
+ * the reference. Some turns also delete samples or run maintenance. */
 static void run_evaluations(struct sim *sim, bool verbose)
 {
     const int64_t query_offset_ms = one_in(sim, 3) ? 15 * SECOND_MS : 0;

@@ -220,6 +220,7 @@ static void close_views(struct sim *sim)
 
 /* ---- Comparing ---- */
 
+/* Checks that a returned sample was written with this value and has not been deleted. */
 static void compare_point(struct sim *sim, size_t series_id, const struct model_series *model,
                           int64_t time_ms, double value, bool after_power_cut)
 {
@@ -308,6 +309,8 @@ static size_t series_number(struct sim *sim, struct labels labels)
     return 0;
 }
 
+/* Selects all series, checks their order, and compares each with its model over the querier's time
+ * range. */
 static void compare_all(struct sim *sim, struct querier *querier, const struct model_series *models,
                         bool after_power_cut)
 {
@@ -502,6 +505,8 @@ static double random_value(struct sim *sim, size_t series_id)
     return f64_from_bits(rng_u64(&sim->rng) & ~(UINT64_C(1) << 62));
 }
 
+/* Advances the clock and appends random samples. One batch in 12 is rolled back. The others are
+ * committed and added to the model. may_fail permits an error from the commit. */
 static void append_batch(struct sim *sim, bool may_fail)
 {
     struct model_sample batch[BATCH_MAX];
@@ -959,7 +964,7 @@ static void finish_run(struct sim *sim)
 static void run_seed(uint64_t seed, uint64_t ops)
 {
     struct sim sim;
-    start_run(&sim, seed, 0);
+    start_run(&sim, seed, /*stop_at_operation=*/0);
     while (sim.op < ops)
         run_random_operation(&sim, operations, ARRAY_LEN(operations));
     finish_run(&sim);
@@ -997,9 +1002,11 @@ static uint64_t run_cut(uint64_t seed, uint64_t stop_at_operation)
     return changes;
 }
 
+/* Runs the scenario once to count its file operations, and then once with a crash at each of
+ * them. */
 static void run_cuts(uint64_t seed)
 {
-    uint64_t changes = run_cut(seed, 0);
+    uint64_t changes = run_cut(seed, /*stop_at_operation=*/0);
     for (uint64_t at = 1; at <= changes; at++) {
         if (trace)
             printf("stop at %llu of %llu\n", (unsigned long long)at, (unsigned long long)changes);
@@ -1019,9 +1026,9 @@ static uint64_t option_value(int argc, char **argv, const char *flag, uint64_t f
 
 int main(int argc, char **argv)
 {
-    uint64_t seeds = option_value(argc, argv, "--seeds", 30),
-             first = option_value(argc, argv, "--seed", 0);
-    uint64_t ops = option_value(argc, argv, "--ops", 600);
+    uint64_t seeds = option_value(argc, argv, "--seeds", /*fallback=*/30),
+             first = option_value(argc, argv, "--seed", /*fallback=*/0);
+    uint64_t ops = option_value(argc, argv, "--ops", /*fallback=*/600);
     bool cuts = false;
     int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
     for (int i = 1; i < argc; i++)

@@ -1,6 +1,6 @@
-/* For LD_PRELOAD: the time of day of one process is off by the seconds in the file $SKEW_FILE, an
- * int64_t that a test changes at any time. A time namespace cannot do that: it moves the other
- * clocks only. */
+/* A preloaded library that shifts a process's wall clock. The file $SKEW_FILE holds the offset in
+ * seconds as an int64_t, which a test may change at any time. A time namespace cannot do this,
+ * because it does not affect CLOCK_REALTIME. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdint.h>

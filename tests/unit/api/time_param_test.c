@@ -8,6 +8,7 @@
 
 #include "api/time_param.h"
 
+/* Each case is an input and its formatted result, or NULL if the input is rejected. */
 static void api_date_times_parse_and_format_like_strfmt(void **state)
 {
     (void)state;
@@ -66,6 +67,7 @@ static void api_date_times_parse_and_format_like_strfmt(void **state)
     buf_deinit(&b);
 }
 
+/* The two extreme times are special cases. Another year with more than four digits is rejected. */
 static void api_accepts_minimum_and_maximum_go_times(void **state)
 {
     (void)state;
@@ -80,6 +82,8 @@ static void api_accepts_minimum_and_maximum_go_times(void **state)
     assert_false(api_time_parse(STR("now"), &ms));
 }
 
+/* The range applies after conversion to UTC. The cases are the first and the last valid second, and
+ * one second beyond each. The outputs start at 7 to show that the parser sets them. */
 static void api_date_times_outside_years_0_to_9999_are_rejected(void **state)
 {
     (void)state;
@@ -112,6 +116,8 @@ static void api_date_times_outside_years_0_to_9999_are_rejected(void **state)
     }
 }
 
+/* `times` pairs inputs with Unix milliseconds. Numbers are rounded and clamped to the API's range,
+ * and an RFC 3339 fraction is truncated. The inputs in `others` are invalid. */
 static void time_parameter_accepts_rounded_seconds_or_rfc3339(void **state)
 {
     (void)state;
@@ -149,6 +155,8 @@ static void time_parameter_accepts_rounded_seconds_or_rfc3339(void **state)
         assert_false(api_time_parse(str_c(others[i]), &ms));
 }
 
+/* The slices "1_" and "_1" are invalid. A parser that saw the digit outside them would accept
+ * them. */
 static void time_parameter_parser_does_not_read_past_its_input(void **state)
 {
     (void)state;
@@ -157,6 +165,8 @@ static void time_parameter_parser_does_not_read_past_its_input(void **state)
     assert_false(api_time_parse(str_sub(STR("1_1"), 1, 2), &ms));
 }
 
+/* A number is in seconds and is truncated to milliseconds; 1.025 is slightly less than 1025 ms in
+ * floating point. The limit is 2^63 ns, or 9223372036.854775808 s. */
 static void duration_parameter_accepts_bounded_seconds_or_units(void **state)
 {
     (void)state;

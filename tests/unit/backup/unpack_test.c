@@ -62,6 +62,8 @@ static bool store(void *unpacker, const struct backup_file *file, uint64_t offse
     return backup_unpacker_write(unpacker, file, offset, bytes, err);
 }
 
+/* Restores the archive below top/new, reading it in pieces of chunk_bytes. Injected disk faults end
+ * before the unpacker is closed, so that its cleanup can succeed. */
 static bool restore(struct memfs *disk, struct str archive, size_t chunk_bytes, struct err *err)
 {
     struct backup_unpacker *unpacker = backup_unpacker_new(memfs_fs(disk), dirs);
@@ -78,6 +80,7 @@ static bool restore(struct memfs *disk, struct str archive, size_t chunk_bytes, 
     return ok;
 }
 
+/* Returns a file system with one unrelated file of one byte. */
 static struct memfs *new_fs(void)
 {
     struct memfs *disk = memfs_new();
@@ -85,6 +88,8 @@ static struct memfs *new_fs(void)
     return disk;
 }
 
+/* Checks that the restore fails with an error that contains `message`, and that only the one-byte
+ * file from new_fs() remains. */
 static void assert_rejected(struct memfs *disk, struct str archive, const char *message)
 {
     struct err err = { 0 };
@@ -103,10 +108,13 @@ static void assert_file(struct memfs *disk, struct str path, const char *expecte
     buf_deinit(&bytes);
 }
 
+/* Restores an archive in pieces of several sizes around the tar block size, and then discards all
+ * unsynced data. The expected contents are those that make_archive() writes. Its notes.txt is not a
+ * block file and must be left out. */
 static void restored_files_survive_a_power_failure(void **state)
 {
     static const size_t chunk_sizes[] = { 7, 512, 513, 1 << 20 };
-    struct buf archive = make_archive(70000);
+    struct buf archive = make_archive(/*segment_bytes=*/70000);
     (void)state;
 
     for (size_t i = 0; i < ARRAY_LEN(chunk_sizes); i++) {
@@ -134,16 +142,17 @@ static void restored_files_survive_a_power_failure(void **state)
 
 static void change_of_any_byte_is_rejected(void **state)
 {
-    struct buf archive = make_archive(10);
+    struct buf archive = make_archive(/*segment_bytes=*/10);
     (void)state;
     for (size_t i = 0; i < archive.n; i++) {
         struct memfs *disk = new_fs();
         archive.p[i] ^= 1;
-        assert_rejected(disk, buf_view(&archive), "");
+        assert_rejected(disk, buf_view(&archive), /*message=*/"");
         archive.p[i] ^= 1;
         memfs_free(disk);
     }
 
+    /* Damage to the contents of the rules file, "some groups", is reported with the file's name. */
     struct memfs *disk = new_fs();
     archive.p[str_find(buf_view(&archive), STR("some groups"))] = 'S';
     assert_rejected(disk, buf_view(&archive), "\"rules/groups\" does not match its checksum");
@@ -153,7 +162,7 @@ static void change_of_any_byte_is_rejected(void **state)
 
 static void truncation_and_trailing_data_are_rejected(void **state)
 {
-    struct buf archive = make_archive(10);
+    struct buf archive = make_archive(/*segment_bytes=*/10);
     struct memfs *disk = new_fs();
     (void)state;
     for (size_t n = 0; n < archive.n; n += 64)
@@ -166,9 +175,11 @@ static void truncation_and_trailing_data_are_rejected(void **state)
     buf_deinit(&archive);
 }
 
+/* Counts the disk operations of a successful restore, and then repeats it with a disk that stops
+ * after each smaller number of operations. */
 static void failure_of_any_disk_operation_is_rolled_back(void **state)
 {
-    struct buf archive = make_archive(10);
+    struct buf archive = make_archive(/*segment_bytes=*/10);
     struct memfs *disk = new_fs();
     (void)state;
     assert_true(restore(disk, buf_view(&archive), archive.n, &(struct err){ 0 }));
@@ -178,7 +189,7 @@ static void failure_of_any_disk_operation_is_rolled_back(void **state)
     for (uint64_t n = 1; n < operations; n++) {
         disk = new_fs();
         memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = n });
-        assert_rejected(disk, buf_view(&archive), "");
+        assert_rejected(disk, buf_view(&archive), /*message=*/"");
         memfs_free(disk);
     }
     buf_deinit(&archive);
@@ -186,7 +197,7 @@ static void failure_of_any_disk_operation_is_rolled_back(void **state)
 
 static void destination_with_a_file_is_not_touched(void **state)
 {
-    struct buf archive = make_archive(10);
+    struct buf archive = make_archive(/*segment_bytes=*/10);
     struct memfs *disk = new_fs();
     struct err err = { 0 };
     (void)state;
@@ -222,6 +233,8 @@ static void manifest_accepts_only_the_names_of_a_server(void **state)
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         assert_false(backup_manifest_add(&manifest, &arena, names[i], 0, &err));
+
+    /* A valid name is accepted only once, and a rules file must not exceed 128 MiB. */
     assert_true(backup_manifest_add(&manifest, &arena, STR(BACKUP_SILENCES), 0, &err));
     assert_false(backup_manifest_add(&manifest, &arena, STR(BACKUP_SILENCES), 0, &err));
     assert_false(backup_manifest_add(&manifest, &arena, STR(BACKUP_RULES), (128 << 20) + 1, &err));
@@ -242,6 +255,8 @@ static void size_above_8_gib_is_written_in_base_256(void **state)
     assert_true(backup_manifest_add(&manifest, &arena, STR("tsdb/" BLOCK "/index"),
                                     UINT64_C(9) << 30, &(struct err){ 0 }));
     backup_writer_init(&writer, &manifest, &out);
+
+    /* The output ends with the file's 512-byte tar header, whose size field is at offset 124. */
     assert_memory_equal(out.p + out.n - 512 + 124, "\x80\0\0\0\0\0\0\x02\x40\0\0\0", 12);
 
     backup_writer_deinit(&writer);

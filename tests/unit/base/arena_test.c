@@ -162,12 +162,16 @@ static void arena_array_growth_preserves_elements(void **state)
     }
     for (size_t n = 0; n < 100; n++)
         assert_int_equal(v[n], n);
+
+    /* The capacity doubles, and 128 is the first size that holds 100 elements. */
     assert_int_equal(capacity, 128);
     arena_deinit(&a);
 }
 
 enum { MIB = 1 << 20 };
 
+/* block_bytes is the size of the next block. Each round fills one block with two allocations, of
+ * which the first is padded to 16 bytes. */
 static void arena_block_size_doubles_to_1_mib_and_restarts_after_reset(void **state)
 {
     (void)state;
@@ -182,19 +186,24 @@ static void arena_block_size_doubles_to_1_mib_and_restarts_after_reset(void **st
         size = size < MIB / 2 ? 2 * size : MIB;
         assert_int_equal(a.block_bytes, size);
     }
+
+    /* A reset keeps the first block, so the next one has twice its size. */
     arena_reset(&a);
     assert_int_equal(a.block_bytes, 2 * first);
     assert_int_equal(a.used_bytes, 0);
     arena_deinit(&a);
     assert_true(a.block_bytes == first && a.limit_bytes == ARENA_NO_LIMIT && !a.head);
+
+    /* The maximum also applies when the kept block has 1 MiB. */
     arena_alloc(&a, MIB);
     arena_reset(&a);
     assert_int_equal(a.block_bytes, MIB);
     arena_deinit(&a);
 }
 
-/* Allocates `blocks` blocks and returns how many of them came from the heap. */
-static uint64_t fresh_blocks(struct arena *a, size_t blocks, size_t bytes)
+/* Makes `blocks` allocations, deinitializes the arena, and returns the number of heap
+ * allocations. */
+static uint64_t count_heap_blocks(struct arena *a, size_t blocks, size_t bytes)
 {
     uint64_t before = alloc_count();
     for (size_t i = 0; i < blocks; i++)
@@ -209,21 +218,29 @@ static void arena_pool_keeps_ten_full_size_blocks_for_reuse(void **state)
     struct arena a, plain;
     arena_init_recycled(&a, ARENA_NO_LIMIT);
     arena_init(&plain, ARENA_NO_LIMIT);
-    fresh_blocks(&a, 11, MIB);
-    assert_int_equal(fresh_blocks(&a, 11, MIB), 1);
-    assert_int_equal(fresh_blocks(&a, 1, 1), 0);
-    assert_int_equal(fresh_blocks(&a, 1, MIB + 1), 1);
-    assert_int_equal(fresh_blocks(&plain, 1, MIB), 1);
 
+    /* The pool keeps ten of eleven freed blocks, so the second run needs one from the heap. */
+    count_heap_blocks(&a, /*blocks=*/11, MIB);
+    assert_int_equal(count_heap_blocks(&a, /*blocks=*/11, MIB), 1);
+
+    /* A small allocation uses the pool. An oversized one and an ordinary arena do not. */
+    assert_int_equal(count_heap_blocks(&a, /*blocks=*/1, /*bytes=*/1), 0);
+    assert_int_equal(count_heap_blocks(&a, /*blocks=*/1, MIB + 1), 1);
+    assert_int_equal(count_heap_blocks(&plain, /*blocks=*/1, MIB), 1);
+
+    /* Empty the pool, and then free a block of an ordinary arena and an oversized block. */
     struct arena holder = a;
     for (size_t i = 0; i < 10; i++)
         arena_alloc(&holder, MIB);
-    fresh_blocks(&plain, 1, MIB);
-    fresh_blocks(&a, 1, MIB + 1);
-    assert_int_equal(fresh_blocks(&a, 1, MIB), 1); /* Neither block was added to the pool. */
+    count_heap_blocks(&plain, /*blocks=*/1, MIB);
+    count_heap_blocks(&a, /*blocks=*/1, MIB + 1);
+    assert_int_equal(count_heap_blocks(&a, /*blocks=*/1, MIB),
+                     1); /* Neither block was added to the pool. */
     arena_deinit(&holder);
 }
 
+/* Allocations are rounded up to 16 bytes. With the NUL, each of the four copies takes 16 bytes for
+ * 15 characters, and 32 bytes for 16. */
 static void arena_string_copy_uses_length_plus_nul_rounded_up(void **state)
 {
     (void)state;
@@ -244,6 +261,8 @@ static void arena_string_copy_uses_length_plus_nul_rounded_up(void **state)
     arena_deinit(&a);
 }
 
+/* Moves buffers of 2 MiB and of one byte less into the arena. The buffer must be left empty, and a
+ * later allocation must not overwrite the text or its NUL. */
 static void arena_takes_a_large_buffer_intact(void **state)
 {
     (void)state;

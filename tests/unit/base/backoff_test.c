@@ -16,17 +16,19 @@ static void delay_grows_by_the_factor_up_to_the_maximum(void **state)
     const struct backoff backoff = { .first_ms = 400, .max_ms = 2000, .factor = 1.5 };
     const int64_t expected_ms[] = { 400, 600, 900, 1350, 2000, 2000 };
     for (unsigned i = 0; i < sizeof expected_ms / sizeof *expected_ms; i++)
-        assert_int_equal(backoff_delay_ms(&backoff, i, NULL), expected_ms[i]);
-    assert_int_equal(backoff_delay_ms(&backoff, UINT_MAX, NULL), 2000);
+        assert_int_equal(backoff_delay_ms(&backoff, i, /*rng=*/NULL), expected_ms[i]);
+    assert_int_equal(backoff_delay_ms(&backoff, UINT_MAX, /*rng=*/NULL), 2000);
 }
 
 static void zero_delay_stays_zero_after_any_number_of_retries(void **state)
 {
     (void)state;
     const struct backoff backoff = { .max_ms = 2000, .factor = 2 };
-    assert_int_equal(backoff_delay_ms(&backoff, UINT_MAX, NULL), 0);
+    assert_int_equal(backoff_delay_ms(&backoff, UINT_MAX, /*rng=*/NULL), 0);
 }
 
+/* After ten retries the delay is capped at 1000 ms. With 25% jitter, 1000 draws must come close to
+ * both 750 and 1250 ms. */
 static void jitter_varies_the_capped_delay_in_both_directions(void **state)
 {
     (void)state;

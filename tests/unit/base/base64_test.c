@@ -57,6 +57,8 @@ static void base64_alphabets_differ_in_two_characters(void **state)
     buf_deinit(&b);
 }
 
+/* Line breaks are ignored. Padding must be exact, and absent in the raw variants. A failed call
+ * must leave the output buffer unchanged. */
 static void base64_decoder_rejects_the_same_input_as_go(void **state)
 {
     (void)state;
@@ -109,6 +111,8 @@ static void hex_decoder_reads_either_case(void **state)
     buf_deinit(&b);
 }
 
+/* `at` is the offset of the error, or STR_NPOS for valid input, and `decoded` is the output up to
+ * it. The input is copied without a NUL, so that the sanitizer detects a read past its end. */
 static void base64_partial_decode_reports_offset_and_keeps_prefix(void **state)
 {
     (void)state;
@@ -147,6 +151,8 @@ static void hex_decode_requires_two_digits_per_byte(void **state)
     (void)state;
     struct buf b = { 0 };
     assert_false(hex_decode(STR("g0"), &b));
+
+    /* Only the length of the slice counts: the inputs are "0" and then "41". */
     assert_false(hex_decode(str_of("000", 1), &b));
     assert_null(b.p);
     assert_true(hex_decode(str_of("4142", 2), &b));

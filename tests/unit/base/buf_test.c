@@ -38,9 +38,13 @@ static void buffer_limit_is_exact_and_overflow_persists(void **state)
     buf_byte(&b, '9');
     assert_true(b.overflow);
     assert_int_equal(b.n, 8);
+
+    /* Truncation does not clear the overflow, so appends are still dropped. */
     buf_truncate(&b, 0);
     buf_c(&b, "a");
     assert_int_equal(b.n, 0);
+
+    /* A reset clears the overflow and keeps the limit. */
     buf_reset(&b);
     buf_c(&b, "a");
     assert_string_equal(b.p, "a");
@@ -145,6 +149,8 @@ static void buffer_over_caller_array_overflows_without_growing(void **state)
     assert_true(b.overflow);
 }
 
+/* mem_grow() takes the current and the needed capacity, and returns the new one, which is at least
+ * 8. */
 static void buffer_growth_at_least_doubles(void **state)
 {
     (void)state;
@@ -155,6 +161,8 @@ static void buffer_growth_at_least_doubles(void **state)
     assert_true(mem_grow(SIZE_MAX / 2 + 1, SIZE_MAX) == SIZE_MAX);
 }
 
+/* Applies random operations to a buffer and to the plain array `want`, and compares them after
+ * each. Three of four rounds have a size limit. Lengths are below 6 or around 256. */
 static void buffer_random_appends_match_a_reference_array(void **state)
 {
     (void)state;
@@ -182,6 +190,8 @@ static void buffer_random_appends_match_a_reference_array(void **state)
                 buf_reserve(&b, more);
             else
                 buf_append(&b, piece, more);
+
+            /* Operation 3 only reserves space. The others append, until one exceeds the limit. */
             assert_true(how != 3 || b.capacity > b.n + more);
             overflow |= how != 3 && b.limit_bytes && n + more > b.limit_bytes;
             memcpy(want + n, piece, more);
@@ -202,6 +212,8 @@ static void buffer_capacity_grows_only_when_needed(void **state)
     buf_append(&b, NULL, 0);
     buf_c(&b, NULL);
     assert_null(b.p);
+
+    /* The capacity includes one byte for the NUL. */
     buf_reserve(&b, 100);
     assert_int_equal(b.capacity, 101);
     buf_fill(&b, 'x', 100);
@@ -209,6 +221,8 @@ static void buffer_capacity_grows_only_when_needed(void **state)
     buf_fill(&b, 'x', 200);
     assert_int_equal(b.capacity, 301);
     buf_deinit(&b);
+
+    /* A small buffer starts at 28 bytes and doubles when the NUL no longer fits. */
     buf_byte(&b, 'x');
     for (size_t capacity = 28; capacity < 200; capacity *= 2) {
         assert_int_equal(b.capacity, capacity);

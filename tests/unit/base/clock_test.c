@@ -9,7 +9,8 @@
 #include "base/mem.h"
 #include "base/rng.h"
 
-static const char *nano(struct wire_time t, int32_t offset_s)
+/* Returns the formatted time, which is valid until the next call. */
+static const char *format_rfc3339_nano(struct wire_time t, int32_t offset_s)
 {
     static struct buf b;
     buf_deinit(&b);
@@ -17,6 +18,8 @@ static const char *nano(struct wire_time t, int32_t offset_s)
     return b.p;
 }
 
+/* Advances a date by hand from 1600-01-01, which is 135140 days before the Unix epoch, to the end
+ * of 2400. Converts 01:02:03 (3723 s) of each day in both directions. */
 static void calendar_dates_agree_with_a_day_by_day_walk(void **state)
 {
     (void)state;
@@ -24,7 +27,7 @@ static void calendar_dates_agree_with_a_day_by_day_walk(void **state)
     int year = 1600, month = 1, day = 1, weekday = 6, yearday = 1; /* a Saturday */
     for (int64_t d = -135140; year < 2401; d++) {
         struct civil c;
-        civil_from_unix(d * 86400 + 3723, 5, 0, &c);
+        civil_from_unix(d * 86400 + 3723, /*ns=*/5, /*offset_s=*/0, &c);
         if (c.year != year || c.month != month || c.day != day || c.weekday != weekday ||
             c.yearday != yearday)
             fail_msg("day %lld", (long long)d);
@@ -44,16 +47,18 @@ static void calendar_dates_agree_with_a_day_by_day_walk(void **state)
     }
 }
 
+/* Month 14 of 2023 is February 2024, and its day 0 is January 31. Month 0 is the previous
+ * December. */
 static void out_of_range_date_fields_carry_over(void **state)
 {
     (void)state;
     struct civil c = { .year = 2023, .month = 14, .day = 0 }, got;
-    civil_from_unix(civil_to_unix(&c), 0, 0, &got);
+    civil_from_unix(civil_to_unix(&c), /*ns=*/0, /*offset_s=*/0, &got);
     assert_int_equal(got.year, 2024);
     assert_int_equal(got.month, 1);
     assert_int_equal(got.day, 31);
     c = (struct civil){ .year = 2023, .month = 0, .day = 1 };
-    civil_from_unix(civil_to_unix(&c), 0, 0, &got);
+    civil_from_unix(civil_to_unix(&c), /*ns=*/0, /*offset_s=*/0, &got);
     assert_int_equal(got.year, 2022);
     assert_int_equal(got.month, 12);
 }
@@ -62,7 +67,7 @@ static void utc_offset_changes_only_the_local_date_and_time(void **state)
 {
     (void)state;
     struct civil c;
-    civil_from_unix(0, 0, -5 * 3600, &c);
+    civil_from_unix(0, /*ns=*/0, -5 * 3600, &c);
     assert_int_equal(c.year, 1969);
     assert_int_equal(c.hour, 19);
     assert_int_equal(civil_to_unix(&c), 0);
@@ -71,18 +76,24 @@ static void utc_offset_changes_only_the_local_date_and_time(void **state)
 static void rfc3339_is_written_as_go_does(void **state)
 {
     (void)state;
-    assert_string_equal(nano((struct wire_time){ 0, 0 }, 0), "1970-01-01T00:00:00Z");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 678000000 }, 0),
-                        "2026-01-02T03:04:05.678Z");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 1 }, 3600),
+    assert_string_equal(format_rfc3339_nano((struct wire_time){ 0, 0 }, /*offset_s=*/0),
+                        "1970-01-01T00:00:00Z");
+    assert_string_equal(
+        format_rfc3339_nano((struct wire_time){ 1767323045, 678000000 }, /*offset_s=*/0),
+        "2026-01-02T03:04:05.678Z");
+    assert_string_equal(format_rfc3339_nano((struct wire_time){ 1767323045, 1 }, /*offset_s=*/3600),
                         "2026-01-02T04:04:05.000000001+01:00");
-    assert_string_equal(nano((struct wire_time){ 1767323045, 120000000 }, -12600),
-                        "2026-01-01T23:34:05.12-03:30");
-    assert_string_equal(nano(WIRE_TIME_ZERO, 0), "0001-01-01T00:00:00Z");
+    assert_string_equal(
+        format_rfc3339_nano((struct wire_time){ 1767323045, 120000000 }, /*offset_s=*/-12600),
+        "2026-01-01T23:34:05.12-03:30");
+    assert_string_equal(format_rfc3339_nano(WIRE_TIME_ZERO, /*offset_s=*/0),
+                        "0001-01-01T00:00:00Z");
 
     /* An offset that was parsed from 24:60 must not be written as 25:00, which cannot be parsed. */
-    assert_string_equal(nano((struct wire_time){ 90000, 0 }, -90000), "1970-01-01T00:00:00-24:60");
-    assert_string_equal(nano((struct wire_time){ 0, 0 }, 86400), "1970-01-02T00:00:00+24:00");
+    assert_string_equal(format_rfc3339_nano((struct wire_time){ 90000, 0 }, /*offset_s=*/-90000),
+                        "1970-01-01T00:00:00-24:60");
+    assert_string_equal(format_rfc3339_nano((struct wire_time){ 0, 0 }, /*offset_s=*/86400),
+                        "1970-01-02T00:00:00+24:00");
     struct buf b = { 0 };
     rfc3339_write_ms(&b, (struct wire_time){ -1, 999999999 });
     assert_string_equal(b.p, "1969-12-31T23:59:59.999Z");
@@ -168,6 +179,8 @@ static void time_addition_and_subtraction_are_inverse(void **state)
         int64_t ms = ns / 1000000;
         assert_true(wire_time_sub_ns(wire_time_add_ms(t, ms), t) == ms * 1000000);
     }
+
+    /* Results beyond the range of int64_t saturate. */
     assert_true(wire_time_sub_ns((struct wire_time){ INT64_MAX, 0 }, WIRE_TIME_ZERO) == INT64_MAX);
     assert_true(mono_add(MONO_NEVER, 5).ms == INT64_MAX);
 }
@@ -189,11 +202,13 @@ static void years_of_any_length_are_formatted(void **state)
         struct buf b = { 0 };
         rfc3339_write_ms(&b, cases[i].t);
         assert_string_equal(b.p, cases[i].ms);
-        assert_string_equal(nano(cases[i].t, 0), cases[i].nano);
+        assert_string_equal(format_rfc3339_nano(cases[i].t, /*offset_s=*/0), cases[i].nano);
         buf_deinit(&b);
     }
 }
 
+/* Every proper prefix of a valid timestamp is invalid, and so is the timestamp with any byte
+ * replaced. */
 static void rfc3339_truncated_or_altered_text_is_rejected(void **state)
 {
     (void)state;
@@ -209,7 +224,9 @@ static void rfc3339_truncated_or_altered_text_is_rejected(void **state)
         mem_free(wrong);
     }
     assert_true(rfc3339_parse(whole, &t, &offset));
-    assert_string_equal(nano(t, offset), "2026-12-31T23:59:59.5+00:01");
+    assert_string_equal(format_rfc3339_nano(t, offset), "2026-12-31T23:59:59.5+00:01");
+
+    /* The hour may have one digit but must not be empty. An offset of 61 minutes is invalid. */
     assert_true(rfc3339_parse(STR("1970-01-01T1:00:00Z"), &t, NULL) && t.s == 3600);
     assert_false(rfc3339_parse(STR("1970-01-01T:00:00Z"), &t, NULL));
     assert_false(rfc3339_parse(STR("1970-01-01T00:00:00+00:61"), &t, NULL));
@@ -237,7 +254,9 @@ static void time_addition_carries_and_saturates(void **state)
     assert_true(wire_time_add_ms((struct wire_time){ INT64_MIN, 0 }, -1).s == INT64_MIN);
     assert_true(wire_time_sub_ns((struct wire_time){ INT64_MIN, 0 }, t) == INT64_MIN);
     assert_int_equal(wire_time_to_ms((struct wire_time){ 1, 1000000 }), 1001);
-    civil_from_unix(-86400, 7, 0, &c);
+
+    /* One day before the epoch is midnight on December 31. */
+    civil_from_unix(-86400, /*ns=*/7, /*offset_s=*/0, &c);
     assert_true(c.day == 31 && c.hour == 0 && c.ns == 7);
 }
 

@@ -10,6 +10,8 @@
 
 #include <errno.h>
 
+/* The err functions always return false. The second wrap uses the error's own text as the context,
+ * which doubles the message. */
 static void wrapped_error_message_lists_outer_context_first(void **state)
 {
     (void)state;
@@ -25,7 +27,7 @@ static void error_position_survives_wrapping_and_is_cleared_by_set(void **state)
 {
     (void)state;
     struct err err;
-    err_set_at(&err, ERR_CORRUPT, 7, 9, "x");
+    err_set_at(&err, ERR_CORRUPT, /*line=*/7, /*column=*/9, "x");
     err_wrap(&err, "file");
     assert_int_equal(err.line, 7);
     assert_int_equal(err.column, 9);
@@ -51,6 +53,8 @@ static void system_errors_use_go_wording(void **state)
     assert_string_equal(err.text, "x: errno 9999");
 }
 
+/* The message consists of four-byte characters after 0 to 3 ASCII bytes, so that the length limit
+ * falls on each byte of a character. */
 static void long_error_message_is_truncated_at_rune_boundary(void **state)
 {
     (void)state;
@@ -73,6 +77,9 @@ static void long_error_message_is_truncated_at_rune_boundary(void **state)
     }
 }
 
+/* Pads a message until `room` bytes are left, and appends two characters of `size` bytes each. Only
+ * those that fit completely may remain. err_wrap() needs two bytes less padding because it adds ":
+ * ". */
 static void error_truncation_drops_only_an_incomplete_rune(void **state)
 {
     (void)state;
@@ -105,8 +112,12 @@ static void errno_maps_to_error_code_and_prefix_is_optional(void **state)
         err_errno(&err, cases[i][0], "%s", "");
         assert_int_equal(err.code, cases[i][1]);
     }
+
+    /* With an empty prefix, the text of the last case has no leading colon. */
     assert_string_equal(err.text, "operation canceled");
-    assert_false(err_set_at(&err, ERR_CORRUPT, 1, 2, "%s", "x"));
+
+    /* A copy has the same code, position and text. */
+    assert_false(err_set_at(&err, ERR_CORRUPT, /*line=*/1, /*column=*/2, "%s", "x"));
     assert_false(err_copy(&copy, &err));
     assert_true(copy.code == ERR_CORRUPT && copy.column == 2 && strcmp(copy.text, "x") == 0);
 }
@@ -135,6 +146,7 @@ static void cause_and_hint_last_until_the_next_error(void **state)
     assert_int_equal(err.cause, ERR_CAUSE_REFUSED);
     assert_string_equal(err.hint, "Start the server.");
 
+    /* A new error clears both, and its wording does not determine the cause. */
     err_set(&err, ERR_INVALID, "invalid name \"connection refused\"");
     assert_int_equal(err.cause, ERR_CAUSE_NONE);
     assert_null(err.hint);

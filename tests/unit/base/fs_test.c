@@ -21,7 +21,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static bool holds(struct memfs *m, const char *path, struct str want)
+static bool file_has_content(struct memfs *m, const char *path, struct str want)
 {
     struct buf b = { 0 };
     bool same = memfs_get(m, str_c(path), &b) && str_eq(buf_view(&b), want);
@@ -29,6 +29,8 @@ static bool holds(struct memfs *m, const char *path, struct str want)
     return same;
 }
 
+/* The fixture's data/file contains "old", which exactly fits the limit of 3 bytes and is
+ * appended. */
 static void a_file_is_read_whole(void **state)
 {
     struct memfs *m = *state;
@@ -40,6 +42,7 @@ static void a_file_is_read_whole(void **state)
     buf_deinit(&b);
 }
 
+/* The fixture's data/file has 3 bytes, and the limit is 2. */
 static void reading_file_over_size_limit_fails_and_keeps_the_buffer(void **state)
 {
     struct memfs *m = *state;
@@ -55,6 +58,9 @@ static void reading_file_over_size_limit_fails_and_keeps_the_buffer(void **state
     buf_deinit(&b);
 }
 
+/* Stops the disk after 0, 1, 2, ... operations and crashes it, until the replacement succeeds. The
+ * file must have the old or the new content, and the new one after a success. UINT64_MAX stops the
+ * disk at once. Seed 0 loses all unsynced data, and the other seeds lose a random part. */
 static void replace_file_is_atomic_at_every_crash_point(void **state)
 {
     (void)state;
@@ -70,8 +76,8 @@ static void replace_file_is_atomic_at_every_crash_point(void **state)
             struct rng rng;
             rng_seed(&rng, seed);
             memfs_crash(m, seed ? &rng : NULL);
-            bool is_new = holds(m, "data/file", new);
-            assert_true(is_new || holds(m, "data/file", STR("old")));
+            bool is_new = file_has_content(m, "data/file", new);
+            assert_true(is_new || file_has_content(m, "data/file", STR("old")));
             if (ok)
                 assert_true(is_new);
             memfs_free(m);
@@ -82,6 +88,8 @@ static void replace_file_is_atomic_at_every_crash_point(void **state)
     }
 }
 
+/* The fixture's data/file uses 3 of the disk's 10 bytes, so a temporary file of 10 bytes does not
+ * fit. */
 static void replacing_a_file_on_a_full_disk_keeps_the_old_one(void **state)
 {
     struct memfs *m = *state;
@@ -90,11 +98,11 @@ static void replacing_a_file_on_a_full_disk_keeps_the_old_one(void **state)
     struct err err;
     assert_false(fs_replace_file(memfs_fs(m), STR("data/file"), STR("0123456789"), &err));
     assert_int_equal(err.code, ERR_LIMIT);
-    assert_true(holds(m, "data/file", STR("old")));
+    assert_true(file_has_content(m, "data/file", STR("old")));
     assert_false(fs_exists(memfs_fs(m), STR("data/file.tmp")));
     memfs_set_faults(m, NULL);
     assert_true(fs_replace_file(memfs_fs(m), STR("data/file"), STR("0123456789"), &err));
-    assert_true(holds(m, "data/file", STR("0123456789")));
+    assert_true(file_has_content(m, "data/file", STR("0123456789")));
 }
 
 static void directory_trees_are_made_and_removed(void **state)
@@ -112,6 +120,8 @@ static void directory_trees_are_made_and_removed(void **state)
     assert_false(fs_exists(fs, STR("a/b")));
     assert_true(fs_exists(fs, STR("a")));
     assert_true(fs_remove_tree(fs, STR("nowhere"), &err));
+
+    /* The fixture's data/file is a regular file, so it cannot have a subdirectory. */
     assert_false(fs_mkdir_all(fs, STR("data/file/x"), &err));
 }
 
@@ -126,9 +136,11 @@ static void unsynced_file_changes_are_lost_in_a_crash(void **state)
     assert_true(fs->sync(fs, f, &err));
     assert_true(fs->sync_dir(fs, STR("data"), &err));
     assert_true(fs->write(fs, f, 3, "def", 3, &err));
-    assert_true(holds(m, "data/new", STR("abcdef")));
+    assert_true(file_has_content(m, "data/new", STR("abcdef")));
     memfs_crash(m, NULL);
-    assert_true(holds(m, "data/new", STR("abc")));
+    assert_true(file_has_content(m, "data/new", STR("abc")));
+
+    /* A file that was opened before the crash is no longer usable. */
     assert_false(fs->write(fs, f, 3, "def", 3, &err));
     fs->close(fs, f);
 }
@@ -161,7 +173,7 @@ static void path_splits_into_directory_and_name(void **state)
     }
 }
 
-static bool no_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
+static bool report_size_zero(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
 {
     (void)fs, (void)f, (void)err;
     *size = 0;
@@ -178,7 +190,9 @@ static void file_without_size_is_read_to_end_within_limit(void **state)
     memfs_put(m, STR("f"), buf_view(&text));
     assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
     assert_string_equal(err.text, "f: size of 10000 bytes exceeds the limit of 9999");
-    memfs_fs(m)->size = no_size;
+
+    /* With a reported size of 0, as in /proc, the limit must be enforced while reading. */
+    memfs_fs(m)->size = report_size_zero;
     assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
     assert_string_equal(err.text, "f: size exceeds the limit of 9999 bytes");
     assert_int_equal(b.n, 0);
@@ -196,12 +210,14 @@ static void replace_file_succeeds_with_leftover_temp_file(void **state)
     (void)state;
     memfs_put(m, STR("f.tmp"), STR("half of something"));
     assert_true(fs_replace_file(memfs_fs(m), STR("f"), STR("new"), &err));
-    assert_true(holds(m, "f", STR("new")));
+    assert_true(file_has_content(m, "f", STR("new")));
     assert_false(fs_replace_file(memfs_fs(m), STR("none/f"), STR("new"), &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
     memfs_free(m);
 }
 
+/* A tree with 64 levels below its root is removed. One with 65 is an error, and its root
+ * remains. */
 static void remove_tree_limits_depth_and_reports_errors(void **state)
 {
     (void)state;
@@ -213,6 +229,8 @@ static void remove_tree_limits_depth_and_reports_errors(void **state)
             buf_c(&path, i ? "/d" : "d");
         assert_true(fs_mkdir_all(memfs_fs(m), STR_EMPTY, &err) &&
                     fs_mkdir_all(memfs_fs(m), buf_view(&path), &err));
+
+        /* Creating directories fails while the disk rejects every operation. */
         memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
         assert_false(fs_mkdir_all(memfs_fs(m), STR("e/f"), &err));
         memfs_set_faults(m, NULL);
@@ -228,13 +246,13 @@ static void remove_tree_limits_depth_and_reports_errors(void **state)
 static bool (*real_read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
                          size_t *got, struct err *err);
 
-static bool read_once(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got,
-                      struct err *err)
+static bool fail_read_after_offset_zero(struct fs *fs, struct fs_file *f, uint64_t at, void *p,
+                                        size_t n, size_t *got, struct err *err)
 {
     return at == 0 ? real_read(fs, f, at, p, n, got, err) : err_set(err, ERR_IO, "bad sector");
 }
 
-static bool no_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
+static bool fail_listing(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
     (void)fs, (void)path, (void)out;
     return err_set(err, ERR_IO, "no list");
@@ -249,16 +267,18 @@ static void file_read_and_list_errors_are_reported_without_changes(void **state)
     (void)state;
     memfs_put(m, STR("d/f"), STR("abc"));
     real_read = fs->read;
-    fs->read = read_once;
-    fs->list = no_list;
+    fs->read = fail_read_after_offset_zero;
+    fs->list = fail_listing;
     assert_false(fs_read_file(fs, STR("d/f"), 9, &b, &err));
     assert_string_equal(err.text, "bad sector");
     assert_string_equal(b.p, "");
     assert_false(fs_remove_tree(fs, STR("d"), &err));
     assert_string_equal(err.text, "no list");
+
+    /* A failed sync keeps the old content and removes the temporary file. */
     memfs_set_faults(m, &(struct memfs_faults){ .fail_sync_at = 1 });
     assert_false(fs_replace_file(fs, STR("d/f"), STR("new"), &err));
-    assert_true(holds(m, "d/f", STR("abc")) && !fs_exists(fs, STR("d/f.tmp")));
+    assert_true(file_has_content(m, "d/f", STR("abc")) && !fs_exists(fs, STR("d/f.tmp")));
     buf_deinit(&b);
     memfs_free(m);
 }

@@ -58,6 +58,8 @@ static void expect_paths(void **state, const char *pattern, const char *expected
     buf_deinit(&paths);
 }
 
+/* The directory rules has .old.yml, db.yml, größe.yml, web1.yml and web2.yaml. The last argument
+ * lists the expected matches. */
 static void glob_wildcards_match_within_one_component(void **state)
 {
     expect_paths(state, "rules/*.yml",
@@ -69,6 +71,8 @@ static void glob_wildcards_match_within_one_component(void **state)
     expect_paths(state, "rules?db.yml", "");
 }
 
+/* The directory odd has seven files, named ! * - ] ^ a and z. Only ^ negates a set: ! is an
+ * ordinary character, and POSIX classes are not supported. */
 static void glob_character_sets_support_ranges_negation_and_escapes(void **state)
 {
     expect_paths(state, "odd/[a-y]", "odd/a ");
@@ -80,6 +84,8 @@ static void glob_character_sets_support_ranges_negation_and_escapes(void **state
     expect_paths(state, "\\odd/\\*", "odd/* ");
 }
 
+/* The root has the directories odd, rules and teams. Below teams are a/main.tmpl, b/main.tmpl and
+ * c/other.tmpl. */
 static void glob_directories_expand_in_sorted_order(void **state)
 {
     expect_paths(state, "teams/*/main.tmpl", "teams/a/main.tmpl teams/b/main.tmpl ");
@@ -122,6 +128,8 @@ static void malformed_glob_is_rejected_without_a_file_system(void **state)
     assert_int_equal(paths.n, 0);
 }
 
+/* A pattern with 65 components is valid, one with 66 is too deep, and one of over 4096 bytes is too
+ * long. */
 static void glob_pattern_depth_and_length_are_limited(void **state)
 {
     struct buf pattern = { 0 }, paths = { 0 };

@@ -12,7 +12,9 @@
 
 #define SECOND INT64_C(1000000000)
 
-static enum go_duration_fault read_exactly(const char *text, bool long_units, int64_t *ns)
+/* Parses a copy of the text without a NUL, so that the sanitizer detects a read past its end.
+ * long_units allows days and weeks. */
+static enum go_duration_fault parse_unterminated(const char *text, bool long_units, int64_t *ns)
 {
     struct str unit;
     char *exact = mem_dup(text, strlen(text));
@@ -49,7 +51,7 @@ static void formatted_go_duration_round_trips(void **state)
         int64_t ns = 7;
         go_duration_write(&b, cases[i].ns);
         assert_string_equal(b.p, cases[i].text);
-        assert_int_equal(read_exactly(b.p, false, &ns), GO_DURATION_OK);
+        assert_int_equal(parse_unterminated(b.p, /*long_units=*/false, &ns), GO_DURATION_OK);
         assert_true(ns == cases[i].ns);
         buf_deinit(&b);
     }
@@ -78,7 +80,8 @@ static void all_duration_units_parse_and_fractions_are_truncated(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         int64_t ns = 7;
-        assert_int_equal(read_exactly(cases[i].text, true, &ns), GO_DURATION_OK);
+        assert_int_equal(parse_unterminated(cases[i].text, /*long_units=*/true, &ns),
+                         GO_DURATION_OK);
         assert_true(ns == cases[i].ns);
     }
 }
@@ -92,6 +95,7 @@ static void duration_parse_errors_have_distinct_causes(void **state)
         "s",
         ".s",
         "1s.",
+        /* These exceed the range of int64_t nanoseconds. */
         "9223372036854775808ns",
         "-9223372036854775809x",
         "99999999999999999999ns",
@@ -103,9 +107,11 @@ static void duration_parse_errors_have_distinct_causes(void **state)
     int64_t ns;
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
-        assert_int_equal(read_exactly(invalid[i], true, &ns), GO_DURATION_INVALID);
-    assert_int_equal(read_exactly("1s2", true, &ns), GO_DURATION_NO_UNIT);
-    assert_int_equal(go_duration_read(STR("1h2d3s"), false, &ns, &unit), GO_DURATION_UNKNOWN_UNIT);
+        assert_int_equal(parse_unterminated(invalid[i], /*long_units=*/true, &ns),
+                         GO_DURATION_INVALID);
+    assert_int_equal(parse_unterminated("1s2", /*long_units=*/true, &ns), GO_DURATION_NO_UNIT);
+    assert_int_equal(go_duration_read(STR("1h2d3s"), /*long_units=*/false, &ns, &unit),
+                     GO_DURATION_UNKNOWN_UNIT);
     assert_true(str_eq(unit, STR("d")));
 }
 

@@ -60,6 +60,9 @@ static void randomly_armed_timers_fire_in_deadline_order(void **state)
             timer_arm(&h, e, at((int64_t)rng_below(&rng, 1000)));
         else
             timer_disarm(&h, e);
+
+        /* Find the expected first timer by linear search: the earliest deadline, then the earliest
+         * armed. */
         struct timer_entry *first = NULL;
         size_t armed = 0;
         for (size_t i = 0; i < TIMERS; i++) {

@@ -23,6 +23,7 @@
 static int pipe_fds[2];
 static char line[65536];
 
+/* Returns 2026-01-02T03:04:05.678901234Z. */
 static struct wire_time fixed_clock(void)
 {
     return (struct wire_time){ 1767323045, 678901234 };
@@ -38,7 +39,8 @@ static int setup(void **state)
     return 0;
 }
 
-static const char *written(void)
+/* Returns what was logged since the last call. The text is stored in `line`. */
+static const char *read_log_output(void)
 {
     ssize_t n = read(pipe_fds[0], line, sizeof line - 1);
     assert_true(n > 0);
@@ -53,8 +55,9 @@ static void logfmt_output_matches_slog(void **state)
     log_write(LOG_INFO, "src/app/main.c", 12, "Listening on",
               (const struct log_field[]){ LOG_CSTR("address", ":9093") }, 1);
     assert_string_equal(
-        written(), "time=2026-01-02T03:04:05.678Z level=INFO source=main.c:12 msg=\"Listening on\" "
-                   "address=:9093\n");
+        read_log_output(),
+        "time=2026-01-02T03:04:05.678Z level=INFO source=main.c:12 msg=\"Listening on\" "
+        "address=:9093\n");
     const struct log_field fields[] = {
         LOG_CSTR("empty", ""),
         LOG_CSTR("eq", "a=b"),
@@ -78,7 +81,7 @@ static void logfmt_output_matches_slog(void **state)
     };
     log_write(LOG_WARN, "x.c", 1, "m", fields, ARRAY_LEN(fields));
     assert_string_equal(
-        written(),
+        read_log_output(),
         "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m empty=\"\" eq=\"a=b\" "
         "quote=\"a\\\"b\" slash=a\\b nl=\"a\\nb\" uni=é nbsp=\"\\u00a0\" bad=\"\\xff\" i=-5 f=1.5 "
         "inf=+Inf "
@@ -100,11 +103,12 @@ static void json_log_output_matches_slog(void **state)
         LOG_TIME("t", ((struct wire_time){ 0, 5 })),
     };
     log_write(LOG_ERROR, "x.c", 1, "m n", fields, ARRAY_LEN(fields));
-    assert_string_equal(written(), "{\"time\":\"2026-01-02T03:04:05.678901234Z\",\"level\":"
-                                   "\"ERROR\",\"source\":\"x.c:1\",\"msg\":\"m "
-                                   "n\",\"s\":\"a\\\"\\\\\\n\\u0001<é\\u2028\\ufffd\",\"i\":7,"
-                                   "\"f\":1e-7,\"nan\":\"NaN\",\"b\":false,"
-                                   "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
+    assert_string_equal(read_log_output(),
+                        "{\"time\":\"2026-01-02T03:04:05.678901234Z\",\"level\":"
+                        "\"ERROR\",\"source\":\"x.c:1\",\"msg\":\"m "
+                        "n\",\"s\":\"a\\\"\\\\\\n\\u0001<é\\u2028\\ufffd\",\"i\":7,"
+                        "\"f\":1e-7,\"nan\":\"NaN\",\"b\":false,"
+                        "\"d\":\"1.5s\",\"t\":\"1970-01-01T00:00:00.000000005Z\"}\n");
 }
 
 static void disabled_log_levels_do_not_evaluate_fields(void **state)
@@ -116,14 +120,16 @@ static void disabled_log_levels_do_not_evaluate_fields(void **state)
     assert_int_equal(evaluated, 0);
     log_error("yes", LOG_INT("x", ++evaluated));
     assert_int_equal(evaluated, 1);
-    const char *text = written();
+    const char *text = read_log_output();
     assert_non_null(strstr(text, "source=log_test.c:"));
     assert_non_null(strstr(text, " msg=yes x=1\n"));
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     log_debug("bare");
-    assert_non_null(strstr(written(), "msg=bare\n"));
+    assert_non_null(strstr(read_log_output(), "msg=bare\n"));
 }
 
+/* Seven long fields exceed the line limit of 16 KiB. In both formats, the line must still end
+ * with the short field that follows them. */
 static void long_log_line_is_bounded_and_well_formed(void **state)
 {
     (void)state;
@@ -137,7 +143,7 @@ static void long_log_line_is_bounded_and_well_formed(void **state)
     for (int format = LOG_LOGFMT; format <= LOG_JSON; format++) {
         log_configure(LOG_DEBUG, (enum log_format)format);
         log_write(LOG_INFO, "x.c", 1, "m", fields, 8);
-        const char *got = written();
+        const char *got = read_log_output();
         size_t n = strlen(got);
         assert_true(n < 16384);
         assert_string_equal(got + n - (format == LOG_JSON ? 11 : 8),
@@ -153,7 +159,7 @@ static void logging_allocates_nothing(void **state)
     uint64_t before = alloc_count();
     log_info("hello", LOG_CSTR("a", "b c"), LOG_F64("f", 0.1), LOG_DUR("d", 12345));
     assert_int_equal(alloc_count() - before, 0);
-    written();
+    read_log_output();
 }
 
 static void log_level_and_format_flags_parse(void **state)
@@ -170,6 +176,8 @@ static void log_level_and_format_flags_parse(void **state)
     assert_false(log_format_parse(STR("xml"), &format));
 }
 
+/* systemd sets JOURNAL_STREAM to the device and inode of the journal's stream. If the log goes
+ * to that stream, a line starts with its syslog priority, which is 4 for a warning. */
 static void systemd_journal_log_lines_have_priority_prefix(void **state)
 {
     (void)state;
@@ -180,18 +188,21 @@ static void systemd_journal_log_lines_have_priority_prefix(void **state)
              (unsigned long long)st.st_ino);
     setenv("JOURNAL_STREAM", stream, 1);
     log_configure(LOG_DEBUG, LOG_LOGFMT);
-    log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(),
+    log_write(LOG_WARN, "x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
+    assert_string_equal(read_log_output(),
                         "<4>time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
 
     /* The variable names another stream, as after a redirection. */
     setenv("JOURNAL_STREAM", "1:2", 1);
     log_configure(LOG_DEBUG, LOG_LOGFMT);
-    log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(), "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
+    log_write(LOG_WARN, "x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
+    assert_string_equal(read_log_output(),
+                        "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n");
     unsetenv("JOURNAL_STREAM");
 }
 
+/* Fills the log pipe, then logs a line while a child process drains the filler. The "." that is
+ * written afterwards keeps the final read from blocking if the line was lost. */
 static void full_nonblocking_pipe_loses_no_log_lines(void **state)
 {
     (void)state;
@@ -206,10 +217,10 @@ static void full_nonblocking_pipe_loses_no_log_lines(void **state)
             full -= 4096;
         _exit(0);
     }
-    log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
+    log_write(LOG_WARN, "x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
     assert_int_equal(waitpid(reader, NULL, 0), reader);
     assert_int_equal(write(pipe_fds[1], ".", 1), 1);
-    assert_non_null(strstr(written(), "msg=m\n."));
+    assert_non_null(strstr(read_log_output(), "msg=m\n."));
 }
 
 /* Returns the text that a log line contains for the field. */
@@ -217,7 +228,7 @@ static const char *value_of(enum log_format format, struct log_field field)
 {
     log_configure(LOG_DEBUG, format);
     log_write(LOG_INFO, "x.c", 1, "m", &field, 1);
-    size_t n = strlen(written());
+    size_t n = strlen(read_log_output());
     line[n - (format == LOG_JSON ? 2 : 1)] = 0;
     return format == LOG_JSON ? strstr(line, "\"k\":") + 4 : strstr(line, " k=") + 3;
 }
@@ -238,6 +249,7 @@ static void edge_case_log_values_match_slog(void **state)
         { LOG_F64("k", HUGE_VAL), "+Inf", "\"+Inf\"" },
         { LOG_F64("k", -HUGE_VAL), "-Inf", "\"-Inf\"" },
         { LOG_F64("k", 1234567.125), "1.234567125e+06", "1234567.125" },
+        /* Durations are in milliseconds. They are clamped to the range of int64_t nanoseconds. */
         { LOG_DUR("k", 9223372036854), "2562047h47m16.854s", "\"2562047h47m16.854s\"" },
         { LOG_DUR("k", -9223372036854), "-2562047h47m16.854s", "\"-2562047h47m16.854s\"" },
         { LOG_DUR("k", 9223372036855), "2562047h47m16.854775807s", "\"2562047h47m16.854775807s\"" },
@@ -253,6 +265,8 @@ static void log_value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
 {
     (void)state;
     char text[4200];
+
+    /* A four-byte character starts at offset `before`. It is kept only if all of it fits. */
     for (size_t before = 4091; before <= 4096; before++) {
         memset(text, 'x', sizeof text);
         memcpy(text + before, "\U0001F600", 4);
@@ -265,6 +279,9 @@ static void log_value_is_truncated_to_4096_bytes_at_rune_boundary(void **state)
                      4090 + strlen("\"\\x80\\x80\""));
 }
 
+/* Logs three 4096-byte fields and a fourth that grows until it no longer fits. Every line must
+ * end with a complete field. The longest line leaves room in 16 KiB for a journal priority
+ * prefix and one more byte. */
 static void log_field_is_omitted_if_line_would_exceed_16_kib(void **state)
 {
     (void)state;
@@ -276,7 +293,7 @@ static void log_field_is_omitted_if_line_would_exceed_16_kib(void **state)
         const struct log_field full = LOG_STR("k", str_of(text, sizeof text));
         log_write(LOG_INFO, "x.c", 1, "m",
                   (struct log_field[]){ full, full, full, LOG_STR("k", str_of(text, n)) }, 4);
-        assert_true(str_ends(str_c(written()), STR("x\"}\n")));
+        assert_true(str_ends(str_c(read_log_output()), STR("x\"}\n")));
         longest = strlen(line) > longest ? strlen(line) : longest;
     }
     assert_int_equal(longest + strlen("<6>"), 16383);
@@ -287,6 +304,8 @@ static void log_write_failure_has_no_side_effects(void **state)
     (void)state;
     enum log_format format = LOG_JSON;
     enum log_level level;
+
+    /* Logging to an invalid descriptor does not change errno. */
     setenv("JOURNAL_STREAM", "1:2", 1);
     log_set_fd(-1);
     log_configure(LOG_WARN, LOG_LOGFMT);
@@ -294,10 +313,12 @@ static void log_write_failure_has_no_side_effects(void **state)
     log_warn("lost");
     assert_int_equal(errno, EDOM);
     unsetenv("JOURNAL_STREAM");
+
+    /* Logging works again with a valid descriptor. Without a clock, the time is omitted. */
     log_set_fd(pipe_fds[1]);
-    log_set_clock(NULL);
-    log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(), "level=WARN source=x.c:1 msg=m\n");
+    log_set_clock(/*now=*/NULL);
+    log_write(LOG_WARN, "x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
+    assert_string_equal(read_log_output(), "level=WARN source=x.c:1 msg=m\n");
     log_set_clock(fixed_clock);
     assert_true(log_format_parse(STR("logfmt"), &format) && format == LOG_LOGFMT);
     assert_true(log_level_parse(STR("error"), &level) && level == LOG_ERROR);
@@ -318,14 +339,16 @@ static void short_log_write_is_resumed_unless_it_wrote_nothing(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
+        /* write() is interrupted, accepts 1 byte, is interrupted again and accepts 9 bytes. */
         { "i1i9", "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n" },
+        /* write() accepts 4 bytes and then none, so the rest of the line is dropped. */
         { "40", "time" }
     };
     log_configure(LOG_DEBUG, LOG_LOGFMT);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         mishaps = cases[i][0];
-        log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
-        assert_string_equal(written(), cases[i][1]);
+        log_write(LOG_WARN, "x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
+        assert_string_equal(read_log_output(), cases[i][1]);
     }
 }
 
@@ -335,8 +358,8 @@ static void go_kit_log_format_uses_thanos_line_prefix(void **state)
     (void)state;
     log_as_go_kit();
     log_configure(LOG_DEBUG, LOG_LOGFMT);
-    log_write(LOG_WARN, "a/x.c", 1, "m", NULL, 0);
-    assert_string_equal(written(),
+    log_write(LOG_WARN, "a/x.c", 1, "m", /*fields=*/NULL, /*fields_count=*/0);
+    assert_string_equal(read_log_output(),
                         "ts=2026-01-02T03:04:05.678901234Z caller=x.c:1 level=warn msg=m\n");
 }
 

@@ -97,8 +97,8 @@ static void empty_hash_map_supports_lookups(void **state)
     struct map64 m64 = { 0 };
     assert_null(map_get(&m, STR("a")));
     assert_null(map_remove(&m, STR("a")));
-    assert_null(map64_get(&m64, 0));
-    assert_null(map64_remove(&m64, 0));
+    assert_null(map64_get(&m64, /*key=*/0));
+    assert_null(map64_remove(&m64, /*key=*/0));
     map_deinit(&m);
     map64_deinit(&m64);
 }
@@ -110,9 +110,9 @@ static void empty_string_and_zero_are_valid_hash_map_keys(void **state)
     struct map64 m64 = { 0 };
     int v;
     map_put(&m, STR(""), &v);
-    map64_put(&m64, 0, &v);
+    map64_put(&m64, /*key=*/0, &v);
     assert_ptr_equal(map_get(&m, str_of(NULL, 0)), &v);
-    assert_ptr_equal(map64_get(&m64, 0), &v);
+    assert_ptr_equal(map64_get(&m64, /*key=*/0), &v);
     map_deinit(&m);
     map64_deinit(&m64);
 }
@@ -136,8 +136,8 @@ static void hash_map_capacity_doubles_above_three_quarters_load(void **state)
         map64_reset(&m64);
         assert_true(m.count == 0 && m64.count == 0 && !map64_next(&m64, &(size_t){ 0 }));
         map_put(&m, key_of(0), &m);
-        map64_put(&m64, 0, &m);
-        assert_true(map_remove(&m, key_of(0)) && map64_remove(&m64, 0));
+        map64_put(&m64, /*key=*/0, &m);
+        assert_true(map_remove(&m, key_of(0)) && map64_remove(&m64, /*key=*/0));
         map_deinit(&m);
         map64_deinit(&m64);
     }

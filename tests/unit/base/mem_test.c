@@ -101,6 +101,8 @@ static void heap_array_growth_preserves_elements(void **state)
         MEM_RESERVE(v, capacity, n + 1);
         v[n] = n;
     }
+
+    /* The capacity doubles, or grows to the requested size if doubling is not enough. */
     assert_int_equal(capacity, 128);
     MEM_RESERVE(v, capacity, 1000);
     assert_true(capacity == 1000 && v[0] == 0 && v[99] == 99);
@@ -119,10 +121,12 @@ static void sort_align_and_grow_helpers_handle_extreme_sizes(void **state)
     mem_sort(NULL, 0, 1, by_byte);
     mem_sort(two, 2, 1, by_byte);
     assert_string_equal(two, "ab");
-    void *p = mem_alloc_aligned(4096, 8192);
+    void *p = mem_alloc_aligned(/*alignment=*/4096, 8192);
     assert_int_equal((uintptr_t)p % 4096, 0);
     mem_free(p);
-    assert_int_equal(mem_grow(3, 4), 8);
+
+    /* The smallest capacity is 8. Doubling just below SIZE_MAX does not overflow. */
+    assert_int_equal(mem_grow(/*capacity=*/3, /*need=*/4), 8);
     assert_true(mem_grow(SIZE_MAX / 2, SIZE_MAX / 2 + 1) == SIZE_MAX - 1);
 }
 

@@ -16,12 +16,14 @@ METRIC_GLOBAL(COUNTER, knocks, "knocks_total", "Knocks.");
 METRIC_GLOBAL(HISTOGRAM, waits, "wait_seconds", "Waits.", .vec_labels = "door", .bounds = bounds,
               .bounds_count = ARRAY_LEN(bounds));
 
+/* knocks_total and wait_seconds are only declared, with METRIC_GLOBAL() above. For a histogram,
+ * metric_seen() returns the number of observations, or NaN if the label value does not exist. */
 static void declared_metrics_are_registered_automatically(void **state)
 {
     (void)state;
-    assert_true(metric_seen("knocks_total", NULL) == 0);
+    assert_true(metric_seen("knocks_total", /*label=*/NULL) == 0);
     counter_add_shared(&knocks, 3);
-    assert_true(metric_seen("knocks_total", NULL) == 3);
+    assert_true(metric_seen("knocks_total", /*label=*/NULL) == 3);
     assert_true(isnan(metric_seen("wait_seconds", "front")));
     histogram_observe(metric_vec_histogram(waits, &STR("front")), 5);
     assert_true(metric_seen("wait_seconds", "front") == 1);

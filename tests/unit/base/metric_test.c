@@ -37,7 +37,9 @@ static const struct metric_desc descs[] = {
     METRIC_HIST_VEC(struct stats, latency, "f_latency", "Latency.", "integration", bounds),
 };
 
-static void visit(void *arg, const struct metric_sample *s)
+/* Appends "name label=value ... value" to the buffer `arg`. The value of a histogram is the list
+ * of its bucket counts, which are not cumulative. */
+static void append_sample_line(void *arg, const struct metric_sample *s)
 {
     struct buf *b = arg;
     buf_c(b, s->desc->name);
@@ -48,16 +50,19 @@ static void visit(void *arg, const struct metric_sample *s)
         for (size_t i = 0; i <= s->histogram->bounds_count; i++)
             buf_printf(b, "%llu,", (unsigned long long)s->histogram->buckets[i]);
     } else {
-        num_write_f64(b, s->value, 'g', -1);
+        num_write_f64(b, s->value, 'g', /*precision=*/-1);
     }
     buf_byte(b, '\n');
 }
 
+/* A collect callback that sets the gauge `expired` to the double at `arg`. */
 static void collect(void *stats, void *arg)
 {
     gauge_set(&((struct stats *)stats)->expired, *(double *)arg);
 }
 
+/* Updates every metric of `descs`, which is not in name order, and expects a sorted listing.
+ * Both histograms have the buckets 0.1, 1, 10 and +Inf. NaN counts in the last one. */
 static void metric_registry_lists_families_by_name(void **state)
 {
     (void)state;
@@ -85,7 +90,7 @@ static void metric_registry_lists_families_by_name(void **state)
         c);
     histogram_observe(metric_vec_histogram(stats.latency, (const struct str[]){ STR("x") }), 5);
     struct buf b = { 0 };
-    metric_registry_walk(r, visit, &b);
+    metric_registry_walk(r, append_sample_line, &b);
     assert_string_equal(b.p, "a_seconds_total 0.75\n"
                              "b_queries_total 4\n"
                              "c_silences state=active version=v2 2.5\n"
@@ -100,6 +105,8 @@ static void metric_registry_lists_families_by_name(void **state)
     assert_null(stats.failures);
 }
 
+/* b_queries_total is registered twice: without labels by descs[0], and with a label by `more`.
+ * The two series must be listed next to each other. */
 static void metric_families_registered_in_parts_are_contiguous(void **state)
 {
     (void)state;
@@ -109,10 +116,10 @@ static void metric_families_registered_in_parts_are_contiguous(void **state)
         METRIC(GAUGE, struct stats, active, "a_first", "First."),
     };
     struct metric_registry *r = metric_registry_new();
-    metric_registry_add(r, descs, 1, &one, NULL, NULL);
-    metric_registry_add(r, more, ARRAY_LEN(more), &two, NULL, NULL);
+    metric_registry_add(r, descs, 1, &one, /*collect=*/NULL, /*arg=*/NULL);
+    metric_registry_add(r, more, ARRAY_LEN(more), &two, /*collect=*/NULL, /*arg=*/NULL);
     struct buf b = { 0 };
-    metric_registry_walk(r, visit, &b);
+    metric_registry_walk(r, append_sample_line, &b);
     assert_string_equal(b.p, "a_first 0\nb_queries_total 0\nb_queries_total half=two 0\n");
     buf_deinit(&b);
     metric_registry_free(r);
@@ -140,7 +147,7 @@ static void metric_vector_child_pointers_are_stable_until_removed(void **state)
     metric_stats_deinit(descs, ARRAY_LEN(descs), &stats);
 }
 
-static void *hammer(void *arg)
+static void *update_metrics_repeatedly(void *arg)
 {
     struct stats *s = arg;
     for (int i = 0; i < 20000; i++) {
@@ -153,6 +160,7 @@ static void *hammer(void *arg)
     return NULL;
 }
 
+/* Two threads each update four metrics 20,000 times, so every total must be 40,000. */
 static void concurrent_metric_updates_are_not_lost(void **state)
 {
     (void)state;
@@ -161,7 +169,7 @@ static void concurrent_metric_updates_are_not_lost(void **state)
     histogram_init(&stats.sizes, bounds, ARRAY_LEN(bounds));
     pthread_t threads[2];
     for (size_t i = 0; i < 2; i++)
-        assert_int_equal(pthread_create(&threads[i], NULL, hammer, &stats), 0);
+        assert_int_equal(pthread_create(&threads[i], NULL, update_metrics_repeatedly, &stats), 0);
     for (size_t i = 0; i < 2; i++)
         pthread_join(threads[i], NULL);
     assert_int_equal(counter_get(&stats.queries), 40000);
@@ -206,6 +214,9 @@ static const struct metric_desc summaries[] = {
       .vec_labels = "name" },
 };
 
+/* Each case is a single observation and the expected median. Every power of two is divided into
+ * eight buckets, so 1 falls into [1, 1.125), whose midpoint is 1.0625. Values outside [2^-30,
+ * 2^22) count in the first or last bucket. */
 static void summary_quantile_is_the_midpoint_of_its_bucket(void **state)
 {
     (void)state;
@@ -225,12 +236,17 @@ static void summary_quantile_is_the_midpoint_of_its_bucket(void **state)
         assert_true(f64_from_bits(h->sum_bits) == cases[i][0]);
         metric_vec_remove(stats.latency, &STR("x"));
     }
+
+    /* `failures` is declared as a summary without quantiles, so it needs no sketch. */
     assert_null(metric_vec_histogram(stats.failures, &STR("x"))->sketch);
     metric_stats_deinit(summaries, ARRAY_LEN(summaries), &stats);
     metric_stats_deinit(summaries, ARRAY_LEN(summaries), &stats);
     metric_registry_free(NULL);
 }
 
+/* Each step advances the clock, observes a value and checks a low quantile and the maximum. Only
+ * the current and the previous 300 s window count. The values are bucket midpoints, so they are
+ * reported exactly. */
 static void summary_quantiles_cover_two_five_minute_windows(void **state)
 {
     (void)state;
@@ -240,11 +256,11 @@ static void summary_quantiles_cover_two_five_minute_windows(void **state)
     } steps[] = {
         { 0, 0x1.1p-30, 0x1.1p-30, 0x1.1p-30 },
         { 299, 17, 0x1.1p-30, 17 },
-        { 1, 34, 0x1.1p-30, 34 },
+        { 1, 34, 0x1.1p-30, 34 }, /* The second window starts. */
         { 299, 0, 0x1.1p-30, 34 },
-        { 1, 68, 34, 68 },
+        { 1, 68, 34, 68 }, /* The third window starts, and the first is dropped. */
         { 599, 136, 68, 136 },
-        { 600, 0, 0, 0 },
+        { 600, 0, 0, 0 }, /* Both windows have expired. */
     };
     struct stats stats = { 0 };
     now_s = 1000;
@@ -276,12 +292,15 @@ static void metric_vector_stays_sorted_after_additions_and_removals(void **state
     struct metric_registry *r = metric_registry_new();
     struct buf b = { 0 };
     metric_stats_init(rows, ARRAY_LEN(rows), &stats);
-    metric_registry_add(r, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
+    metric_registry_add(r, rows, ARRAY_LEN(rows), &stats, /*collect=*/NULL, /*arg=*/NULL);
+
+    /* Add the label values a to i out of order, with the gauge values 0 to 8. Then remove four
+     * of them, and z, which does not exist. */
     for (const char *name = "ebhagcfdi"; *name; name++)
         gauge_set(metric_vec_gauge(stats.failures, &(struct str){ name, 1 }), *name - 'a');
     for (const char *name = "aiedz"; *name; name++)
         metric_vec_remove(stats.failures, &(struct str){ name, 1 });
-    metric_registry_walk(r, visit, &b);
+    metric_registry_walk(r, append_sample_line, &b);
     assert_string_equal(b.p, "g l=b 1\ng l=c 2\ng l=f 5\ng l=g 6\ng l=h 7\nh 0,0,0,\n");
     buf_deinit(&b);
     metric_registry_free(r);

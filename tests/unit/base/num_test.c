@@ -26,7 +26,8 @@ static uint64_t bits_of(double v)
     return bits;
 }
 
-static void check_form(double v, char fmt, int precision, const char *want)
+/* `fmt` and `precision` are those of Go's strconv.FormatFloat. -1 selects the shortest form. */
+static void assert_float_format(double v, char fmt, int precision, const char *want)
 {
     struct buf b = { 0 };
     num_write_f64(&b, v, fmt, precision);
@@ -63,27 +64,27 @@ static void shortest_float_format_matches_go(void **state)
         { -HUGE_VAL, "-Inf", "-Inf", "-Inf" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        check_form(cases[i].v, 'g', -1, cases[i].g);
-        check_form(cases[i].v, 'e', -1, cases[i].e);
+        assert_float_format(cases[i].v, 'g', /*precision=*/-1, cases[i].g);
+        assert_float_format(cases[i].v, 'e', /*precision=*/-1, cases[i].e);
         if (cases[i].f)
-            check_form(cases[i].v, 'f', -1, cases[i].f);
+            assert_float_format(cases[i].v, 'f', /*precision=*/-1, cases[i].f);
         char out[NUM_F64_MAX];
         size_t n = num_format_f64(out, cases[i].v);
         assert_true(str_eq(str_of(out, n), str_c(cases[i].g)));
     }
-    check_form(1e-7, 'G', -1, "1E-07");
+    assert_float_format(1e-7, 'G', /*precision=*/-1, "1E-07");
 }
 
 static void float_format_with_precision_rounds_half_to_even(void **state)
 {
     (void)state;
-    check_form(2.5, 'f', 0, "2");
-    check_form(3.5, 'f', 0, "4");
-    check_form(1234.5678, 'f', 2, "1234.57");
-    check_form(1234.5678, 'e', 3, "1.235e+03");
-    check_form(1234.5678, 'g', 3, "1.23e+03");
-    check_form(0.1, 'f', 20, "0.10000000000000000555");
-    check_form(100000, 'g', 3, "1e+05");
+    assert_float_format(2.5, 'f', /*precision=*/0, "2");
+    assert_float_format(3.5, 'f', /*precision=*/0, "4");
+    assert_float_format(1234.5678, 'f', /*precision=*/2, "1234.57");
+    assert_float_format(1234.5678, 'e', /*precision=*/3, "1.235e+03");
+    assert_float_format(1234.5678, 'g', /*precision=*/3, "1.23e+03");
+    assert_float_format(0.1, 'f', /*precision=*/20, "0.10000000000000000555");
+    assert_float_format(100000, 'g', /*precision=*/3, "1e+05");
 }
 
 static void json_float_notation_matches_go(void **state)
@@ -121,14 +122,15 @@ static void plain_float_format_has_no_exponent_in_mid_range(void **state)
         char text[NUM_PLAIN_MAX];
         struct buf b = { 0 };
         bool plain = v == 0 || (fabs(v) >= 1e-6 && fabs(v) < 1e21);
-        num_write_f64(&b, v, plain ? 'f' : 'e', -1);
+        num_write_f64(&b, v, plain ? 'f' : 'e', /*precision=*/-1);
         assert_true(str_eq(str_of(text, (size_t)(num_put_plain(text, v) - text)), buf_view(&b)));
         buf_deinit(&b);
     }
 }
 
-/* The values drift like samples and change their length. Occasionally one is of a different kind.
- */
+/* num_put_prefixed() must write the same text as a loop that appends each prefix and calls
+ * num_put_plain(). The values of a round cross a power of ten in equal steps, so their length
+ * changes. About one in 16 is replaced by a special value from `odd`. */
 static void batch_float_formatting_matches_formatting_each_value(void **state)
 {
     (void)state;
@@ -174,14 +176,16 @@ static void shortest_float_format_round_trips_and_is_minimal(void **state)
         if (isnan(v) || isinf(v))
             continue;
         struct buf b = { 0 };
-        num_write_f64(&b, v, 'e', -1);
-        assert_true(num_parse_f64(buf_view(&b), &back, NULL));
+        num_write_f64(&b, v, 'e', /*precision=*/-1);
+        assert_true(num_parse_f64(buf_view(&b), &back, /*range=*/NULL));
         assert_true(bits_of(back) == bits_of(v));
+
+        /* The text is "d.ddde+XX", with mark - 2 decimals. One fewer must give another value. */
         size_t mark = str_find_byte(buf_view(&b), 'e');
         if (mark > 1) {
             char shorter[40];
             snprintf(shorter, sizeof shorter, "%.*e", (int)mark - 3, v);
-            assert_true(num_parse_f64(str_c(shorter), &back, NULL));
+            assert_true(num_parse_f64(str_c(shorter), &back, /*range=*/NULL));
             assert_true(bits_of(back) != bits_of(v));
         }
         buf_deinit(&b);
@@ -294,12 +298,12 @@ static void integer_parser_with_base_zero_reads_go_literals(void **state)
                  { "0_10", 8 },   { "1_000", 1000 }, { "-0X10", -16 }, { "0", 0 } };
     int64_t v;
     for (size_t i = 0; i < ARRAY_LEN(good); i++) {
-        assert_true(num_parse_i64(str_c(good[i].text), 0, &v));
+        assert_true(num_parse_i64(str_c(good[i].text), /*base=*/0, &v));
         assert_int_equal(v, good[i].want);
     }
     const char *const bad[] = { "_1", "1_", "1__0", "0x", "0x_", "08", "0b2", "0_" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-        assert_false(num_parse_i64(str_c(bad[i]), 0, &v));
+        assert_false(num_parse_i64(str_c(bad[i]), /*base=*/0, &v));
 }
 
 static void booleans_parse_as_in_strconv(void **state)
@@ -323,7 +327,7 @@ static void check_shortest(double v)
 {
     struct buf b = { 0 };
     char nearest[40];
-    num_write_f64(&b, v, 'e', -1);
+    num_write_f64(&b, v, 'e', /*precision=*/-1);
     assert_true(strtod(b.p, NULL) == v);
     const int mark = (int)str_find_byte(buf_view(&b), 'e'), decimals = mark > 1 ? mark - 2 : 0;
     snprintf(nearest, sizeof nearest, "%.*e", decimals, v);
@@ -339,11 +343,17 @@ static void shortest_float_format_is_correct_near_powers_of_two(void **state)
     (void)state;
     struct rng rng;
     rng_seed(&rng, 14);
+
+    /* Every normal power of two and its two neighbors. */
     for (uint64_t exponent = 1; exponent < 2047; exponent++)
         for (uint64_t bits = (exponent << 52) - 1; bits <= (exponent << 52) + 1; bits++)
             check_shortest(double_of(bits));
+
+    /* The smallest subnormal numbers. */
     for (uint64_t bits = 1; bits < 100; bits++)
         check_shortest(double_of(bits));
+
+    /* Random 53-bit integers, scaled by 2^-4 to 2^11. */
     for (int i = 0; i < 5000; i++)
         check_shortest(ldexp((double)(rng_u64(&rng) >> 11), (int)rng_below(&rng, 16) - 4));
 }
@@ -364,18 +374,18 @@ static void number_upper_case_and_uncommon_bases_match_go(void **state)
     (void)state;
     int64_t v;
     bool flag = true;
-    check_form(1234.5, 'E', 1, "1.2E+03");
-    check_form(1234.5, 'G', 2, "1.2E+03");
-    check_form(1234.5, 'E', -1, "1.2345E+03");
-    check_form(1e100, 'g', -1, "1e+100");
-    check_form(0.5, 'f', -1, "0.5");
+    assert_float_format(1234.5, 'E', /*precision=*/1, "1.2E+03");
+    assert_float_format(1234.5, 'G', /*precision=*/2, "1.2E+03");
+    assert_float_format(1234.5, 'E', /*precision=*/-1, "1.2345E+03");
+    assert_float_format(1e100, 'g', /*precision=*/-1, "1e+100");
+    assert_float_format(0.5, 'f', /*precision=*/-1, "0.5");
     assert_true(num_parse_i64(STR("zZ"), 36, &v) && v == 35 * 36 + 35);
-    assert_true(num_parse_i64(STR("00"), 0, &v) && v == 0);
-    assert_true(num_parse_i64(str_of("0x", 1), 0, &v) && v == 0);
-    assert_true(num_parse_i64(STR("0B_1_1"), 0, &v) && v == 3);
-    assert_true(num_parse_i64(STR("0x1"), 0, &v) && v == 1);
-    assert_false(num_parse_i64(STR("0o8"), 0, &v) || num_parse_i64(STR("1!"), 36, &v) ||
-                 num_parse_i64(STR("1a"), 0, &v));
+    assert_true(num_parse_i64(STR("00"), /*base=*/0, &v) && v == 0);
+    assert_true(num_parse_i64(str_of("0x", 1), /*base=*/0, &v) && v == 0);
+    assert_true(num_parse_i64(STR("0B_1_1"), /*base=*/0, &v) && v == 3);
+    assert_true(num_parse_i64(STR("0x1"), /*base=*/0, &v) && v == 1);
+    assert_false(num_parse_i64(STR("0o8"), /*base=*/0, &v) || num_parse_i64(STR("1!"), 36, &v) ||
+                 num_parse_i64(STR("1a"), /*base=*/0, &v));
     assert_false(num_parse_u64(STR("184467440737095516150"), 10, &(uint64_t){ 0 }) ||
                  num_parse_bool(STR("2"), &flag));
 }

@@ -85,7 +85,7 @@ static void prng_seed_expands_by_splitmix64_and_whole_state_is_used(void **state
     const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F,
                                 0xF88BB8A8724C81EC } };
     struct rng r;
-    rng_seed(&r, 0);
+    rng_seed(&r, /*seed=*/0);
     assert_memory_equal(&r, &want, sizeof r);
     r = (struct rng){ { 1, 2, 3, 4 } };
     for (int i = 0; i < 9; i++)
@@ -93,6 +93,8 @@ static void prng_seed_expands_by_splitmix64_and_whole_state_is_used(void **state
     assert_true(rng_u64(&r) == 2904607092377533576);
 }
 
+/* `model` has the same seed as `r`. The test calculates the expected bounded integer (Lemire's
+ * method), fraction (the top 53 bits / 2^53) and bytes from the raw output of `model`. */
 static void prng_derived_values_come_from_the_same_sequence(void **state)
 {
     (void)state;

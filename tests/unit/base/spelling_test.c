@@ -16,19 +16,19 @@ static bool matches(const char *word, const char *name, size_t edits_max)
 static void edit_distance_counts_each_kind_of_edit_once(void **state)
 {
     (void)state;
-    assert_true(matches("silnce", "silence", 1));
-    assert_true(matches("silences", "silence", 1));
-    assert_true(matches("silense", "silence", 1));
-    assert_true(matches("sielnce", "silence", 1));
-    assert_false(matches("sielnse", "silence", 1));
-    assert_true(matches("sielnse", "silence", 2));
+    assert_true(matches("silnce", "silence", /*edits_max=*/1));
+    assert_true(matches("silences", "silence", /*edits_max=*/1));
+    assert_true(matches("silense", "silence", /*edits_max=*/1));
+    assert_true(matches("sielnce", "silence", /*edits_max=*/1));
+    assert_false(matches("sielnse", "silence", /*edits_max=*/1));
+    assert_true(matches("sielnse", "silence", /*edits_max=*/2));
 }
 
 static void entirely_different_word_gets_no_spelling_suggestion(void **state)
 {
     (void)state;
-    assert_false(matches("ab", "xy", 2));
-    assert_false(matches("", "x", 2));
+    assert_false(matches("ab", "xy", /*edits_max=*/2));
+    assert_false(matches("", "x", /*edits_max=*/2));
 }
 
 static void spelling_suggestion_is_first_of_the_closest_names(void **state)

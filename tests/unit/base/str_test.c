@@ -113,13 +113,13 @@ static void string_hash_depends_on_every_byte_and_the_length(void **state)
     (void)state;
     char text[67] = { 0 };
     for (size_t n = 0; n <= sizeof text; n++) {
-        uint64_t h = str_hash(str_of(text, n), 0);
+        uint64_t h = str_hash(str_of(text, n), /*seed=*/0);
         if (n > 0)
-            assert_true(h != str_hash(str_of(text, n - 1), 0));
+            assert_true(h != str_hash(str_of(text, n - 1), /*seed=*/0));
         assert_true(h != str_hash(str_of(text, n), 1));
         for (size_t i = 0; i < n; i++) {
             text[i] ^= 1;
-            assert_true(h != str_hash(str_of(text, n), 0));
+            assert_true(h != str_hash(str_of(text, n), /*seed=*/0));
             text[i] ^= 1;
         }
     }
@@ -135,10 +135,10 @@ static void string_list_search_finds_first_and_sort_removes_duplicates(void **st
     assert_true(str_among(v, 4, STR("c")) && !str_among(v, 3, STR("c")));
     assert_false(str_list_has(&(struct str_list){ 0 }, nothing));
     assert_true(str_is_one_of(nothing, words) && !str_is_one_of(STR("b"), words));
-    assert_int_equal(str_sort_unique(NULL, 0, 0), 0);
-    assert_int_equal(str_sort_unique(v, 5, 0), 3);
+    assert_int_equal(str_sort_unique(NULL, 0, /*limit=*/0), 0);
+    assert_int_equal(str_sort_unique(v, 5, /*limit=*/0), 3);
     assert_true(str_eq(v[0], STR("a")) && str_eq(v[1], STR("b")) && str_eq(v[2], STR("c")));
-    assert_int_equal(str_sort_unique(v, 5, 2), 2);
+    assert_int_equal(str_sort_unique(v, 5, /*limit=*/2), 2);
 }
 
 static void ascii_case_and_hex_values_are_correct_for_every_byte(void **state)
@@ -155,6 +155,7 @@ static void ascii_case_and_hex_values_are_correct_for_every_byte(void **state)
     }
 }
 
+/* Checks sorting, searching, slicing and trimming with the smallest inputs. */
 static void one_byte_strings_and_two_element_lists_work(void **state)
 {
     (void)state;
@@ -162,11 +163,13 @@ static void one_byte_strings_and_two_element_lists_work(void **state)
     const struct str text = STR("abc");
     str_sort(two, 2);
     assert_true(str_eq(two[0], STR("a")));
-    assert_int_equal(str_sort_unique(two, 2, 1), 1);
+    assert_int_equal(str_sort_unique(two, 2, /*limit=*/1), 1);
     assert_int_equal(str_find(STR("a"), STR("a")), 0);
     assert_int_equal(str_find(STR("a"), STR("b")), STR_NPOS);
     assert_false(str_ends(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("b")) ||
                  str_eq_nocase(STR("a"), STR("ab")));
+
+    /* An offset beyond the end is clipped, and the result never has a NULL pointer. */
     assert_ptr_equal(str_from(text, 9).p, text.p + 3);
     assert_non_null(str_from(nothing, 0).p);
     assert_true(str_eq(str_trim_set(STR("-a+"), STR("+-")), STR("a")));

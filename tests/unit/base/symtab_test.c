@@ -30,8 +30,8 @@ static void interned_empty_string_is_symbol_zero_without_refcount(void **state)
     struct symtab *t = symtab_new();
     assert_int_equal(symtab_intern(t, STR("")), 0);
     assert_int_equal(symtab_find(t, STR("")), 0);
-    symtab_release(t, 0);
-    assert_int_equal(symtab_str(t, 0).n, 0);
+    symtab_release(t, /*symbol=*/0);
+    assert_int_equal(symtab_str(t, /*symbol=*/0).n, 0);
     assert_int_equal(symtab_count(t), 0);
     symtab_free(t);
 }
@@ -86,7 +86,9 @@ static void symbol_table_reuses_free_ids_first_and_reports_counts(void **state)
     struct symtab *t = symtab_new();
     assert_int_equal(symtab_intern(t, STR("a")), 1);
     assert_int_equal(symtab_intern(t, STR("b")), 2);
-    symtab_retain(t, 0);
+
+    /* Symbol 0 is the empty string, whose references are not counted. */
+    symtab_retain(t, /*symbol=*/0);
     symtab_retain(t, 1);
     assert_true(symtab_entries(t)[0].count == 0 && symtab_entries(t)[0].p &&
                 symtab_entries(t)[1].count == 2);
@@ -94,6 +96,8 @@ static void symbol_table_reuses_free_ids_first_and_reports_counts(void **state)
     symtab_release(t, 1);
     symtab_release(t, 2);
     assert_int_equal(symtab_count(t), 0);
+
+    /* c and d reuse the freed IDs 1 and 2 in either order. Only e needs a new ID. */
     assert_int_equal(symtab_intern(t, STR("c")) + symtab_intern(t, STR("d")), 1 + 2);
     assert_int_equal(symtab_intern(t, STR("e")), 3);
     assert_int_equal(symtab_find(t, STR("c")) + symtab_find(t, STR("d")), 1 + 2);

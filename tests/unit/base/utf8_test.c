@@ -83,7 +83,7 @@ static void utf8_prefix_length_is_counted_in_code_points(void **state)
     (void)state;
     assert_true(str_eq(utf8_prefix(STR("aé☃z"), 3), STR("aé☃")));
     assert_true(str_eq(utf8_prefix(STR("ab"), 9), STR("ab")));
-    assert_int_equal(utf8_prefix(STR("ab"), 0).n, 0);
+    assert_int_equal(utf8_prefix(STR("ab"), /*runes=*/0).n, 0);
 }
 
 static void printable_runes_match_go(void **state)
@@ -105,7 +105,7 @@ static void white_space_matches_unicode_property(void **state)
     size_t count = 0;
     for (rune r = 0; r <= 0x10FFFF; r++)
         count += rune_is_white_space(r);
-    assert_int_equal(count, 25);
+    assert_int_equal(count, 25); /* Unicode has 25 White_Space code points. */
     assert_true(rune_is_white_space(0x85));
     assert_true(rune_is_white_space(0x3000));
     assert_false(rune_is_white_space(0x200B));
@@ -131,7 +131,7 @@ static void string_quoting_matches_go_strconv(void **state)
         struct buf b = { 0 }, back = { 0 };
         go_quote(&b, cases[i].text);
         assert_string_equal(b.p, cases[i].want);
-        assert_true(go_unquote(&back, buf_view(&b), false));
+        assert_true(go_unquote(&back, buf_view(&b), /*raw=*/false));
         assert_true(str_eq(buf_view(&back), cases[i].text));
         buf_deinit(&b);
         buf_deinit(&back);
@@ -142,13 +142,13 @@ static void string_unquoting_reads_every_escape(void **state)
 {
     (void)state;
     struct buf b = { 0 };
-    assert_true(go_unquote(&b, STR("\"\\x41\\102\\u00e9\\U0001F600\\n\\\\\\\"\""), false));
+    assert_true(go_unquote(&b, STR("\"\\x41\\102\\u00e9\\U0001F600\\n\\\\\\\"\""), /*raw=*/false));
     assert_string_equal(b.p, "AB\xc3\xa9\xf0\x9f\x98\x80\n\\\"");
     buf_reset(&b);
-    assert_true(go_unquote(&b, STR("`a\\n\rb`"), true));
+    assert_true(go_unquote(&b, STR("`a\\n\rb`"), /*raw=*/true));
     assert_string_equal(b.p, "a\\nb");
     buf_reset(&b);
-    assert_true(go_unquote(&b, STR("\"\xff\""), false));
+    assert_true(go_unquote(&b, STR("\"\xff\""), /*raw=*/false));
     assert_string_equal(b.p, "\xef\xbf\xbd");
     buf_deinit(&b);
 }
@@ -163,15 +163,17 @@ static void malformed_quoted_string_is_rejected(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct buf b = { 0 };
-        assert_false(go_unquote(&b, str_c(bad[i]), true));
+        assert_false(go_unquote(&b, str_c(bad[i]), /*raw=*/true));
         buf_deinit(&b);
     }
     struct buf b = { 0 };
-    assert_false(go_unquote(&b, STR("`a`"), false));
-    assert_false(go_unquote(&b, STR("`a`b`"), true));
+    assert_false(go_unquote(&b, STR("`a`"), /*raw=*/false));
+    assert_false(go_unquote(&b, STR("`a`b`"), /*raw=*/true));
     buf_deinit(&b);
 }
 
+/* After 0 to 17 ASCII bytes, a multibyte character is damaged in two ways: `cut` ends after its
+ * first n bytes, and in `b` its next byte is replaced by 'a'. */
 static void truncated_or_corrupt_utf8_is_invalid_at_any_offset(void **state)
 {
     (void)state;
@@ -192,7 +194,7 @@ static void truncated_or_corrupt_utf8_is_invalid_at_any_offset(void **state)
                 mem_free(cut);
                 buf_deinit(&b);
             }
-    assert_false(utf8_valid(STR("\xed\xbf\xbf")));
+    assert_false(utf8_valid(STR("\xed\xbf\xbf"))); /* The surrogate U+DFFF. */
 }
 
 static void printable_rune_count_matches_unicode_15(void **state)
@@ -225,18 +227,23 @@ static void quoted_rune_uses_single_quotes_and_long_text_is_cut(void **state)
     go_quote_rune(&b, STR(" "));
     go_quote(&b, STR("\xef\xbf\xbf\U000E0001'"));
     assert_string_equal(b.p, "'\\'''\"'' '\"\\uffff\\U000e0001'\"");
+
+    /* go_quoted() adds two quotes and truncates the result to ERR_TEXT_MAX - 1 bytes. */
     for (size_t n = ERR_TEXT_MAX - 4; n <= ERR_TEXT_MAX; n++) {
         buf_reset(&b);
         buf_fill(&b, 'x', n);
         assert_int_equal(strlen(go_quoted(buf_view(&b)).text),
                          n + 2 < ERR_TEXT_MAX ? n + 2 : ERR_TEXT_MAX - 1);
     }
+
+    /* Unquoting accepts escapes at the ends of the valid ranges, but no surrogate and no 8 in an
+     * octal escape. */
     buf_reset(&b);
-    assert_true(go_unquote(&b, STR("\"\\377\\ud7ff\\ue000\\U0010ffff\""), false) &&
-                go_unquote(&b, STR("``"), true));
+    assert_true(go_unquote(&b, STR("\"\\377\\ud7ff\\ue000\\U0010ffff\""), /*raw=*/false) &&
+                go_unquote(&b, STR("``"), /*raw=*/true));
     assert_string_equal(b.p, "\xff\uD7FF\uE000\xf4\x8f\xbf\xbf");
-    assert_false(go_unquote(&b, STR("\"\\udfff\""), false) ||
-                 go_unquote(&b, STR("\"\\108\""), false));
+    assert_false(go_unquote(&b, STR("\"\\udfff\""), /*raw=*/false) ||
+                 go_unquote(&b, STR("\"\\108\""), /*raw=*/false));
     buf_deinit(&b);
 }
 

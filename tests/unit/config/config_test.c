@@ -23,7 +23,7 @@ static struct config *load(const char *text)
     struct config_options options = { .path = STR("/etc/am/alertmanager.yml") };
     struct config *c = NULL;
     struct err err;
-    if (!load_with(text, &options, &c, NULL, &err))
+    if (!load_with(text, &options, &c, /*notices=*/NULL, &err))
         fail_msg("%s", err.text);
     return c;
 }
@@ -33,12 +33,12 @@ static void rejects(const char *text, const char *want)
     struct config_options options = { 0 };
     struct config *c = NULL;
     struct err err;
-    if (load_with(text, &options, &c, NULL, &err))
+    if (load_with(text, &options, &c, /*notices=*/NULL, &err))
         fail_msg("`%s` was taken", text);
     assert_string_equal(err.text, want);
 }
 
-static const void *first(const struct config *c, enum receiver_kind kind)
+static const void *first_integration(const struct config *c, enum receiver_kind kind)
 {
     return config_receiver_integration(&c->receivers[0], kind, 0);
 }
@@ -47,7 +47,7 @@ static const void *first(const struct config *c, enum receiver_kind kind)
 static const void *field(const struct config *c, enum receiver_kind kind, const char *path)
 {
     const struct bind_type *type = &receiver_types[kind]->bind;
-    const char *at = first(c, kind);
+    const char *at = first_integration(c, kind);
     for (struct str rest = str_c(path), key; str_split(&rest, '.', &key);) {
         const struct bind *f = type->fields;
         while (!str_eq(str_c(f->key), key))
@@ -58,8 +58,8 @@ static const void *field(const struct config *c, enum receiver_kind kind, const 
     return at;
 }
 
-static bool message(const struct config *c, enum receiver_kind kind, const char *path,
-                    const char *want)
+static bool string_field_equals(const struct config *c, enum receiver_kind kind, const char *path,
+                                const char *want)
 {
     return str_eq(*(const struct str *)field(c, kind, path), str_c(want));
 }
@@ -84,14 +84,18 @@ static void config_sections_enable_alertmanager_or_prometheus(void **state)
     assert_int_equal(c->prometheus.storage.tsdb->retention->time_ms.v, INT64_C(30) * 86400 * 1000);
     assert_int_equal(c->prometheus.storage.tsdb->retention->size_bytes.v, INT64_C(1) << 30);
     config_release(c);
+
+    /* A file without Prometheus sections is an Alertmanager configuration and needs a route. */
     rejects("", "no route provided in config");
     rejects("# nothing\n", "no route provided in config");
     rejects("null", "no route provided in config");
     rejects("global: {}\n", "no routes provided");
     rejects("route:\n", "no routes provided");
+
+    /* A storage path on the command line enables Prometheus, even with an empty file. */
     struct config_options options = { .tsdb_path_given = true };
     struct err err;
-    assert_true(load_with("", &options, &c, NULL, &err));
+    assert_true(load_with("", &options, &c, /*notices=*/NULL, &err));
     assert_true(c->prometheus.present && !c->has_alertmanager);
     config_release(c);
     rejects("global: {scrape_interval: 5s, scrape_timeout: 6s}\nscrape_configs: []\n",
@@ -160,13 +164,15 @@ static void config_errors_name_their_line(void **state)
     struct err err;
     assert_false(
         load_with("route:\n  receiver: r\n  routes:\n  - receiver: x\nreceivers:\n- name: r\n",
-                  &options, &c, NULL, &err));
+                  &options, &c, /*notices=*/NULL, &err));
     assert_int_equal(err.line, 4);
-    assert_false(
-        load_with(MINIMAL "inhibit_rules:\n- {}\n- equal: ['']\n", &options, &c, NULL, &err));
+    assert_false(load_with(MINIMAL "inhibit_rules:\n- {}\n- equal: ['']\n", &options, &c,
+                           /*notices=*/NULL, &err));
     assert_int_equal(err.line, 5);
 }
 
+/* An integration inherits the global settings that it omits. A secret and its _file variant
+ * count as one setting: an integration that sets either inherits neither. */
 static void receivers_inherit_global_defaults(void **state)
 {
     (void)state;
@@ -179,19 +185,19 @@ static void receivers_inherit_global_defaults(void **state)
                             "  mattermost_configs: [{webhook_url: 'http://mm/'}]\n"
                             "  rocketchat_configs: [{token_file: tf}]\n"
                             "  email_configs: [{to: x, auth_password: p, headers: {x-y: z}}]\n");
-    assert_true(message(c, RECEIVER_OPSGENIE, "api_key", "") &&
-                message(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
-    assert_true(message(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
-    assert_true(message(c, RECEIVER_ROCKETCHAT, "token", "") &&
-                message(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
-    assert_true(message(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
-    assert_true(message(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
+    assert_true(string_field_equals(c, RECEIVER_OPSGENIE, "api_key", "") &&
+                string_field_equals(c, RECEIVER_OPSGENIE, "api_key_file", "of"));
+    assert_true(string_field_equals(c, RECEIVER_OPSGENIE, "api_url", "http://og/x/"));
+    assert_true(string_field_equals(c, RECEIVER_ROCKETCHAT, "token", "") &&
+                string_field_equals(c, RECEIVER_ROCKETCHAT, "token_file", "tf"));
+    assert_true(string_field_equals(c, RECEIVER_ROCKETCHAT, "token_id", "i"));
+    assert_true(string_field_equals(c, RECEIVER_MATTERMOST, "webhook_url_file", ""));
     const struct smtp_smarthost *smarthost = field(c, RECEIVER_EMAIL, "smarthost");
     const enum tristate *require_tls = field(c, RECEIVER_EMAIL, "require_tls");
     struct http_tls_config *const *tls = field(c, RECEIVER_EMAIL, "tls_config");
     const struct str_map *headers = field(c, RECEIVER_EMAIL, "headers");
-    assert_true(message(c, RECEIVER_EMAIL, "auth_password_file", "") &&
-                message(c, RECEIVER_EMAIL, "auth_secret", "gs"));
+    assert_true(string_field_equals(c, RECEIVER_EMAIL, "auth_password_file", "") &&
+                string_field_equals(c, RECEIVER_EMAIL, "auth_secret", "gs"));
     assert_true(str_eq(smarthost->host, STR("h")) && *require_tls == TRISTATE_TRUE && *tls);
     assert_true(str_eq(str_map_get(headers, STR("X-Y")), STR("z")));
     assert_true(str_eq(str_map_get(headers, STR("To")), STR("x")));
@@ -209,22 +215,31 @@ static void http_config_is_inherited_as_a_whole(void **state)
                             "  msteamsv2_configs: [{webhook_url: 'http://t/', http_config: "
                             "{follow_redirects: false}}]\n"
                             "  slack_configs: [{channel: c, api_url_file: f}]\n");
-    const struct receiver_common *a = first(c, RECEIVER_WEBHOOK);
+
+    /* The first webhook shares the global http_config. The second has its own and inherits
+     * nothing, not even the proxy. */
+    const struct receiver_common *a = first_integration(c, RECEIVER_WEBHOOK);
     const struct receiver_common *b =
         config_receiver_integration(&c->receivers[0], RECEIVER_WEBHOOK, 1);
     assert_ptr_equal(a->http_config, c->global.receivers.http_config);
     assert_true(str_eq(a->http_config->tls_config.ca_file, STR("/etc/am/ca.pem")));
     assert_true(b->http_config->proxy.proxy_url.n == 0);
     assert_true(str_eq(b->http_config->authorization->credentials_file, STR("/etc/am/t")));
-    const struct receiver_common *teams = first(c, RECEIVER_MSTEAMSV2);
+
+    /* msteamsv2 is an exception: it inherits the proxy into its own http_config. */
+    const struct receiver_common *teams = first_integration(c, RECEIVER_MSTEAMSV2);
     assert_true(str_eq(teams->http_config->proxy.proxy_url, STR("http://p/")));
-    const struct receiver_common *slack = first(c, RECEIVER_SLACK);
+
+    /* Slack's app token becomes its authorization without changing the global http_config. */
+    const struct receiver_common *slack = first_integration(c, RECEIVER_SLACK);
     assert_true(str_eq(slack->http_config->authorization->credentials, STR("tok")));
-    assert_true(message(c, RECEIVER_SLACK, "api_url", "https://slack.com/api/chat.postMessage"));
+    assert_true(string_field_equals(c, RECEIVER_SLACK, "api_url",
+                                    "https://slack.com/api/chat.postMessage"));
     assert_null(c->global.receivers.http_config->authorization);
     config_release(c);
 }
 
+/* load() uses the path /etc/am/alertmanager.yml. */
 static void config_relative_paths_resolve_against_the_file(void **state)
 {
     (void)state;
@@ -262,14 +277,16 @@ static void jira_fields_accept_string_and_object_forms(void **state)
         load("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j/', "
              "project: p,\n"
              "  issue_type: t, summary: {enable_update: false}, description: text}]}]\n");
-    assert_true(
-        message(c, RECEIVER_JIRA, "summary.template", "{{ template \"jira.default.summary\" . }}"));
+    assert_true(string_field_equals(c, RECEIVER_JIRA, "summary.template",
+                                    "{{ template \"jira.default.summary\" . }}"));
     assert_int_equal(*(const enum tristate *)field(c, RECEIVER_JIRA, "summary.enable_update"),
                      TRISTATE_FALSE);
-    assert_true(message(c, RECEIVER_JIRA, "description.template", "text"));
+    assert_true(string_field_equals(c, RECEIVER_JIRA, "description.template", "text"));
     config_release(c);
 }
 
+/* Only the classic parser accepts the matcher a=b\q. The default mode falls back to it with a
+ * notice, and UTF-8 mode fails. Classic mode in turn rejects label names that are not ASCII. */
 static void config_matcher_syntax_follows_the_feature_flag(void **state)
 {
     (void)state;
@@ -286,12 +303,12 @@ static void config_matcher_syntax_follows_the_feature_flag(void **state)
     assert_true(str_eq(notices.v[0].fields[0].value, STR("a=b\\q")));
     config_release(c);
     options.matcher_mode = MATCHER_UTF8;
-    assert_false(load_with(text, &options, &c, NULL, &err));
+    assert_false(load_with(text, &options, &c, /*notices=*/NULL, &err));
     options.matcher_mode = MATCHER_CLASSIC;
-    assert_true(load_with(text, &options, &c, NULL, &err));
+    assert_true(load_with(text, &options, &c, /*notices=*/NULL, &err));
     config_release(c);
     assert_false(load_with("route: {receiver: r, group_by: ['\xc3\xa9']}\nreceivers: [{name: r}]\n",
-                           &options, &c, NULL, &err));
+                           &options, &c, /*notices=*/NULL, &err));
     assert_string_equal(err.text,
                         "line 1: route: invalid label name \"\xc3\xa9\" in group_by list");
     notices_deinit(&notices);
@@ -339,13 +356,15 @@ static void config_errors_of_all_stages_are_reported_once(void **state)
             "line 2: route: undefined receiver \"nobody\" used in route\n"
             "line 10: scrape_configs[1]: found multiple scrape configs with job name \"a\", first "
             "found in line 9");
+
+    /* A misspelled key does not also cause an error about the undefined receiver r. */
     rejects("route: {receiver: r}\nrecievers: [{name: r}]\n",
             "line 2: recievers: unknown key; did you mean receivers?");
     rejects("route: {receiver: r}\nreceivers: [{nmae: r}]\n",
             "line 2: receivers[0].nmae: unknown key; did you mean name?");
 }
 
-static void config_syntax_and_type_errors_have_their_line(void **state)
+static void config_syntax_errors_have_their_line(void **state)
 {
     (void)state;
     static const struct {
@@ -422,11 +441,12 @@ static void time_intervals_and_mute_time_intervals_are_compiled(void **state)
         load(MINIMAL "mute_time_intervals: [{name: m, time_intervals: [{months: ['1']}]}]\n"
                      "time_intervals: [{name: t, time_intervals: [{weekdays: []}, {}]}]\n");
     const struct named_interval_config *m = &c->mute_time_intervals[0];
-    assert_true(time_interval_contains(&m->compiled[0], 0));           /* January 1970 */
-    assert_false(time_interval_contains(&m->compiled[0], 40 * 86400)); /* February */
+    assert_true(time_interval_contains(&m->compiled[0], /*unix_s=*/0)); /* January 1970 */
+    assert_false(time_interval_contains(&m->compiled[0], 40 * 86400));  /* February */
     const struct named_interval_config *t = &c->time_intervals[0];
-    assert_false(time_interval_contains(&t->compiled[0], 0)); /* an empty list contains nothing */
-    assert_true(time_interval_contains(&t->compiled[1], 0));
+    assert_false(
+        time_interval_contains(&t->compiled[0], /*unix_s=*/0)); /* an empty list contains nothing */
+    assert_true(time_interval_contains(&t->compiled[1], /*unix_s=*/0));
     config_release(c);
 }
 
@@ -438,11 +458,15 @@ static void config_snapshots_are_reference_counted(void **state)
     config_release(c);
     assert_true(str_eq(other->route->receiver, STR("r")));
     config_release(other);
+
+    /* The hash is the first six bytes of the MD5 digest, read as a little-endian number. */
     assert_true(config_hash(STR("")) == 617830161876.0); /* d4 1d 8c d9 8f 00 */
 }
 
-static void count_secrets(void *arg, struct str path, const struct bind_type *owner,
-                          const struct bind *field)
+/* Fails if the field has no documentation, or is a string that is named like a secret but not
+ * marked as one. Counts the field in the size_t at `arg`. */
+static void check_and_count_field(void *arg, struct str path, const struct bind_type *owner,
+                                  const struct bind *field)
 {
     (void)owner;
     if (field->kind != BIND_KIND_INLINE && field->doc[0] == '\0')
@@ -459,10 +483,12 @@ static void every_config_field_is_documented_and_secrets_are_hidden(void **state
 {
     (void)state;
     size_t rows = 0;
-    bind_walk(&config_bind, count_secrets, &rows);
+    bind_walk(&config_bind, check_and_count_field, &rows);
     assert_true(rows > 1000);
 }
 
+/* Each global secret is overridden by its other form, inline or _file. The dump must not show
+ * both forms in one integration, because they are mutually exclusive. */
 static void config_dump_with_inherited_values_can_be_loaded(void **state)
 {
     (void)state;
@@ -488,7 +514,7 @@ static void config_dump_with_inherited_values_can_be_loaded(void **state)
 }
 
 /* Asserts that the dump of text contains part and can be loaded again. */
-static void shows(const char *text, const char *part)
+static void assert_dump_contains(const char *text, const char *part)
 {
     struct config *c = load(text);
     struct buf shown = { 0 };
@@ -505,20 +531,27 @@ static void shows(const char *text, const char *part)
 static void config_key_beside_yaml_merge_extends_merged_value(void **state)
 {
     (void)state;
-    shows("receivers: [{name: r}]\n"
-          "route: {receiver: r, routes: [&db {matchers: [team=db], match: {a: b}, match_re: {c: "
-          "d}, group_by: [x]},\n"
-          "                              {<<: *db, matchers: [env=prod], match: {e: f}, match_re: "
-          "{g: h}, group_by: [z]}]}\n",
-          "  - group_by:\n    - z\n    match:\n      a: b\n      e: f\n    match_re:\n      c: d\n "
-          "     g: h\n"
-          "    matchers:\n    - env=\"prod\"\n    - team=\"db\"\n");
+
+    /* matchers, match and match_re are combined with the merged values. group_by is replaced. */
+    assert_dump_contains(
+        "receivers: [{name: r}]\n"
+        "route: {receiver: r, routes: [&db {matchers: [team=db], match: {a: b}, match_re: {c: "
+        "d}, group_by: [x]},\n"
+        "                              {<<: *db, matchers: [env=prod], match: {e: f}, match_re: "
+        "{g: h}, group_by: [z]}]}\n",
+        "  - group_by:\n    - z\n    match:\n      a: b\n      e: f\n    match_re:\n      c: d\n "
+        "     g: h\n"
+        "    matchers:\n    - env=\"prod\"\n    - team=\"db\"\n");
+
+    /* details is combined, and http_config is replaced. */
     const char *pagerduty =
         "route: {receiver: r}\nreceivers: [{name: r, pagerduty_configs: [{routing_key: k,\n"
         "  <<: {details: {a: 1}, http_config: {basic_auth: {username: u}}}, details: {b: 2}, "
         "http_config: {}}]}]\n";
-    shows(pagerduty, "    details:\n      a: 1\n      b: 2\n");
-    shows(pagerduty, "    http_config:\n      follow_redirects");
+    assert_dump_contains(pagerduty, "    details:\n      a: 1\n      b: 2\n");
+    assert_dump_contains(pagerduty, "    http_config:\n      follow_redirects");
+
+    /* A map cannot get the same key from both sources. */
     rejects("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: "
             "{a: c}}]}\n",
             "line 2: route.routes[0].match.a: the key is already set");
@@ -527,10 +560,11 @@ static void config_key_beside_yaml_merge_extends_merged_value(void **state)
 static void jira_custom_field_keys_are_strings(void **state)
 {
     (void)state;
-    shows("route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', "
-          "project: p, issue_type: t,\n"
-          "  fields: {on: a, 010: b}}]}]\n",
-          "    fields:\n      \"010\": b\n      \"on\": a\n");
+    assert_dump_contains(
+        "route: {receiver: r}\nreceivers: [{name: r, jira_configs: [{api_url: 'http://j', "
+        "project: p, issue_type: t,\n"
+        "  fields: {on: a, 010: b}}]}]\n",
+        "    fields:\n      \"010\": b\n      \"on\": a\n");
 }
 
 static void yaml_merge_in_root_route_combines_group_by_labels(void **state)
@@ -563,7 +597,7 @@ int main(void)
         cmocka_unit_test(config_matcher_syntax_follows_the_feature_flag),
         cmocka_unit_test(config_error_has_its_line_and_field),
         cmocka_unit_test(config_errors_of_all_stages_are_reported_once),
-        cmocka_unit_test(config_syntax_and_type_errors_have_their_line),
+        cmocka_unit_test(config_syntax_errors_have_their_line),
         cmocka_unit_test(config_settings_without_effect_produce_warnings),
         cmocka_unit_test(config_dump_loads_to_the_same_configuration),
         cmocka_unit_test(time_intervals_and_mute_time_intervals_are_compiled),

@@ -17,7 +17,7 @@ static uint64_t hash_of(const char *text, const char *name, const char *template
     const struct config_options options = { .path = STR("/etc/tocsin.yml") };
     struct config *c = NULL;
     struct err err = { 0 };
-    if (!config_load(str_c(text), &options, &c, NULL, &err))
+    if (!config_load(str_c(text), &options, &c, /*notices=*/NULL, &err))
         fail_msg("%s", err.text);
 
     struct hash_stream *h = hash_sha256_start();
@@ -37,27 +37,33 @@ static void layout_and_prometheus_settings_do_not_count(void **state)
         ROUTE WEBHOOK "scrape_configs: [{job_name: j}]\n",
         ROUTE WEBHOOK "templates: [/elsewhere/*.tmpl]\n",
     };
-    const uint64_t expected = hash_of(ROUTE WEBHOOK, NULL, NULL);
+    const uint64_t expected = hash_of(ROUTE WEBHOOK, /*name=*/NULL, /*template=*/NULL);
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        assert_int_equal(hash_of(texts[i], NULL, NULL), expected);
+        assert_int_equal(hash_of(texts[i], /*name=*/NULL, /*template=*/NULL), expected);
 }
 
 static void every_delivery_setting_counts(void **state)
 {
     (void)state;
     const uint64_t hashes[] = {
-        hash_of(ROUTE WEBHOOK, NULL, NULL),
-        hash_of("route: {receiver: r, group_by: [a]}\n" WEBHOOK, NULL, NULL),
-        hash_of("route: {receiver: r, escalation: [{after: 1m, receiver: r}]}\n" WEBHOOK, NULL,
-                NULL),
-        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 1m}]\n", NULL, NULL),
-        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 2m}]\n", NULL, NULL),
-        hash_of(ROUTE "receivers: [{name: r, webhook_configs: [{url: 'http://b/'}]}]\n", NULL,
-                NULL),
-        hash_of(ROUTE WEBHOOK "inhibit_rules: [{equal: [a]}]\n", NULL, NULL),
-        hash_of(ROUTE WEBHOOK "time_intervals: [{name: t}]\n", NULL, NULL),
-        hash_of(ROUTE WEBHOOK "mute_time_intervals: [{name: t}]\n", NULL, NULL),
-        hash_of(ROUTE WEBHOOK "global: {slack_api_url: 'http://a/'}\n", NULL, NULL),
+        hash_of(ROUTE WEBHOOK, /*name=*/NULL, /*template=*/NULL),
+        hash_of("route: {receiver: r, group_by: [a]}\n" WEBHOOK, /*name=*/NULL, /*template=*/NULL),
+        hash_of("route: {receiver: r, escalation: [{after: 1m, receiver: r}]}\n" WEBHOOK,
+                /*name=*/NULL,
+                /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 1m}]\n", /*name=*/NULL,
+                /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "heartbeats: [{name: h, timeout: 2m}]\n", /*name=*/NULL,
+                /*template=*/NULL),
+        hash_of(ROUTE "receivers: [{name: r, webhook_configs: [{url: 'http://b/'}]}]\n",
+                /*name=*/NULL,
+                /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "inhibit_rules: [{equal: [a]}]\n", /*name=*/NULL, /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "time_intervals: [{name: t}]\n", /*name=*/NULL, /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "mute_time_intervals: [{name: t}]\n", /*name=*/NULL,
+                /*template=*/NULL),
+        hash_of(ROUTE WEBHOOK "global: {slack_api_url: 'http://a/'}\n", /*name=*/NULL,
+                /*template=*/NULL),
         hash_of(ROUTE WEBHOOK, "a", "bc"),
         hash_of(ROUTE WEBHOOK, "a", "bd"),
         hash_of(ROUTE WEBHOOK, "ab", "c"),

@@ -20,8 +20,8 @@ static struct config *load_main(enum config_scope excluded)
 {
     struct config *config = NULL;
     struct err err = { 0 };
-    if (!config_load(STR(MAIN), &(struct config_options){ .excluded = excluded }, &config, NULL,
-                     &err))
+    if (!config_load(STR(MAIN), &(struct config_options){ .excluded = excluded }, &config,
+                     /*notices=*/NULL, &err))
         fail_msg("%s", err.text);
     return config;
 }
@@ -36,20 +36,30 @@ static struct config *extended(enum config_scope excluded, const char *text)
     return config;
 }
 
+/* STEPS gives receiver a one escalation step, to receiver c. The step must apply to each route
+ * of MAIN that uses a, unless the main file sets an escalation for that route. */
 static void steps_follow_the_receiver(void **state)
 {
     (void)state;
     struct config *config = extended(CONFIG_NEITHER, STEPS);
     const struct route_config *children = config->route->routes;
+
+    /* The root uses a, and its first child inherits a. */
     assert_int_equal(config->route->escalation_count, 1);
     assert_int_equal(children[0].escalation_count, 1);
+
+    /* The second child uses b and gets an empty list. Its own child uses a again. */
     assert_true(children[1].escalation && children[1].escalation_count == 0);
     assert_int_equal(children[1].routes[0].escalation_count, 1);
+
+    /* This route uses a, but its parent has `escalation: []`. */
     assert_int_equal(children[2].routes[0].escalation_count, 0);
     assert_true(config_receiver_find(config, STR("c"))->used);
     config_release(config);
 }
 
+/* MAIN sets 1m for the fallback of b and for the heartbeat "inline", and a series limit of 5 for
+ * job k. These stay. Only the new heartbeat and the limit of job j come from the extensions. */
 static void main_file_takes_precedence(void **state)
 {
     (void)state;
@@ -66,6 +76,8 @@ static void main_file_takes_precedence(void **state)
     config_release(config);
 }
 
+/* MAIN defines the receivers a, b and c and the jobs j and k, but not w, x, y or z. Only the
+ * escalation step to c takes effect. */
 static void undefined_name_leaves_out_only_its_setting(void **state)
 {
     (void)state;
@@ -88,6 +100,7 @@ static void undefined_name_leaves_out_only_its_setting(void **state)
     config_release(config);
 }
 
+/* Each case is an extensions file and a part of the expected error. */
 static void invalid_file_is_rejected_with_its_position(void **state)
 {
     (void)state;
@@ -100,6 +113,7 @@ static void invalid_file_is_rejected_with_its_position(void **state)
         { "receivers: [{name: a}, {name: a}]", "not unique" },
         { "receivers: [{name: a, webhook_configs: []}]", "webhook_configs" },
         { "receivers: [{name: gone, escalation: [{receiver: b}]}]", "positive duration" },
+        /* In MAIN, b already falls back to a. */
         { "receivers: [{name: a, fallback: {receiver: b, after: 1m}}]", "cycle" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -128,6 +142,8 @@ static void dump_shows_only_the_main_file(void **state)
     config_release(config);
 }
 
+/* The Prometheus component is excluded, so a file without scrape_configs and with a new comment
+ * still matches. A file without the escalation steps, or an invalid one, does not. */
 static void comparison_ignores_layout_and_the_other_component(void **state)
 {
     (void)state;

@@ -13,7 +13,7 @@ static struct {
     struct notices notices;
 } w;
 
-static struct str given(size_t i)
+static struct str word_or_body(size_t i)
 {
     return scenario_word(i).n ? scenario_word(i) : scenario_more();
 }
@@ -48,7 +48,10 @@ static void print_section(struct buf *dump, struct str key)
     }
 }
 
-/* load TEXT... [--notices] [--alertmanager=KEY] [--prometheus=KEY] [--agent] [--start-zeros] */
+/* load TEXT... [--notices] [--alertmanager=KEY] [--prometheus=KEY] [--agent] [--start-zeros]:
+ * loads each text as a configuration. Prints the error, the section KEY of that component's
+ * dump, or by default the enabled components and the number of jobs. --agent also applies the
+ * checks of agent mode. */
 static void load(void)
 {
     const struct config_options options = { .path = STR("/etc/./tocsin.yml"),
@@ -61,7 +64,7 @@ static void load(void)
         struct buf dump = { 0 };
         config_release(w.config);
         w.config = NULL;
-        if (!config_load(given(i), &options, &w.config, &w.notices, &err) ||
+        if (!config_load(word_or_body(i), &options, &w.config, &w.notices, &err) ||
             (scenario_has("agent") &&
              !prometheus_config_check_agent(&w.config->prometheus, &err))) {
             scenario_print("%s", err.text);
@@ -113,7 +116,7 @@ static void expand(void)
     }
 }
 
-/* templates GLOB */
+/* templates GLOB: parses the matching template files and prints "fine" or the error. */
 static void templates(void)
 {
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
@@ -126,7 +129,7 @@ static void templates(void)
 
 static void put_file(void)
 {
-    memfs_put(w.files, scenario_word(1), given(2));
+    memfs_put(w.files, scenario_word(1), word_or_body(2));
 }
 
 static void begin(void)

@@ -36,8 +36,8 @@ static void assert_findings(const char *text, const char *places, const char *me
 
     struct config *c = NULL;
     struct err err = { 0 };
-    if (!config_load(str_c(text), &(struct config_options){ .path = STR("/etc/c.yml") }, &c, NULL,
-                     &err))
+    if (!config_load(str_c(text), &(struct config_options){ .path = STR("/etc/c.yml") }, &c,
+                     /*notices=*/NULL, &err))
         fail_msg("%s", err.text);
     struct findings found = { 0 };
     config_lint(c, memfs_fs(fs), collect, &found);
@@ -51,6 +51,7 @@ static void assert_findings(const char *text, const char *places, const char *me
     memfs_free(fs);
 }
 
+/* Of these paths, only rules.yml exists. The expected finding is given as "LINE FIELD". */
 static void config_lint_reports_missing_rule_file_unless_a_pattern(void **state)
 {
     (void)state;
@@ -58,12 +59,14 @@ static void config_lint_reports_missing_rule_file_unless_a_pattern(void **state)
                     "\"/etc/missing.yml\" does not exist");
 }
 
+/* The pattern also matches the fixture /etc/bad.tmpl, which has a stray {{ end }} in line 2. */
 static void broken_template_file_is_named_with_its_line(void **state)
 {
     (void)state;
     assert_findings(RECEIVER "templates: [good.tmpl, '*.tmpl']\n", "/etc/bad.tmpl:2 \n", "end");
 }
 
+/* RECEIVER takes lines 1 to 3. Each expected finding is given as "LINE FIELD". */
 static void config_lint_finds_broken_templates_in_every_field_kind(void **state)
 {
     (void)state;
@@ -84,6 +87,7 @@ static void config_lint_finds_broken_templates_in_every_field_kind(void **state)
                     "nosuchfunction");
 }
 
+/* Neither '{{' is reported: the merged `text` is overridden, and api_url_file is not a template. */
 static void config_lint_accepts_valid_unused_and_literal_values(void **state)
 {
     (void)state;

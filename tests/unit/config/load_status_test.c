@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+/* QQ stands for a secret. The published error must contain `shown` and must not contain QQ. */
 static void errors_are_published_without_values(void **state)
 {
     static const struct {
@@ -21,14 +22,14 @@ static void errors_are_published_without_values(void **state)
         { "a.yml:3: undefined receiver \"ops\"\na.yml:4: bad \"QQ", "\"ops\"\na.yml:4: bad" },
     };
     struct metric_registry *registry = metric_registry_new();
-    struct load_status *status = load_status_new(registry, NULL, NULL);
+    struct load_status *status = load_status_new(registry, /*changed=*/NULL, /*arg=*/NULL);
     struct arena arena;
     (void)state;
     arena_init(&arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct err err;
         err_set(&err, ERR_INVALID, "%s", cases[i].error);
-        load_status_set(status, LOAD_PART_EXTENSIONS, 1, &err);
+        load_status_set(status, LOAD_PART_EXTENSIONS, /*now=*/1, &err);
         const struct str text = load_status_get(status, LOAD_PART_EXTENSIONS, &arena).error;
         assert_true(str_contains(text, str_c(cases[i].shown)));
         assert_false(str_contains(text, STR("QQ")));

@@ -37,6 +37,8 @@ static void collect(void *arg, const struct config_finding *finding)
     found->count++;
 }
 
+/* Loads the example as /c.yml, with its extensions as /e.yml, runs the reviews in the bit mask
+ * `review`, and asserts that there is exactly the expected finding, or none. */
 static void check(unsigned review, struct example example)
 {
     struct memfs *fs = memfs_new();
@@ -49,7 +51,7 @@ static void check(unsigned review, struct example example)
     struct config *config = NULL;
     struct err err = { 0 };
     if (!config_load(str_c(example.config), &(struct config_options){ .path = STR("/c.yml") },
-                     &config, NULL, &err))
+                     &config, /*notices=*/NULL, &err))
         fail_msg("%s", err.text);
     if (example.extensions) {
         const struct config_input input = { .path = STR("/e.yml"),
@@ -82,6 +84,8 @@ static void assert_clean(enum config_review review, const char *config)
     check(review, (struct example){ .config = config });
 }
 
+/* ROUTES opens the root's list of children, which start in line 5. In every case, the first
+ * child matches all alerts that the second one would match. */
 static void route_behind_a_wider_sibling_is_unreachable(void **state)
 {
     (void)state;
@@ -101,6 +105,8 @@ static void route_behind_a_wider_sibling_is_unreachable(void **state)
             ":6: route.routes[1]: the route is unreachable, because the route at line 5");
 }
 
+/* In every case, some alert reaches the later routes, because the first route has `continue` or
+ * does not match that alert. */
 static void route_that_gets_some_alerts_is_accepted(void **state)
 {
     (void)state;
@@ -129,6 +135,8 @@ static void contradictory_matchers_are_reported(void **state)
                    ":4: inhibit_rules[0]: no alert");
 }
 
+/* Single quotes become part of a matcher's value, and wildcards have no effect in an equality
+ * matcher. Both are probably mistakes. */
 static void value_that_cannot_be_meant_literally_is_reported(void **state)
 {
     (void)state;
@@ -143,6 +151,7 @@ static void value_that_cannot_be_meant_literally_is_reported(void **state)
                  ROUTES "  - matchers: ['a=~\"x|y.*\"', 'b=\"10.0.0.1:9100\"', \"c=it's\"]");
 }
 
+/* The source needs a=1. If the target needs a=2, label a can never be equal in both. */
 static void equal_label_that_must_differ_is_reported(void **state)
 {
     (void)state;
@@ -154,6 +163,9 @@ static void equal_label_that_must_differ_is_reported(void **state)
     assert_clean(CONFIG_REVIEW_STRUCTURE, INHIBIT("a=~1|2", "a"));
 }
 
+/* Child routes do not inherit time intervals. The parent's interval is useless if its child
+ * takes all alerts, or if its receiver has no integration. It is accepted if the parent still
+ * notifies or the child repeats the interval. */
 static void interval_that_children_bypass_is_reported(void **state)
 {
     (void)state;
@@ -168,6 +180,7 @@ static void interval_that_children_bypass_is_reported(void **state)
     assert_clean(review, MUTED(HOOK, "mute_time_intervals: [t]"));
 }
 
+/* Only alerts with severity=critical reach a receiver that has an integration. */
 static void heartbeat_that_notifies_nobody_is_reported(void **state)
 {
     (void)state;
@@ -193,6 +206,8 @@ static void constant_that_the_service_rejects_is_reported(void **state)
                    ":4: receivers[0].pagerduty_configs[0].severity: the service rejects");
     assert_finding(review, RECEIVER "  opsgenie_configs: [{api_key: k, priority: high}]", "P1");
     assert_clean(review, RECEIVER "  pagerduty_configs: [{routing_key: k, severity: info}]");
+
+    /* service_key selects API v1, to which the list of severities does not apply. */
     assert_clean(review, RECEIVER "  pagerduty_configs: [{service_key: k, severity: page}]");
 }
 
@@ -221,6 +236,8 @@ static void inhibition_needs_target_matchers(void **state)
                  RECEIVER "inhibit_rules: [{source_matchers: [a=1], target_match: {a: 2}}]");
 }
 
+/* RECEIVER and ROUTES define the root receiver r, which has no integration. The first case adds
+ * an unused receiver. The others escalate or fall back to a receiver without integrations. */
 static void unused_and_empty_receivers_are_reported(void **state)
 {
     (void)state;
@@ -241,6 +258,9 @@ static void unused_and_empty_receivers_are_reported(void **state)
     "receivers:\n- {name: chat, webhook_configs: [{url: 'http://h/'}]}\n"                          \
     "- {name: pd, pagerduty_configs: [{routing_key: k}]}\n"
 
+/* PAGERS defines the PagerDuty receiver pd and the webhook receiver chat. A step after pd is
+ * reported whether the route sets the step, inherits it, or has pd as an earlier step. pd is
+ * accepted as the last step. */
 static void step_behind_a_paging_service_is_reported(void **state)
 {
     (void)state;
@@ -259,6 +279,7 @@ static void step_behind_a_paging_service_is_reported(void **state)
     assert_clean(review, PAGERS "route: {receiver: chat, escalation: [{after: 1m, receiver: pd}]}");
 }
 
+/* The test's file system has only .tmpl files. */
 static void pattern_without_files_is_reported(void **state)
 {
     (void)state;
@@ -268,6 +289,8 @@ static void pattern_without_files_is_reported(void **state)
                    ":1: rule_files[0]: pattern");
 }
 
+/* Each template is the text of a Slack message. It fails for some notification or names an
+ * undefined template, often in a branch that few notifications take. */
 static void failing_template_is_reported(void **state)
 {
     (void)state;
@@ -288,6 +311,8 @@ static void failing_template_is_reported(void **state)
         assert_finding(CONFIG_REVIEW_RENDERING, configs[i], AT_TEXT);
 }
 
+/* These templates work with suitable alerts. The review must not report a failure that comes
+ * only from its own sample data or limits. */
 static void template_that_real_alerts_satisfy_is_accepted(void **state)
 {
     (void)state;
@@ -304,6 +329,9 @@ static void template_that_real_alerts_satisfy_is_accepted(void **state)
         assert_clean(CONFIG_REVIEW_RENDERING, configs[i]);
 }
 
+/* Puts a failing template in each kind of location. A notification has neither .X nor .Labels,
+ * which line 2 of typo.tmpl uses. The unclosed tag '<a' fails in fields that are rendered as
+ * HTML. */
 static void templates_are_rendered_wherever_they_are(void **state)
 {
     (void)state;
@@ -344,9 +372,13 @@ static void rollback_reports_keys_that_alertmanager_lacks(void **state)
     assert_finding(review, RECEIVER "global: {scrape_interval: 1m}", ":4: global.scrape_interval");
     assert_finding(review, RECEIVER "event_recorder: {stdout_outputs: [{name: a}, {}]}",
                    ":4: event_recorder.stdout_outputs[1]: ");
+
+    /* Slack's own `fallback` field and a label named "escalation" are not extensions. */
     assert_clean(review, SLACK "    fallback: text\n  labels: {escalation: a}");
 }
 
+/* .AckURL and the template tocsin.groupURL exist only in tocsin. The fixture ack.tmpl uses
+ * .AckURL in Slack's default text, and own.tmpl defines its own tocsin.groupURL. */
 static void rollback_reports_templates_that_alertmanager_lacks(void **state)
 {
     (void)state;
@@ -358,6 +390,8 @@ static void rollback_reports_templates_that_alertmanager_lacks(void **state)
     assert_clean(review, TEXT("{{ .CommonAnnotations.AckURL }} .AckURL {{/* .AckURL */}}"));
     assert_clean(review, TEXT("{{ template \"tocsin.groupURL\" . }}") "templates: [own.tmpl]");
     assert_clean(review, TEXT("own") "templates: [ack.tmpl]");
+
+    /* Only the extensions file uses receiver s, so Alertmanager would never render its URL. */
     check(review,
           (struct example){
               .config = RECEIVER "- {name: s, webhook_configs: [{url: 'http://a/{{ .AckURL }}'}]}",

@@ -4,7 +4,7 @@
 
 #include "config/config.h"
 
-static const char *show_path(const struct http_client_config *http)
+static const char *credentials_path(const struct http_client_config *http)
 {
     return arena_printf(
                scenario_arena(), "%.*s",
@@ -12,6 +12,7 @@ static const char *show_path(const struct http_client_config *http)
         .p;
 }
 
+/* Prints the effective settings of a job on one line. Durations are in milliseconds. */
 static void print_job(const struct scrape_config *j)
 {
     const struct scrape_limits *l = &j->limits;
@@ -27,9 +28,10 @@ static void print_job(const struct scrape_config *j)
         j->always_classic_histograms, j->classic_to_nhcb, j->extra_metrics, j->protocols_count,
         (int)j->protocols[0], j->validation == NAMES_LEGACY ? "legacy" : "utf8",
         STR_ARG(scrape_escaping_text(j->escaping)), STR_ARG(j->failure_log_file),
-        show_path(&j->http));
+        credentials_path(&j->http));
 }
 
+/* Prints the jobs, the credentials file of each remote endpoint, and the OTLP attributes. */
 static void print_sections(const struct prometheus_config *p)
 {
     const struct str_list *listed = p->otlp.promote_all_resource_attributes
@@ -39,13 +41,13 @@ static void print_sections(const struct prometheus_config *p)
         print_job(p->jobs[i]);
     for (const struct remote_write_config *w = p->remote_write;
          p->remote_write_count && w < p->remote_write + p->remote_write_count; w++) {
-        scenario_print("write [%s]", show_path(&w->http));
+        scenario_print("write [%s]", credentials_path(&w->http));
         if (w->azuread && w->azuread->workload_identity)
             scenario_print("%.*s, %.*s", STR_ARG(w->azuread->cloud),
                            STR_ARG(w->azuread->workload_identity->token_file_path));
     }
     for (size_t i = 0; i < p->remote_read_count; i++)
-        scenario_print("read [%s]", show_path(&p->remote_read[i].http));
+        scenario_print("read [%s]", credentials_path(&p->remote_read[i].http));
     for (size_t i = 0; i < listed->n; i++)
         scenario_print("attribute [%.*s], translation %d", STR_ARG(listed->v[i]),
                        (int)p->otlp.translation);
@@ -55,8 +57,8 @@ static void load_text(struct str text)
 {
     struct config *c;
     struct err err = { 0 };
-    if (config_load(text, &(struct config_options){ .path = STR("/etc/tocsin.yml") }, &c, NULL,
-                    &err)) {
+    if (config_load(text, &(struct config_options){ .path = STR("/etc/tocsin.yml") }, &c,
+                    /*notices=*/NULL, &err)) {
         print_sections(&c->prometheus);
         config_release(c);
     } else {

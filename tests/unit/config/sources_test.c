@@ -27,7 +27,7 @@ static struct config *try_load(const char *first, const char *second, struct not
 static struct config *load(const char *first, const char *second)
 {
     struct err err = { 0 };
-    struct config *c = try_load(first, second, NULL, &err);
+    struct config *c = try_load(first, second, /*notices=*/NULL, &err);
     if (!c)
         fail_msg("%s", err.text);
     return c;
@@ -36,7 +36,7 @@ static struct config *load(const char *first, const char *second)
 static void assert_rejected(const char *first, const char *second, const char *message)
 {
     struct err err = { 0 };
-    assert_null(try_load(first, second, NULL, &err));
+    assert_null(try_load(first, second, /*notices=*/NULL, &err));
     assert_string_equal(err.text, message);
 }
 
@@ -51,6 +51,7 @@ static void global_keys_of_both_config_files_apply(void **state)
     config_release(c);
 }
 
+/* load() reads its arguments as /a/first.yml and /b/second.yml. */
 static void relative_paths_start_at_their_own_config_file(void **state)
 {
     (void)state;
@@ -124,6 +125,7 @@ static void config_error_names_the_file_that_causes_it(void **state)
                     "\"j\", first found in /a/first.yml:1");
 }
 
+/* runtime.gogc, in line 2 of the second file, causes the only warning. */
 static void config_warnings_are_reported_once_for_their_own_file(void **state)
 {
     (void)state;
@@ -140,6 +142,8 @@ static void config_warnings_are_reported_once_for_their_own_file(void **state)
     notices_deinit(&notices[1]);
 }
 
+/* The first file is part of the hash only if it has an Alertmanager setting, such as
+ * resolve_timeout. */
 static void config_hash_covers_only_alertmanager_settings(void **state)
 {
     (void)state;

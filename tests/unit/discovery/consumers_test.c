@@ -40,6 +40,8 @@ static bool was_reported(const struct target_group *group)
     return false;
 }
 
+/* Prints the target set that a consumer receives and keeps it until the test ends. A group is
+ * "same" if an earlier update had the same pointer, and "new" otherwise. */
 static void updated(void *arg, struct str consumer, const struct target_set *set)
 {
     struct buf b = { 0 };
@@ -55,7 +57,8 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     fixture.sets[fixture.sets_count++] = set;
 }
 
-static void report(void)
+/* Sends the updates that are due, and prints the time until the next one. */
+static void send_due_updates(void)
 {
     manager_send_updates(&fixture.m, fixture.now, (double)fixture.now.ms / 1000, updated, &fixture);
     if (manager_deadline(&fixture.m).ms != MONO_NEVER.ms)
@@ -63,6 +66,8 @@ static void report(void)
                        (long long)(manager_deadline(&fixture.m).ms - fixture.now.ms));
 }
 
+/* Acts as the I/O driver after a reload: frees unwanted providers, and numbers and marks new
+ * ones as started. Prints each change. */
 static void follow_providers(void)
 {
     for (size_t i = 0; i < fixture.providers_count; i++)
@@ -72,6 +77,7 @@ static void follow_providers(void)
             fixture.providers[i] = NULL;
         }
 
+    /* New providers are at the head of the list, newest first. Store them oldest first. */
     size_t before = fixture.providers_count;
     for (struct provider *provider = fixture.m.providers; provider && !provider->started;
          provider = provider->next)
@@ -84,7 +90,8 @@ static void follow_providers(void)
                        STR_ARG(fixture.providers[at]->mechanism->consumer));
 }
 
-/* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--directory=] */
+/* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--directory=]: replaces all consumers, as a reload
+ * does, and prints the resulting provider changes and updates. */
 static void apply(void)
 {
     struct arena *arena = scenario_arena();
@@ -109,7 +116,7 @@ static void apply(void)
 
     manager_apply(&fixture.m, fixture.now, consumers, doc->root->n);
     follow_providers();
-    report();
+    send_due_updates();
 }
 
 /* receive PROVIDER [ADDRESS] [--partial] [--no-response]: reports provider data. With
@@ -127,13 +134,13 @@ static void receive(void)
     provider->mechanism->partial = scenario_has("partial");
     manager_provider_updated(&fixture.m, provider, fixture.now);
     assert_false(provider->mechanism->changed || provider->mechanism->received);
-    report();
+    send_due_updates();
 }
 
 static void pass(void)
 {
     fixture.now = mono_add(fixture.now, scenario_ms(scenario_word(1)));
-    report();
+    send_due_updates();
 }
 
 static void references(void)
@@ -154,7 +161,7 @@ static void begin(void)
     fixture.metrics = metric_registry_new();
     manager_init(&fixture.m,
                  &(struct mechanism_env){ .stats = discovery_stats_new(fixture.metrics) },
-                 STR("scrape"), 300);
+                 STR("scrape"), /*settle_ms=*/300);
 }
 
 static void end(void)

@@ -18,6 +18,7 @@ struct fixture {
     struct err err;
 };
 
+/* Decodes and validates the text into f->c, and resolves its paths against /etc/x. */
 static bool bind(struct fixture *f, const char *text)
 {
     *f = (struct fixture){ 0 };
@@ -32,7 +33,7 @@ static bool bind(struct fixture *f, const char *text)
     return ok;
 }
 
-static void done(struct fixture *f)
+static void release_fixture(struct fixture *f)
 {
     notices_deinit(&f->notices);
     yaml_doc_deinit(&f->doc);
@@ -46,11 +47,11 @@ static void assert_rejected(const char *text, const char *want)
         fail_msg("`%s` was taken", text);
     if (!strstr(f.err.text, want))
         fail_msg("`%s`: %s", text, f.err.text);
-    done(&f);
+    release_fixture(&f);
 }
 
 /* Checks the printed configuration, including defaults. */
-static void prints(const char *text, const char *want)
+static void assert_dump_equals(const char *text, const char *want)
 {
     struct fixture f;
     struct buf out = { 0 };
@@ -62,7 +63,7 @@ static void prints(const char *text, const char *want)
     yaml_emitter_free(emitter);
     assert_string_equal(out.p, want);
     buf_deinit(&out);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void null_sd_config_sections_are_rejected(void **state)
@@ -117,10 +118,11 @@ static void sd_config_validation_matches_prometheus(void **state)
         assert_rejected(cases[i][0], cases[i][1]);
 }
 
+/* The fixture's base directory is /etc/x. The dump also includes defaults. */
 static void sd_config_file_names_resolve_against_base_directory(void **state)
 {
     (void)state;
-    prints(
+    assert_dump_equals(
         "file_sd_configs: [{files: ['a/*.json', /b.yml]}]\n"
         "http_sd_configs: [{url: 'http://a', tls_config: {ca_file: ca}}]\n",
         "file_sd_configs:\n- files:\n  - /etc/x/a/*.json\n  - /b.yml\n  refresh_interval: 5m\n"
@@ -141,11 +143,11 @@ static void sd_provider_table_entries_do_not_overlap(void **state)
     size_t places = 0;
     for (size_t i = 0; i < DISCOVERY_KINDS_MAX; i++)
         places += f.c.kinds[i].n > 0;
-    assert_int_equal(places, 3);
+    assert_int_equal(places, 3); /* vultr, linode and consul */
     assert_int_equal(f.c.statics_count, 1);
     assert_int_equal(f.c.statics[0].targets.n, 2);
 
-    done(&f);
+    release_fixture(&f);
     bool taken[DISCOVERY_KINDS_MAX] = { 0 };
     for (size_t i = 0; i < discovery_configs_bind.fields_count; i++) {
         const struct bind *row = &discovery_configs_bind.fields[i];
@@ -165,9 +167,10 @@ static void zookeeper_sd_config_has_no_warning(void **state)
     (void)state;
     assert_true(bind(&f, "nerve_sd_configs: [{servers: [a], paths: [/b]}]\n"));
     assert_int_equal(f.notices.n, 0);
-    done(&f);
+    release_fixture(&f);
 }
 
+/* The fixture resolves relative paths against /etc/x. */
 static void file_sd_files_of_a_config_are_listed(void **state)
 {
     struct fixture f;
@@ -178,7 +181,7 @@ static void file_sd_files_of_a_config_are_listed(void **state)
     assert_int_equal(all.n, 3);
     assert_true(str_eq(all.v[0], STR("/etc/x/a.yml")) && str_eq(all.v[1], STR("/*.yml")) &&
                 str_eq(all.v[2], STR("/etc/x/c.json")));
-    done(&f);
+    release_fixture(&f);
 }
 
 static void note_kind(void *arg, struct str name)
@@ -204,7 +207,7 @@ static void null_sd_config_section_error_has_line_number(void **state)
     assert_false(bind(&f, "vultr_sd_configs:\n- {}\n- ~\n"));
     assert_true(f.err.line == 3);
     assert_true(f.err.column == 0);
-    done(&f);
+    release_fixture(&f);
 }
 
 int main(void)

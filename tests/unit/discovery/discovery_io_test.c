@@ -57,6 +57,7 @@ static void begin(struct fixture *f)
     f->d = discovery_new(&options);
 }
 
+/* Applies YAML configurations for the consumers "a" and "b". If b is NULL, only "a" exists. */
 static void apply(struct fixture *f, const char *a, const char *b)
 {
     const char *const texts[] = { a, b };
@@ -79,6 +80,7 @@ static void apply(struct fixture *f, const char *a, const char *b)
     discovery_apply(f->d, consumers, n);
 }
 
+/* Runs the loop until the consumer (0 for "a", 1 for "b") has had `reported` updates in total. */
 static void wait_for(struct fixture *f, size_t consumer, unsigned reported)
 {
     for (int i = 0; f->reported[consumer] < reported; i++) {
@@ -109,16 +111,17 @@ static void equal_sd_configs_share_a_provider_and_survive_a_reload(void **state)
     begin(&f);
     memfs_put(f.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\"]}]"));
     apply(&f, file, "{file_sd_configs: [{files: [/t/a.json]}]}");
-    wait_for(&f, 0, 1);
-    wait_for(&f, 1, 1);
+    wait_for(&f, /*consumer=*/0, /*reported=*/1);
+    wait_for(&f, /*consumer=*/1, /*reported=*/1);
     assert_int_equal(target_set_targets(f.sets[0]), 2);
     assert_int_equal(target_set_targets(f.sets[1]), 1);
     assert_ptr_equal(f.sets[0]->groups[0], f.sets[1]->groups[0]); /* "/t/a.json:0" */
     assert_int_equal(f.retained, 3); /* Two consumers and one provider. */
 
+    /* Reload without the second consumer. The first must receive the same group objects. */
     const struct target_set *before = target_set_retain(f.sets[0]);
     apply(&f, file, NULL);
-    wait_for(&f, 0, 2);
+    wait_for(&f, /*consumer=*/0, /*reported=*/2);
     assert_int_equal(f.sets[0]->groups_count, 2);
 
     for (size_t i = 0; i < 2; i++)
@@ -133,13 +136,13 @@ static void discovery_sends_empty_set_to_job_without_targets(void **state)
     (void)state;
     begin(&f);
     apply(&f, "{static_configs: [{targets: ['s:1', 't:1']}]}", "{}");
-    wait_for(&f, 0, 1);
-    wait_for(&f, 1, 1);
+    wait_for(&f, /*consumer=*/0, /*reported=*/1);
+    wait_for(&f, /*consumer=*/1, /*reported=*/1);
     assert_int_equal(target_set_targets(f.sets[0]), 2);
     assert_int_equal(f.sets[1]->groups_count, 0);
 
     apply(&f, "{}", "{}");
-    wait_for(&f, 0, 2);
+    wait_for(&f, /*consumer=*/0, /*reported=*/2);
     assert_int_equal(f.sets[0]->groups_count, 0);
     end(&f);
 }

@@ -48,7 +48,9 @@ static void target_group_with_too_many_targets_is_rejected(void **state)
     arena_deinit(&a);
 }
 
-/* The builder never reads the oversized value. */
+/* The label first fills the limit exactly and then exceeds it by one byte. The source "s" and
+ * the name "a" take the 2 bytes that are subtracted. The builder never reads the value, so it
+ * needs no memory. */
 static void target_group_byte_limit_covers_names_values_and_source(void **state)
 {
     struct arena a;

@@ -19,7 +19,7 @@ static const struct json_member outer[] = {
 
 /* In both texts, a single quote stands for a double quote. NULL means that the input is
  * rejected. */
-static void check(const char *input, const char *expected)
+static void assert_filtered(const char *input, const char *expected)
 {
     struct buf in = { 0 }, out = { 0 };
     for (; *input; input++)
@@ -35,21 +35,28 @@ static void check(const char *input, const char *expected)
     buf_deinit(&out);
 }
 
+/* The filter keeps the member "all" entirely, and only "x" within "some". Names match without
+ * regard to case. Single quotes stand for double quotes. */
 static void only_listed_members_are_kept(void **state)
 {
     (void)state;
-    check("{}", "{}");
-    check("{'a':-1.5e+3,'all':{'y':[1]},'b':null}", "{'all':{'y':[1]}}");
-    check(" { 'some' : { 'y' : 1 , 'x' : 2 } ,\n'ALL' : true } ", "{'some':{'x':2},'ALL':true}");
-    check("{'some':[{'y':1},{'x':[]},3,[{'y':1}]]}", "{'some':[{},{'x':[]},3,[{'y':1}]]}");
-    check("{'some':'text','some':[]}", "{'some':'text','some':[]}");
-    check("{'\\u0061ll':{'y':1}}", "{'\\u0061ll':{'y':1}}");
+    assert_filtered("{}", "{}");
+    assert_filtered("{'a':-1.5e+3,'all':{'y':[1]},'b':null}", "{'all':{'y':[1]}}");
+    assert_filtered(" { 'some' : { 'y' : 1 , 'x' : 2 } ,\n'ALL' : true } ",
+                    "{'some':{'x':2},'ALL':true}");
+
+    /* The filter applies to the objects of an array, but not inside a nested array. */
+    assert_filtered("{'some':[{'y':1},{'x':[]},3,[{'y':1}]]}",
+                    "{'some':[{},{'x':[]},3,[{'y':1}]]}");
+    assert_filtered("{'some':'text','some':[]}", "{'some':'text','some':[]}");
+    assert_filtered("{'\\u0061ll':{'y':1}}", "{'\\u0061ll':{'y':1}}");
 }
 
+/* The filter must skip the member "a" and keep "all". Single quotes stand for double quotes. */
 static void brackets_and_quotes_in_strings_are_ignored(void **state)
 {
     (void)state;
-    check("{'a':{'b':'}\\'}','c':'\\\\'},'all':'\\',]'}", "{'all':'\\',]'}");
+    assert_filtered("{'a':{'b':'}\\'}','c':'\\\\'},'all':'\\',]'}", "{'all':'\\',]'}");
 }
 
 static void malformed_text_is_rejected(void **state)
@@ -58,7 +65,7 @@ static void malformed_text_is_rejected(void **state)
                                          "{a:1}", "{'a':1 'b':2}", "{'some':[1,]}", "{}{}" };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        check(texts[i], NULL);
+        assert_filtered(texts[i], /*expected=*/NULL);
 
     /* Each prefix has its own allocation, so that the sanitizer detects a read beyond its end. */
     const char *whole = "{\"a\":[\"\\\"\",{}],\"some\":[{\"x\":12}]}";

@@ -30,7 +30,7 @@ static void begin(struct fixture *f)
     *f = (struct fixture){ .files = memfs_new(), .now = { 1000 }, .targets = -1 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
     struct mechanism_env fx = { .fs = memfs_fs(f->files),
-                                .stats = discovery_stats_new(NULL),
+                                .stats = discovery_stats_new(/*registry=*/NULL),
                                 .seed = 1 };
     manager_init(&f->m, &fx, STR("scrape"), SETTLE_MS);
 }
@@ -44,10 +44,11 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
     target_set_release(set);
 }
 
-static void pass(struct fixture *f, int64_t ms)
+/* Advances the clock and delivers the updates that are due. */
+static void advance_and_send_updates(struct fixture *f, int64_t ms)
 {
     f->now = mono_add(f->now, ms);
-    manager_send_updates(&f->m, f->now, 0, updated, f);
+    manager_send_updates(&f->m, f->now, /*wall_s=*/0, updated, f);
 }
 
 static void drop_unwanted(struct fixture *f)
@@ -61,6 +62,7 @@ static void drop_unwanted(struct fixture *f)
     }
 }
 
+/* Applies a YAML configuration for the only consumer, "job", as a reload does. */
 static void apply(struct fixture *f, const char *config)
 {
     struct discovery_configs *configs = ARENA_NEW(&f->arena, struct discovery_configs);
@@ -113,26 +115,28 @@ static void reload_keeps_targets_until_new_sd_provider_responds(void **state)
     (void)state;
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
-    pass(&f, 0);
+    advance_and_send_updates(&f, 0);
     assert_int_equal(f.targets, 0); /* The consumer has no targets to lose yet. */
-    report_targets(&f, 3, false);
-    pass(&f, SETTLE_MS);
+    report_targets(&f, 3, /*partial=*/false);
+    advance_and_send_updates(&f, SETTLE_MS);
     assert_int_equal(f.targets, 3);
 
+    /* A new URL means a new provider. The 3 old targets stay until its result is complete. */
     apply(&f, "http_sd_configs: [{url: 'http://b/'}]");
-    pass(&f, SETTLE_MS / 2);
+    advance_and_send_updates(&f, SETTLE_MS / 2);
     assert_int_equal(f.targets, 3);
-    report_targets(&f, 1, true); /* The result is still incomplete. */
-    pass(&f, 1);
+    report_targets(&f, 1, /*partial=*/true); /* The result is still incomplete. */
+    advance_and_send_updates(&f, 1);
     assert_int_equal(f.targets, 3);
-    report_targets(&f, 2, false);
-    pass(&f, 1);
+    report_targets(&f, 2, /*partial=*/false);
+    advance_and_send_updates(&f, 1);
     assert_int_equal(f.targets, 2);
 
+    /* If the new provider never responds, the old targets are dropped after SETTLE_MS. */
     apply(&f, "http_sd_configs: [{url: 'http://silent/'}]");
-    pass(&f, SETTLE_MS - 1);
+    advance_and_send_updates(&f, SETTLE_MS - 1);
     assert_int_equal(f.targets, 2);
-    pass(&f, 1);
+    advance_and_send_updates(&f, 1);
     assert_int_equal(f.targets, 0);
     end(&f);
 }
@@ -143,12 +147,12 @@ static void unchanged_sd_provider_survives_reload(void **state)
     (void)state;
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
-    report_targets(&f, 3, false);
+    report_targets(&f, 3, /*partial=*/false);
     const struct provider *before = f.m.providers;
     apply(&f, "static_configs: [{targets: [x, y]}]\nhttp_sd_configs:\n- url: http://a/\n");
     assert_ptr_equal(f.m.providers, before);
-    pass(&f, 0);
-    assert_int_equal(f.targets, 5);
+    advance_and_send_updates(&f, 0);
+    assert_int_equal(f.targets, 5); /* 2 static targets and the 3 that were reported earlier. */
     end(&f);
 }
 
@@ -159,15 +163,18 @@ static void frequent_target_changes_increase_discovery_update_delay(void **state
     begin(&f);
     apply(&f, "http_sd_configs: [{url: 'http://a/'}]");
     for (int i = 0; i < 600; i++) { /* One change every 100 ms for a minute. */
-        report_targets(&f, 1 + (size_t)i % 7, false);
-        pass(&f, 100);
+        report_targets(&f, 1 + (size_t)i % 7, /*partial=*/false);
+        advance_and_send_updates(&f, 100);
     }
+
+    /* The delay grows to SETTLE_MS (5 s), which gives 12 updates a minute, plus some while the
+     * delay is still shorter. */
     assert_in_range(f.reported, 12, 30);
 
-    pass(&f, SETTLE_MS);
-    pass(&f, SETTLE_MS);
-    report_targets(&f, 9, false); /* After a quiet period, the update is immediate. */
-    pass(&f, 0);
+    advance_and_send_updates(&f, SETTLE_MS);
+    advance_and_send_updates(&f, SETTLE_MS);
+    report_targets(&f, 9, /*partial=*/false); /* After a quiet period, the update is immediate. */
+    advance_and_send_updates(&f, 0);
     assert_int_equal(f.targets, 9);
     end(&f);
 }

@@ -40,7 +40,7 @@ static inline void sd_fixture_begin(struct sd_fixture *fixture, const struct dis
     if (kind->resolve)
         kind->resolve(c, STR("/"), &fixture->arena);
     fixture->env = (struct mechanism_env){ .fs = memfs_fs(fixture->files),
-                                           .stats = discovery_stats_new(NULL),
+                                           .stats = discovery_stats_new(/*registry=*/NULL),
                                            .seed = 1 };
     fixture->mechanism = mechanism_new(kind, c, &fixture->env, STR("job"));
 }

@@ -111,7 +111,7 @@ static json_t *read_value(struct str text)
     struct err err = { 0 };
     if (!yaml_parse(&doc, text, &err))
         fail_msg("%.*s: %s", STR_ARG(text), err.text);
-    json_t *value = doc.root ? to_json(doc.root, 0) : json_object();
+    json_t *value = doc.root ? to_json(doc.root, /*copy_number=*/0) : json_object();
     yaml_doc_deinit(&doc);
     return value;
 }
@@ -131,6 +131,7 @@ static void write_xml(struct buf *out, const char *name, json_t *value)
     buf_printf(out, "</%.*s>", (int)strcspn(name, " "), name);
 }
 
+/* Writes a value in XML-RPC encoding. Every scalar becomes a string. */
 static void write_xml_rpc(struct buf *out, json_t *value)
 {
     const char *type = "string";
@@ -381,6 +382,7 @@ static struct mechanism *with_current_time(struct run *run)
     return run->mechanism;
 }
 
+/* Starts the configured provider. If `quiet` is true, its requests and targets are not printed. */
 static void launch(struct run *run, bool quiet)
 {
     *run = (struct run){ .quiet = quiet, .now = { START_MS }, .wake = MONO_NEVER };
@@ -478,9 +480,9 @@ static void check(void)
     scenario_print("%s", check_config(scenario_word(1), argument_or_body(2)));
 }
 
-/* check-required-fields KIND CONFIGURATION: checks the configuration unchanged, with each value empty in turn, and
- * with an invalid HTTP configuration. */
-static void needs(void)
+/* check-required-fields KIND CONFIGURATION: checks the configuration unchanged, with each value
+ * empty in turn, and with an invalid HTTP configuration. */
+static void check_each_required_field(void)
 {
     json_t *config = read_value(argument_or_body(2)), *value;
     const char *key;
@@ -509,6 +511,8 @@ static void start(void)
     fixture.run.quiet = false;
 }
 
+/* Answers the open request that contains the step's first argument, and records the reply for
+ * replay-with-each-reply-failing. */
 static void send_reply(struct str body)
 {
     struct reply reply = { .to = scenario_word(1),
@@ -521,20 +525,24 @@ static void send_reply(struct str body)
     fixture.run.quiet = false;
 }
 
-/* reply-to PART BODY [--status=200] [--header=Name:value] [--xml | --rpc | --raw] [--quiet] */
+/* reply-to PART BODY [--status=200] [--header=Name:value] [--xml | --rpc | --raw] [--quiet]:
+ * answers the open request that contains PART. BODY is YAML and is sent as JSON, unless an
+ * option selects XML, XML-RPC or the unchanged text. */
 static void reply_to_request(void)
 {
     send_reply(scenario_has("raw") ? argument_or_body(2)
                                    : encode_body(read_value(argument_or_body(2))));
 }
 
-/* replay-with-each-reply-failing [--status=500]: replays the scenario once for each reply, with that reply replaced by an error whose body is "no". */
+/* replay-with-each-reply-failing [--status=500]: replays the scenario once for each reply, with
+ * that reply replaced by an error whose body is "no". Prints a line only if the provider still
+ * reports data or has open requests. */
 static void corrupt_each_reply(void)
 {
     for (size_t failing = 0; failing < fixture.replies_count; failing++) {
         struct run run;
         struct sd_request *request;
-        launch(&run, true);
+        launch(&run, /*quiet=*/true);
         for (size_t i = 0; i < fixture.replies_count &&
                            (request = find_request(&run, fixture.replies[i].to)) != NULL;
              i++) {
@@ -566,6 +574,7 @@ static void wake(void)
     run->quiet = false;
 }
 
+/* Delivers part of a response to the open request that contains the step's first argument. */
 static void stream(struct str bytes)
 {
     if (!fixture.run.mechanism->type->on_data(with_current_time(&fixture.run),
@@ -587,8 +596,8 @@ static void event(void)
                                  read_object(argument_or_body(3)))));
 }
 
-/* reply-with-list PART [--continue=TOKEN]: delivers one Kubernetes object per line. Indented lines continue
- * the previous object. */
+/* reply-with-list PART [--continue=TOKEN]: delivers one Kubernetes object per line. Indented
+ * lines continue the previous object. */
 static void list(void)
 {
     json_t *items = json_array();
@@ -650,7 +659,7 @@ static void set_environment(void)
         fixture.environ[i - 1] = scenario_word(i).p;
 }
 
-/* let NAME TEXT [--times=1] */
+/* let NAME TEXT [--times=1]: makes NAME an alias for TEXT, repeated the given number of times. */
 static void let(void)
 {
     struct buf text = { 0 };
@@ -699,7 +708,7 @@ int main(void)
 {
     static const struct scenario_command commands[] = {
         { "check-config", check },
-        { "check-required-fields", needs },
+        { "check-required-fields", check_each_required_field },
         { "start", start },
         { "reply-to", reply_to_request },
         { "replay-with-each-reply-failing", corrupt_each_reply },

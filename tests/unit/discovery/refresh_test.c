@@ -12,6 +12,8 @@ static struct discovery_kind kind = { PROVIDER_BIND(struct config, fields, "test
 static size_t requests_wanted;
 static struct err seen;
 
+/* Starts a provider whose refresh function is `step`. request_count is the number of requests
+ * that request_many() makes. */
 static void begin(struct sd_fixture *fixture,
                   enum refresh_next (*step)(struct refresh *refresh, struct err *err),
                   size_t request_count)
@@ -40,17 +42,19 @@ static enum refresh_next request_many(struct refresh *refresh, struct err *err)
     return refresh->round < 2 ? REFRESH_PENDING : REFRESH_DONE;
 }
 
+/* The provider requests /0/ to /18/. Only 16 start, and a response makes room for /16/. */
 static void sd_refresh_runs_sixteen_requests_concurrently_in_order(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
-    begin(&fixture, request_many, 19);
+    begin(&fixture, request_many, /*request_count=*/19);
     assert_int_equal(count(fixture.mechanism->requests), 16);
 
     sd_fixture_reply(&fixture, "/3/", "");
     assert_int_equal(count(fixture.mechanism->requests), 16);
     assert_true(str_eq(fixture.mechanism->requests->url, STR("/16/")));
 
+    /* Stopping discards the queued requests and cancels the one in flight. */
     struct sd_request *flying = sd_fixture_pop_request(&fixture, "/0/");
     mechanism_stop(fixture.mechanism);
     assert_false(fixture.mechanism->requests);
@@ -62,6 +66,8 @@ static void sd_refresh_runs_sixteen_requests_concurrently_in_order(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* At the limit, the first 16 requests start. With one more, none starts and a failure is
+ * counted. */
 static void sd_refresh_with_too_many_requests_fails(void **state)
 {
     (void)state;
@@ -86,11 +92,13 @@ static void respond_with(struct sd_fixture *fixture, const char *part, size_t by
     fixture->mechanism->type->on_response(sd_fixture_enter(fixture), request);
 }
 
+/* Each refresh has two responses. They reach the limit exactly in the first two refreshes, which
+ * shows that the count restarts, and exceed it by one byte in the third. */
 static void byte_limit_covers_all_responses_of_an_sd_refresh(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
-    begin(&fixture, request_many, 2);
+    begin(&fixture, request_many, /*request_count=*/2);
     for (size_t attempt = 0; attempt < 3; attempt++) {
         respond_with(&fixture, "/0/", REFRESH_BYTES_MAX - 1);
         respond_with(&fixture, "/1/", attempt < 2 ? 1 : 2);
@@ -100,6 +108,8 @@ static void byte_limit_covers_all_responses_of_an_sd_refresh(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* A refresh function that stores one entry more than the cache holds and then overwrites entry
+ * 0. Only the entry that was in the last slot may be lost. 5 is the length of "first". */
 static enum refresh_next keep_many(struct refresh *refresh, struct err *err)
 {
     (void)err;
@@ -113,11 +123,12 @@ static enum refresh_next keep_many(struct refresh *refresh, struct err *err)
     return REFRESH_DONE;
 }
 
+/* The assertions about the cache are in keep_many(). `received` shows that it ran. */
 static void full_sd_refresh_cache_replaces_last_entry(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
-    begin(&fixture, keep_many, 0);
+    begin(&fixture, keep_many, /*request_count=*/0);
     assert_true(fixture.mechanism->received);
     sd_fixture_end(&fixture);
 }
@@ -129,11 +140,13 @@ static enum refresh_next find_too_much(struct refresh *refresh, struct err *err)
     return REFRESH_DONE;
 }
 
-static void sd_refresh_with_too_many_targets_fails(void **state)
+/* find_too_much() adds a target whose label exceeds the byte limit of a group. Nothing is
+ * published, and the next refresh is due one minute after the start at 1000 ms. */
+static void sd_refresh_beyond_the_byte_limit_fails(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
-    begin(&fixture, find_too_much, 0);
+    begin(&fixture, find_too_much, /*request_count=*/0);
     assert_false(fixture.mechanism->received);
     assert_true(fixture.mechanism->groups.count == 0);
     assert_true(fixture.mechanism->wake.ms == 61000);
@@ -155,7 +168,7 @@ int main(void)
         cmocka_unit_test(sd_refresh_with_too_many_requests_fails),
         cmocka_unit_test(byte_limit_covers_all_responses_of_an_sd_refresh),
         cmocka_unit_test(full_sd_refresh_cache_replaces_last_entry),
-        cmocka_unit_test(sd_refresh_with_too_many_targets_fails),
+        cmocka_unit_test(sd_refresh_beyond_the_byte_limit_fails),
         cmocka_unit_test(sd_refresh_free_functions_accept_null),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -65,6 +65,7 @@ static struct {
     struct all all;
 } fixture;
 
+/* Creates a file system with one time zone, a minimal TZif file with a fixed offset of +7200 s. */
 static void begin(void)
 {
     fixture.fs = memfs_new();
@@ -96,7 +97,9 @@ static enum matcher_mode mode_of(struct str name)
                                         : MATCHER_FALLBACK;
 }
 
-static bool read_all(struct str yaml)
+/* Loads the YAML into fixture.all, and prints any error and warnings. Returns whether it is
+ * valid. */
+static bool load_config_yaml(struct str yaml)
 {
     const struct config_env env = { .matcher_mode = mode_of(scenario_option("mode")),
                                     .fs = scenario_has("no-zones") ? NULL : memfs_fs(fixture.fs) };
@@ -123,10 +126,12 @@ static bool read_all(struct str yaml)
     return ok;
 }
 
+/* load YAML: loads a configuration and prints it as YAML, followed by the matchers that result from
+ * match and match_re. */
 static void load(void)
 {
     struct buf b = { 0 };
-    if (!read_all(scenario_bytes(1)))
+    if (!load_config_yaml(scenario_bytes(1)))
         return;
 
     struct yaml_emitter *emitter = yaml_emitter_new(&b);
@@ -144,6 +149,8 @@ static void load(void)
     scenario_print_take(&b);
 }
 
+/* within TIME...: for each RFC 3339 time, prints the loaded intervals that contain it, as
+ * NAME/INDEX. */
 static void within(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {
@@ -161,9 +168,11 @@ static void within(void)
     }
 }
 
+/* relabel RULES LABELS...: applies the rules to each label set and prints the result. */
 static void relabel(void)
 {
-    if (!read_all(arena_printf(scenario_arena(), "rules: [%.*s]", STR_ARG(scenario_bytes(1)))))
+    if (!load_config_yaml(
+            arena_printf(scenario_arena(), "rules: [%.*s]", STR_ARG(scenario_bytes(1)))))
         return;
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct labels out;
@@ -177,6 +186,7 @@ static void relabel(void)
     }
 }
 
+/* matcher|matchers MODE TEXT...: parses each text and prints the result or the error. */
 static void matchers(void)
 {
     enum matcher_mode mode = mode_of(scenario_word(1));
@@ -197,6 +207,7 @@ static void matchers(void)
     }
 }
 
+/* size|duration TEXT...: parses each text, and prints its value and canonical form or the error. */
 static void quantities(void)
 {
     bool size = str_eq(scenario_word(0), STR("size"));

@@ -32,7 +32,7 @@ static int64_t cut_number(struct str *s, char separator)
 }
 
 /* Writes one TZif data block, with a leap second and indicators that the parser must skip. */
-static void write_part(struct buf *out, bool wide)
+static void write_tzif_block(struct buf *out, bool wide)
 {
     struct buf times = { 0 }, time_types = { 0 }, types = { 0 }, names = { 0 };
     struct str one, name;
@@ -53,6 +53,8 @@ static void write_part(struct buf *out, bool wide)
         buf_printf(&names, "%.*s%c", STR_ARG(name), 0);
     }
 
+    /* The header counts of RFC 8536: isutcnt, isstdcnt, leapcnt, timecnt, typecnt and charcnt. A
+     * type record has six bytes. */
     const size_t counts[] = { types.n / 6, types.n / 6, 1, time_types.n, types.n / 6, names.n };
     buf_printf(out, "TZif%c", scenario_has("v1") ? 0 : '2');
     buf_fill(out, 0, 15);
@@ -69,9 +71,9 @@ static void make_zone(void)
 {
     struct buf tzif = { 0 };
     struct err err = { 0 };
-    write_part(&tzif, false);
+    write_tzif_block(&tzif, /*wide=*/false);
     if (!scenario_has("v1")) {
-        write_part(&tzif, true);
+        write_tzif_block(&tzif, /*wide=*/true);
         buf_printf(&tzif, "\n%.*s\n", STR_ARG(scenario_word(1)));
     }
     zone_release(zone);
@@ -81,6 +83,8 @@ static void make_zone(void)
     buf_deinit(&tzif);
 }
 
+/* format LAYOUT UNIX.NS[:OFFSET[:NAME]]...: prints each time in the layout. A time without an
+ * offset is in the current zone. */
 static void format(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
@@ -96,6 +100,7 @@ static void format(void)
     }
 }
 
+/* parse LAYOUT TEXT...: prints each parsed time, or the error without its constant prefix. */
 static void parse(void)
 {
     for (size_t i = 2; scenario_word(i).n; i++) {
@@ -115,7 +120,7 @@ static void parse(void)
     }
 }
 
-static struct str holding_at(int64_t unix_s)
+static struct str describe_offset_at(int64_t unix_s)
 {
     struct zone_offset offset;
     zone_at(zone, unix_s, &offset);
@@ -128,18 +133,18 @@ static void changes(void)
 {
     int64_t at = (int64_t)scenario_f64(scenario_word(1)),
             until = (int64_t)scenario_f64(scenario_word(2)), stride = (until - at) / 50 + 1;
-    struct str now = holding_at(at);
+    struct str now = describe_offset_at(at);
     struct buf b = { 0 };
     buf_str(&b, now);
     while (at < until) {
         int64_t next = at + stride;
-        bool changed = !str_eq(holding_at(next), now);
+        bool changed = !str_eq(describe_offset_at(next), now);
         while (changed && next - at > 1) {
             int64_t middle = at + (next - at) / 2;
-            *(str_eq(holding_at(middle), now) ? &at : &next) = middle;
+            *(str_eq(describe_offset_at(middle), now) ? &at : &next) = middle;
         }
         at = next;
-        now = holding_at(at);
+        now = describe_offset_at(at);
         if (changed) {
             go_time_format(&b, STR(", 2006-01-02 15:04:05 "), &(struct go_time){ .t = { at, 0 } });
             buf_str(&b, now);

@@ -18,6 +18,8 @@ static void format_is(const struct go_time *t, const char *layout, const char *w
     buf_deinit(&b);
 }
 
+/* Each case is a layout and its output. The time is Go's reference time, 2006-01-02 15:04:05 MST,
+ * plus 0.123456 s, so most elements print as themselves. */
 static void every_go_time_layout_element_is_formatted(void **state)
 {
     (void)state;
@@ -45,13 +47,18 @@ static void unnamed_time_zone_formats_as_offset(void **state)
     struct go_time t = { .t = moment, .fixed = true, .offset_s = 7200 };
     format_is(&t, "2006-01-02 15:04:05.999999999 -0700 MST",
               "2006-01-03 00:04:05.123456 +0200 +0200");
+
+    /* A time without a zone is in UTC. */
     t = (struct go_time){ .t = moment };
     format_is(&t, "2006-01-02T15:04:05Z07:00 MST", "2006-01-02T22:04:05Z UTC");
+
+    /* Year 1 and a negative year are padded to four digits. */
     t = (struct go_time){ .t = { WIRE_TIME_ZERO.s, 0 } };
     format_is(&t, "2006-01-02 15:04:05 Mon 06", "0001-01-01 00:00:00 Mon 01");
     format_is(&(struct go_time){ .t = { -70000000000, 0 } }, "2006 06", "-0249 49");
 }
 
+/* Parses the text, and checks its Unix time (s and ns) and its printed form. */
 static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns,
                      const char *printed)
 {
@@ -64,6 +71,8 @@ static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns
     format_is(&t, "2006-01-02 15:04:05.999999999 -0700 MST", printed);
 }
 
+/* The arguments are the layout, the input, and the expected Unix seconds, nanoseconds and printed
+ * time. A layout without a date gives January 1 of year 0. */
 static void time_parser_follows_go_layout(void **state)
 {
     (void)state;
@@ -130,6 +139,8 @@ static void time_layout_handles_length_limit_and_invalid_month_or_day(void **sta
     buf_byte(&b, 'x');
     assert_false(go_time_parse(STR("x"), buf_view(&b), &t, &err));
     assert_int_equal(err.code, ERR_LIMIT);
+
+    /* Months outside 1 to 12 and weekdays outside 0 to 6 have empty names. */
     assert_int_equal(
         go_month_name(0).n + go_month_name(13).n + go_weekday_name(-1).n + go_weekday_name(7).n, 0);
     buf_deinit(&b);

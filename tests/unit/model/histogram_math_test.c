@@ -38,6 +38,7 @@ static double *parse_numbers(struct str text, size_t *count)
     return values;
 }
 
+/* Replaces *side with the spans and counts of two options, if the step has the first one. */
 static void read_side(const char *spans_option, const char *counts_option, struct float_side *side)
 {
     if (!scenario_has(spans_option))
@@ -61,8 +62,8 @@ static void read_number(const char *option, double *parsed)
         *parsed = scenario_f64(scenario_option(option));
 }
 
-/* Returns a copy of the histogram that --like or argument i names, or an empty one, with the
- * options applied. */
+/* Returns a copy of the histogram that --like or argument i names, or an empty one. The step's
+ * options override fields of the first operand, and of the histogram that `let` defines. */
 static struct float_histogram operand(size_t i)
 {
     const struct str name = scenario_has("like") ? scenario_option("like") : scenario_word(i);

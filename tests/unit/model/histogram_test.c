@@ -61,6 +61,8 @@ static double exponential_bound(int32_t schema, int32_t index)
     return histogram_bound(schema, index, NULL, 0);
 }
 
+/* The upper bound of an exponential bucket is 2^(index * 2^-schema). The bound 2^1024 is replaced
+ * by DBL_MAX, and higher ones are infinite. */
 static void histogram_bucket_bounds_match_prometheus(void **state)
 {
     (void)state;
@@ -77,6 +79,8 @@ static void histogram_bucket_bounds_match_prometheus(void **state)
     assert_true(exponential_bound(/*schema=*/8, /*index=*/1024 * 256) == DBL_MAX);
     assert_true(exponential_bound(/*schema=*/-4, /*index=*/64) == DBL_MAX);
     assert_true(exponential_bound(/*schema=*/-4, /*index=*/-1000) == 0);
+
+    /* Custom bounds are looked up by index. They are infinite beyond either end of the list. */
     const double bounds[] = { -1, 5 };
     assert_true(histogram_bound(HISTOGRAM_SCHEMA_CUSTOM, 1, bounds, 2) == 5);
     assert_true(isinf(histogram_bound(HISTOGRAM_SCHEMA_CUSTOM, 2, bounds, 2)));
@@ -95,6 +99,8 @@ static struct float_histogram two_sided(void)
     };
 }
 
+/* The histogram has schema 0 and a zero threshold of 0.6. Its buckets of index 0, [-1,-0.5) and
+ * (0.5,1], overlap the zero bucket, so their inner bounds become -0.6 and 0.6. */
 static void histogram_iteration_clips_at_zero_bucket_both_ways(void **state)
 {
     (void)state;
@@ -126,6 +132,7 @@ static void histogram_iteration_clips_at_zero_bucket_both_ways(void **state)
     }
 }
 
+/* Both sides have one bucket at index -5000, and 2^-5000 is too small for a double. */
 static void underflowing_histogram_bucket_bound_is_zero(void **state)
 {
     (void)state;
@@ -140,11 +147,12 @@ static void underflowing_histogram_bucket_bound_is_zero(void **state)
     struct histogram_walk walk;
     struct histogram_bucket bucket;
 
-    histogram_walk_start(&walk, &histogram, false);
+    histogram_walk_start(&walk, &histogram, /*descending=*/false);
     for (int i = 0; i < 2; i++)
         assert_true(histogram_walk_next(&walk, &bucket) && bucket.lower == 0 && bucket.upper == 0);
 }
 
+/* two_sided() also has the empty bucket (1,2], which the text omits. */
 static void histogram_text_shows_populated_buckets(void **state)
 {
     (void)state;
@@ -162,6 +170,7 @@ static void histogram_text_shows_populated_buckets(void **state)
     expect_text(&custom, "{count:6, sum:1e+21, [-Inf,-1]:1, (-1,5]:2, (5,+Inf]:3}");
 }
 
+/* Adding a histogram to an equal one doubles every count and keeps the bucket array. */
 static void histograms_with_equal_buckets_add_in_place(void **state)
 {
     (void)state;
@@ -176,6 +185,8 @@ static void histograms_with_equal_buckets_add_in_place(void **state)
     assert_true(float_histogram_eq(&histogram, &other));
 }
 
+/* Buckets 1 and 2 of schema 1 merge into bucket 1 of schema 0, so (1,2] counts 1 + 2 + 5. The
+ * result has three spans: index -1, indexes 1 and 2, and index 7. */
 static void histograms_with_different_buckets_add_at_lower_schema(void **state)
 {
     (void)state;
@@ -197,6 +208,8 @@ static void histograms_with_different_buckets_add_at_lower_schema(void **state)
     assert_int_equal(histogram.positive.spans[1].length, 2);
 }
 
+/* The larger threshold, 0.6, is inside the populated bucket (0.5,1], so it is raised to 1. The zero
+ * bucket then counts 1 + 5 and the 2 of that bucket. */
 static void histogram_zero_threshold_is_raised_past_populated_buckets(void **state)
 {
     (void)state;
@@ -220,6 +233,8 @@ static void histogram_zero_threshold_is_raised_past_populated_buckets(void **sta
     assert_true(empty.zero_threshold == 0.6);
 }
 
+/* Only the bounds 2 and 5 are common. The merged buckets count 1 + 2 + 10, 3 + 4 + 20 and 5 +
+ * 70. */
 static void histogram_custom_bounds_are_intersected(void **state)
 {
     (void)state;
@@ -244,6 +259,7 @@ static void histogram_custom_bounds_are_intersected(void **state)
     assert_true(notes.bounds_reconciled);
     expect_text(&histogram, "{count:115, sum:0, [-Inf,2]:13, (2,5]:27, (5,+Inf]:75}");
 
+    /* Adding exponential to custom buckets fails and leaves the count unchanged. */
     struct float_histogram exponential = two_sided();
     assert_false(float_histogram_add(&arena, &before, &exponential, &notes));
     assert_true(before.count == 15);
@@ -273,6 +289,7 @@ static void histogram_addition_combines_counter_reset_hints(void **state)
     }
 }
 
+/* Adding 1 to 1e16 is lost to rounding. With compensation, ten such additions give 1e16 + 10. */
 static void histogram_kahan_sum_preserves_rounding_error(void **state)
 {
     (void)state;
@@ -298,6 +315,7 @@ static void histogram_kahan_sum_preserves_rounding_error(void **state)
                         "(1,2]:1.000000000000001e+16, (2,4]:10}");
 }
 
+/* two_sided() has a count of 12, and 4 in its first positive bucket. */
 static void histogram_scaled_by_a_negative_number_becomes_a_gauge(void **state)
 {
     (void)state;
@@ -306,6 +324,8 @@ static void histogram_scaled_by_a_negative_number_becomes_a_gauge(void **state)
     assert_int_equal(histogram.hint, RESET_GAUGE);
     assert_true(histogram.count == -6);
     assert_true(histogram.positive.buckets[0] == -2);
+
+    /* Division by zero removes the buckets and leaves the hint unchanged. */
     histogram = two_sided();
     float_histogram_div(&histogram, 0);
     assert_int_equal(histogram.hint, RESET_UNKNOWN);
@@ -313,6 +333,7 @@ static void histogram_scaled_by_a_negative_number_becomes_a_gauge(void **state)
     assert_int_equal(histogram.positive.buckets_count + histogram.negative.spans_count, 0);
 }
 
+/* The indexes -2, -1 and 5 remain. The first two form one span, and a gap of five follows. */
 static void histogram_compacting_drops_empty_buckets_and_joins_spans(void **state)
 {
     (void)state;
@@ -385,16 +406,21 @@ static void histogram_counter_resets_are_detected(void **state)
                                     .positive = INDEX_COUNT_PAIRS({ 1, 4 }, { 2, 5 }) };
 
     assert_false(is_reset(base, base));
+
+    /* An explicit reset hint is sufficient. */
     struct float_histogram current = base;
     current.hint = RESET_YES;
     assert_true(is_reset(current, base));
 
+    /* A lower count is a reset, unless the hint denies it. */
     current = base;
     current.count = 9;
     assert_true(is_reset(current, base));
 
     current.hint = RESET_NO;
     assert_false(is_reset(current, base));
+
+    /* A populated bucket that disappears is a reset. */
     current = base;
     current.positive = INDEX_COUNT_PAIRS({ 1, 9 });
     assert_true(is_reset(current, base)); /* bucket 2 is gone */
@@ -405,6 +431,7 @@ static void histogram_counter_resets_are_detected(void **state)
     current.positive = INDEX_COUNT_PAIRS({ 1, 4 });
     assert_false(is_reset(current, with_empty)); /* An empty bucket may disappear. */
 
+    /* A higher resolution is a reset. With a lower one, the merged buckets are compared. */
     current = base;
     current.schema = 1;
     assert_true(is_reset(current, base));
@@ -419,6 +446,7 @@ static void histogram_counter_resets_are_detected(void **state)
     current.zero_count = 5;
     assert_true(is_reset(current, base)); /* The threshold is inside (1,2]. */
 
+    /* A zero bucket that absorbs (1,2] must count at least 1 + 4. */
     current.zero_threshold = 2;
     current.positive = INDEX_COUNT_PAIRS({ 2, 5 });
     assert_false(is_reset(current, base));
@@ -426,6 +454,8 @@ static void histogram_counter_resets_are_detected(void **state)
     assert_true(is_reset(current, base));
 }
 
+/* The only common bound is 2. Up to it, the current histogram counts 3 + 3, which is a reset after
+ * 7 but not after 6. A change from exponential to custom buckets is also a reset. */
 static void histogram_resets_of_custom_buckets_compare_common_bounds(void **state)
 {
     (void)state;
@@ -507,6 +537,8 @@ static void invalid_histograms_are_rejected(void **state)
                     "zero bucket has observation count of -1: histogram has a bucket whose "
                     "observation count is negative");
 
+    /* The deltas give the bucket counts 2 and 1. The total may exceed them only if the sum is
+     * NaN. */
     int64_t deltas[] = { 2, -1 };
     struct histogram_span span = { 0, 2 };
     struct int_histogram ints = { .count = 4, .positive = { &span, 1, deltas, 2 } };
@@ -528,6 +560,8 @@ static void histogram_stale_marker_is_stored_in_sum(void **state)
     assert_false(float_histogram_is_stale(&histogram));
 }
 
+/* Prometheus counts 168 bytes plus 8 for each span and bucket. The histogram has three of each on
+ * the positive side and two of each on the negative side. */
 static void histogram_size_matches_prometheus(void **state)
 {
     (void)state;
@@ -535,6 +569,8 @@ static void histogram_size_matches_prometheus(void **state)
     assert_int_equal(float_histogram_size(&histogram), 168 + 8 * (3 + 3 + 2 + 2));
 }
 
+/* two_sided() has a zero threshold of 0.6 and a zero count of 2. If either threshold is NaN, the
+ * zero counts are added and the left operand keeps its threshold. */
 static void histogram_nan_threshold_is_left_unchanged(void **state)
 {
     (void)state;
@@ -548,6 +584,8 @@ static void histogram_nan_threshold_is_left_unchanged(void **state)
     assert_true(corrupted.zero_count == 4);
 }
 
+/* Each side has a span of two buckets, but either one or three counts of 1. Only one or two buckets
+ * per side may be read, which gives a total of 2 or 4. */
 static void histogram_iteration_stops_at_shorter_of_spans_and_buckets(void **state)
 {
     (void)state;

@@ -14,6 +14,7 @@
 
 #define L(name, value) { STR_INIT(name), STR_INIT(value) }
 
+/* The last value of a name wins. For b and c it is empty, so they are removed. */
 static void normalized_labels_are_sorted_unique_and_non_empty(void **state)
 {
     (void)state;
@@ -26,6 +27,7 @@ static void normalized_labels_are_sorted_unique_and_non_empty(void **state)
     assert_str(ls.v[1].name, "d");
 }
 
+/* Normalizes 500 labels with random, often repeated names. Every seventh value is empty. */
 static void large_label_sets_sort_as_small_ones(void **state)
 {
     (void)state;
@@ -67,12 +69,15 @@ static void label_set_order_puts_fewer_labels_first(void **state)
     assert_true(labels_cmp(lc, lb) < 0); /* lacks "b" */
     assert_true(labels_cmp(lb, ld) < 0);
     assert_int_equal(labels_cmp(lb, lb), 0);
+
+    /* Prometheus's order compares label by label instead. A prefix sorts first. */
     assert_true(labels_cmp_prometheus(lb, la) < 0);
     assert_true(labels_cmp_prometheus(lb, lc) < 0);
     struct label e[] = { L("a", "1") };
     assert_true(labels_cmp_prometheus((struct labels){ e, 1 }, lb) < 0);
 }
 
+/* The expected text is two fingerprints of 16 digits: those of {a="b"} and of the empty set. */
 static void label_set_hashes_match_upstream(void **state)
 {
     (void)state;
@@ -147,6 +152,8 @@ static void classic_and_utf8_label_names_are_validated(void **state)
     assert_false(label_name_is_utf8(STR_EMPTY));
 }
 
+/* Normalizes four inputs of each size from 0 to 63, drawn from 20 names. `want` has the last value
+ * of each name. About one value in eight is empty, which removes the label. */
 static void label_sets_of_every_size_keep_last_value_of_each_name(void **state)
 {
     (void)state;
@@ -208,6 +215,8 @@ static void prometheus_and_alertmanager_label_orders_are_total(void **state)
         }
 }
 
+/* Each label is a message in field 3 (tag 0x1a), with the name in field 1 (tag \n) and the value in
+ * field 2 (tag 0x12). A length follows each tag. */
 static void label_set_protobuf_has_a_message_for_each_label(void **state)
 {
     (void)state;
@@ -220,6 +229,7 @@ static void label_set_protobuf_has_a_message_for_each_label(void **state)
     buf_deinit(&b);
 }
 
+/* An object may have 10,000 members. Those with empty values count, although they are dropped. */
 static void label_set_json_input_is_normalized_and_limited(void **state)
 {
     (void)state;

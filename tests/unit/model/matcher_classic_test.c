@@ -61,6 +61,8 @@ static void quoted_comma_does_not_split_classic_matcher_list(void **state)
     OUTCOME("a=b\\,c=d", "{a=\"b\\\\\",c=\"d\"}");
 }
 
+/* Only backslash followed by n, a quote or a backslash is decoded. Other backslashes are literal.
+ * The expected text is the matcher printed again, or the error. */
 static void classic_matcher_decodes_only_three_escapes(void **state)
 {
     (void)state;
@@ -81,6 +83,8 @@ static void single_classic_matcher_rejects_invalid_utf8(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     assert_false(matcher_parse(&a, MATCHER_CLASSIC, STR("a=\"\xFF\""), &m, NULL, &err));
     assert_string_equal(err.text, "matcher value not valid UTF-8: \"\xFF\"");
+
+    /* Braces have no special meaning in a single matcher. */
     assert_true(matcher_parse(&a, MATCHER_CLASSIC, STR("a={b}"), &m, NULL, &err));
     assert_true(str_eq(m.value, STR("{b}")));
     arena_deinit(&a);

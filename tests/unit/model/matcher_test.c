@@ -93,6 +93,8 @@ static void matcher_parser_falls_back_to_classic_syntax_and_warns(void **state)
 {
     (void)state;
     struct matcher_notice notice;
+
+    /* Only the classic parser accepts a missing closing brace. */
     struct matchers ms = parse(MATCHER_FALLBACK, "{foo=bar", &notice);
     assert_true(notice.classic_used);
     assert_false(notice.disagreement);
@@ -100,11 +102,14 @@ static void matcher_parser_falls_back_to_classic_syntax_and_warns(void **state)
     assert_string_equal(notice.utf8_err.text, "0:8: end of input: expected close brace");
     matchers_deinit(&ms);
 
+    /* Both parsers accept this, but only the UTF-8 parser decodes the escape. The classic result
+     * wins. */
     ms = parse(MATCHER_FALLBACK, "foo=\"\\x62\"", &notice);
     assert_true(notice.disagreement);
     assert_true(str_eq(ms.v[0].value, STR("\\x62")));
     matchers_deinit(&ms);
 
+    /* Syntax that only the UTF-8 parser accepts causes no warning. */
     ms = parse(MATCHER_FALLBACK, "\"foo.bar\"=~\"a|b\"", &notice);
     assert_false(notice.disagreement || notice.classic_used);
     matchers_deinit(&ms);
@@ -165,6 +170,8 @@ static void matcher_list_equality_compares_order_operator_name_value(void **stat
     }
 }
 
+/* All three matchers match the label. A list may use REGEX_STEPS_MAX / shares steps, and `shares`
+ * is the largest divisor that leaves enough for both regexes on the 3-byte value. */
 static void matcher_list_over_regex_cost_limit_never_matches(void **state)
 {
     (void)state;
@@ -178,6 +185,8 @@ static void matcher_list_over_regex_cost_limit_never_matches(void **state)
     size_t shares = REGEX_STEPS_MAX / (regex_steps(ms.v[0].re, 3) + regex_steps(ms.v[2].re, 3));
     assert_true(matchers_match_bounded(&ms, ls, shares));
     assert_false(matchers_match_bounded(&ms, ls, shares + 1));
+
+    /* An equality matcher needs no steps. A negative regex over the limit does not match either. */
     assert_true(matchers_match_bounded(&(struct matchers){ &ms.v[1], 1 }, ls, REGEX_STEPS_MAX + 1));
     assert_false(matchers_match_bounded(&(struct matchers){ &ms.v[2], 1 }, ls, REGEX_STEPS_MAX));
     matchers_deinit(&ms);
@@ -200,6 +209,7 @@ static void matcher_json_has_two_flags_for_the_operator(void **state)
     matchers_deinit(&ms);
 }
 
+/* Each matcher is written as field 3, and read back without the two bytes of tag and length. */
 static void matcher_protobuf_round_trips_and_dot_matches_newline(void **state)
 {
     (void)state;
@@ -219,7 +229,11 @@ static void matcher_protobuf_round_trips_and_dot_matches_newline(void **state)
         matcher_deinit(&matcher);
         assert_null(matcher.re);
     }
+
+    /* The last message has type 3 (!~), name "a" and value ".". */
     assert_string_equal(b.p, "\x1a\10\10\3\x12\1a\x1a\1.");
+
+    /* These messages have the unknown type 4, a truncated field, and the invalid regex "(". */
     assert_false(matcher_message_read(STR("\10\4"), &matcher, &err));
     assert_string_equal(err.text, "invalid matcher type");
     assert_false(matcher_message_read(STR("\10"), &matcher, &err));

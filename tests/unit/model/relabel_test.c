@@ -119,6 +119,7 @@ static struct label input_v[] = { { STR_INIT("a"), STR_INIT("x") },
                                   { STR_INIT("c"), STR_INIT("x") } };
 static const struct labels input = { input_v, 2 };
 
+/* `input` is {a="x", c="x"}, and neither rule changes it. */
 static void relabeling_returns_unchanged_labels_without_copy(void **state)
 {
     (void)state;
@@ -131,6 +132,7 @@ static void relabeling_returns_unchanged_labels_without_copy(void **state)
     assert_ptr_equal(out.v, input.v); /* Setting the same value does not copy. */
 }
 
+/* Three rules add a label, remove a label and remove all labels. `input` stays {a="x", c="x"}. */
 static void relabel_input_is_not_modified(void **state)
 {
     (void)state;
@@ -145,6 +147,8 @@ static void relabel_input_is_not_modified(void **state)
     text_is(input, "{a=\"x\", c=\"x\"}");
 }
 
+/* `input` is {a="x", c="x"}. The first target expands to "x-y", a valid UTF-8 name. The second
+ * expands to an empty name, because the default regex has only one group. */
 static void relabeling_skips_invalid_expanded_target_label(void **state)
 {
     (void)state;
@@ -155,6 +159,7 @@ static void relabeling_skips_invalid_expanded_target_label(void **state)
     text_is(apply(empty, NAMES_UTF8, input, &kept), "{a=\"x\", c=\"x\"}");
 }
 
+/* The regex has 10,000 long alternatives, followed by "x", which is the value of label a. */
 static void relabel_regex_may_exceed_query_regex_limit(void **state)
 {
     (void)state;
@@ -179,6 +184,8 @@ static void relabel_hashmod_uses_last_eight_md5_bytes(void **state)
     text_is(apply(rule, NAMES_UTF8, input, &kept), "{a=\"x\", c=\"x\", h=\"726\"}");
 }
 
+/* The value is "straße İǆ". Each character maps to exactly one character, so ß does not become
+ * SS. */
 static void relabel_case_actions_convert_each_character(void **state)
 {
     (void)state;
@@ -197,6 +204,7 @@ static void relabel_case_actions_convert_each_character(void **state)
             "e i\xC7\x86\"}");
 }
 
+/* `input` has a="x", so the first rule drops it. With only the second rule, or none, it is kept. */
 static void relabeling_stops_at_first_drop(void **state)
 {
     (void)state;

@@ -7,7 +7,7 @@
 
 #include "model/sizes.h"
 
-static void is(const char *text, int64_t want, const char *printed)
+static void expect_parsed_and_printed(const char *text, int64_t want, const char *printed)
 {
     int64_t bytes;
     struct err err = { 0 };
@@ -32,21 +32,21 @@ static void assert_rejected(const char *text, const char *want)
 static void byte_size_units_are_powers_of_1024(void **state)
 {
     (void)state;
-    is("0", 0, "0B");
-    is("512MB", INT64_C(512) << 20, "512MiB");
-    is("1.5GiB", INT64_C(1536) << 20, "1GiB512MiB");
-    is("1KiB1B", 1025, "1KiB1B");
-    is("-1KB", -1024, "-1KiB");
+    expect_parsed_and_printed("0", 0, "0B");
+    expect_parsed_and_printed("512MB", INT64_C(512) << 20, "512MiB");
+    expect_parsed_and_printed("1.5GiB", INT64_C(1536) << 20, "1GiB512MiB");
+    expect_parsed_and_printed("1KiB1B", 1025, "1KiB1B");
+    expect_parsed_and_printed("-1KB", -1024, "-1KiB");
 }
 
 /* The values are those of the Kubernetes documentation, "Memory resource units". */
 static void kubernetes_quantities_keep_their_meaning(void **state)
 {
     (void)state;
-    is("4Gi", INT64_C(4) << 30, "4GiB");
-    is("0.5Mi", 512 << 10, "512KiB");
-    is("2k", 2000, "1KiB976B");
-    is("1M", 1000000, "976KiB576B");
+    expect_parsed_and_printed("4Gi", INT64_C(4) << 30, "4GiB");
+    expect_parsed_and_printed("0.5Mi", 512 << 10, "512KiB");
+    expect_parsed_and_printed("2k", 2000, "1KiB976B");
+    expect_parsed_and_printed("1M", 1000000, "976KiB576B");
 }
 
 #define VALID_UNITS " (use a unit such as B, KiB, MiB, GiB, MB, GB, Mi or Gi)"

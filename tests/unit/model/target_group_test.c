@@ -20,6 +20,8 @@ static const struct target_group *group_of(const char *source, const char *first
     return target_group_new(&g);
 }
 
+/* group_of() takes a source and two addresses, and adds the group labels env="prod" and
+ * zone="1". */
 static void new_target_group_is_deep_copy(void **state)
 {
     char address[] = "a:1";
@@ -56,6 +58,8 @@ static void target_groups_are_sorted_by_source(void **state)
     target_set_release(NULL);
 }
 
+/* The groups differ from the first in source, labels, a target, or the number of targets. The last
+ * one is empty. A copy of each must equal only its original. */
 static void target_group_equality_checks_every_field(void **state)
 {
     const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
@@ -76,6 +80,8 @@ static void target_group_equality_checks_every_field(void **state)
     target_group_release(NULL);
 }
 
+/* All three targets have the label name "a", which is copied once. The names "ab" and "abc" start
+ * at the same address in the input, and must stay distinct. */
 static void target_group_stores_repeated_label_name_once(void **state)
 {
     const char *name = "abc";

@@ -84,9 +84,9 @@ static void time_interval_field_allows_all_if_absent_none_if_empty(void **state)
 {
     (void)state;
     struct time_interval iv = { 0 };
-    assert_true(time_interval_contains(&iv, 0));
+    assert_true(time_interval_contains(&iv, /*unix_s=*/0));
     iv.years.present = true;
-    assert_false(time_interval_contains(&iv, 0));
+    assert_false(time_interval_contains(&iv, /*unix_s=*/0));
 }
 
 static bool on_day(struct interval_range r, int64_t unix_s)
@@ -104,10 +104,13 @@ static void time_interval_days_count_from_both_ends_of_the_month(void **state)
     assert_true(on_day((struct interval_range){ 28, 31 }, feb_29));
     assert_false(
         on_day((struct interval_range){ 30, 31 }, feb_29)); /* begins after the month: skipped */
+    /* Day -31 is March 1. In a February of 29 days, -31 to -30 ends before the first day. */
     assert_true(on_day((struct interval_range){ -31, -31 + 2 }, mar_1));
     assert_false(on_day((struct interval_range){ -31, -30 }, feb_28 - 27 * 86400));
 }
 
+/* The interval is Sunday 00:00 to 01:00 in a zone at UTC+1, which is given as a minimal TZif file.
+ * That is the last hour of Saturday in UTC. */
 static void time_interval_location_determines_the_day(void **state)
 {
     (void)state;

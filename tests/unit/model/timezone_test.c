@@ -114,6 +114,9 @@ static void expect_offset(const struct zone *zone, int64_t unix_s, int32_t offse
     assert_str(offset.abbreviation, abbreviation);
 }
 
+/* The zone changes from local mean time to CET in 1893 (-2422054408), and has two transitions in
+ * 1996. Later times follow the rule: summer time from the last Sunday of March to that of
+ * October. */
 static void time_zone_offset_comes_from_transitions_then_rule(void **state)
 {
     (void)state;
@@ -130,10 +133,12 @@ static void time_zone_offset_comes_from_transitions_then_rule(void **state)
     zone_release(zone);
 }
 
+/* Version 1 has no rule. The last transition is to CET in October 1996, so July 2024 is still
+ * CET. */
 static void tzif_version_1_file_ends_with_its_last_transition(void **state)
 {
     (void)state;
-    struct zone *zone = berlin_with_rule(NULL);
+    struct zone *zone = berlin_with_rule(/*rule=*/NULL);
     expect_offset(zone, unix_time("1996-10-27T00:59:59Z"), 7200, "CEST");
     expect_offset(zone, unix_time("2024-07-03T09:46:40Z"), 3600, "CET");
     zone_release(zone);
@@ -172,8 +177,12 @@ static void local_times_in_dst_gaps_and_overlaps_follow_go(void **state)
     /* The skipped time resolves to 03:30 CEST. */
     struct civil gap = { .year = 2024, .month = 3, .day = 31, .hour = 2, .minute = 30 };
     assert_int_equal(zone_from_civil(zone, &gap).s, unix_time("2024-03-31T01:30:00Z"));
+
+    /* The repeated time resolves to its second occurrence, in CET. */
     struct civil twice = { .year = 2024, .month = 10, .day = 27, .hour = 2, .minute = 30 };
     assert_int_equal(zone_from_civil(zone, &twice).s, unix_time("2024-10-27T01:30:00Z"));
+
+    /* Fields that are out of range carry over, here to February 1, 2025. */
     struct civil carried = { .year = 2024, .month = 13, .day = 32, .ns = 5 };
     struct wire_time moment = zone_from_civil(zone, &carried);
     assert_int_equal(moment.s, unix_time("2025-01-31T23:00:00Z"));
@@ -199,6 +208,8 @@ static void truncated_or_corrupt_time_zone_file_is_rejected(void **state)
     assert_non_null(zone);
     zone_release(zone);
 
+    /* Skip the version 1 header and data (44 + 10), the second header and three transition
+     * times. */
     tzif.p[44 + 10 + 44 + 3 * 8] = 3; /* a transition to a type that is not there */
     assert_null(zone_parse(STR("x"), buf_view(&tzif), &err));
     buf_deinit(&tzif);
@@ -258,7 +269,7 @@ static void time_zone_names_are_looked_up_as_go_does(void **state)
         .bytes = buf_view(&tzif)
     };
     struct err err = { 0 };
-    struct zone *zone = zone_load(&one.fs, STR("Europe/Berlin"), NULL, &err);
+    struct zone *zone = zone_load(&one.fs, STR("Europe/Berlin"), /*local=*/NULL, &err);
     assert_non_null(zone);
     assert_str(zone_name(zone), "Europe/Berlin");
 
@@ -267,15 +278,15 @@ static void time_zone_names_are_looked_up_as_go_does(void **state)
     zone_release(local);
     zone_release(zone);
 
-    assert_ptr_equal(zone_load(&one.fs, STR(""), NULL, &err), zone_utc());
-    assert_null(zone_load(&one.fs, STR("Mars/Phobos"), NULL, &err));
+    assert_ptr_equal(zone_load(&one.fs, STR(""), /*local=*/NULL, &err), zone_utc());
+    assert_null(zone_load(&one.fs, STR("Mars/Phobos"), /*local=*/NULL, &err));
     assert_string_equal(err.text, "unknown time zone Mars/Phobos");
-    assert_null(zone_load(&one.fs, STR("../etc/passwd"), NULL, &err));
+    assert_null(zone_load(&one.fs, STR("../etc/passwd"), /*local=*/NULL, &err));
 
-    zone = zone_load_local(&one.fs, true, STR(":Europe/Berlin"));
+    zone = zone_load_local(&one.fs, /*tz_set=*/true, STR(":Europe/Berlin"));
     expect_offset(zone, unix_time("2024-07-03T09:46:40Z"), 7200, "CEST");
     zone_release(zone);
-    assert_ptr_equal(zone_load_local(&one.fs, false, STR_EMPTY), zone_utc());
+    assert_ptr_equal(zone_load_local(&one.fs, /*tz_set=*/false, STR_EMPTY), zone_utc());
     buf_deinit(&tzif);
 }
 
@@ -332,6 +343,8 @@ static void inconsistent_time_zone_file_is_rejected(void **state)
     }
 }
 
+/* A footer is used only between two newlines. Otherwise CET, from the last transition, applies.
+ * Each file is padded to the maximum size, and one more byte makes it invalid. */
 static void tzif_footer_needs_newlines_and_file_size_is_limited(void **state)
 {
     (void)state;
@@ -356,6 +369,8 @@ static void tzif_footer_needs_newlines_and_file_size_is_limited(void **state)
     buf_deinit(&tzif);
 }
 
+/* `tz` is the TZ variable, or NULL if it is unset. `path` is the only file that exists. `name` is
+ * the expected zone name, or NULL for UTC. */
 static void local_time_zone_follows_tz_or_defaults_to_utc(void **state)
 {
     (void)state;
@@ -407,11 +422,12 @@ static void time_zone_load_failure_reports_cause(void **state)
     struct err err = { 0 };
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        assert_null(zone_load(&one.fs, str_c(rows[i][0]), NULL, &err));
+        assert_null(zone_load(&one.fs, str_c(rows[i][0]), /*local=*/NULL, &err));
         assert_string_equal(err.text, rows[i][1]);
     }
-    assert_ptr_equal(zone_load(&one.fs, STR("UTC"), NULL, &err), zone_utc());
-    assert_ptr_equal(zone_load(&one.fs, STR("Local"), NULL, &err), zone_retain(zone_utc()));
+    assert_ptr_equal(zone_load(&one.fs, STR("UTC"), /*local=*/NULL, &err), zone_utc());
+    assert_ptr_equal(zone_load(&one.fs, STR("Local"), /*local=*/NULL, &err),
+                     zone_retain(zone_utc()));
 }
 
 int main(void)

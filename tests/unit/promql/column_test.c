@@ -30,13 +30,13 @@ static void promql_grouping_key_terminates_each_label_name_and_value(void **stat
                                { STR("f"), STR("g") } };
     const struct labels ls = { v, ARRAY_LEN(v) };
     const struct str_list names = { &v[2].name, 1 };
-    struct eval ev = begin(SIZE_MAX);
+    struct eval ev = begin(/*memory_max=*/SIZE_MAX);
     struct buf b = { 0 };
     (void)state;
     const struct str key = eval_labels_key(&ev, ls);
     assert_true(str_eq(key, STR("__name__\377x\377ab\377cde\377f\377g\377")));
-    assert_string_equal(eval_projected_key(&b, ls, &names, false).p, "ab\377cde\377");
-    assert_string_equal(eval_projected_key(&b, ls, &names, true).p, "f\377g\377");
+    assert_string_equal(eval_projected_key(&b, ls, &names, /*keep=*/false).p, "ab\377cde\377");
+    assert_string_equal(eval_projected_key(&b, ls, &names, /*keep=*/true).p, "f\377g\377");
     buf_deinit(&b);
     arena_deinit(&arena);
 }
@@ -52,6 +52,8 @@ static struct labels subset(const struct label *all, size_t count, unsigned bits
     return (struct labels){ v, n };
 }
 
+/* Bit i of a mask selects all[i]. Removing the name also removes __type__ and __unit__, so
+ * of_the_name has the bits 1, 3 and 4. */
 static void promql_label_set_and_drop_work_on_every_subset(void **state)
 {
     const struct label all[] = { { STR("A"), STR("1") },         { STR("__name__"), STR("2") },
@@ -59,7 +61,7 @@ static void promql_label_set_and_drop_work_on_every_subset(void **state)
                                  { STR("__unit__"), STR("5") },  { STR("a"), STR("6") } };
     const unsigned of_the_name = 2 | 8 | 16;
     const size_t n = ARRAY_LEN(all);
-    struct eval ev = begin(SIZE_MAX);
+    struct eval ev = begin(/*memory_max=*/SIZE_MAX);
     (void)state;
     for (unsigned bits = 0; bits < 1u << n; bits++) {
         const struct labels ls = subset(all, n, bits);
@@ -76,9 +78,10 @@ static void promql_label_set_and_drop_work_on_every_subset(void **state)
     arena_deinit(&arena);
 }
 
+/* After 4 * 16 bytes, 96 of the 160 remain. 13 * 8 bytes do not fit, and 12 * 8 fit exactly. */
 static void promql_allocation_succeeds_up_to_exact_memory_limit(void **state)
 {
-    struct eval ev = begin(160);
+    struct eval ev = begin(/*memory_max=*/160);
     (void)state;
     assert_non_null(eval_alloc(&ev, 4, 16));
     assert_null(eval_alloc(&ev, 13, 8));
@@ -87,6 +90,8 @@ static void promql_allocation_succeeds_up_to_exact_memory_limit(void **state)
     assert_non_null(eval_alloc(&ev, 12, 8));
     assert_true(eval_poll(&ev));
     assert_null(column_new(&ev, 1));
+
+    /* An allocation that bypasses the check is detected by the next poll. */
     assert_non_null(arena_alloc(&arena, 1));
     assert_false(eval_poll(&ev));
     arena_deinit(&arena);
@@ -96,7 +101,7 @@ static void promql_vector_growth_preserves_series(void **state)
 {
     struct column columns[100];
     struct vector vec = { 0 };
-    struct eval ev = begin(SIZE_MAX);
+    struct eval ev = begin(/*memory_max=*/SIZE_MAX);
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(columns); i++) {
         assert_true(eval_vector_add(&ev, &vec, &columns[i]));

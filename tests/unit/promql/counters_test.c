@@ -25,7 +25,7 @@ struct fixture {
     struct rng rng;
 };
 
-static int64_t below(struct fixture *f, int64_t n)
+static int64_t random_below(struct fixture *f, int64_t n)
 {
     return (int64_t)rng_below(&f->rng, (uint64_t)n);
 }
@@ -46,7 +46,7 @@ static void append(struct fixture *f, enum kind kind, int64_t t, const struct in
 }
 
 /* Writes counters with rare resets, gaps, staleness markers and schema changes. */
-static struct fixture begin(uint64_t seed, size_t cache_bytes)
+static struct fixture open_counter_fixture(uint64_t seed, size_t cache_bytes)
 {
     struct fixture f = { .fs = memfs_new(), .cache = counter_cache_new(cache_bytes) };
     const struct tsdb_options options = { .fs = memfs_fs(f.fs),
@@ -63,17 +63,17 @@ static struct fixture begin(uint64_t seed, size_t cache_bytes)
     int64_t low = 0, high = 0;
     int32_t schema = 2;
     for (int64_t t = 0; t < END_MS; t += STEP_MS) {
-        const int64_t event = below(&f, EVENTS);
+        const int64_t event = random_below(&f, EVENTS);
         if (event == GAP)
-            t += below(&f, 100) * STEP_MS;
+            t += random_below(&f, 100) * STEP_MS;
         if (event == SCHEMA)
             schema = 3 - schema;
         if (event == RESET || event == BUCKET_RESET) {
             high = event == RESET ? 0 : high + low;
             low = 0;
         }
-        low += below(&f, 3);
-        high += below(&f, 5000);
+        low += random_below(&f, 3);
+        high += random_below(&f, 5000);
 
         int64_t deltas[] = { low, high - low };
         const struct histogram_span span = { 1, 2 };
@@ -97,6 +97,8 @@ static void finish(struct fixture *f)
     memfs_free(f->fs);
 }
 
+/* Runs the query and writes its text, sample count, warning count and first value, for
+ * comparison. */
 static void write_result(struct buf *out, const struct promql_expr *expr, struct promql_run run)
 {
     struct promql_result *result;
@@ -112,19 +114,23 @@ static void write_result(struct buf *out, const struct promql_expr *expr, struct
     promql_result_free(result);
 }
 
+/* Runs 100 random rate() and increase() queries with and without optimizations, and checks that
+ * they agree. This also fills the cache with summaries. */
 static void compare_random_queries(struct fixture *f)
 {
     static const char *const calls[] = { "(rate", "(increase", "histogram_count(rate" };
     for (int i = 0; i < 100; i++) {
         /* Half of the ranges start at the edge of a block, or next to it. */
-        int64_t start = below(f, TICKS) * STEP_MS;
+        int64_t start = random_below(f, TICKS) * STEP_MS;
         if (i % 2)
-            start = (below(f, TICKS / BLOCK_TICKS) * BLOCK_TICKS - below(f, 3)) * STEP_MS;
-        const int64_t range_ms = 1 + below(f, END_MS);
+            start =
+                (random_below(f, TICKS / BLOCK_TICKS) * BLOCK_TICKS - random_below(f, 3)) * STEP_MS;
+        const int64_t range_ms = 1 + random_below(f, END_MS);
 
         struct buf text = { 0 }, actual = { 0 }, expected = { 0 };
         struct err err = { 0 };
-        buf_printf(&text, "%s(%s[%dms]))", calls[i % 3], names[below(f, KINDS)], (int)range_ms);
+        buf_printf(&text, "%s(%s[%dms]))", calls[i % 3], names[random_below(f, KINDS)],
+                   (int)range_ms);
         struct promql_expr *expr = promql_parse(buf_view(&text), 0, &err);
         assert_non_null(expr);
 
@@ -172,16 +178,18 @@ static void summaries_give_the_results_of_all_samples(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 6; seed++) {
-        struct fixture f = begin(seed, SIZE_MAX);
+        struct fixture f = open_counter_fixture(seed, /*cache_bytes=*/SIZE_MAX);
         compare_random_queries(&f);
         finish(&f);
     }
 }
 
+/* The first queries cache summaries. An out-of-order zero then adds a reset to the middle of each
+ * series, and the results must still equal those of plain evaluation. */
 static void late_samples_count_after_a_summary_was_made(void **state)
 {
     (void)state;
-    struct fixture f = begin(7, SIZE_MAX);
+    struct fixture f = open_counter_fixture(/*seed=*/7, /*cache_bytes=*/SIZE_MAX);
     compare_random_queries(&f);
     for (enum kind kind = 0; kind < KINDS; kind++)
         append(&f, kind, END_MS / 2 + 1, &(struct int_histogram){ .schema = 2 });
@@ -189,10 +197,12 @@ static void late_samples_count_after_a_summary_was_made(void **state)
     finish(&f);
 }
 
+/* The first queries cache summaries. After a deletion from one block, the results must still equal
+ * those of plain evaluation. */
 static void deletions_count_after_a_summary_was_made(void **state)
 {
     (void)state;
-    struct fixture f = begin(8, SIZE_MAX);
+    struct fixture f = open_counter_fixture(/*seed=*/8, /*cache_bytes=*/SIZE_MAX);
     struct arena arena;
     struct matchers all;
     struct err err = { 0 };
@@ -210,11 +220,13 @@ static void deletions_count_after_a_summary_was_made(void **state)
     finish(&f);
 }
 
+/* The first read decodes everything and creates summaries, which let later reads omit most samples.
+ * They survive three sweeps with reads in between, and are gone after two more without a read. */
 static void summaries_last_while_they_are_used(void **state)
 {
     (void)state;
     for (enum kind kind = FLOATS; kind <= HISTOGRAMS; kind++) {
-        struct fixture f = begin(9, SIZE_MAX);
+        struct fixture f = open_counter_fixture(/*seed=*/9, /*cache_bytes=*/SIZE_MAX);
         assert_int_equal(count_omitted(&f, kind), 0);
         for (int64_t period = 1; period <= 5; period++) {
             tsdb_maintain(f.db, END_MS + period * COUNTER_CACHE_SWEEP_MS, NULL);
@@ -226,10 +238,12 @@ static void summaries_last_while_they_are_used(void **state)
     }
 }
 
+/* A read omits samples only if an earlier read cached a summary. The float series fills the cache,
+ * so the histogram series gets a summary only after the cache is cleared. */
 static void full_cache_accepts_nothing_until_it_is_cleared(void **state)
 {
     (void)state;
-    struct fixture f = begin(10, /*cache_bytes=*/1);
+    struct fixture f = open_counter_fixture(/*seed=*/10, /*cache_bytes=*/1);
     assert_int_equal(count_omitted(&f, FLOATS), 0);
     assert_int_equal(count_omitted(&f, HISTOGRAMS), 0);
     assert_int_equal(count_omitted(&f, HISTOGRAMS), 0);

@@ -73,6 +73,8 @@ static void expect(void **state, const char *query, const char *expected)
     expect_in_run(&run, query, expected);
 }
 
+/* Each case is a query and the selectors that it lists as empty. Only up{job="a"} has a current
+ * sample. `gone` is stale, and x, y and z do not exist. */
 static void needed_selector_without_samples_is_listed(void **state)
 {
     expect(state, "x > 1", "x");
@@ -89,6 +91,8 @@ static void needed_selector_without_samples_is_listed(void **state)
     expect(state, "x + fill(0) y", "x y");
 }
 
+/* `up` has one sample with the value 1, and `gone` has one within the last five minutes. The
+ * selectors are not the cause of these empty results. */
 static void empty_result_of_existing_series_lists_nothing(void **state)
 {
     expect(state, "up == 0", "");
@@ -98,6 +102,8 @@ static void empty_result_of_existing_series_lists_nothing(void **state)
     expect(state, "topk(0, up)", "");
 }
 
+/* `up` exists, and x and y do not. A selector is not listed if the query provides for its
+ * absence. */
 static void expected_absence_is_not_listed(void **state)
 {
     expect(state, "absent(x == 1)", "");
@@ -112,6 +118,7 @@ static void expected_absence_is_not_listed(void **state)
     expect(state, "info(up, {version='1'})", "");
 }
 
+/* `up` exists and x does not. A selector that occurs twice is listed once. */
 static void repeated_subexpression_is_judged_at_each_occurrence(void **state)
 {
     expect(state, "sum(up) / sum(up)", "");
@@ -120,6 +127,7 @@ static void repeated_subexpression_is_judged_at_each_occurrence(void **state)
     expect(state, "x > 1 or x < 0", "x");
 }
 
+/* x does not exist, and `up` exists only with job="a". The join copies job="b" to `up`. */
 static void narrowed_selector_is_listed_with_the_added_matcher(void **state)
 {
     expect(state, "x{job='b'} and on (job) up", "x{job=\"b\"} up{job=\"b\"}");

@@ -18,6 +18,7 @@
 #include <pthread.h>
 #include <sched.h>
 
+/* Runs a PromQL test script. It must have at least one evaluation, and all must pass. */
 static void script(const char *text)
 {
     struct buf report = { 0 };
@@ -30,6 +31,8 @@ static void script(const char *text)
     buf_deinit(&report);
 }
 
+/* The range (4m, 5m] has one sample. The lookback of 5m also excludes its start, so the last
+ * sample, at 10m, is visible until just before 15m. */
 static void range_selector_excludes_its_start(void **state)
 {
     (void)state;
@@ -38,6 +41,10 @@ static void range_selector_excludes_its_start(void **state)
            "eval instant at 15m x_total\n\n"
            "eval instant at 14m59s x_total\n  x_total 600\n");
 }
+
+/* The counter rises by 1 per second and has samples at 23s, 43s and 63s. A gap of less than 1.1
+ * intervals (22s) is extrapolated fully, which gives 61. The 63s range starts further away, so only
+ * half an interval is added: 40 + 10, plus 0.5 at the end for the second step. */
 static void rate_extrapolates_to_edge_within_threshold(void **state)
 {
     (void)state;
@@ -45,12 +52,18 @@ static void rate_extrapolates_to_edge_within_threshold(void **state)
            "eval range from 63s to 63s500ms step 500ms increase(x_total[61s])\n  {} 61 61\n\n"
            "eval range from 63s to 63s500ms step 500ms increase(x_total[63s])\n  {} 50 50.5\n");
 }
+
+/* The result starts as last - first, in which the 3 is lost to rounding. Adding the resets in
+ * order, 1e17 and then 5, gives 5. Extrapolation from 4m to 5m makes that 6.25. */
 static void increase_keeps_small_resets_after_a_very_large_one(void **state)
 {
     (void)state;
     script("load 1m\n  x_total 1e17 1 5 2 3\n\n"
            "eval instant at 4m increase(x_total[5m])\n  {} 6.25\n");
 }
+
+/* The @st line gives start times relative to each sample, all of them -30s in absolute terms. That
+ * is within the range, so the increase counts from 0 to 30. */
 static void promql_start_timestamps_act_as_zero_samples(void **state)
 {
     (void)state;
@@ -58,6 +71,9 @@ static void promql_start_timestamps_act_as_zero_samples(void **state)
            "eval instant at 2m increase(x_total[3m])\n  {} 30\n\n"
            "eval instant at 1m start_timestamp(x_total)\n  {} -30\n");
 }
+
+/* x is 1, 2, 3 and 4 at 0s, 15s, 30s and 45s. The anchored increases are 4 - 1 and 3 - 1, without
+ * extrapolation. The smoothed value at 40s is two thirds of the way from 3 to 4. */
 static void promql_anchored_range_uses_samples_at_edges(void **state)
 {
     (void)state;
@@ -112,6 +128,8 @@ static void promql_test_matches_warning_with_or_without_position(void **state)
            "  expect warn msg: PromQL warning: quantile value should be between 0 and 1, got 2 "
            "(1:10)\n  {} +Inf\n");
 }
+
+/* The first evaluation expects a wrong value, and the second a warning that does not occur. */
 static void promql_test_script_reports_wrong_expectations(void **state)
 {
     (void)state;
@@ -127,6 +145,8 @@ static void promql_test_script_reports_wrong_expectations(void **state)
 
 /* ---- Limits ---- */
 
+/* Returns a storage with the series x{i="0"}, x{i="1"} and so on. Each has the value n at second
+ * n. */
 static struct storage *filled_storage(size_t series, size_t samples)
 {
     struct storage *st = memory_storage_new();
@@ -147,8 +167,11 @@ static struct storage *filled_storage(size_t series, size_t samples)
     arena_deinit(&a);
     return st;
 }
-static enum err_code run_code(struct storage *st, const char *text, size_t samples_max,
-                              size_t memory_max, int stop_value)
+
+/* Runs a query of 100 steps and returns its error code, or ERR_NONE. A limit of 0 is the
+ * default. */
+static enum err_code range_query_error(struct storage *st, const char *text, size_t samples_max,
+                                       size_t memory_max, int stop_value)
 {
     struct err err = { 0 };
     _Atomic int stop = stop_value;
@@ -168,24 +191,37 @@ static enum err_code run_code(struct storage *st, const char *text, size_t sampl
     promql_expr_free(e);
     return ok ? ERR_NONE : err.code;
 }
+
+/* The query x loads 10,000 samples: 100 series at 100 steps. */
 static void query_over_resource_limit_fails(void **state)
 {
     (void)state;
-    struct storage *st = filled_storage(100, 100);
-    assert_int_equal(run_code(st, "x", 0, 0, PROMQL_CONTINUE), ERR_NONE);
-    assert_int_equal(run_code(st, "x", 5000, 0, PROMQL_CONTINUE), ERR_LIMIT);
-    assert_int_equal(run_code(st, "sum(rate(x[1m]))", 11000, 0, PROMQL_CONTINUE), ERR_NONE);
-    assert_int_equal(run_code(st, "x * on(i) x", 0, 65536, PROMQL_CONTINUE), ERR_LIMIT);
-    assert_int_equal(run_code(st, "x", 0, 0, PROMQL_CANCELLED), ERR_CANCELLED);
-    assert_int_equal(run_code(st, "x", 0, 0, PROMQL_TIMED_OUT), ERR_TIMEOUT);
+    struct storage *st = filled_storage(/*series=*/100, /*samples=*/100);
+    assert_int_equal(
+        range_query_error(st, "x", /*samples_max=*/0, /*memory_max=*/0, PROMQL_CONTINUE), ERR_NONE);
+    assert_int_equal(
+        range_query_error(st, "x", /*samples_max=*/5000, /*memory_max=*/0, PROMQL_CONTINUE),
+        ERR_LIMIT);
+    assert_int_equal(range_query_error(st, "sum(rate(x[1m]))", /*samples_max=*/11000,
+                                       /*memory_max=*/0, PROMQL_CONTINUE),
+                     ERR_NONE);
+    assert_int_equal(range_query_error(st, "x * on(i) x", /*samples_max=*/0, /*memory_max=*/65536,
+                                       PROMQL_CONTINUE),
+                     ERR_LIMIT);
+    assert_int_equal(
+        range_query_error(st, "x", /*samples_max=*/0, /*memory_max=*/0, PROMQL_CANCELLED),
+        ERR_CANCELLED);
+    assert_int_equal(
+        range_query_error(st, "x", /*samples_max=*/0, /*memory_max=*/0, PROMQL_TIMED_OUT),
+        ERR_TIMEOUT);
     memory_storage_free(st);
 }
 
 #define TWICE(x) "label_join(" x ",\"i\",\"\",\"i\",\"i\",\"i\",\"i\")"
 #define GROWING  TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE(TWICE("x"))))))))))
 
-static enum err_code run_within(struct storage *st, const char *text, struct memory_policy *memory,
-                                const _Atomic int *stop)
+static enum err_code instant_query_error(struct storage *st, const char *text,
+                                         struct memory_policy *memory, const _Atomic int *stop)
 {
     struct err err = { 0 };
     struct promql_expr *e = promql_parse(str_c(text), 0, &err);
@@ -203,20 +239,22 @@ static enum err_code run_within(struct storage *st, const char *text, struct mem
 static void shared_memory_budget_limits_all_but_small_queries(void **state)
 {
     (void)state;
-    struct storage *st = filled_storage(500, 100);
+    struct storage *st = filled_storage(/*series=*/500, /*samples=*/100);
     struct fake_memory f = { 0 };
     struct memory_policy *memory = fake_memory_policy(&f, 64 << 20);
-    assert_int_equal(run_within(st, GROWING, memory, NULL), ERR_LIMIT);
+
+    /* GROWING builds a label of at least 1 MiB for each series, far above the budget of 64 MiB. */
+    assert_int_equal(instant_query_error(st, GROWING, memory, /*stop=*/NULL), ERR_LIMIT);
     assert_int_equal(memory_get_usage(memory).used_bytes, 0);
 
     /* A rule holds most of the memory. A large query succeeds only if that rule ends. */
     const char *large = "count_over_time(vector(time())[7d:1s])";
     struct memory_reservation rule = { .policy = memory, .class = MEMORY_RULES };
     assert_true(memory_reserve(&rule, 40 << 20));
-    assert_int_equal(run_within(st, "sum(rate(x[1m]))", memory, NULL), ERR_NONE);
-    assert_int_equal(run_within(st, large, memory, NULL), ERR_LIMIT);
+    assert_int_equal(instant_query_error(st, "sum(rate(x[1m]))", memory, /*stop=*/NULL), ERR_NONE);
+    assert_int_equal(instant_query_error(st, large, memory, /*stop=*/NULL), ERR_LIMIT);
     f.released_in_sleep = &rule;
-    assert_int_equal(run_within(st, large, memory, NULL), ERR_NONE);
+    assert_int_equal(instant_query_error(st, large, memory, /*stop=*/NULL), ERR_NONE);
     assert_int_equal(memory_get_usage(memory).used_bytes, 0);
     memory_policy_free(memory);
     memory_storage_free(st);
@@ -237,15 +275,17 @@ static void *cancel_after_growth(void *arg)
     return NULL;
 }
 
+/* GROWING builds a label of at least 1 MiB for each series. A second thread cancels the query when
+ * it has used 8 MiB. */
 static void query_with_growing_labels_stops_when_cancelled(void **state)
 {
     (void)state;
-    struct storage *st = filled_storage(500, 100);
+    struct storage *st = filled_storage(/*series=*/500, /*samples=*/100);
     struct fake_memory f = { 0 };
     struct canceller l = { .memory = fake_memory_policy(&f, 2 * PROMQL_MEMORY_MAX) };
     pthread_t thread;
     assert_int_equal(pthread_create(&thread, NULL, cancel_after_growth, &l), 0);
-    assert_int_equal(run_within(st, GROWING, l.memory, &l.stop), ERR_CANCELLED);
+    assert_int_equal(instant_query_error(st, GROWING, l.memory, &l.stop), ERR_CANCELLED);
     pthread_join(thread, NULL);
     memory_policy_free(l.memory);
     memory_storage_free(st);
@@ -304,6 +344,9 @@ static bool value_at(const struct promql_result *r, struct labels ls, int64_t t,
             }
     return false;
 }
+
+/* Evaluates each query over a whole range and then one step at a time, on series with resets, gaps
+ * and NaNs. Both must give the same samples, bit for bit except for NaNs. */
 static void range_query_steps_equal_instant_queries(void **state)
 {
     (void)state;
@@ -385,6 +428,8 @@ static void promql_quantile_by_selection_matches_sorting(void **state)
     }
 }
 
+/* Puts a decrease, and then a NaN, at each position of an array of zeros. scan_decrease() returns
+ * the start of a block that contains the decrease, or n if there is none. A NaN is no decrease. */
 static void sample_scans_find_decreases_and_nans_at_any_position(void **state)
 {
     (void)state;
@@ -406,6 +451,9 @@ static void sample_scans_find_decreases_and_nans_at_any_position(void **state)
     }
 }
 
+/* Both counters reset at 2m and 5m. `smoothed` interpolates at the edges of the range, and
+ * `anchored` takes the last sample at or before each edge. In the first case, c is 15 at 30s and
+ * 27.5 at 3m30s, and the reset loses 20, so the increase is 27.5 - 15 + 20. */
 static void promql_anchored_and_smoothed_ranges_detect_resets(void **state)
 {
     (void)state;
@@ -461,6 +509,8 @@ static const char *error_with_label_size(const char *query, size_t bytes)
     return ok ? "" : err.text;
 }
 
+/* The second argument is the size of label l. Four copies of 4 MiB with separators exceed 16
+ * MiB. */
 static void promql_rejects_oversized_label_values(void **state)
 {
     (void)state;
@@ -474,7 +524,7 @@ static void promql_rejects_oversized_label_values(void **state)
 
 static void query_result_holds_reserved_memory_and_reports_timings(void **state)
 {
-    struct storage *st = filled_storage(1, 1);
+    struct storage *st = filled_storage(/*series=*/1, /*samples=*/1);
     struct fake_memory f = { 0 };
     struct memory_policy *memory = fake_memory_policy(&f, PROMQL_MEMORY_MAX);
     struct promql_result *r;

@@ -14,6 +14,7 @@ static void collect_enabled(void *arg, const char *category, struct str name, bo
         buf_printf(arg, "%s.%.*s\n", category, STR_ARG(name));
 }
 
+/* Each row has a flag and the entries that it adds to the list of features enabled by default. */
 static void feature_flag_enables_only_its_own_promql_syntax(void **state)
 {
     static const char *const rows[][2] = {

@@ -11,6 +11,8 @@
 #include <float.h>
 #include <math.h>
 
+/* The tolerance applies to |a - b| / (|a| + |b|), which is 0.5 for 3 and 1, and is exclusive. At or
+ * very near zero, the difference must be below eps * DBL_MIN. */
 static void float_comparison_tolerance_is_relative_except_at_zero(void **state)
 {
     const struct {
@@ -72,12 +74,14 @@ static void fill_against_pivots(double *v, size_t n)
     }
 }
 
+/* Both inputs are permutations of 0 to N - 1, so the q-quantile is q * (N - 1). The first gives bad
+ * pivots, and the second rises and then falls. */
 static void promql_quantile_is_correct_for_adversarial_order(void **state)
 {
     enum { N = 512 };
     double v[N];
     (void)state;
-    assert_true(isnan(math_quantile(2, v, 0)));
+    assert_true(isnan(math_quantile(/*q=*/2, v, /*n=*/0)));
     for (double q = 0; q <= 1; q += 0.0625) {
         fill_against_pivots(v, N);
         assert_true(math_quantile(q, v, N) == q * (N - 1));
@@ -87,12 +91,16 @@ static void promql_quantile_is_correct_for_adversarial_order(void **state)
     }
 }
 
+/* The fourth value would overflow the sum, so the total becomes a running mean: 2^1024 / 4, with a
+ * compensation of 24 / 4. */
 static void average_keeps_kahan_compensation_after_overflow(void **state)
 {
     struct average a = { .total = { 0x1p1023, 24 }, .n = 3 };
     (void)state;
     math_average_add(&a, 0x1p1023);
     assert_true(a.total.sum == 0x1p1022 && a.total.error == 6);
+
+    /* The value of a running mean includes the compensation and is not divided again. */
     a = (struct average){ .total = { 8, 0.5 }, .n = 2, .running = true };
     assert_true(math_average_value(&a) == 8.5);
 }

@@ -79,12 +79,12 @@ static void promql_parse_errors_include_position(void **state)
 static void experimental_promql_syntax_requires_its_feature(void **state)
 {
     (void)state;
-    fails_with("mad_over_time(x[5m])", 0,
+    fails_with("mad_over_time(x[5m])", /*features=*/0,
                "1:1: parse error: function \"mad_over_time\" is not enabled");
-    fails_with("limitk(1, x)", 0,
+    fails_with("limitk(1, x)", /*features=*/0,
                "1:1: parse error: limitk() is experimental and must be enabled with "
                "--enable-feature=promql-experimental-functions");
-    fails_with("a + fill(1) b", 0,
+    fails_with("a + fill(1) b", /*features=*/0,
                "1:1: parse error: binop fill modifiers are experimental and not enabled");
 }
 static void excessive_promql_nesting_is_rejected(void **state)
@@ -100,7 +100,7 @@ static void excessive_promql_nesting_is_rejected(void **state)
 static void *parse_deep(void *arg)
 {
     struct err err = { 0 };
-    struct promql_expr *e = promql_parse(buf_view(arg), 0, &err);
+    struct promql_expr *e = promql_parse(buf_view(arg), /*features=*/0, &err);
     bool ok = e != NULL;
     promql_expr_free(e);
     return ok ? arg : NULL;
@@ -177,6 +177,8 @@ static const char *error_of_repeated(const char *const parts[5], size_t times)
     return text;
 }
 
+/* A query is the concatenation of five parts, of which the second and fourth are repeated. It is
+ * accepted with `most` repetitions, and fails with `rejection` with one more. */
 static void promql_limits_accept_maximum_and_reject_one_more(void **state)
 {
 #define TOO_DEEP "expression is nested too deeply, more than 1000 levels"
@@ -228,24 +230,29 @@ static void promql_expression_is_limited_to_100000_nodes(void **state)
     for (int i = 0; i < 997; i++) /* The operator, the call and x bring this to 1000 nodes. */
         buf_c(&call, ",``");
     buf_byte(&call, ')');
+
+    /* 100 repetitions reach the limit exactly. A leading x is one node too many. */
     assert_null(error_of_repeated((const char *[]){ "", call.p, "", "", "" }, 100));
     assert_non_null(strstr(error_of_repeated((const char *[]){ "x", call.p, "", "", "" }, 100),
                            "expression has too many parts, more than 100000"));
     buf_deinit(&call);
 }
 
+/* `effort` accumulates the cost of compiling regexes, even for a query that fails to parse. */
 static void regex_compile_cost_limit_is_shared_between_queries(void **state)
 {
     struct err err = { 0 };
     size_t effort = 0;
     (void)state;
-    promql_expr_free(promql_parse_within(STR("x{a=~`\\pL+c`}"), 0, &effort, &err));
+    promql_expr_free(promql_parse_within(STR("x{a=~`\\pL+c`}"), /*features=*/0, &effort, &err));
     const size_t once = effort;
-    assert_null(promql_parse_within(STR("x{a=~`\\pL+c`} +"), 0, &effort, &err));
+    assert_null(promql_parse_within(STR("x{a=~`\\pL+c`} +"), /*features=*/0, &effort, &err));
     assert_true(once > 0 && effort == 2 * once);
+
+    /* With the budget used up, the next query fails at its regex, in column 30. */
     effort = REGEX_EFFORT_MAX;
-    assert_null(
-        promql_parse_within(STR("label_replace(x, ``, ``, ``, `\\pL+c`)"), 0, &effort, &err));
+    assert_null(promql_parse_within(STR("label_replace(x, ``, ``, ``, `\\pL+c`)"), /*features=*/0,
+                                    &effort, &err));
     assert_int_equal(err.column, 30);
 }
 
@@ -254,6 +261,8 @@ static void promql_parser_rejects_invalid_bytes(void **state)
     (void)state;
     fails_with("\"\x80\"", ALL, "1:1: parse error: invalid UTF-8 rune");
     fails_with("`a\xc3`", ALL, "1:1: parse error: invalid UTF-8 rune");
+
+    /* A carriage return is white space and ends a comment. DEL and U+FFFD are valid in a string. */
     prints_as("a\r+ # to the return\rb", "a + b");
     prints_as("\"\x7f\xef\xbf\xbd\"", "\"\\x7f\xef\xbf\xbd\"");
 }

@@ -47,6 +47,8 @@ struct strict_querier {
     struct strict_set *sets;
 };
 
+/* Counts a storage call. Cancels the query at call number stops_at, and fails at number
+ * fails_at. */
 static bool storage_call_succeeds(struct err *err)
 {
     if (++store.calls == store.stops_at)
@@ -69,6 +71,8 @@ static struct str intern_string(struct str text)
     return str_of(map_get(&store.texts, text), text.n);
 }
 
+/* Returns the next series with a temporary label array. The following call frees that array, so the
+ * sanitizer detects an evaluator that keeps it. */
 static bool strict_next(struct series_set *base, struct series **out, struct err *err)
 {
     static const struct series_ops ops = { .read = strict_read };
@@ -155,6 +159,8 @@ static bool strict_querier(struct storage *st, struct arena *a, int64_t mint, in
     return storage_querier(store.samples, scenario_arena(), mint, maxt, &q->inner, err);
 }
 
+/* load INTERVAL: stores the series in the step's body. An @st line gives the start times of the
+ * next line, relative to its samples. */
 static void load(void)
 {
     struct script_line l, starts = { 0 };
@@ -278,6 +284,7 @@ static const char *statistics(const struct promql_run *run, const struct promql_
 
 /* ---- Queries ---- */
 
+/* Fills *run from the step's options and parses its query. The caller frees the expression. */
 static struct promql_expr *prepare(struct promql_run *run)
 {
     struct err err = { 0 };
@@ -332,8 +339,8 @@ static bool is_rejected(const struct promql_expr *e, const struct promql_run *ru
     return !r;
 }
 
-static bool is_too_many(const struct promql_expr *e, struct promql_run run, struct str whole,
-                        size_t samples_max)
+static bool exceeds_sample_limit(const struct promql_expr *e, struct promql_run run,
+                                 struct str whole, size_t samples_max)
 {
     run.samples_max = samples_max;
     run.features &= ~(unsigned)PROMQL_PER_STEP_STATS;
@@ -341,6 +348,8 @@ static bool is_too_many(const struct promql_expr *e, struct promql_run run, stru
                        "would load too many samples into memory in query execution");
 }
 
+/* query TEXT: prints the result and statistics, or the error. Also checks the reported peak: the
+ * query must fail with a sample limit just below it. */
 static void query(void)
 {
     struct promql_run run;
@@ -354,11 +363,14 @@ static void query(void)
     else
         scenario_print_err(&err);
     assert_true(!r || r->stats.samples_peak < 2 ||
-                is_too_many(e, run, STR_EMPTY, r->stats.samples_peak - 1));
+                exceeds_sample_limit(e, run, STR_EMPTY, r->stats.samples_peak - 1));
     promql_result_free(r);
     promql_expr_free(e);
 }
 
+/* check-every-limit-and-failure TEXT: repeats the query with each sample limit up to its peak, with
+ * a failure and a cancellation at each storage call, and with rising memory limits. Every run must
+ * return the complete result or the matching error. */
 static void starve(void)
 {
     struct promql_run run;
@@ -369,7 +381,7 @@ static void starve(void)
     const struct str whole = format_result(&run, r);
     const size_t calls = store.calls, peak = r->stats.samples_peak;
     for (size_t samples = 1; samples <= peak; samples++)
-        assert_int_equal(is_too_many(e, run, whole, samples), samples < peak);
+        assert_int_equal(exceeds_sample_limit(e, run, whole, samples), samples < peak);
     for (store.fails_at = calls; store.fails_at; store.fails_at--)
         assert_true(is_rejected(e, &run, whole, ERR_IO, "the store fails"));
 

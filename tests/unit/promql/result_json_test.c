@@ -9,6 +9,8 @@
 #include "promql/promql.h"
 #include "promql/testscript.h"
 
+/* A bucket is [rule, lower, upper, count]. Rule 0 includes the upper bound, 1 the lower bound, and
+ * 3 both. Empty buckets are omitted. */
 static void histogram_json_reports_which_bucket_bounds_are_inclusive(void **state)
 {
     static const char *const rows[][2] = {

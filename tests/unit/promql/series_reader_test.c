@@ -139,7 +139,7 @@ static int teardown(void **state)
 
 #define PICK(rng, array) (array)[rng_below(rng, ARRAY_LEN(array))]
 
-static struct promql_run graph(int64_t step_ms)
+static struct promql_run range_query_with_step(int64_t step_ms)
 {
     return (struct promql_run){
         .start_ms = END_MS % step_ms, .end_ms = END_MS, .step_ms = step_ms, .is_range = true
@@ -172,7 +172,7 @@ static struct promql_run generate(struct rng *rng, const char *metric, struct bu
     const char *const *call = PICK(rng, inner);
     buf_reset(text);
     buf_printf(text, "%s%s%s%s)", PICK(rng, outer), call[0], metric, call[1]);
-    return graph(PICK(rng, steps_ms));
+    return range_query_with_step(PICK(rng, steps_ms));
 }
 
 static void assert_same_series(const struct promql_series *a, const struct promql_series *b)
@@ -190,6 +190,8 @@ static void assert_same_series(const struct promql_series *a, const struct promq
     }
 }
 
+/* Compares random range queries with unoptimized evaluation, which decodes each series at once. Two
+ * in three read floats in small slices, and the others read the 20 MB histogram series. */
 static void parts_and_skipped_chunks_do_not_change_results(void **state)
 {
     (void)state;
@@ -216,6 +218,8 @@ static void parts_and_skipped_chunks_do_not_change_results(void **state)
     buf_deinit(&text);
 }
 
+/* The memory that a random query really allocates must not be far above the peak that it
+ * reports. */
 static void generated_queries_are_charged_for_their_memory(void **state)
 {
     (void)state;
@@ -237,11 +241,12 @@ static void generated_queries_are_charged_for_their_memory(void **state)
     buf_deinit(&text);
 }
 
+/* The series decodes to 20 MB, but each step needs only two of its 100 minutes. */
 static void graph_of_a_series_larger_than_the_limit_succeeds(void **state)
 {
     (void)state;
     size_t bytes;
-    struct promql_run run = graph(60000);
+    struct promql_run run = range_query_with_step(60000);
     run.memory_max_bytes = 4 * MIB;
     struct promql_result *result = measure("sum(rate(histograms[2m]))", run, &bytes);
     assert_non_null(result);
@@ -249,6 +254,8 @@ static void graph_of_a_series_larger_than_the_limit_succeeds(void **state)
     promql_result_free(result);
 }
 
+/* The window covers the whole series, which decodes to 20 MB. The query must fail before it has
+ * allocated more than twice its limit. */
 static void window_larger_than_the_limit_fails_early(void **state)
 {
     (void)state;
@@ -260,11 +267,13 @@ static void window_larger_than_the_limit_fails_early(void **state)
     assert_in_range(bytes, 0, 8 * MIB);
 }
 
+/* The series decodes to 20 MB. The query has four steps and needs only ten seconds at each. */
 static void chunks_between_steps_are_not_decoded(void **state)
 {
     (void)state;
     size_t bytes;
-    struct promql_result *result = measure("rate(histograms[10s])", graph(END_MS / 3), &bytes);
+    struct promql_result *result =
+        measure("rate(histograms[10s])", range_query_with_step(END_MS / 3), &bytes);
     assert_in_range(result->stats.memory_peak_bytes, 1, 3 * MIB);
     promql_result_free(result);
 }

@@ -112,6 +112,9 @@ static void compare(const char *text, struct promql_run run, struct promql_stats
     assert_true(got == expected);
 }
 
+/* The store has `cpu` and `info` for 1,000 pods, each for only 8 of the 2,000 steps. Evaluation in
+ * time slices must read the same number of samples as plain evaluation, in an eighth of the
+ * memory. */
 static void memory_of_short_lived_series_follows_their_samples(void **state)
 {
     static const char *const queries[] = { JOIN,
@@ -124,6 +127,8 @@ static void memory_of_short_lived_series_follows_their_samples(void **state)
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         struct promql_run run = range_from(0);
         struct promql_stats sliced, plain;
+
+        /* The subquery covers the whole range in a single step. */
         if (i == 2)
             run.start_ms = run.end_ms;
         compare(queries[i], run, &sliced, &plain);
@@ -136,6 +141,8 @@ static void memory_of_short_lived_series_follows_their_samples(void **state)
     }
 }
 
+/* Narrowing copies pod='7' to the `info` operand, so fewer samples are read. It is not allowed if
+ * it could change the result or hide a duplicate-series error for another pod. */
 static void operand_is_narrowed_only_if_it_cannot_fail(void **state)
 {
     static const struct {
@@ -162,7 +169,8 @@ static void operand_is_narrowed_only_if_it_cannot_fail(void **state)
     }
 }
 
-/* Returns how many steps of the query came from the cache. */
+/* Evaluates 100 steps from first_step, checks the result against plain evaluation, and returns how
+ * many steps came from the cache. */
 static uint64_t reused_steps(struct result_cache *cache, const char *text, int64_t first_step)
 {
     struct promql_run run = range_from(first_step);
@@ -174,6 +182,7 @@ static uint64_t reused_steps(struct result_cache *cache, const char *text, int64
     return result_cache_stats(cache).steps_reused - before;
 }
 
+/* Each query has 100 steps of one minute. The last argument of reused_steps() is the first step. */
 static void cache_supplies_the_steps_that_read_no_changed_sample(void **state)
 {
     struct result_cache *cache = result_cache_new(1 << 20);
@@ -181,13 +190,17 @@ static void cache_supplies_the_steps_that_read_no_changed_sample(void **state)
     assert_int_equal(reused_steps(cache, JOIN, 0), 0);
     assert_int_equal(reused_steps(cache, JOIN, 0), 100);
     assert_int_equal(reused_steps(cache, JOIN, 1), 99);
+
+    /* After a change at minute 50, only steps 1 to 49 are valid. */
     change_log_record(&store.changes, 50 * STEP_MS);
     assert_int_equal(reused_steps(cache, JOIN, 1), 49);
 
+    /* This query reads ten minutes ahead, so the same change leaves steps 1 to 39. */
     assert_int_equal(reused_steps(cache, "sum(cpu offset -10m)", 1), 0);
     change_log_record(&store.changes, 50 * STEP_MS);
     assert_int_equal(reused_steps(cache, "sum(cpu offset -10m)", 1), 39);
 
+    /* Every step reads minute 60, so the change invalidates all of them. */
     static const char invariant[] = "sum(cpu) + sum(cpu @ 3600) or vector(0)";
     assert_int_equal(reused_steps(cache, invariant, 0), 0);
     assert_int_equal(reused_steps(cache, invariant, 1), 99);
@@ -196,6 +209,8 @@ static void cache_supplies_the_steps_that_read_no_changed_sample(void **state)
     result_cache_free(cache);
 }
 
+/* Each query runs twice and must never be cached. The first and last depend on the query's range,
+ * topk() chooses among equal values, and rate() adds an annotation about the metric name. */
 static void cache_ignores_results_that_could_differ_for_another_range(void **state)
 {
     static const char *const queries[] = { "sum(cpu @ end())", "topk(1, info)",
@@ -204,11 +219,13 @@ static void cache_ignores_results_that_could_differ_for_another_range(void **sta
     struct result_cache *cache = result_cache_new(1 << 20);
     (void)state;
     for (size_t i = 0; i < 2 * ARRAY_LEN(queries); i++)
-        assert_int_equal(reused_steps(cache, queries[i / 2], 0), 0);
+        assert_int_equal(reused_steps(cache, queries[i / 2], /*first_step=*/0), 0);
     assert_int_equal(result_cache_stats(cache).bytes, 0);
     result_cache_free(cache);
 }
 
+/* sum(cpu) is used in every round, so its 100 steps stay cached. The 20 other results do not all
+ * fit, and the first of them is evicted. */
 static void cache_evicts_the_least_recently_used_result(void **state)
 {
     enum { MAX_BYTES = 40000 };
@@ -216,13 +233,13 @@ static void cache_evicts_the_least_recently_used_result(void **state)
     struct buf text = { 0 };
     (void)state;
     for (int i = 0; i < 20; i++) {
-        assert_int_equal(reused_steps(cache, "sum(cpu)", 0), i > 0 ? 100 : 0);
+        assert_int_equal(reused_steps(cache, "sum(cpu)", /*first_step=*/0), i > 0 ? 100 : 0);
         buf_reset(&text);
         buf_printf(&text, "sum(cpu) + %d", i);
-        assert_int_equal(reused_steps(cache, text.p, 0), 0);
+        assert_int_equal(reused_steps(cache, text.p, /*first_step=*/0), 0);
         assert_true(result_cache_stats(cache).bytes <= MAX_BYTES);
     }
-    assert_int_equal(reused_steps(cache, "sum(cpu) + 0", 0), 0);
+    assert_int_equal(reused_steps(cache, "sum(cpu) + 0", /*first_step=*/0), 0);
     buf_deinit(&text);
     result_cache_free(cache);
 }

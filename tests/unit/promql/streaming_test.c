@@ -120,6 +120,9 @@ static size_t peak_bytes(const struct store *s, const struct query *q, int64_t s
     return bytes;
 }
 
+/* Every x_total and h counts the minutes, and is 40 at the last step. The expected result is
+ * per_series * number of series + constant. Each query runs with 1 and 30 steps on three stores:
+ * 100 series, 500 series, and 500 series in shorter blocks. */
 static void aggregation_memory_is_independent_of_series_and_blocks(void **state)
 {
     static const struct query queries[] = {
@@ -153,6 +156,8 @@ static void aggregation_memory_is_independent_of_series_and_blocks(void **state)
     }
 }
 
+/* All series end at 40, which is therefore their mean. peak_bytes() checks that the query succeeds
+ * with that result. */
 static void repeated_subexpression_too_large_to_cache_streams(void **state)
 {
     /* The values of the repeated expression alone would exceed the limit. */

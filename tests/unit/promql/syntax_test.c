@@ -48,6 +48,7 @@ static void parse_and_print(void (*write)(struct buf *b, const struct promql_nod
     promql_expr_free(e);
 }
 
+/* Writes the source text of a node with <> around it and each descendant, and checks its depth. */
 static void write_node(struct buf *b, const struct promql_node *n)
 {
     size_t at = n->start;
@@ -109,6 +110,8 @@ static void tokens(void)
     print_buffer(&b);
 }
 
+/* selector TEXT: prints the matchers and whether they select x{a="1"}. A failure must empty the
+ * list. */
 static void selector(void)
 {
     struct err err = { 0 };

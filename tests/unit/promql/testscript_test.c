@@ -25,6 +25,7 @@ static void script(void)
     buf_deinit(&report);
 }
 
+/* Writes one sample in script notation. "!" marks a histogram with an explicit reset hint. */
 static void write_item(struct buf *b, const struct script_item *item)
 {
     if (item->omitted)
@@ -36,6 +37,8 @@ static void write_item(struct buf *b, const struct script_item *item)
     buf_c(b, item->hint_stated ? "!" : "");
 }
 
+/* line TEXT [--first=N]: parses a series line, and prints its labels and its samples or start
+ * times. */
 static void line(void)
 {
     struct script_line l = { .n = 1 };

@@ -13,6 +13,9 @@
 
 #define MB 1000000
 
+/* A rank is { account, class, is_committed }. The first six charges, 422 MB in all, are listed in
+ * the order of shedding: lowest class, then largest account, then largest charge. Account 2 (110
+ * MB) precedes account 3 (100 MB) until it has lost its first charge. */
 static void victims_follow_class_account_and_size(void **state)
 {
     enum { VICTIMS = 6 };
@@ -53,6 +56,8 @@ static void victims_follow_class_account_and_size(void **state)
     client_ledger_deinit(&ledger);
 }
 
+/* The addresses are IPv6. `neighbour` differs from `host` only in the last byte, and `other` is in
+ * another network. */
 static void account_is_the_user_or_else_the_network(void **state)
 {
     const uint8_t host[16] = { 1 }, neighbour[16] = { 1, [15] = 1 }, other[16] = { 2 };

@@ -22,7 +22,9 @@ static size_t note(void *arg, struct str query)
     return 0;
 }
 
-static void check(const struct rule_spec *rules, size_t n, const char *want)
+/* Evaluates the rules and compares the order of their queries with `want`. Each query ends in ";".
+ * Brackets enclose a concurrent batch, which this function runs in reverse order. */
+static void expect_query_order(const struct rule_spec *rules, size_t n, const char *want)
 {
     struct order o = { 0 };
     struct err err;
@@ -55,29 +57,36 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
 #define RECORD(name_, expr_) { .name = STR_INIT(name_), .expr = STR_INIT(expr_) }
 #define ALERT(name_, expr_)  { .is_alert = true, .name = STR_INIT(name_), .expr = STR_INIT(expr_) }
 
+/* RECORD takes a name and a query. The queries x and y read no rule's output, so they form one
+ * batch, shown reversed in brackets. Each of the others needs the result of the one before. */
 static void only_independent_rules_run_concurrently(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "a"), RECORD("c", "b"),
                                        RECORD("d", "y"), RECORD("e", "a + c") };
-    check(rules, 5, "[y;x;]a;b;a + c;");
+    expect_query_order(rules, 5, "[y;x;]a;b;a + c;");
 }
 
+/* The first two queries form one batch, shown reversed in brackets. The third reads alert One. */
 static void rules_selecting_alerts_metric_wait_for_alerting_rules(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { ALERT("One", "x"), ALERT("Two", "y"),
                                        ALERT("Sum", "ALERTS{alertname=\"One\"}") };
-    check(rules, 3, "[y;x;]ALERTS{alertname=\"One\"};");
+    expect_query_order(rules, 3, "[y;x;]ALERTS{alertname=\"One\"};");
 }
 
+/* The second selector could match the output of any rule, so the queries run one after the
+ * other. */
 static void selector_without_metric_name_makes_rules_sequential(void **state)
 {
     (void)state;
     const struct rule_spec rules[] = { RECORD("a", "x"), RECORD("b", "{job=\"j\"}") };
-    check(rules, 2, "x;{job=\"j\"};");
+    expect_query_order(rules, 2, "x;{job=\"j\"};");
 }
 
+/* Brackets show the queries of a concurrent batch in reverse. Rule t is in the first batch, because
+ * r is not an alerting rule. Rule s must wait for Two. */
 static void rule_depends_only_on_alerting_rules_that_it_selects(void **state)
 {
     (void)state;
@@ -87,14 +96,21 @@ static void rule_depends_only_on_alerting_rules_that_it_selects(void **state)
                                        ALERT("Three", "r"),
                                        RECORD("s", "ALERTS_FOR_STATE{alertname=\"Two\"}"),
                                        RECORD("t", "ALERTS{alertname=\"r\"}") };
-    check(rules, 6, "[ALERTS{alertname=\"r\"};y;x;]One;[ALERTS_FOR_STATE{alertname=\"Two\"};r;]");
-    check((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2, "x;ALERTS;");
+    expect_query_order(
+        rules, 6, "[ALERTS{alertname=\"r\"};y;x;]One;[ALERTS_FOR_STATE{alertname=\"Two\"};r;]");
+
+    /* Without an alertname matcher, ALERTS depends on every earlier alerting rule. */
+    expect_query_order((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2,
+                       "x;ALERTS;");
 }
 
+/* Rule a reads itself and the later rule b. Both still form one batch, shown reversed in
+ * brackets. */
 static void rule_does_not_depend_on_itself_or_later_rules(void **state)
 {
     (void)state;
-    check((struct rule_spec[]){ RECORD("a", "a + b"), RECORD("b", "x") }, 2, "[x;a + b;]");
+    expect_query_order((struct rule_spec[]){ RECORD("a", "a + b"), RECORD("b", "x") }, 2,
+                       "[x;a + b;]");
 }
 
 int main(void)

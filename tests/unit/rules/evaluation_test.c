@@ -64,9 +64,8 @@ static void report(void *arg, const struct rule_report *r)
                        r->err ? " badly" : "");
 }
 
-/* Runs a batch in reverse to show that the order does not matter. */
-/* Simulates remote queries. The step's further lines give the results as "QUERY-PREFIX LABELS
- * VALUE". */
+/* Simulates remote queries. Each line of the step's body gives a result as "QUERY-PREFIX LABELS
+ * VALUE". With --fails=PREFIX, queries that start with the prefix fail. */
 static bool remote_query(void *arg, struct arena *a, const struct rule_remote_query *q,
                          struct rule_elements *out, struct err *err)
 {
@@ -87,7 +86,7 @@ static bool remote_query(void *arg, struct arena *a, const struct rule_remote_qu
 
 /* ---- Scenario commands ---- */
 
-static void count(void)
+static void register_group_stats(void)
 {
     for (size_t i = 0; i < w.groups->n; i++)
         rule_stats_group(w.stats, w.groups->v[i]);
@@ -104,7 +103,7 @@ static void rules(void)
         rule_group_inherit(w.groups->v[0], before->v[0]);
     }
     rule_list_release(before);
-    count();
+    register_group_stats();
 }
 
 /* environment [--offset=] [--resend=] [--grace=] [--own-graph-url] [--concurrent] [--remote]

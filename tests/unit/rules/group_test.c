@@ -44,6 +44,8 @@ static void rule_groups_are_equal_only_if_all_settings_match(void **state)
         specs[i].rules = rules[i];
         specs[i].rules_count = RULES;
     }
+
+    /* Variant 0 is the original. Variants 1 to 7 change the second rule, and 8 to 12 the group. */
     rules[1][1].is_alert = false, rules[1][1].for_ms = rules[1][1].keep_firing_ms = 0,
     rules[1][1].annotations.n = 0;
     rules[2][1].name = STR("B");
@@ -78,7 +80,10 @@ static void record_outcome(void *arg, const struct rule_view *v)
                                                                    : '-');
 }
 
-static void turns_give(struct rule_env w, bool of_api, const char *const *texts, const char *want)
+/* Creates a group with one alerting rule per label template, and evaluates it twice. `want` has one
+ * letter per rule: 'k' if the label is "ok", 'e' for a step limit error, and '-' for no alert. */
+static void expect_template_outcomes(struct rule_env w, bool of_api, const char *const *texts,
+                                     const char *want)
 {
     struct label labels[8];
     struct rule_spec rules[8];
@@ -111,6 +116,9 @@ static void turns_give(struct rule_env w, bool of_api, const char *const *texts,
 #define PLAIN "{{ if $value }}ok{{ end }}"
 #define LOOP  "{{ range 10000 }}{{ end }}ok"
 
+/* Each letter is the outcome of one template: 'k' for success and 'e' for a step limit error. In an
+ * API group, the second heavy template exhausts the shared limit. LOOP (10,000 iterations) then
+ * fails too, while PLAIN fits into the 4096 steps that every expansion is allowed. */
 static void templates_of_ruler_api_group_share_one_step_limit(void **state)
 {
     (void)state;
@@ -118,8 +126,8 @@ static void templates_of_ruler_api_group_share_one_step_limit(void **state)
     /* This template costs about 24 million steps but runs quickly. */
     const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { LOOP, heavy, heavy, LOOP, PLAIN };
-    turns_give((struct rule_env){ 0 }, true, texts, "kkeek");
-    turns_give((struct rule_env){ 0 }, false, texts, "kkkkk");
+    expect_template_outcomes((struct rule_env){ 0 }, /*of_api=*/true, texts, "kkeek");
+    expect_template_outcomes((struct rule_env){ 0 }, /*of_api=*/false, texts, "kkkkk");
 }
 
 struct stopper {
@@ -141,6 +149,9 @@ static size_t renew(void *arg, struct str query)
     return 0;
 }
 
+/* The stop flag is set after each rule's query, before its template runs. A timeout fails only the
+ * long template of an API group ('e'), and the others succeed ('k'). Cancellation leaves no alert
+ * ('-'). */
 static void interrupted_rule_templates_create_no_new_alert(void **state)
 {
     (void)state;
@@ -149,22 +160,24 @@ static void interrupted_rule_templates_create_no_new_alert(void **state)
     const struct rule_env w = {
         .query.stop = &s.stop, .arg = &s, .query_begins = renew, .report = stop_after_a_query
     };
-    turns_give(w, false, texts, "kk");
-    turns_give(w, true, texts, "ke");
+    expect_template_outcomes(w, /*of_api=*/false, texts, "kk");
+    expect_template_outcomes(w, /*of_api=*/true, texts, "ke");
     s.how = PROMQL_CANCELLED;
-    turns_give(w, false, texts, "--");
+    expect_template_outcomes(w, /*of_api=*/false, texts, "--");
     s.stop = PROMQL_CONTINUE;
-    turns_give(w, false, (const char *const[]){ "{{ query \"1\" }}" },
-               "-"); /* A new alert would replace the existing one. */
+    expect_template_outcomes(w, /*of_api=*/false, (const char *const[]){ "{{ query \"1\" }}" },
+                             "-"); /* A new alert would replace the existing one. */
 }
 
+/* The second heavy template exhausts the group's limit, which leaves each expansion its own 4096
+ * steps. A query costs 1024, so three succeed ('k') and five fail ('e'). */
 static void template_query_counts_toward_step_limit(void **state)
 {
     (void)state;
     const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { heavy, heavy, "{{ range 3 }}{{ $r := query \"1\" }}{{ end }}ok",
                                   "{{ range 5 }}{{ $r := query \"1\" }}{{ end }}ok" };
-    turns_give((struct rule_env){ 0 }, true, texts, "keke");
+    expect_template_outcomes((struct rule_env){ 0 }, /*of_api=*/true, texts, "keke");
 }
 
 static void rule_group_with_invalid_expression_is_rejected(void **state)
@@ -211,6 +224,8 @@ static void count_alerts(void *arg, const struct rule_view *v)
     *(size_t *)arg += v->alerts_count;
 }
 
+/* After each rule's query, a scrape commits a new, equal value for a and b. The alert would fire if
+ * it saw the old `a`, which the earlier rules have read, together with the new `b`. */
 static void rule_sees_all_or_none_of_a_scrape(void **state)
 {
     (void)state;

@@ -40,7 +40,8 @@ static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 
 static void begin(struct fixture *w)
 {
-    *w = (struct fixture){ .m = rule_manager_new(NULL, false), .store = memory_storage_new() };
+    *w = (struct fixture){ .m = rule_manager_new(NULL, /*has_peers=*/false),
+                           .store = memory_storage_new() };
     w->sink = (struct alert_sink){ .arg = w, .send = on_alerts };
     w->rules = (struct rule_env){ .storage = w->store,
                                   .sink = &w->sink,
@@ -48,13 +49,13 @@ static void begin(struct fixture *w)
                                   .grace_ms = 1000,
                                   .outage_tolerance_ms = 3600000 };
 }
-static void begin_counting(struct fixture *w)
+static void begin_with_metrics(struct fixture *w)
 {
     begin(w);
     w->registry = metric_registry_new();
     w->stats = rule_stats_new(w->registry);
     rule_manager_free(w->m);
-    w->m = rule_manager_new(w->stats, false);
+    w->m = rule_manager_new(w->stats, /*has_peers=*/false);
 }
 static void end(struct fixture *w)
 {
@@ -77,6 +78,7 @@ static void do_work(struct fixture *w, const struct rule_work *work)
     w->last_at = work->tick.at;
 }
 
+/* Runs all work that is due up to `now`. Each piece starts on time and takes no time. */
 static void run_until(struct fixture *w, rule_time now)
 {
     struct rule_work work;
@@ -88,13 +90,15 @@ static void run_until(struct fixture *w, rule_time now)
     }
 }
 
+/* Describes a rule group that contains one rule. */
 struct shape {
     const char *group, *name, *expr, *file; /* A NULL file means "f". */
     int64_t for_ms, keep_ms;
     bool is_alert, restores, of_api;
 };
 #define RECORDS(group_, name_, expr_) { .group = (group_), .name = (name_), .expr = (expr_) }
-static void apply(struct fixture *w, rule_time now, const struct shape *shapes, size_t n)
+/* Reloads the manager at `now` with one group per shape. Every group has an interval of 10 s. */
+static void load_groups(struct fixture *w, rule_time now, const struct shape *shapes, size_t n)
 {
     struct rule_group *groups[8];
     struct err err;
@@ -117,11 +121,12 @@ static void apply(struct fixture *w, rule_time now, const struct shape *shapes, 
     rule_manager_apply(w->m, now, groups, n);
 }
 
-static double value(struct fixture *w, const char *query, rule_time at)
+/* Returns the first value of an instant query, or -1 if the result is empty. */
+static double query_value(struct fixture *w, const char *query, rule_time at)
 {
     struct err err;
     struct promql_result *r;
-    struct promql_expr *e = promql_parse(str_c(query), 0, &err);
+    struct promql_expr *e = promql_parse(str_c(query), /*features=*/0, &err);
     const struct promql_run run = { .storage = w->store,
                                     .start_ms = at / RULE_NS_PER_MS,
                                     .end_ms = at / RULE_NS_PER_MS };
@@ -132,6 +137,8 @@ static double value(struct fixture *w, const char *query, rule_time at)
     return v;
 }
 
+/* Two managers load the same group 3 s apart and must still evaluate it at the same times. The
+ * interval is 10 s, so 100 s hold about ten evaluations. */
 static void rule_evaluations_have_a_fixed_offset(void **state)
 {
     struct fixture a, b;
@@ -139,8 +146,8 @@ static void rule_evaluations_have_a_fixed_offset(void **state)
     (void)state;
     begin(&a);
     begin(&b);
-    apply(&a, START, &one, 1);
-    apply(&b, START + 3 * SECOND, &one, 1);
+    load_groups(&a, START, &one, 1);
+    load_groups(&b, START + 3 * SECOND, &one, 1);
     run_until(&a, START + 100 * SECOND);
     run_until(&b, START + 100 * SECOND);
     assert_int_equal(a.last_at, b.last_at);
@@ -149,13 +156,15 @@ static void rule_evaluations_have_a_fixed_offset(void **state)
     end(&b);
 }
 
+/* The interval is 10 s, and the first evaluation takes 35 s. Of the evaluations that were due at
+ * 10, 20 and 30 s, only the last one runs. */
 static void missed_rule_evaluations_are_skipped(void **state)
 {
     struct fixture w;
     struct rule_work work;
     (void)state;
     begin(&w);
-    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     rule_time first = rule_manager_deadline(w.m);
     assert_true(rule_manager_next(w.m, first, &work));
 
@@ -169,13 +178,15 @@ static void missed_rule_evaluations_are_skipped(void **state)
     end(&w);
 }
 
+/* After the clock is set back by an hour, the next evaluation is at most one interval (10 s)
+ * away. */
 static void rule_schedule_follows_clock_rollback(void **state)
 {
     struct fixture w;
     struct rule_work work;
     (void)state;
     begin(&w);
-    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     run_until(&w, START + 60 * SECOND);
     rule_time back = START - 3600 * SECOND;
     assert_false(rule_manager_next(w.m, back, &work));
@@ -190,10 +201,10 @@ static void changed_rule_group_inherits_alert_state(void **state)
     const struct shape after[] = { { "g", "A", "vector(2)", .for_ms = 30000, .is_alert = true } };
     (void)state;
     begin(&w);
-    apply(&w, START, before, 1);
+    load_groups(&w, START, before, 1);
     run_until(&w, START + 25 * SECOND);
     assert_int_equal(w.sent, 0);
-    apply(&w, START + 25 * SECOND, after, 1);
+    load_groups(&w, START + 25 * SECOND, after, 1);
     run_until(&w, START + 45 * SECOND);
     assert_int_equal(w.sent, 1); /* 30 s after the first evaluation of the old one */
     end(&w);
@@ -205,37 +216,39 @@ static void reloaded_rule_group_waits_for_running_old_version(void **state)
     struct rule_work work, other;
     (void)state;
     begin(&w);
-    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     rule_time t = rule_manager_deadline(w.m);
     assert_true(rule_manager_next(w.m, t, &work));
-    apply(&w, t, &(struct shape)RECORDS("g", "r", "2"), 1);
+    load_groups(&w, t, &(struct shape)RECORDS("g", "r", "2"), 1);
     assert_false(rule_manager_settled(w.m));
     assert_false(rule_manager_next(w.m, t + 20 * SECOND, &other));
     do_work(&w, &work);
     rule_manager_done(w.m, t + 20 * SECOND, work.group);
     assert_true(rule_manager_settled(w.m));
     run_until(&w, t + 40 * SECOND);
-    assert_true(value(&w, "r", t + 40 * SECOND) == 2);
+    assert_true(query_value(&w, "r", t + 40 * SECOND) == 2);
     end(&w);
 }
 
+/* Group a records r, and group b records s. A reload at 30 s removes a. Two intervals (20 s) later,
+ * r becomes stale, and its query returns -1 for an empty result. */
 static void removed_rule_group_series_become_stale(void **state)
 {
     struct fixture w;
     (void)state;
     begin(&w);
-    apply(&w, START, (struct shape[]){ RECORDS("a", "r", "1"), RECORDS("b", "s", "1") }, 2);
+    load_groups(&w, START, (struct shape[]){ RECORDS("a", "r", "1"), RECORDS("b", "s", "1") }, 2);
     run_until(&w, START + 30 * SECOND);
-    apply(&w, START + 30 * SECOND, (struct shape[]){ RECORDS("b", "s", "1") }, 1);
-    assert_true(value(&w, "r", START + 45 * SECOND) == 1);
+    load_groups(&w, START + 30 * SECOND, (struct shape[]){ RECORDS("b", "s", "1") }, 1);
+    assert_true(query_value(&w, "r", START + 45 * SECOND) == 1);
     run_until(&w, START + 55 * SECOND);
     assert_int_equal(w.retired, 1);
-    assert_true(value(&w, "r", START + 55 * SECOND) == -1);
-    assert_true(value(&w, "s", START + 55 * SECOND) == 1);
+    assert_true(query_value(&w, "r", START + 55 * SECOND) == -1);
+    assert_true(query_value(&w, "s", START + 55 * SECOND) == 1);
     end(&w);
 }
 
-static void put(struct fixture *w, const char *name, rule_time at, double v)
+static void store_sample(struct fixture *w, const char *name, rule_time at, double v)
 {
     const struct label l = { STR("__name__"), str_c(name) };
     const struct labels ls = { &l, 1 };
@@ -247,7 +260,9 @@ static void put(struct fixture *w, const char *name, rule_time at, double v)
     assert_true(append_commit(a, &err));
 }
 
-/* Prometheus does not restore such an alert. */
+/* The condition stops holding at 40 s, and keep_firing_for is 120 s. The manager restarts at 80 s.
+ * The alert must be restored and fire until about 160 s. Prometheus does not restore such an
+ * alert. */
 static void alert_in_keep_firing_for_survives_restart(void **state)
 {
     struct fixture w;
@@ -256,18 +271,18 @@ static void alert_in_keep_firing_for_survives_restart(void **state)
     };
     (void)state;
     begin(&w);
-    put(&w, "x", START, 5);
-    apply(&w, START, &rule, 1);
+    store_sample(&w, "x", START, 5);
+    load_groups(&w, START, &rule, 1);
     run_until(&w, START + 40 * SECOND);
-    put(&w, "x", START + 40 * SECOND, 0);
+    store_sample(&w, "x", START + 40 * SECOND, 0);
     run_until(&w, START + 70 * SECOND);
-    assert_true(value(&w, "ALERTS{alertstate=\"firing\"}", START + 70 * SECOND) == 1);
+    assert_true(query_value(&w, "ALERTS{alertstate=\"firing\"}", START + 70 * SECOND) == 1);
     struct wire_time since = w.starts_at;
 
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL, false);
+    w.m = rule_manager_new(NULL, /*has_peers=*/false);
     w.sent = 0;
-    apply(&w, START + 80 * SECOND, &rule, 1);
+    load_groups(&w, START + 80 * SECOND, &rule, 1);
     run_until(&w, START + 130 * SECOND);
     assert_int_equal(w.sent, 1); /* It fires with its original start time. */
     assert_int_equal(w.starts_at.s, since.s);
@@ -285,16 +300,16 @@ static void longer_for_duration_makes_firing_alert_pending(void **state)
     struct fixture w;
     begin(&w);
     struct shape alert = { .group = "g", .name = "A", .expr = "x > 0", .is_alert = true };
-    put(&w, "x", START, 1);
-    apply(&w, START, &alert, 1);
+    store_sample(&w, "x", START, 1);
+    load_groups(&w, START, &alert, 1);
     run_until(&w, START + 20 * SECOND);
-    assert_true(value(&w, "ALERTS{alertstate=\"firing\"}", w.last_at) == 1);
+    assert_true(query_value(&w, "ALERTS{alertstate=\"firing\"}", w.last_at) == 1);
     alert.for_ms = 60000;
-    apply(&w, START + 20 * SECOND, &alert, 1);
+    load_groups(&w, START + 20 * SECOND, &alert, 1);
     run_until(&w, START + 40 * SECOND);
-    assert_true(value(&w, "ALERTS{alertstate=\"pending\"}", w.last_at) == 1);
+    assert_true(query_value(&w, "ALERTS{alertstate=\"pending\"}", w.last_at) == 1);
     run_until(&w, START + 100 * SECOND);
-    assert_true(value(&w, "ALERTS{alertstate=\"firing\"}", w.last_at) == 1);
+    assert_true(query_value(&w, "ALERTS{alertstate=\"firing\"}", w.last_at) == 1);
     end(&w);
 }
 
@@ -304,6 +319,7 @@ static double iterations_of(struct fixture *w, const char *group)
     return metric_seen_in(w->registry, "prometheus_rule_group_iterations_total", group);
 }
 
+/* The metrics of a group are labeled "file;group", which is "a;b;c" for both groups here. */
 static void shared_rule_metrics_remain_until_last_group_is_removed(void **state)
 {
     (void)state;
@@ -311,16 +327,20 @@ static void shared_rule_metrics_remain_until_last_group_is_removed(void **state)
                                   { "c", "s", "1", .file = "a;b" } };
     struct fixture w;
     struct rule_work work[2];
-    begin_counting(&w);
-    apply(&w, START, both, 2);
-    apply(&w, START, both, 1);
+    begin_with_metrics(&w);
+
+    /* Remove the second group. The first one still counts three evaluations in 30 s. */
+    load_groups(&w, START, both, 2);
+    load_groups(&w, START, both, 1);
     run_until(&w, START + 30 * SECOND);
     assert_true(iterations_of(&w, "a;b;c") == 3);
 
-    apply(&w, START + 30 * SECOND, both, 2);
+    /* Start one more evaluation of each group and remove both. The shared counter exists until both
+     * evaluations have finished. */
+    load_groups(&w, START + 30 * SECOND, both, 2);
     for (size_t i = 0; i < 2; i++)
         assert_true(rule_manager_next(w.m, START + 40 * SECOND, &work[i]));
-    apply(&w, START + 40 * SECOND, NULL, 0);
+    load_groups(&w, START + 40 * SECOND, NULL, 0);
     for (size_t i = 0; i < 2; i++) {
         assert_true(iterations_of(&w, "a;b;c") == 5);
         do_work(&w, &work[i]);
@@ -330,6 +350,8 @@ static void shared_rule_metrics_remain_until_last_group_is_removed(void **state)
     end(&w);
 }
 
+/* The offset within the interval is the xxHash64 of the encoded labels `file` and `name`, modulo
+ * the interval. The lengths of the file names cover both forms of the length prefix. */
 static void rule_group_offset_matches_prometheus_group_hash(void **state)
 {
     (void)state;
@@ -357,7 +379,7 @@ static void rule_group_offset_matches_prometheus_group_hash(void **state)
     }
 }
 
-static struct rule_work take(struct fixture *w, rule_time now)
+static struct rule_work take_due_work(struct fixture *w, rule_time now)
 {
     struct rule_work work;
     assert_true(rule_manager_next(w->m, now, &work));
@@ -377,10 +399,10 @@ static struct rule_work take_at_deadline(struct fixture *w, rule_time deadline)
     struct rule_work work;
     assert_int_equal(rule_manager_deadline(w->m), deadline);
     assert_false(rule_manager_next(w->m, deadline - 1, &work));
-    return take(w, deadline);
+    return take_due_work(w, deadline);
 }
 
-static rule_time turn_after(const char *group, rule_time now)
+static rule_time next_evaluation_time(const char *group, rule_time now)
 {
     const struct rule_group_spec g = { .file = STR("f"),
                                        .name = str_c(group),
@@ -396,13 +418,18 @@ static void rule_scheduler_wakes_at_earliest_idle_group_evaluation(void **state)
     struct rule_work work[3];
     struct fixture w;
     begin(&w);
-    apply(&w, START, shapes, 3);
+    load_groups(&w, START, shapes, 3);
+
+    /* Start the three groups in the order in which they are due. No deadline remains after that. */
     for (size_t i = 0; i < 3; i++) {
         work[i] = take_at_deadline(&w, rule_manager_deadline(w.m));
-        assert_int_equal(work[i].tick.at, turn_after(rule_group_name(work[i].group).p, START));
+        assert_int_equal(work[i].tick.at,
+                         next_evaluation_time(rule_group_name(work[i].group).p, START));
         assert_true(!work[i].retires && (i == 0 || work[i - 1].tick.at < work[i].tick.at));
     }
     assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
+
+    /* Finish them in reverse order, so that each one moves the deadline to an earlier time. */
     for (size_t i = 3; i-- > 0;) {
         finish(&w, START + 10 * SECOND, work[i]);
         assert_int_equal(rule_manager_deadline(w.m), work[i].tick.at + 10 * SECOND);
@@ -410,29 +437,33 @@ static void rule_scheduler_wakes_at_earliest_idle_group_evaluation(void **state)
     end(&w);
 }
 
+/* arg is a double[2]. Element 1 accumulates the evaluation time of the rules. */
 static void add_seconds(void *arg, const struct rule_view *r)
 {
     ((double *)arg)[1] += r->evaluation_s;
 }
 
+/* arg is a double[2]. Element 0 receives the evaluation time of the group. */
 static void note_seconds(void *arg, const struct rule_group_view *g)
 {
     ((double *)arg)[0] = g->evaluation_s;
 }
 
+/* The interval is 10 s. A late call to the manager simulates a suspended process. A replica with
+ * peers that has missed an evaluation waits for the next scheduled one, but not twice in a row. */
 static void rule_group_in_cluster_waits_once_after_process_suspension(void **state)
 {
     (void)state;
     struct fixture w;
     struct rule_work work;
-    begin_counting(&w);
+    begin_with_metrics(&w);
     rule_manager_free(w.m);
-    w.m = rule_manager_new(w.stats, true);
-    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    w.m = rule_manager_new(w.stats, /*has_peers=*/true);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     const rule_time first = rule_manager_deadline(w.m);
 
     /* Late, but no evaluation is missed. */
-    finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND));
+    finish(&w, first + 9 * SECOND, take_due_work(&w, first + 9 * SECOND));
     assert_false(rule_manager_next(w.m, first + 29 * SECOND, &work));
     finish(&w, first + 30 * SECOND, take_at_deadline(&w, first + 30 * SECOND));
     assert_true(
@@ -442,34 +473,39 @@ static void rule_group_in_cluster_waits_once_after_process_suspension(void **sta
 
     /* Less than a second has passed since the process resumed. */
     assert_false(rule_manager_next(w.m, first + 60 * SECOND, &work));
-    work = take(&w, first + 95 * SECOND);   /* The process was suspended again. */
+    work = take_due_work(&w, first + 95 * SECOND); /* The process was suspended again. */
     finish(&w, first + 100 * SECOND, work); /* The evaluation itself takes a whole interval. */
-    finish(&w, first + 115 * SECOND, take(&w, first + 115 * SECOND));
+    finish(&w, first + 115 * SECOND, take_due_work(&w, first + 115 * SECOND));
     assert_false(rule_manager_next(w.m, first + 135 * SECOND, &work));
     assert_false(rule_manager_next(w.m, first + 5 * SECOND, &work)); /* the clock goes back */
     finish(&w, first + 10 * SECOND, take_at_deadline(&w, first + 10 * SECOND));
     end(&w);
 }
 
+/* `turn` is a scheduled evaluation of a group with a 10 s interval. Each row loads the group at
+ * `start` and expects its first evaluation at `first`. The delay does not count as missed
+ * evaluations. */
 static void cluster_startup_delays_rules_but_reload_does_not(void **state)
 {
     (void)state;
-    const rule_time turn = turn_after("g", START);
+    const rule_time turn = next_evaluation_time("g", START);
     const struct {
         bool has_peers, restores;
         rule_time start, first;
     } rows[] = {
+        /* At startup with peers, the group waits for at least one interval and one second. */
         { true, true, turn - SECOND, turn + 10 * SECOND },
         { true, true, turn - SECOND + 1, turn + 20 * SECOND },
+        /* A reload, and a startup without peers, cause no delay. */
         { true, false, turn - SECOND, turn },
         { false, true, turn - SECOND, turn },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct fixture w;
-        begin_counting(&w);
+        begin_with_metrics(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(w.stats, rows[i].has_peers);
-        apply(
+        load_groups(
             &w, rows[i].start,
             &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores },
             1);
@@ -481,16 +517,18 @@ static void cluster_startup_delays_rules_but_reload_does_not(void **state)
     }
 }
 
+/* With a 10 s interval, evaluations at 0 and 39 s miss those of 10 and 20 s, which makes four
+ * iterations. The duration metrics must equal the durations that the group reports. */
 static void iteration_count_includes_missed_rule_evaluations(void **state)
 {
     (void)state;
     struct fixture w;
     double seconds[2] = { 0 };
-    begin_counting(&w);
-    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    begin_with_metrics(&w);
+    load_groups(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     const rule_time first = rule_manager_deadline(w.m);
-    finish(&w, first, take(&w, first));
-    const struct rule_work late = take(&w, first + 39 * SECOND);
+    finish(&w, first, take_due_work(&w, first));
+    const struct rule_work late = take_due_work(&w, first + 39 * SECOND);
     finish(&w, first + 39 * SECOND, late);
     assert_true(iterations_of(&w, "f;g") == 4);
     assert_true(
@@ -525,16 +563,20 @@ static void rule_group_list_is_sorted_and_retains_its_groups(void **state)
                                     { "b", "r", "1", .file = "x" } };
     struct fixture w;
     begin(&w);
-    apply(&w, START, shapes, 3);
+    load_groups(&w, START, shapes, 3);
     struct rule_list *l = rule_manager_list(w.m);
-    apply(&w, START, shapes + 1, 1);
+    load_groups(&w, START, shapes + 1, 1);
     expect_list(rule_manager_list(w.m), "x;c ");
     end(&w);
+
+    /* The earlier list is still valid after the reload and after the manager was freed. */
     expect_list(rule_list_retain(l), "x;b x;c y;a ");
     expect_list(l, "x;b x;c y;a ");
     rule_manager_free(NULL);
 }
 
+/* One reload adds groups a and c while b is being evaluated, and another removes them. Group b must
+ * not be cancelled, replaced or rescheduled. */
 static void unchanged_rule_group_keeps_its_schedule(void **state)
 {
     (void)state;
@@ -542,13 +584,13 @@ static void unchanged_rule_group_keeps_its_schedule(void **state)
                                     RECORDS("a", "s", "1"),
                                     RECORDS("c", "t", "1") };
     struct fixture w;
-    begin_counting(&w);
-    apply(&w, START, shapes, 1);
-    const struct rule_work work = take_at_deadline(&w, turn_after("b", START));
-    apply(&w, work.tick.at, shapes, 3);
+    begin_with_metrics(&w);
+    load_groups(&w, START, shapes, 1);
+    const struct rule_work work = take_at_deadline(&w, next_evaluation_time("b", START));
+    load_groups(&w, work.tick.at, shapes, 3);
     assert_true(rule_manager_settled(w.m) && !rule_group_should_cancel(work.group));
     finish(&w, work.tick.at, work);
-    apply(&w, work.tick.at + 11 * SECOND, shapes, 1); /* Its evaluation is already due. */
+    load_groups(&w, work.tick.at + 11 * SECOND, shapes, 1); /* Its evaluation is already due. */
     const struct rule_work next = take_at_deadline(&w, work.tick.at + 10 * SECOND);
     assert_ptr_equal(next.group, work.group);
     finish(&w, next.tick.at, next);
@@ -557,6 +599,9 @@ static void unchanged_rule_group_keeps_its_schedule(void **state)
     end(&w);
 }
 
+/* A reload changes a group during an evaluation that takes 25 s. Only a group from the ruler API is
+ * asked to cancel. The new version first runs at 30 s, where the inherited alert has completed its
+ * `for` period and is sent. */
 static void reloaded_rule_group_starts_at_next_slot_after_old_version(void **state)
 {
     (void)state;
@@ -565,12 +610,12 @@ static void reloaded_rule_group_starts_at_next_slot_after_old_version(void **sta
             "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true, .of_api = of_api
         };
         struct fixture w;
-        begin_counting(&w);
-        apply(&w, START, &alert, 1);
-        const rule_time t = turn_after("g", START);
-        const struct rule_work old = take(&w, t);
+        begin_with_metrics(&w);
+        load_groups(&w, START, &alert, 1);
+        const rule_time t = next_evaluation_time("g", START);
+        const struct rule_work old = take_due_work(&w, t);
         alert.expr = "vector(2)";
-        apply(&w, t, &alert, 1);
+        load_groups(&w, t, &alert, 1);
         assert_true(rule_group_is_from_api(old.group) == of_api &&
                     rule_group_should_cancel(old.group) == of_api);
         assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
@@ -589,13 +634,17 @@ static void removed_rule_group_is_cleaned_up_once_after_two_intervals(void **sta
     const struct shape shapes[] = { RECORDS("b", "r", "1"), RECORDS("a", "s", "1") };
     struct rule_work none;
     struct fixture w;
-    begin_counting(&w);
-    apply(&w, START, shapes, 2);
-    apply(&w, START, shapes, 1);
-    const rule_time t = turn_after("b", START);
-    const struct rule_work last = take(&w, t);
-    apply(&w, t, NULL, 0);
+    begin_with_metrics(&w);
+
+    /* Remove group a while it is idle, and group b during an evaluation. */
+    load_groups(&w, START, shapes, 2);
+    load_groups(&w, START, shapes, 1);
+    const rule_time t = next_evaluation_time("b", START);
+    const struct rule_work last = take_due_work(&w, t);
+    load_groups(&w, t, NULL, 0);
     assert_true(!rule_manager_settled(w.m) && iterations_of(&w, "f;b") == 1);
+
+    /* The cleanup of a is due after two intervals of 10 s. That of b waits for its evaluation. */
     struct rule_work work = take_at_deadline(&w, START + 20 * SECOND);
     assert_true(work.retires && work.tick.at == START &&
                 str_eq(rule_group_name(work.group), STR("a")));
@@ -606,7 +655,7 @@ static void removed_rule_group_is_cleaned_up_once_after_two_intervals(void **sta
     finish(&w, t + 15 * SECOND, work);
     assert_true(rule_manager_settled(w.m));
 
-    apply(&w, t + 15 * SECOND, shapes, 1); /* A new group with the same name appears. */
+    load_groups(&w, t + 15 * SECOND, shapes, 1); /* A new group with the same name appears. */
     run_until(&w, t + 20 * SECOND);
     assert_true(w.retired == 2 && w.last_at == t && iterations_of(&w, "f;b") == 1);
     run_until(&w, t + 60 * SECOND);
@@ -614,6 +663,8 @@ static void removed_rule_group_is_cleaned_up_once_after_two_intervals(void **sta
     end(&w);
 }
 
+/* An evaluation takes 25 s with an interval of 10 s. Without peers, the overdue evaluation starts
+ * at once. With peers, the group waits for the one at 30 s, so that new samples can arrive. */
 static void stalled_rule_group_waits_for_samples(void **state)
 {
     (void)state;
@@ -623,7 +674,7 @@ static void stalled_rule_group_waits_for_samples(void **state)
         begin(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(NULL, has_peers);
-        apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
+        load_groups(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
         const rule_time t = rule_manager_deadline(w.m);
         assert_true(rule_manager_next(w.m, t, &work));
         do_work(&w, &work);
@@ -638,6 +689,8 @@ static void stalled_rule_group_waits_for_samples(void **state)
     }
 }
 
+/* A reload replaces a group whose evaluation stalls for almost three intervals. The new version is
+ * due 1 ns after the stall ends, but a replica with peers must not evaluate it yet. */
 static void successor_of_stalled_rule_group_waits_for_samples(void **state)
 {
     struct fixture w;
@@ -645,18 +698,21 @@ static void successor_of_stalled_rule_group_waits_for_samples(void **state)
     (void)state;
     begin(&w);
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL, true);
-    apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
+    w.m = rule_manager_new(NULL, /*has_peers=*/true);
+    load_groups(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
     const rule_time t = rule_manager_deadline(w.m), free_at = t + 30 * SECOND - 1;
     assert_true(rule_manager_next(w.m, t, &work));
     do_work(&w, &work);
-    apply(&w, t + SECOND, &(struct shape){ "g", "A", "vector(2)", .is_alert = true }, 1);
+    load_groups(&w, t + SECOND, &(struct shape){ "g", "A", "vector(2)", .is_alert = true }, 1);
     rule_manager_done(w.m, free_at, work.group);
     assert_int_equal(rule_manager_deadline(w.m), free_at + 1);
     assert_false(rule_manager_next(w.m, free_at + 1, &none));
     end(&w);
 }
 
+/* The condition holds until START + 15 s, and the next evaluation is 50 s late. With peers, the 100
+ * s of keep_firing_for count from the missed evaluation. Without peers, they count from the time at
+ * which the process resumed. */
 static void process_suspension_counts_toward_keep_firing_for(void **state)
 {
     (void)state;
@@ -666,10 +722,10 @@ static void process_suspension_counts_toward_keep_firing_for(void **state)
         begin(&w);
         rule_manager_free(w.m);
         w.m = rule_manager_new(NULL, has_peers);
-        apply(&w, START,
-              &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000,
-                               .is_alert = true },
-              1);
+        load_groups(&w, START,
+                    &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000,
+                                     .is_alert = true },
+                    1);
         run_until(&w, START + 15 * SECOND - 1);
         const rule_time missed = rule_manager_deadline(w.m), woke = missed + 50 * SECOND;
         if (rule_manager_next(w.m, woke, &work)) {
@@ -690,14 +746,15 @@ static void blocked_or_slow_group_is_behind_until_it_catches_up(void **state)
     struct fixture w;
     struct rule_work work;
     begin(&w);
-    apply(&w, START, (struct shape[]){ RECORDS("g", "r", "1") }, 1);
+    load_groups(&w, START, (struct shape[]){ RECORDS("g", "r", "1") }, 1);
 
-    /* The interval is 10 seconds. */
+    /* A group is behind once one evaluation has run for four intervals of 10 s. */
     rule_time now = rule_manager_deadline(w.m);
     assert_true(rule_manager_next(w.m, now, &work));
     assert_false(rule_group_is_behind(work.group, now + 39 * SECOND));
     assert_true(rule_group_is_behind(work.group, now + 40 * SECOND));
 
+    /* It is also behind after four consecutive evaluations that each exceed the interval. */
     for (int i = 1; i <= 5; i++) {
         now += 12 * SECOND;
         rule_manager_done(w.m, now, work.group);
@@ -728,6 +785,7 @@ static void ranges_offsets_and_fixed_times_count_against_the_retention(void **st
         { "x + rate(x[61m])", 60 },
         { "x offset 1h", 300 },
         { "rate(x[2h] offset -1h)", 0 },
+        /* The fixed time is one hour before START. */
         { "rate(x[1m] @ 996400)", 60 },
         { "max_over_time(rate(x[1h])[11s:1s])", 10 },
     };
@@ -736,10 +794,10 @@ static void ranges_offsets_and_fixed_times_count_against_the_retention(void **st
         int64_t excess_ms;
         const struct rule_reader reader = { .arg = &excess_ms, .rule = read_excess };
         begin(&w);
-        apply(&w, START, (struct shape[]){ RECORDS("g", "r", cases[i].expr) }, 1);
+        load_groups(&w, START, (struct shape[]){ RECORDS("g", "r", cases[i].expr) }, 1);
         struct rule_list *list = rule_manager_list(w.m);
 
-        rule_group_check_retention(list->v[0], &w.rules, START, 3600000);
+        rule_group_check_retention(list->v[0], &w.rules, START, /*retention_ms=*/3600000);
         rule_group_read(list->v[0], &reader);
         assert_int_equal(excess_ms, cases[i].excess_s * 1000);
         rule_group_check_retention(list->v[0], &w.rules, START, /*retention_ms=*/0);

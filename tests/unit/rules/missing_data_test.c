@@ -107,6 +107,8 @@ static void store(const char *name, const char *instance, const char *job, int64
     assert_true(memory_storage_load(fixture.storage, (struct labels){ labels, 3 }, &sample, &err));
 }
 
+/* Stores the series x and up of one scrape. `outcome` is a history character (see the top of the
+ * file). */
 static void scrape(const char *instance, const char *job, int64_t step, char outcome)
 {
     double x = stale_nan();
@@ -130,6 +132,8 @@ static char evaluate(int64_t step)
     return fixture.published;
 }
 
+/* Starts a new fixture, and scrapes and evaluates once per character of `history`. The target is
+ * instance db1 of job node. The top of the file explains the characters of both strings. */
 static void expect(struct settings settings, const char *history, const char *expected)
 {
     char result[32] = { 0 };
@@ -156,12 +160,16 @@ static size_t series_count(const char *query, int64_t step)
     return n;
 }
 
+/* Without a grace period, a failed scrape (-) resets a pending alert (p). It resolves a firing
+ * alert (F) with the cause "no data" (N), whereas a recovery (o) resolves it normally (R). */
 static void without_a_grace_only_the_cause_is_added(void **state)
 {
     (void)state;
     expect((struct settings){ .for_steps = 2 }, "XX-XXX--XXXo", "pp.ppFN.ppFR");
 }
 
+/* Failed scrapes (-) count toward the `for` period of a pending alert (p), but it fires (F) only at
+ * a scrape in which the condition holds (X). */
 static void pending_alert_keeps_its_start_and_fires_only_on_data(void **state)
 {
     (void)state;
@@ -171,6 +179,8 @@ static void pending_alert_keeps_its_start_and_fires_only_on_data(void **state)
     expect(settings, "X-X-X", "ppppF");
 }
 
+/* The `for` period of a pending alert (p) restarts after a recovery (o), and after failed scrapes
+ * (-) that exceed or just reach the grace period of two steps. */
 static void pending_alert_starts_over_after_a_recovery_or_the_grace(void **state)
 {
     (void)state;
@@ -180,6 +190,8 @@ static void pending_alert_starts_over_after_a_recovery_or_the_grace(void **state
     expect(settings, "XX--XXXX", "pppppppF");
 }
 
+/* The alert fires (F) at step 1. Twice, failed scrapes (-) put it on hold (H), and it fires again
+ * as soon as the data returns (X). Each of these five changes is sent. */
 static void firing_alert_resumes_with_its_old_start(void **state)
 {
     (void)state;
@@ -188,6 +200,8 @@ static void firing_alert_resumes_with_its_old_start(void **state)
     assert_int_equal(fixture.sent_count, 5);
 }
 
+/* The scrapes fail (-) for at least the grace period. When the data returns (X), the held alert (H)
+ * is pending (p) before it fires (F). */
 static void firing_alert_waits_for_its_period_again_after_the_grace(void **state)
 {
     (void)state;
@@ -195,6 +209,8 @@ static void firing_alert_waits_for_its_period_again_after_the_grace(void **state
     expect((struct settings){ .grace = 2, .for_steps = 1 }, "XX--XX", "pFH.pF");
 }
 
+/* A recovery (o), a scrape without the series (_) and the removal of the target (r) each resolve
+ * (R) the alert, whether it is firing (F) or held (H). */
 static void data_without_the_alert_ends_it_at_once(void **state)
 {
     (void)state;
@@ -203,6 +219,8 @@ static void data_without_the_alert_ends_it_at_once(void **state)
     expect(settings, "XX-oXX-_XX-rX", "pFHRpFHRpFHRp");
 }
 
+/* A failed scrape (-) still produces `up`, so the alert fires (F) and resolves (R) without a
+ * hold. */
 static void alert_on_up_is_not_affected(void **state)
 {
     (void)state;
@@ -210,6 +228,8 @@ static void alert_on_up_is_not_affected(void **state)
            ".p.pFRpFR");
 }
 
+/* The alert fires, and then scrapes fail (-) for almost 25 minutes, which is within the grace
+ * period. When the data returns (X), the alert fires (F) without a new `for` period. */
 static void hold_outlasts_the_retention_of_resolved_alerts(void **state)
 {
     (void)state;
@@ -226,13 +246,20 @@ static void keep_firing_for_comes_first(void **state)
 {
     (void)state;
     const struct settings settings = { .grace = 5, .for_steps = 1, .keep_firing = 2 };
+
+    /* While scrapes fail (-), the alert fires (F) for two more steps. It is then held (H) for the
+     * remaining three steps of the grace period. */
     expect(settings, "XX---", "pFFFH");
     assert_int_equal(fixture.last.grace_ms, 3 * STEP_MS);
     expect(settings, "XX---X", "pFFFHF");
+
+    /* After a recovery (o) during keep_firing_for, the alert resolves (R) and is not held. */
     expect(settings, "XXo--X", "pFFFRp");
     expect(settings, "XX-o-X", "pFFFRp");
 }
 
+/* With an offset of two steps, the failed scrape (-) of step 1 holds the alert (H) at step 3. The
+ * recovery (o) of step 4 resolves it (R) at step 6, although scrapes are failing by then. */
 static void query_offset_also_applies_to_the_target(void **state)
 {
     (void)state;
@@ -242,9 +269,14 @@ static void query_offset_also_applies_to_the_target(void **state)
 static void alert_must_name_the_failed_target(void **state)
 {
     (void)state;
+
+    /* A failed scrape (-) holds the alert (H) only if it has an instance label. Otherwise the alert
+     * resolves (R). */
     expect((struct settings){ .expr = "sum by (instance) (x) > 1", .grace = 5 }, "X-", "FH");
     expect((struct settings){ .expr = "sum by (job) (x) > 1", .grace = 5 }, "X-", "FR");
 
+    /* Failures of another job or instance do not hold the alert when its own target recovers
+     * (o). */
     expect((struct settings){ .grace = 5 }, "X", "F");
     scrape("db1", "mysql", 1, '-');
     scrape("db2", "node", 1, '-');
@@ -252,6 +284,8 @@ static void alert_must_name_the_failed_target(void **state)
     assert_int_equal(evaluate(1), 'R');
 }
 
+/* The alert for db1 is pending (p) at step 0 and writes ALERTS and ALERTS_FOR_STATE. Its scrape
+ * fails at step 1. An alert for db2 can then fire (F) despite the limit of one alert. */
 static void held_alert_has_no_series_and_leaves_room_in_the_limit(void **state)
 {
     (void)state;
@@ -271,6 +305,8 @@ static void commit_scrape_after_the_query(void *arg, const struct rule_report *r
     scrape("db1", "node", report->at / STEP_MS, 'X');
 }
 
+/* The alert is held (H) after a failed scrape. At step 3, a successful scrape commits just after
+ * the rule's query. That evaluation must publish nothing (.), and the next one fires (F). */
 static void scrape_that_commits_during_an_evaluation_keeps_the_hold(void **state)
 {
     (void)state;

@@ -28,7 +28,7 @@ static bool remote_query(void *arg, struct arena *a, const struct rule_remote_qu
     struct promql_result *r;
     if (s->away)
         return err_set(err, ERR_UNAVAILABLE, "no query API server reachable");
-    struct promql_expr *e = promql_parse(q->query, 0, err);
+    struct promql_expr *e = promql_parse(q->query, /*features=*/0, err);
     const struct promql_run run = {
         .storage = s->others, .start_ms = q->at_ms, .end_ms = q->at_ms, .lookback_ms = STEP_MS - 1
     };
@@ -42,6 +42,7 @@ static bool remote_query(void *arg, struct arena *a, const struct rule_remote_qu
     return true;
 }
 
+/* Creates a group with the alerting rule `x > 1` and a keep_firing_for of ten steps. */
 static struct rule_group *group_new(bool restores)
 {
     struct err err;
@@ -63,10 +64,10 @@ static struct rule_group *group_new(bool restores)
     return g;
 }
 
-static void start(struct stores *s)
+static void restart_group(struct stores *s)
 {
     rule_group_release(s->group);
-    s->group = group_new(true);
+    s->group = group_new(/*restores=*/true);
 }
 
 static void begin(struct stores *s)
@@ -76,7 +77,7 @@ static void begin(struct stores *s)
                                 .remote_query = remote_query,
                                 .remote_query_arg = s,
                                 .outage_tolerance_ms = 100 * STEP_MS };
-    start(s);
+    restart_group(s);
 }
 
 static void end(struct stores *s)
@@ -115,6 +116,8 @@ static enum rule_state evaluate(struct stores *s, int64_t step, double x)
     return state;
 }
 
+/* The rule is `x > 1` with a keep_firing_for of ten steps. The value 0 means that x has no sample.
+ * The state is restored at the second evaluation after a restart. */
 static void restored_alert_fires_until_keep_firing_for_ends(void **state)
 {
     struct stores s;
@@ -124,7 +127,8 @@ static void restored_alert_fires_until_keep_firing_for_ends(void **state)
         assert_int_equal(evaluate(&s, i, 7), RULE_FIRING);
     assert_int_equal(evaluate(&s, 5, 0), RULE_FIRING);
     assert_int_equal(evaluate(&s, 6, 0), RULE_FIRING);
-    start(&s); /* x was last present at step 4, so the alert resolves 10 steps after step 5. */
+    restart_group(
+        &s); /* x was last present at step 4, so the alert resolves 10 steps after step 5. */
     assert_int_equal(evaluate(&s, 8, 0), RULE_INACTIVE);
     for (int64_t i = 9; i < 15; i++)
         assert_int_equal(evaluate(&s, i, 0), RULE_FIRING);
@@ -132,6 +136,9 @@ static void restored_alert_fires_until_keep_firing_for_ends(void **state)
     end(&s);
 }
 
+/* The alert fires, the ruler restarts, and remote queries fail at steps 5 to 7. x has no samples
+ * after the restart, so the alert fires at step 8 only if it was restored within
+ * keep_firing_for. */
 static void for_state_restore_waits_for_successful_remote_query(void **state)
 {
     struct stores s;
@@ -139,7 +146,7 @@ static void for_state_restore_waits_for_successful_remote_query(void **state)
     begin(&s);
     for (int64_t i = 1; i <= 4; i++)
         assert_int_equal(evaluate(&s, i, 3), RULE_FIRING);
-    start(&s);
+    restart_group(&s);
     s.away = true;
     for (int64_t i = 5; i < 8; i++)
         (void)evaluate(&s, i, 0);
@@ -149,6 +156,8 @@ static void for_state_restore_waits_for_successful_remote_query(void **state)
     end(&s);
 }
 
+/* A reload replaces the group after a restart, before its state was restored. x has no samples by
+ * then, so the alert fires at step 7 only if the new group took over the restore. */
 static void early_reload_does_not_prevent_for_state_restore(void **state)
 {
     (void)state;
@@ -157,11 +166,11 @@ static void early_reload_does_not_prevent_for_state_restore(void **state)
         begin(&s);
         for (int64_t i = 1; i <= 4; i++)
             assert_int_equal(evaluate(&s, i, 3), RULE_FIRING);
-        start(&s);
+        restart_group(&s);
         if (before)
             assert_int_equal(evaluate(&s, 5, 0), RULE_INACTIVE);
         struct rule_group *old = s.group;
-        s.group = group_new(false);
+        s.group = group_new(/*restores=*/false);
         rule_group_inherit(s.group, old);
         rule_group_release(old);
         (void)evaluate(&s, 6, 0);
@@ -170,6 +179,8 @@ static void early_reload_does_not_prevent_for_state_restore(void **state)
     }
 }
 
+/* The second evaluation after the restart would restore the alert, but it is cancelled. The third
+ * one restores it, and the alert fires because of keep_firing_for. */
 static void cancelled_evaluation_defers_for_state_restore(void **state)
 {
     struct stores s;
@@ -178,7 +189,7 @@ static void cancelled_evaluation_defers_for_state_restore(void **state)
     begin(&s);
     for (int64_t i = 1; i <= 4; i++)
         assert_int_equal(evaluate(&s, i, 3), RULE_FIRING);
-    start(&s);
+    restart_group(&s);
     assert_int_equal(evaluate(&s, 5, 0), RULE_INACTIVE);
     s.env.query.stop = &stop;
     assert_int_equal(evaluate(&s, 6, 0), RULE_INACTIVE);

@@ -11,6 +11,7 @@
 
 static const struct rule_file_options options = { .names = NAMES_UTF8 };
 
+/* Checks that parsing fails. `want` holds all error messages, joined with "|". */
 static void rejects(const char *text, const char *want)
 {
     struct rule_file f;
@@ -151,14 +152,17 @@ static void rule_group_labels_merge_and_negative_limit_is_ignored(void **state)
         buf_printf(&got, "%zu %d", s.limit, s.rules[0].is_alert);
         labels_write(&got, s.rules[0].labels);
     }
+
+    /* Each group gives its limit, is_alert and the rule's labels, which override the group's. */
     assert_string_equal(got.p,
                         "1 1{a=\"r\", b=\"g\", d=\"\", e=\"g\"}0 0{a=\"g\", c=\"r\", d=\"r\"}");
     buf_deinit(&got);
     rule_file_deinit(&f);
 }
 
-static size_t errors_of(const char *head, const char *rule, size_t rules,
-                        const struct rule_file_options *o)
+/* Parses `head` followed by `rules` copies of `rule`, and returns the number of errors. */
+static size_t count_parse_errors(const char *head, const char *rule, size_t rules,
+                                 const struct rule_file_options *o)
 {
     struct rule_file f;
     struct buf text = { 0 };
@@ -176,20 +180,21 @@ static size_t errors_of(const char *head, const char *rule, size_t rules,
 static void rule_file_errors_are_bounded(void **state)
 {
     (void)state;
-    assert_int_equal(
-        errors_of("groups:\n- name: g\n  rules:\n", "alert: A", BIND_ERRORS_MAX + 1, &options),
-        BIND_ERRORS_MAX);
+    assert_int_equal(count_parse_errors("groups:\n- name: g\n  rules:\n", "alert: A",
+                                        BIND_ERRORS_MAX + 1, &options),
+                     BIND_ERRORS_MAX);
 }
 
-/* An expression that fails to compile uses an eighth of the total budget. */
+/* A regular expression that fails to compile uses an eighth of the budget. A group from the ruler
+ * API therefore stops at the ninth of 12 invalid rules. A rule file reports all 12. */
 static void regexes_of_ruler_api_group_share_one_cost_limit(void **state)
 {
     (void)state;
     const char *rule = "{alert: A, expr: 'x{a=~\"(\"}'}";
-    assert_int_equal(
-        errors_of("name: g\nrules:\n", rule, 12, &(struct rule_file_options){ .is_group = true }),
-        9);
-    assert_int_equal(errors_of("groups:\n- name: g\n  rules:\n", rule, 12, &options), 12);
+    assert_int_equal(count_parse_errors("name: g\nrules:\n", rule, 12,
+                                        &(struct rule_file_options){ .is_group = true }),
+                     9);
+    assert_int_equal(count_parse_errors("groups:\n- name: g\n  rules:\n", rule, 12, &options), 12);
 }
 
 int main(void)

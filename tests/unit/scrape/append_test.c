@@ -84,7 +84,7 @@ static int set_up(void **state)
                                              .target = { &w->job, 1 },
                                              .schema_max = 8 };
     scrape_cache_init(&w->cache);
-    scrape_append_init(&w->scrape_append, 7);
+    scrape_append_init(&w->scrape_append, /*seed=*/7);
     *state = w;
     return 0;
 }
@@ -119,7 +119,7 @@ static bool scrape_text(struct fixture *w, struct str body)
     if (body.n) {
         scrape_append_begin(&w->scrape_append, &page);
         while (state == SCRAPE_APPEND_MORE)
-            state = scrape_append_step(&w->scrape_append, 3, &w->err);
+            state = scrape_append_step(&w->scrape_append, /*lines=*/3, &w->err);
     }
     if (state == SCRAPE_APPEND_DONE)
         return true;
@@ -133,7 +133,9 @@ static bool scrape(struct fixture *w, const char *body)
     return scrape_text(w, str_c(body));
 }
 
-static void expect(struct fixture *w, const char *log)
+/* Checks what the last scrape appended. A line is "labels value@time", where the value "ended" is a
+ * staleness marker. The nth scrape has the time n, and the target has the label job="j". */
+static void expect_appended(struct fixture *w, const char *log)
 {
     buf_byte(&w->store.text, '\0');
     assert_string_equal(w->store.text.p, log);
@@ -145,8 +147,9 @@ static void scraped_series_get_the_targets_labels(void **state)
 {
     struct fixture *w = *state;
     assert_true(scrape(w, "a{x=\"1\"} 2\nb{job=\"theirs\"} 3 500\n"));
-    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", "
-              "job=\"j\"} 3@500\n");
+    expect_appended(
+        w, "{__name__=\"a\", job=\"j\", x=\"1\"} 2@1\n{__name__=\"b\", exported_job=\"theirs\", "
+           "job=\"j\"} 3@500\n");
 }
 
 static void series_missing_from_scrape_gets_staleness_marker(void **state)
@@ -155,15 +158,16 @@ static void series_missing_from_scrape_gets_staleness_marker(void **state)
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_int_equal(w->scrape_append.counts.added, 3);
     scrape(w, "a 2\nc 2\n");
-    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", "
-              "job=\"j\"} ended@2\n");
+    expect_appended(
+        w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"c\", job=\"j\"} 2@2\n{__name__=\"b\", "
+           "job=\"j\"} ended@2\n");
     scrape(w, "a 3\nc 3\n");
-    expect(w, "{__name__=\"a\", job=\"j\"} 3@3\n{__name__=\"c\", job=\"j\"} 3@3\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 3@3\n{__name__=\"c\", job=\"j\"} 3@3\n");
     scrape(w, "c 4\na 4\n");
-    expect(w, "{__name__=\"c\", job=\"j\"} 4@4\n{__name__=\"a\", job=\"j\"} 4@4\n");
+    expect_appended(w, "{__name__=\"c\", job=\"j\"} 4@4\n{__name__=\"a\", job=\"j\"} 4@4\n");
     assert_int_equal(w->scrape_append.counts.added, 0);
     scrape(w, "c 5\n");
-    expect(w, "{__name__=\"c\", job=\"j\"} 5@5\n{__name__=\"a\", job=\"j\"} ended@5\n");
+    expect_appended(w, "{__name__=\"c\", job=\"j\"} 5@5\n{__name__=\"a\", job=\"j\"} ended@5\n");
 }
 
 static void failed_scrape_marks_all_series_stale_once(void **state)
@@ -171,9 +175,10 @@ static void failed_scrape_marks_all_series_stale_once(void **state)
     struct fixture *w = *state;
     scrape(w, "a 1\nb 1\n");
     assert_false(scrape(w, ""));
-    expect(w, "{__name__=\"a\", job=\"j\"} ended@2\n{__name__=\"b\", job=\"j\"} ended@2\n");
+    expect_appended(w,
+                    "{__name__=\"a\", job=\"j\"} ended@2\n{__name__=\"b\", job=\"j\"} ended@2\n");
     assert_false(scrape(w, ""));
-    expect(w, "");
+    expect_appended(w, "");
     assert_true(scrape(w, "a 4\nb 4\n"));
     assert_int_equal(w->scrape_append.counts.added, 0); /* The series were still cached. */
 }
@@ -185,12 +190,13 @@ static void scrape_parse_error_marks_only_unreached_series_stale(void **state)
     struct fixture *w = *state;
     scrape(w, "a 1\nb 1\nc 1\n");
     assert_false(scrape(w, "a 2\nb two\nc 2\n"));
-    expect(w, "{__name__=\"b\", job=\"j\"} ended@2\n{__name__=\"c\", job=\"j\"} ended@2\n");
+    expect_appended(w,
+                    "{__name__=\"b\", job=\"j\"} ended@2\n{__name__=\"c\", job=\"j\"} ended@2\n");
     assert_string_equal(
         w->err.text,
         "strconv.ParseFloat: parsing \"two\": invalid syntax while parsing: \"b two\"");
     assert_false(scrape(w, ""));
-    expect(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} ended@3\n");
 }
 
 static void reordered_labels_do_not_make_series_stale(void **state)
@@ -198,9 +204,9 @@ static void reordered_labels_do_not_make_series_stale(void **state)
     struct fixture *w = *state;
     scrape(w, "a{x=\"1\",y=\"2\"} 1\n");
     scrape(w, "a{y=\"2\",x=\"1\"} 2\n");
-    expect(w, "{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} 2@2\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} 2@2\n");
     scrape(w, "b 3\n");
-    expect(
+    expect_appended(
         w,
         "{__name__=\"b\", job=\"j\"} 3@3\n{__name__=\"a\", job=\"j\", x=\"1\", y=\"2\"} ended@3\n");
 }
@@ -215,15 +221,15 @@ static void repeated_exposition_line_counts_once(void **state)
         assert_int_equal(w->scrape_append.counts.duplicates, 2);
         assert_int_equal(w->scrape_append.counts.added, i ? 0 : 2);
     }
-    expect(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 1@3\n{__name__=\"b\", job=\"j\"} 3@3\n");
 
     /* Samples with explicit timestamps are not duplicates and get no staleness markers. */
     scrape(w, "a 1 10\na 2 11\n");
-    expect(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} "
-              "2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
-              "{__name__=\"b\", job=\"j\"} ended@4\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 1@10\n{__name__=\"a\", job=\"j\"} "
+                       "2@11\n{__name__=\"a\", job=\"j\"} ended@4\n"
+                       "{__name__=\"b\", job=\"j\"} ended@4\n");
     scrape(w, "b 1\n");
-    expect(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
+    expect_appended(w, "{__name__=\"b\", job=\"j\"} 1@5\n");
 }
 
 /* The fast path needs more text after a line, which the comment provides. */
@@ -232,22 +238,27 @@ static void repeated_exposition_line_counts_once(void **state)
 static void known_line_with_timestamp_follows_job_settings(void **state)
 {
     struct fixture *w = *state;
+
+    /* An explicit timestamp is honored. It ends staleness tracking, so the series gets a marker. */
     scrape(w, "a 1\n" PADDING);
     scrape(w, "a 2.5 500\n" PADDING);
-    expect(w, "{__name__=\"a\", job=\"j\"} 2.5@500\n{__name__=\"a\", job=\"j\"} ended@2\n");
+    expect_appended(w,
+                    "{__name__=\"a\", job=\"j\"} 2.5@500\n{__name__=\"a\", job=\"j\"} ended@2\n");
 
+    /* The fixture accepts timestamps up to 1000000. */
     scrape(w, "a 3 1000001\n" PADDING);
     assert_int_equal(w->scrape_append.counts.out_of_bounds, 1);
 
+    /* The sample gets the time of the scrape, which is 4. */
     w->config.honor_timestamps = false;
     scrape(w, "a 4 600\n" PADDING);
-    expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 4@4\n");
 
     w->config.honor_timestamps = w->config.track_timestamps_staleness = true;
     scrape(w, "a 5 700\n" PADDING);
-    expect(w, "{__name__=\"a\", job=\"j\"} 5@700\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 5@700\n");
     scrape(w, PADDING);
-    expect(w, "{__name__=\"a\", job=\"j\"} ended@6\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} ended@6\n");
 }
 
 static void scraped_series_unknown_to_storage_is_recreated(void **state)
@@ -256,7 +267,7 @@ static void scraped_series_unknown_to_storage_is_recreated(void **state)
     scrape(w, "a{x=\"y\"} 1\n");
     w->store.forgets = true;
     assert_true(scrape(w, "a{x=\"y\"} 2\n"));
-    expect(w, "{__name__=\"a\", job=\"j\", x=\"y\"} 2@2\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\", x=\"y\"} 2@2\n");
 }
 
 static void sample_limit_fails_scrape_after_reading_it(void **state)
@@ -276,11 +287,11 @@ static void scrape_series_limit_keeps_existing_series(void **state)
     w->config.limits.series = 2;
     assert_true(scrape(w, "a 1\nb 1\n"));
     assert_true(scrape(w, "c 2\na 2\nd 2\nb 2\n"));
-    expect(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} 2@2\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 2@2\n{__name__=\"b\", job=\"j\"} 2@2\n");
     assert_int_equal(w->scrape_append.counts.series_limit_dropped, 2);
     assert_true(scrape(w, "a 3\n"));
     assert_true(scrape(w, "a 4\nd 4\n")); /* The target is below the limit again. */
-    expect(w, "{__name__=\"a\", job=\"j\"} 4@4\n{__name__=\"d\", job=\"j\"} 4@4\n");
+    expect_appended(w, "{__name__=\"a\", job=\"j\"} 4@4\n{__name__=\"d\", job=\"j\"} 4@4\n");
 }
 
 static void metadata_is_kept_for_ten_scrapes(void **state)
@@ -307,6 +318,8 @@ static void scrape_of_many_metric_families_reuses_metadata_slots(void **state)
         buf_printf(&page, "# TYPE m%d gauge\n", i);
     assert_true(scrape_text(w, buf_view(&page)));
     assert_true(stopwatch_seconds(watch) < 20);
+
+    /* Let all families except m1 expire. Then a and b must use free slots, not new ones. */
     for (int i = 0; i <= FAMILY_ROUNDS; i++)
         scrape(w, "# TYPE m1 gauge\n");
     scrape(w, "# TYPE m1 gauge\n# TYPE a gauge\n# TYPE b gauge\n");
@@ -315,15 +328,20 @@ static void scrape_of_many_metric_families_reuses_metadata_slots(void **state)
     buf_deinit(&page);
 }
 
+/* The second scrape finds the TYPE line in the cache. The new bucket must still be treated as part
+ * of a histogram, which normalizes le="2" to "2.0". */
 static void metric_types_are_known_in_repeated_scrapes(void **state)
 {
     struct fixture *w = *state;
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     scrape(w, "# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_bucket{le=\"2\"} 1\n");
-    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", "
-              "job=\"j\", le=\"2.0\"} 1@2\n");
+    expect_appended(w,
+                    "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@2\n{__name__=\"h_bucket\", "
+                    "job=\"j\", le=\"2.0\"} 1@2\n");
 }
 
+/* Two responses have the same 2000 series with different values. After four scrapes to fill the
+ * cache, ten more must append every sample without an allocation. */
 static void unchanged_scrape_response_allocates_nothing(void **state)
 {
     struct fixture *w = *state;
@@ -348,8 +366,9 @@ static void unchanged_scrape_response_allocates_nothing(void **state)
     buf_deinit(&pages[1]);
 }
 
-static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax syntax,
-                                          struct str body, size_t lines)
+/* Begins a scrape of `body` and processes at most `lines` lines of it. */
+static enum scrape_append_state begin_scrape_and_step(struct fixture *w, enum expfmt_syntax syntax,
+                                                      struct str body, size_t lines)
 {
     scrape_append_begin(&w->scrape_append,
                         &(struct scrape_append_input){ .rules = &w->rules,
@@ -365,20 +384,27 @@ static enum scrape_append_state read_some(struct fixture *w, enum expfmt_syntax 
 
 #define ROOM "# enough room behind the last sample for it to be read by the short way\n"
 
+/* Five samples and a comment take two steps of three lines, and a third step finishes the scrape.
+ * This holds both for new lines (page 0) and for cached lines (page 1). */
 static void scrape_response_is_processed_in_bounded_steps(void **state)
 {
     struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
-        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3),
+        assert_int_equal(begin_scrape_and_step(w, EXPFMT_SYNTAX_TEXT,
+                                               STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), /*lines=*/3),
                          SCRAPE_APPEND_MORE);
         assert_int_equal(w->scrape_append.counts.scraped, 3);
-        assert_int_equal(scrape_append_step(&w->scrape_append, 3, &w->err), SCRAPE_APPEND_MORE);
+        assert_int_equal(scrape_append_step(&w->scrape_append, /*lines=*/3, &w->err),
+                         SCRAPE_APPEND_MORE);
         assert_true(w->scrape_append.counts.kept == 5 && !w->store.base.options.may_be_rejected);
-        assert_int_equal(scrape_append_step(&w->scrape_append, 1, &w->err), SCRAPE_APPEND_DONE);
+        assert_int_equal(scrape_append_step(&w->scrape_append, /*lines=*/1, &w->err),
+                         SCRAPE_APPEND_DONE);
         assert_int_equal(w->scrape_append.walk.differs, page == 0);
     }
 }
 
+/* The response has four series and one duplicate. Each iteration caches it without a limit and
+ * scrapes it again with one. A limit below 4 fails the scrape after exactly that many appends. */
 static void cached_scrape_lines_count_towards_limit_and_stay_fresh(void **state)
 {
     struct fixture *w = *state;
@@ -388,7 +414,7 @@ static void cached_scrape_lines_count_towards_limit_and_stay_fresh(void **state)
         assert_true(scrape(w, page) && w->scrape_append.counts.duplicates == 1);
         w->config.limits.samples = limit;
         w->store.samples = 0;
-        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99),
+        assert_int_equal(begin_scrape_and_step(w, EXPFMT_SYNTAX_TEXT, str_c(page), /*lines=*/99),
                          limit == 4 ? SCRAPE_APPEND_DONE : SCRAPE_APPEND_FAILED);
         assert_int_equal(w->store.samples, limit);
         if (limit < 4)
@@ -396,6 +422,8 @@ static void cached_scrape_lines_count_towards_limit_and_stay_fresh(void **state)
     }
 }
 
+/* The comment lines change their order, and the response repeats for longer than unused metadata is
+ * kept. Both families must survive, so that `le` is still normalized for the histogram. */
 static void moved_help_and_type_lines_keep_their_metric_families(void **state)
 {
     struct fixture *w = *state;
@@ -406,25 +434,32 @@ static void moved_help_and_type_lines_keep_their_metric_families(void **state)
     }
     scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     assert_int_equal(w->cache.families_by_name.table.count, 2);
+
+    /* The ref of a comment is its family's slot plus one: 2 for g, 1 for h, and 0 for none. */
     assert_true(w->cache.entries[0].ref == 2 && w->cache.entries[1].ref == 0 &&
                 w->cache.entries[2].ref == 1 && w->cache.entries[0].type == 0);
-    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
+    expect_appended(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
+/* Scrapes the same response twice. The parser knows the type both times, but it extracts the family
+ * name and the label spans only the first time. */
 static void lines_cached_from_last_scrape_are_not_parsed_again(void **state)
 {
     struct fixture *w = *state;
     for (int page = 0; page < 2; page++) {
-        assert_int_equal(
-            read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2),
-            SCRAPE_APPEND_MORE);
+        assert_int_equal(begin_scrape_and_step(w, EXPFMT_SYNTAX_TEXT,
+                                               STR("# TYPE a summary\na{b=\"1\"} 1 5\n"),
+                                               /*lines=*/2),
+                         SCRAPE_APPEND_MORE);
         assert_int_equal(w->scrape_append.parser.type, EXPFMT_SUMMARY);
         assert_int_equal(w->scrape_append.parser.family.n, page == 0);
         assert_int_equal(w->scrape_append.parser.spans_known, page == 0);
-        assert_int_equal(scrape_append_step(&w->scrape_append, 1, &w->err), SCRAPE_APPEND_DONE);
+        assert_int_equal(scrape_append_step(&w->scrape_append, /*lines=*/1, &w->err),
+                         SCRAPE_APPEND_DONE);
     }
 }
 
+/* The relabeling rule removes all labels, so every series is cached as dropped. */
 static void scrape_line_dropped_by_relabeling_survives_cache_flush(void **state)
 {
     struct fixture *w = *state;
@@ -439,6 +474,9 @@ static void scrape_line_dropped_by_relabeling_survives_cache_flush(void **state)
     scrape(w, "# old\n# any\na 1\nb 1\n");
     assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series_count == 0 &&
                 !w->scrape_append.walk.differs);
+
+    /* A failed scrape with 1005 new lines forces a flush. The flush keeps those and the two old
+     * lines that this scrape contained. */
     buf_c(&page, "# any\nb 1\n");
     for (int i = 0; i < 1005; i++)
         buf_printf(&page, "m%d 1\n", i);

@@ -88,6 +88,10 @@ static const char *run_round(const char *lines)
     return buf_view(&w.trace).p;
 }
 
+/* Each pair is a response and its expected trace, run in order on one cache. In a response, a
+ * letter is a series line (see run_round() for the other characters). The trace has "=" for a
+ * predicted line, "?" for a lookup and "+" for a new line, followed by the series that became
+ * stale. */
 static void scrape_cache_predicts_next_line_from_previous_scrape(void **state)
 {
     (void)state;
@@ -105,6 +109,9 @@ static void scrape_cache_predicts_next_line_from_previous_scrape(void **state)
             fail_msg("page %zu, %s: %s", i, pages[i][0], w.trace.p);
 }
 
+/* Each letter is a line. After a response with a duplicate, a lookup (?) restores the prediction
+ * (=) only if the line is within the next 16. Line o is the 16th, and p is the 17th. The letters in
+ * a trace are the series that became stale. */
 static void scrape_cache_resynchronizes_within_16_repeated_lines(void **state)
 {
     (void)state;
@@ -116,12 +123,15 @@ static void scrape_cache_resynchronizes_within_16_repeated_lines(void **state)
     assert_string_equal(run_round("abba"), "===?");
 }
 
+/* Scrapes random responses of up to 26 series, with duplicates. Exactly the new series must be
+ * added (+), and exactly the missing ones must become stale. When the response is repeated, every
+ * line must be predicted (=). */
 static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
 {
     (void)state;
     struct rng r;
     bool before[26] = { false };
-    rng_seed(&r, 1);
+    rng_seed(&r, /*seed=*/1);
     for (int round = 0; round < 300; round++) {
         char lines[61] = { 0 };
         bool now[26] = { false };
@@ -146,6 +156,9 @@ static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
     }
 }
 
+/* A dot omits the sample of the next series. b and c lose theirs in turn and become stale each
+ * time, as the last letter of the trace shows. Series a must not be reported again in 800
+ * rounds. */
 static void series_becomes_stale_exactly_once_in_any_round(void **state)
 {
     (void)state;
@@ -157,6 +170,8 @@ static void series_becomes_stale_exactly_once_in_any_round(void **state)
     }
 }
 
+/* Begins a round with n consecutive line IDs, and checks that the lookup index stays proportional
+ * to the cache. The caller ends the round. */
 static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind kind)
 {
     buf_reset(&w.trace);
@@ -168,26 +183,29 @@ static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind k
     }
 }
 
+/* The cache keeps a capacity of up to n + n / 8 + 8 for n lines. That allows 80 entries for 64
+ * lines, but not for 63. */
 static void scrape_cache_memory_shrinks_with_a_much_smaller_response(void **state)
 {
     (void)state;
     many_lines(0, 200, CACHE_ENTRY_SERIES);
-    scrape_cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, /*complete=*/true);
     many_lines(0, 80, CACHE_ENTRY_SERIES);
-    scrape_cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, /*complete=*/true);
     assert_int_equal(w.cache.capacity, 80);
     many_lines(0, 64, CACHE_ENTRY_SERIES);
-    scrape_cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, /*complete=*/true);
     assert_int_equal(w.cache.capacity, 80);
     many_lines(0, 63, CACHE_ENTRY_SERIES);
-    scrape_cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, /*complete=*/true);
     assert_int_equal(w.cache.capacity, 63);
 }
 
 /* ---- metadata ---- */
 
-static size_t emit(enum expfmt_entry entry, const char *family, enum expfmt_type type,
-                   const char *text)
+/* Records a HELP, TYPE or UNIT line and returns the slot of its family. */
+static size_t set_metadata(enum expfmt_entry entry, const char *family, enum expfmt_type type,
+                           const char *text)
 {
     return scrape_cache_set_metadata(
         &w.cache, entry,
@@ -200,6 +218,7 @@ static void note_family(void *arg, const struct target_metadata *m)
                STR_ARG(m->unit));
 }
 
+/* Returns the cached metadata as "name:type,help,unit " per family, in slot order. */
 static const char *families(void)
 {
     buf_reset(&w.trace);
@@ -207,6 +226,7 @@ static const char *families(void)
     return buf_view(&w.trace).p;
 }
 
+/* The expected text is "name:type,help,unit", where type 0 is unknown and 2 is gauge. */
 static void scrape_cache_metadata_line_changes_only_its_own_field(void **state)
 {
     (void)state;
@@ -223,7 +243,7 @@ static void scrape_cache_metadata_line_changes_only_its_own_field(void **state)
         { EXPFMT_HELP, EXPFMT_GAUGE, "i", "a:2,i,u " },
     };
     for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
-        assert_int_equal(emit(lines[i].entry, "a", lines[i].type, lines[i].text), 0);
+        assert_int_equal(set_metadata(lines[i].entry, "a", lines[i].type, lines[i].text), 0);
         assert_string_equal(families(), lines[i].families);
         run_round("");
     }
@@ -232,11 +252,15 @@ static void scrape_cache_metadata_line_changes_only_its_own_field(void **state)
 static void scrape_cache_keeps_metadata_while_seen_and_reuses_slot(void **state)
 {
     (void)state;
+
+    /* Put the families a to d in slots 0 to 3, and link each to a cached comment line. */
     for (const char *name = "a\0b\0c\0d\0"; *name; name += 2)
-        emit(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
+        set_metadata(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
     run_round("#a#b#c#d");
     for (size_t i = 0; i < 4; i++)
         w.cache.entries[i].ref = 1 + i;
+
+    /* a and c expire when they have been absent for more than FAMILY_ROUNDS scrapes. */
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("#b#d");
     assert_string_equal(families(), "a:0,, b:0,, c:0,, d:0,, ");
@@ -247,9 +271,11 @@ static void scrape_cache_keeps_metadata_while_seen_and_reuses_slot(void **state)
         run_round("#b#d");
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("#d");
-    assert_int_equal(emit(EXPFMT_HELP, "e", EXPFMT_UNKNOWN, ""), 0);
-    assert_int_equal(emit(EXPFMT_HELP, "f", EXPFMT_UNKNOWN, ""), 2);
-    assert_int_equal(emit(EXPFMT_HELP, "g", EXPFMT_UNKNOWN, ""), 4);
+
+    /* New families take the slots of a and c. b keeps slot 1 until the next scrape. */
+    assert_int_equal(set_metadata(EXPFMT_HELP, "e", EXPFMT_UNKNOWN, ""), 0);
+    assert_int_equal(set_metadata(EXPFMT_HELP, "f", EXPFMT_UNKNOWN, ""), 2);
+    assert_int_equal(set_metadata(EXPFMT_HELP, "g", EXPFMT_UNKNOWN, ""), 4);
     assert_int_equal(w.cache.families_first_free, 5);
     run_round("#d");
     assert_string_equal(families(), "e:0,, f:0,, d:0,, g:0,, ");
@@ -259,15 +285,19 @@ static void scrape_cache_keeps_metadata_while_seen_and_reuses_slot(void **state)
 static void failed_scrapes_grow_scrape_cache_to_double_plus_1000(void **state)
 {
     (void)state;
-    emit(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
-    emit(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
+    set_metadata(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
+    set_metadata(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
     run_round("a#b");
     w.cache.entries[1].ref = 2;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("a#b!");
+
+    /* Reach exactly 1008 entries. The failed scrape (!) makes a stale but does not flush. */
     many_lines(1000, 1004, CACHE_ENTRY_DROPPED);
     assert_string_equal(run_round("!"), "a");
     assert_int_equal(w.cache.series_count, 1);
+
+    /* Two more lines cause a flush (*), which keeps only the lines of this scrape. */
     assert_string_equal(run_round("x-y!"), "++*");
     assert_true(w.cache.count == 2 && w.cache.series_count == 1);
     assert_string_equal(families(), "passed:0,, ");

@@ -62,7 +62,8 @@ static const struct scrape_config *job(void)
 
 /* ---- targets ---- */
 
-/* config [--accept] */
+/* config [--accept]: loads a configuration and applies its jobs. --accept prints their Accept
+ * headers. */
 static void configure(void)
 {
     struct scrape_job *jobs[4];
@@ -121,7 +122,7 @@ static void counters(void)
 
 /* ---- Scrape responses ---- */
 
-/* type [CONTENT-TYPE] */
+/* type [CONTENT-TYPE]: prints the format in which the first job parses such a response. */
 static void content_type(void)
 {
     enum expfmt_syntax syntax;
@@ -134,6 +135,8 @@ static void content_type(void)
         scenario_print_err(&err);
 }
 
+/* Returns the response for a scrape step: generated series and blank lines followed by the step's
+ * body, or the body encoded as protobuf. */
 static struct str body(void)
 {
     struct buf b = { 0 };
@@ -171,7 +174,7 @@ static void print_counts(const struct scrape_append_counts *c)
 
 /* scrape [--openmetrics] [--protobuf] [--series=N --from=] [--blank-lines=LINES] [--max-schema=]
  * [--type-and-unit] [--times=] processes a response as the scraper thread does. */
-static void one_page(void)
+static void scrape_once(void)
 {
     const struct scrape_append_rules rules = { job(),
                                                w.target->visible,
@@ -194,7 +197,7 @@ static void one_page(void)
     struct err err = { 0 };
     assert_true(storage_appender(w.store, NULL, &p.appender, &err));
     for (scrape_append_begin(&w.scrape_append, &p); state == SCRAPE_APPEND_MORE;)
-        state = scrape_append_step(&w.scrape_append, 4, &err);
+        state = scrape_append_step(&w.scrape_append, /*lines=*/4, &err);
     if (state == SCRAPE_APPEND_FAILED) {
         scenario_print_err(&err);
         append_rollback(p.appender);
@@ -207,7 +210,7 @@ static void one_page(void)
 static void page(void)
 {
     for (int64_t i = 0; i < scenario_number("times", 1); i++)
-        one_page();
+        scrape_once();
     print_counts(&w.scrape_append.counts);
 }
 
@@ -239,7 +242,7 @@ static void begin(void)
     w.pools = scrape_pools_new(&(struct scrape_pools_options){
         .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
     scrape_cache_init(&w.cache);
-    scrape_append_init(&w.scrape_append, 7);
+    scrape_append_init(&w.scrape_append, /*seed=*/7);
 }
 
 static void end(void)

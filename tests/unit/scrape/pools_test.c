@@ -8,7 +8,9 @@
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* Records the callbacks as "+url" for start, "-url" for stop and "~url" for change. */
+/* `reported` records each callback as a symbol and the target's address: "+" for a start, "-" and
+ * "!" for a stop with and without staleness markers, and "=" and "~" for a change that does and
+ * does not keep the cached series. */
 struct fixture {
     struct scrape_stats stats;
     struct scrape_pools *pools;
@@ -100,6 +102,8 @@ static void expect(struct fixture *w, const char *reported)
     buf_reset(&w->reported);
 }
 
+/* "+" is a started target and "-" a stopped one. A duplicate address, a repeated update and an
+ * update for an unknown job cause no callback. */
 static void only_changed_scrape_targets_trigger_callbacks(void **state)
 {
     struct fixture *w = *state;
@@ -115,6 +119,8 @@ static void only_changed_scrape_targets_trigger_callbacks(void **state)
     expect(w, "");
 }
 
+/* The job drops a:1. Discovery replaces it with b:1 and back, which starts (+) and stops (-) only
+ * b:1. A reload without the rule then starts a:1. */
 static void dropped_target_is_rechecked_when_it_or_job_changes(void **state)
 {
     struct fixture *w = *state;
@@ -149,10 +155,14 @@ static void reload_keeps_unchanged_targets_running(void **state)
     apply(w, c);
     discover(w, "j", addresses, 1);
     expect(w, "+a:1 ");
+
+    /* A new limit keeps the target and its cached series (=). */
     c = config(w, "j");
     c->limits.samples = 5;
     apply(w, c);
     expect(w, "=a:1 ");
+
+    /* honor_labels affects the stored labels, so the cached series are discarded (~). */
     c = config(w, "j");
     c->honor_labels = true;
     apply(w, c);
@@ -161,6 +171,8 @@ static void reload_keeps_unchanged_targets_running(void **state)
     c->timeout_ms = 9000; /* The timeout is one of the target's labels. */
     apply(w, c);
     expect(w, "-a:1 +a:1 ");
+
+    /* Removing the job stops the target without staleness markers (!). */
     apply(w, NULL);
     expect(w, "!a:1 ");
 }
@@ -180,6 +192,9 @@ static void look(void *arg, const struct scrape_pool_view *v)
                    STR_ARG(v->active[i].target->forced_error));
 }
 
+/* Of five addresses, two are dropped, and "with/path" is invalid and counts as a failed sync. The
+ * other two start with an error because they exceed target_limit. Only one dropped target is
+ * kept. */
 static void scrape_targets_are_relabeled_limited_and_shown(void **state)
 {
     struct fixture *w = *state;
@@ -214,7 +229,7 @@ static void scrape_targets_are_relabeled_limited_and_shown(void **state)
     relabel_rule_deinit(&rule);
 }
 
-static void report_places(void *arg, const struct scrape_pool_view *v)
+static void report_target_positions(void *arg, const struct scrape_pool_view *v)
 {
     struct fixture *w = arg;
     for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
@@ -226,6 +241,9 @@ static void report_places(void *arg, const struct scrape_pool_view *v)
         buf_printf(&w->reported, " %u.%u", v->dropped[i].group, v->dropped[i].at);
 }
 
+/* Group 0 has the targets x3 and a, and group 1 has x1 and x2. The rule that drops x.* is disabled
+ * after the first update, so a target starts (+) if it is relabeled again. That must happen only to
+ * x3. Positions are printed as "group.index". */
 static void fully_dropped_target_group_is_not_relabeled_again(void **state)
 {
     struct fixture *w = *state;
@@ -259,7 +277,7 @@ static void fully_dropped_target_group_is_not_relabeled_again(void **state)
         const struct target_set *set = target_set_new(groups, 2);
         scrape_pools_update(w->pools, STR("j"), set);
         target_set_release(set);
-        scrape_pools_read(w->pools, report_places, w);
+        scrape_pools_read(w->pools, report_target_positions, w);
         expect(w, reported[i]);
         c->relabel_count = 0; /* Change the rules without notifying the pools. */
     }

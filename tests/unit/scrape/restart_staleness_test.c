@@ -50,6 +50,8 @@ static bool is_marked(struct storage *st, struct arena *a, struct labels ls)
     return marked;
 }
 
+/* Stores one sample per row and runs restart_staleness_mark() at NOW for the target with the labels
+ * OWN. Exactly the rows with `ends` must then have a staleness marker. */
 static void check(bool honor_labels, const struct row *rows)
 {
     struct err err = { 0 };
@@ -82,10 +84,13 @@ static void check(bool honor_labels, const struct row *rows)
 #define ROW(text, ...)    { .labels = text, .t = __VA_ARGS__ }
 #define CHECK(honor, ...) check(honor, (const struct row[]){ __VA_ARGS__, { 0 } })
 
+/* LAST is the last scrape before the restart, and NOW is the first one after it. A series is marked
+ * (.ends) only if it has the target's labels (OWN) and its newest sample is at LAST and not
+ * stale. */
 static void restart_marks_only_series_missing_since_last_scrape_stale(void **state)
 {
     (void)state;
-    CHECK(false, ROW(UP, LAST - 1000), ROW(UP, LAST), ROW(UP, NOW),
+    CHECK(/*honor_labels=*/false, ROW(UP, LAST - 1000), ROW(UP, LAST), ROW(UP, NOW),
           ROW("__name__=gone,k=1" OWN, LAST, .ends = true),
           ROW("__name__=histogram" OWN, LAST, .ends = true, .kind = HISTOGRAM),
           ROW("__name__=stays" OWN, LAST), ROW("__name__=stays" OWN, NOW),
@@ -95,10 +100,12 @@ static void restart_marks_only_series_missing_since_last_scrape_stale(void **sta
           ROW("__name__=later" OWN, LAST + 1), ROW("__name__=gone,instance=i,job=j,zone=b", LAST));
 }
 
+/* The target is instance=i, job=j, zone=a. With honor_labels, its series can have another zone, so
+ * only the job and the instance decide whether a series is marked (.ends). */
 static void restart_staleness_with_honor_labels_uses_job_and_instance(void **state)
 {
     (void)state;
-    CHECK(true, ROW(UP, LAST), ROW(UP, NOW),
+    CHECK(/*honor_labels=*/true, ROW(UP, LAST), ROW(UP, NOW),
           ROW("__name__=m,instance=i,job=j,zone=b", LAST, .ends = true),
           ROW("__name__=m,instance=other,job=j,zone=a", LAST),
           ROW("__name__=m,instance=i,job=other,zone=a", LAST));
@@ -107,19 +114,28 @@ static void restart_staleness_with_honor_labels_uses_job_and_instance(void **sta
 static void restart_staleness_needs_a_scrape_in_last_five_minutes(void **state)
 {
     (void)state;
-    CHECK(false, ROW(UP, NOW), ROW("__name__=m" OWN, LAST));
-    CHECK(false, ROW(UP, STARTED), ROW("__name__=m" OWN, STARTED));
-    CHECK(false, ROW(UP, STARTED - 1), ROW("__name__=m" OWN, STARTED - 1, .ends = true));
-    CHECK(false, ROW(UP, NOW - 300000), ROW("__name__=m" OWN, NOW - 300000, .ends = true));
-    CHECK(false, ROW(UP, NOW - 300001), ROW("__name__=m" OWN, NOW - 300001));
+
+    /* Series m is marked (.ends) only if `up` has a sample from before the process started. */
+    CHECK(/*honor_labels=*/false, ROW(UP, NOW), ROW("__name__=m" OWN, LAST));
+    CHECK(/*honor_labels=*/false, ROW(UP, STARTED), ROW("__name__=m" OWN, STARTED));
+    CHECK(/*honor_labels=*/false, ROW(UP, STARTED - 1),
+          ROW("__name__=m" OWN, STARTED - 1, .ends = true));
+
+    /* That sample may be at most five minutes old. */
+    CHECK(/*honor_labels=*/false, ROW(UP, NOW - 300000),
+          ROW("__name__=m" OWN, NOW - 300000, .ends = true));
+    CHECK(/*honor_labels=*/false, ROW(UP, NOW - 300001), ROW("__name__=m" OWN, NOW - 300001));
 }
 
+/* A second target has the same labels plus k=1. Its series must not be marked, whether it was
+ * scraped at the same time or 1 ms later. */
 static void restart_does_not_mark_series_of_similar_target_stale(void **state)
 {
     (void)state;
-    CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST), ROW("__name__=m,k=1" OWN, LAST));
-    CHECK(false, ROW(UP, LAST), ROW(UP ",k=1", LAST + 1), ROW("__name__=m,k=1" OWN, LAST + 1),
-          ROW("__name__=m" OWN, LAST, .ends = true));
+    CHECK(/*honor_labels=*/false, ROW(UP, LAST), ROW(UP ",k=1", LAST),
+          ROW("__name__=m,k=1" OWN, LAST));
+    CHECK(/*honor_labels=*/false, ROW(UP, LAST), ROW(UP ",k=1", LAST + 1),
+          ROW("__name__=m,k=1" OWN, LAST + 1), ROW("__name__=m" OWN, LAST, .ends = true));
 }
 
 int main(void)

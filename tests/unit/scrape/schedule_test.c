@@ -12,26 +12,31 @@ static mono_ms at(int64_t ms)
     return (mono_ms){ ms };
 }
 
+/* The same target is scheduled at two different times with a 15 s interval. Its hash, 77777, gives
+ * an offset of 2777 ms, which is rounded to the time slot at 2750 ms. */
 static void scrape_offset_is_stable_across_restarts(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
     struct schedule a, b;
-    schedule_begin(&a, &beats, at(500), 1000000123, 15000, 77777);
-    schedule_begin(&b, &beats, at(90500), 1000090123 + 777, 15000,
-                   77777); /* Restart at an arbitrary time. */
+    schedule_begin(&a, &beats, at(500), 1000000123, /*interval_ms=*/15000, /*hash=*/77777);
+    schedule_begin(&b, &beats, at(90500), 1000090123 + 777, /*interval_ms=*/15000,
+                   /*hash=*/77777); /* Restart at an arbitrary time. */
     int64_t first = 1000000123 + a.due.ms - 500, second = 1000090900 + b.due.ms - 90500;
     assert_int_equal(first % 15000, second % 15000);
     assert_int_equal(first % 15000, 2750);
     assert_true(a.due.ms - 500 <= 15000);
 }
 
+/* schedule_start_scrape() takes the monotonic time, the wall time and a tolerance, and returns the
+ * sample timestamp. With a tolerance of 2 ms, scrapes that are 2 ms late or 1 ms early get the
+ * scheduled time. One that is 5 ms late does not, and a tolerance of -1 disables the alignment. */
 static void scrape_times_are_aligned_within_the_tolerance(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
     struct schedule s;
-    schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
+    schedule_begin(&s, &beats, at(0), 7000000, /*interval_ms=*/1000, /*hash=*/0);
     mono_ms first = s.due;
     assert_int_equal(schedule_start_scrape(&s, first, 8000000, 2), 8000000);
     assert_int_equal(s.due.ms, first.ms + 1000);
@@ -47,7 +52,7 @@ static void slow_scrape_skips_all_but_one_missed_scrape(void **state)
     (void)state;
     struct time_slots beats = { 0 };
     struct schedule s;
-    schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
+    schedule_begin(&s, &beats, at(0), 7000000, /*interval_ms=*/1000, /*hash=*/0);
     int64_t t0 = s.due.ms;
     schedule_start_scrape(&s, at(t0), 8000000, 2);
     assert_int_equal(schedule_next(&s, at(t0 + 300)).ms, t0 + 1000);
@@ -55,6 +60,8 @@ static void slow_scrape_skips_all_but_one_missed_scrape(void **state)
     /* The scrape is overdue and starts immediately. */
     assert_int_equal(schedule_next(&s, at(t0 + 1400)).ms, t0 + 1000);
     schedule_start_scrape(&s, at(t0 + 1400), 8001400, 2);
+
+    /* With a 1 s interval, the scrapes of 2 to 5 s are now overdue. Only the last one runs. */
     assert_int_equal(schedule_next(&s, at(t0 + 5700)).ms, t0 + 5000);
     schedule_start_scrape(&s, at(t0 + 5700), 8005700, 2);
     assert_int_equal(schedule_next(&s, at(t0 + 5800)).ms, t0 + 6000);
@@ -65,27 +72,40 @@ static void full_scrape_time_slot_leaves_other_targets_spread_out(void **state)
     (void)state;
     struct time_slots beats = { 0 };
     struct schedule s[TIME_SLOT_SCRAPES_MAX + 1];
+
+    /* Offsets from 260 ms are rounded to the slot at 250 ms. The target that finds the slot full
+     * keeps its own offset. */
     for (int64_t i = 0; i <= TIME_SLOT_SCRAPES_MAX; i++) {
-        schedule_begin(&s[i], &beats, at(0), 7000000 + i % 2, 1000, 260 + (uint64_t)i);
+        schedule_begin(&s[i], &beats, at(0), 7000000 + i % 2, /*interval_ms=*/1000,
+                       260 + (uint64_t)i);
         assert_int_equal(s[i].due.ms, i < TIME_SLOT_SCRAPES_MAX ? 250 : 260 + i);
     }
+
+    /* Removing a target makes room for another. */
     schedule_end(&s[0]);
-    schedule_begin(&s[0], &beats, at(0), 7000000, 1000, 240);
+    schedule_begin(&s[0], &beats, at(0), 7000000, /*interval_ms=*/1000, /*hash=*/240);
     assert_int_equal(s[0].due.ms, 250);
-    schedule_begin(&s[1], &beats, at(0), 7000000, 700, 510);
+
+    /* A target with an interval of 700 ms uses no slot. */
+    schedule_begin(&s[1], &beats, at(0), 7000000, /*interval_ms=*/700, /*hash=*/510);
     assert_int_equal(s[1].due.ms, 510);
 }
 
+/* The first scrape is 40 ms late and keeps its real time. The second is 1 ms late, within the
+ * tolerance of 2 ms, and is aligned to the original schedule. */
 static void late_first_scrape_keeps_later_ones_aligned(void **state)
 {
     (void)state;
     struct time_slots beats = { 0 };
     struct schedule s;
-    schedule_begin(&s, &beats, at(0), 7000000, 1000, 0);
+    schedule_begin(&s, &beats, at(0), 7000000, /*interval_ms=*/1000, /*hash=*/0);
     assert_int_equal(schedule_start_scrape(&s, at(1040), 7001040, 2), 7001040);
     assert_int_equal(schedule_start_scrape(&s, at(2001), 7002001, 2), 7002000);
 }
 
+/* A second has eight slots, 125 ms apart, and `beat` is the index of the expected one. The offset,
+ * hash modulo interval, is rounded to the nearest slot, except for the 3500 ms interval. Ending a
+ * schedule twice subtracts its scrapes only once. */
 static void target_joins_nearest_scrape_time_slot_and_is_counted(void **state)
 {
     (void)state;
@@ -112,6 +132,8 @@ static void target_joins_nearest_scrape_time_slot_and_is_counted(void **state)
     }
 }
 
+/* Each case is the wall time at monotonic time 50, and the expected offset between the clocks. A
+ * change of 1 ms keeps the stored offset, and a change of 2 ms replaces it. */
 static void scrape_schedule_ignores_one_millisecond_clock_change(void **state)
 {
     (void)state;
@@ -121,13 +143,15 @@ static void scrape_schedule_ignores_one_millisecond_clock_change(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct time_slots beats = { .clock_offset_ms = 7000000 - 50 };
         struct schedule s;
-        schedule_begin(&s, &beats, at(50), cases[i][0], 1000, 250);
+        schedule_begin(&s, &beats, at(50), cases[i][0], /*interval_ms=*/1000, /*hash=*/250);
         assert_int_equal(beats.clock_offset_ms, cases[i][1]);
         assert_int_equal(s.due.ms, 7000250 - cases[i][1]);
     }
 }
 
-/* The last scrape was at wall time 50000, and the next is due at monotonic time 2000. */
+/* The last scrape was at wall time 50000, and the next is due at monotonic time 2000. The tolerance
+ * is capped at 10 ms, 1% of the interval. Each case has three inputs, then the expected sample
+ * timestamp and the expected `aligned` and `due` of the schedule. */
 static void scrape_aligns_within_one_percent_and_skips_missed(void **state)
 {
     (void)state;

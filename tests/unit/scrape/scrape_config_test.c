@@ -10,6 +10,9 @@
 
 #include <cmocka.h>
 
+/* Summarizes a job as "timeout/interval protocols validation escaping", followed by the optional
+ * settings that are set. Times are in seconds. P is protobuf, O and o are OpenMetrics 1.0.0 and
+ * 0.0.1, and T and t are the text formats 1.0.0 and 0.0.4. */
 static void show_job(struct buf *b, const struct scrape_config *c)
 {
     const struct scrape_limits *l = &c->limits;
@@ -39,7 +42,8 @@ static void show_job(struct buf *b, const struct scrape_config *c)
         buf_printf(b, " %.*s", STR_ARG(c->http.tls_config.ca_file));
 }
 
-/* The job starts on line 3, and the setting under test is on line 4. */
+/* Loads each case of { global settings, job settings, expected summary or error }. The job starts
+ * on line 3 of the file, and its settings are on line 4. */
 static void expect(const char *const (*cases)[3], size_t n)
 {
     for (size_t i = 0; i < n; i++) {
@@ -71,6 +75,9 @@ static void expect(const char *const (*cases)[3], size_t n)
     ", convert_classic_histograms_to_nhcb: " #v ", extra_scrape_metrics: " #v
 #define LEGACY "metric_name_validation_scheme: legacy"
 
+/* Each case is { global settings, job settings, expected summary }. A summary has the timeout and
+ * interval in seconds, one letter per protocol (see show_job()), and the other settings. USUAL is
+ * the summary of the defaults. */
 static void scrape_job_inherits_omitted_settings(void **state)
 {
     (void)state;
@@ -110,6 +117,8 @@ static void scrape_job_inherits_omitted_settings(void **state)
     " name escaping method specified, must be one of 'allow-utf-8', 'underscores', 'dots', or "    \
     "'values', got \"x\""
 
+/* Each case is { global settings, job settings, expected error }. The job starts on line 3, and its
+ * settings are on line 4. */
 static void invalid_scrape_job_is_rejected_with_line_number(void **state)
 {
     (void)state;
@@ -150,6 +159,7 @@ static void invalid_scrape_job_is_rejected_with_line_number(void **state)
           "'target_label' for replace action" },
         { "", "static_configs: [{targets: [a/b]}]",
           "/etc/tocsin.yml:4: scrape_configs[0]: \"a/b\" is not a valid hostname" },
+        /* The same address is accepted if relabeling could still change it. */
         { "", "static_configs: [{targets: [a/b]}], relabel_configs: [{target_label: a}]", USUAL },
     };
     expect(cases, ARRAY_LEN(cases));

@@ -22,6 +22,8 @@ static struct labels labels_of(const char *text)
     return (struct labels){ v, n };
 }
 
+/* Merges the target's and the exposed labels. `wanted` is the resulting label set, or the reason
+ * why the series is not stored. */
 static void expect(struct scrape_config config, const char *target, const char *exposed,
                    const char *wanted)
 {
@@ -34,7 +36,7 @@ static void expect(struct scrape_config config, const char *target, const char *
     struct buf b = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
     const enum series_outcome outcome = scrape_series_labels(
-        &config, labels_of(target), labels_of(exposed), true, &arena, &ls, &err);
+        &config, labels_of(target), labels_of(exposed), /*duplicate=*/true, &arena, &ls, &err);
     buf_printf(&b, "%s%s", fates[outcome], err.text);
     for (size_t i = 0; outcome == SERIES_KEPT && i < ls.n; i++)
         buf_printf(&b, "%s%.*s=%.*s", i ? "," : "", STR_ARG(ls.v[i].name), STR_ARG(ls.v[i].value));
@@ -45,6 +47,7 @@ static void expect(struct scrape_config config, const char *target, const char *
 
 #define NAME "__name__=m"
 
+/* Each case is { target labels, exposed labels, result without honor_labels, result with it }. */
 static void scraped_label_conflicts_follow_honor_labels(void **state)
 {
     (void)state;

@@ -21,6 +21,9 @@ static struct target *bare_target(void)
     return target_new(&job, (struct labels){ v, ARRAY_LEN(v) });
 }
 
+/* The target's labels set a 20 s interval and a 4 s timeout, which override the job's. The job
+ * enables classic_to_nhcb. The target has one label without the "__" prefix and was never
+ * scraped. */
 static void unset_scrape_target_settings_come_from_job(void **state)
 {
     (void)state;
@@ -38,19 +41,25 @@ static void latest_scrape_result_replaces_target_status(void **state)
     (void)state;
     struct target *t = bare_target();
     struct err err;
+
+    /* A repeated error updates the status but reuses the stored text. */
     err_set(&err, ERR_IO, "first");
-    target_report(t, (struct wire_time){ 1, 2 }, 0.5, 3, &err);
+    target_report(t, (struct wire_time){ 1, 2 }, 0.5, /*series_limit_dropped=*/3, &err);
     const char *text = t->last_error.p;
-    target_report(t, (struct wire_time){ 4, 5 }, 1.5, 6, &err);
+    target_report(t, (struct wire_time){ 4, 5 }, 1.5, /*series_limit_dropped=*/6, &err);
     assert_true(t->last_scrape.s == 4 && t->last_scrape.ns == 5 && t->last_duration_s == 1.5 &&
                 t->series_limit_dropped == 6);
     assert_true(str_eq(target_health_text(t->health), STR("down")) &&
                 str_eq(t->last_error, STR("first")) && t->last_error.p == text);
+
+    /* A successful scrape clears the error. */
     err.code = ERR_NONE;
-    target_report(t, (struct wire_time){ 7, 8 }, 0, 0, &err);
+    target_report(t, (struct wire_time){ 7, 8 }, 0, /*series_limit_dropped=*/0, &err);
     assert_true(str_eq(target_health_text(t->health), STR("up")) && !t->last_error.p);
+
+    /* Release the target with both error texts set, so that a leak checker covers them. */
     err_set(&err, ERR_IO, "second");
-    target_report(t, (struct wire_time){ 9, 0 }, 0, 0, &err);
+    target_report(t, (struct wire_time){ 9, 0 }, 0, /*series_limit_dropped=*/0, &err);
     target_force_error(t, STR("forced"));
     target_release(t);
 }
@@ -72,8 +81,12 @@ static void empty_target_label_uses_job_default_and_must_be_utf8(void **state)
     struct err err;
     bool dropped;
     arena_init(&a, ARENA_NO_LIMIT);
+
+    /* Target 0 has empty b and job labels. They remove the group's b and select the job's name. */
     ls = target_discovered(&job, &g, 0, &a);
     assert_true(str_eq(labels_get(ls, STR("job")), STR("j")) && !labels_has(ls, STR("b")));
+
+    /* Target 1 has a value that is not UTF-8. */
     assert_false(target_labels(&job, target_discovered(&job, &g, 1, &a), &a, &ls, &dropped, &err));
     assert_string_equal(err.text, "invalid label value for \"a\": \"\\xff\"");
     arena_deinit(&a);

@@ -54,11 +54,13 @@ static void thanos_grpc_queries_round_trip_and_invalid_ones_fail(void **state)
     }
 
     struct query_request q;
-    assert_false(
-        query_request_read(&arena, false, STR("\x32\x02\x0a\x00"), &q, &err)); /* storeMatchers */
-    assert_false(query_request_read(&arena, false, STR("\x0a\x7f"), &q, &err));
-    assert_false(query_request_read(&arena, true, STR("\x10\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
-                                    &q, &err)); /* The time overflows in milliseconds. */
+    assert_false(query_request_read(&arena, /*is_range=*/false, STR("\x32\x02\x0a\x00"), &q,
+                                    &err)); /* storeMatchers */
+    /* The first field announces 127 bytes that are missing. */
+    assert_false(query_request_read(&arena, /*is_range=*/false, STR("\x0a\x7f"), &q, &err));
+    assert_false(query_request_read(&arena, /*is_range=*/true,
+                                    STR("\x10\xff\xff\xff\xff\xff\xff\xff\xff\x7f"), &q,
+                                    &err)); /* The time overflows in milliseconds. */
     arena_deinit(&arena);
 }
 
@@ -97,6 +99,8 @@ static void thanos_grpc_query_responses_are_encoded_and_decoded(void **state)
         struct reading reading = { 0 };
         arena_init(&reading.arena, ARENA_NO_LIMIT);
         query_result_send(&result, batch, take, &reading);
+
+        /* The warning takes one message. The three series take one each, or two in batches of 2. */
         assert_int_equal(reading.messages, batch == 2 ? 3 : 4);
         assert_true(reading.found.n == 3);
         assert_true(reading.found.warnings.n == 1);
@@ -110,6 +114,7 @@ static void thanos_grpc_query_responses_are_encoded_and_decoded(void **state)
         arena_deinit(&reading.arena);
     }
 
+    /* A scalar is decoded as one sample without labels. */
     struct reading reading = { 0 };
     struct err err;
     arena_init(&reading.arena, ARENA_NO_LIMIT);
@@ -118,6 +123,8 @@ static void thanos_grpc_query_responses_are_encoded_and_decoded(void **state)
     assert_true(reading.found.n == 1);
     assert_true(reading.found.v[0].v == 5);
     assert_true(reading.found.v[0].labels.n == 0);
+
+    /* A nested field is longer than the message that contains it. */
     assert_false(query_instant_result_read(&reading.arena, STR("\x12\x03\x0a\x7f\x00"),
                                            &reading.found, &err));
     arena_deinit(&reading.arena);

@@ -25,23 +25,30 @@ static void thanos_query_parameters_are_parsed_and_validated(void **state)
     struct err err;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_true(read(&a, "", 0, &o, &err));
+
+    /* The defaults of this test are one replica label and partial responses. */
+    assert_true(read(&a, "", /*step_ms=*/0, &o, &err));
     assert_true(o.dedup && o.partial && o.resolution_ms == 0 && o.replica_labels.n == 1);
+
+    /* The resolution "auto" is a fifth of the step of 100 s. */
     assert_true(read(
         &a,
         "dedup=F&partial_response=0&max_source_resolution=auto&replicaLabels[]=a&replicaLabels[]=b",
-        100000, &o, &err));
+        /*step_ms=*/100000, &o, &err));
     assert_true(!o.dedup && !o.partial && o.resolution_ms == 20000 && o.replica_labels.n == 2);
-    assert_true(read(&a, "max_source_resolution=1h", 0, &o, &err) && o.resolution_ms == 3600000);
-    assert_true(read(&a, "max_source_resolution=300", 0, &o, &err) && o.resolution_ms == 300000);
-    assert_false(read(&a, "dedup=perhaps", 0, &o, &err));
+    assert_true(read(&a, "max_source_resolution=1h", /*step_ms=*/0, &o, &err) &&
+                o.resolution_ms == 3600000);
+    assert_true(read(&a, "max_source_resolution=300", /*step_ms=*/0, &o, &err) &&
+                o.resolution_ms == 300000);
+    assert_false(read(&a, "dedup=perhaps", /*step_ms=*/0, &o, &err));
     assert_true(str_starts(err_text(&err), STR("'dedup' parameter")));
-    assert_false(read(&a, "max_source_resolution=-5", 0, &o, &err));
-    assert_false(read(&a, "max_source_resolution=soon", 0, &o, &err));
-    assert_false(read(&a, "storeMatch[]=%7Ba", 0, &o, &err));
+    assert_false(read(&a, "max_source_resolution=-5", /*step_ms=*/0, &o, &err));
+    assert_false(read(&a, "max_source_resolution=soon", /*step_ms=*/0, &o, &err));
+    assert_false(read(&a, "storeMatch[]=%7Ba", /*step_ms=*/0, &o, &err));
     arena_deinit(&a);
 }
 
+/* The arguments are the configured lookback and the resolution, in milliseconds. */
 static void query_lookback_is_extended_for_coarse_resolutions(void **state)
 {
     (void)state;

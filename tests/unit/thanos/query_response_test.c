@@ -32,6 +32,8 @@ static void ruler_parses_vector_and_scalar_query_results(void **state)
                          "\"metric\":{},\"value\":[1.5,\"-2.5e3\"]},"
                          "{\"metric\":{\"h\":\"1\"},\"histogram\":[1.5,{\"count\":\"3\"}]}]},"
                          "\"warnings\":[\"one\",\"two\"]}"));
+
+    /* The histogram element is skipped, and labels are sorted by name. */
     assert_int_equal(a.found.n, 2);
     assert_true(isinf(a.found.v[0].v) && a.found.v[1].v == -2500 && a.found.v[1].labels.n == 0);
     assert_true(str_eq(labels_get(a.found.v[0].labels, STR("job")), STR("b")) &&

@@ -46,7 +46,7 @@ static void teardown(struct fixture *f)
 }
 
 /* Returns the labels of an alert after the global relabeling rules. */
-static struct labels sent(struct fixture *f, struct label *label, size_t n)
+static struct labels relabel_alert(struct fixture *f, struct label *label, size_t n)
 {
     const struct alerting_config *config = &f->config->prometheus.alerting;
     const struct alert_spec alert = { .labels = labels_normalize(label, n) };
@@ -58,6 +58,8 @@ static struct labels sent(struct fixture *f, struct label *label, size_t n)
     return out.labels;
 }
 
+/* The ruler's labels override those of the alert, without expansion of "$". The names of dropped
+ * labels are literal, so "a.b" does not drop "aXb". */
 static void ruler_labels_are_applied_to_alerts(void **state)
 {
     struct fixture f = { 0 };
@@ -76,7 +78,7 @@ static void ruler_labels_are_applied_to_alerts(void **state)
                            { STR("ruler"), STR("mine") },
                            { STR("a.b"), STR("1") },
                            { STR("aXb"), STR("2") } };
-    struct labels ls = sent(&f, own, ARRAY_LEN(own));
+    struct labels ls = relabel_alert(&f, own, ARRAY_LEN(own));
     assert_int_equal(ls.n, 3);
     assert_true(labels_has(ls, STR("alertname")));
     assert_true(labels_has(ls, STR("aXb")));
@@ -118,8 +120,11 @@ static void alertmanager_url_flags_are_parsed(void **state)
     assert_true(c[0].timeout_ms == 10000);
     assert_str(c[0].http.basic_auth->password, "pw");
     assert_str(c[1].scheme, "https");
+
+    /* The "dns+" URL has no port and gets the default one. */
     assert_non_null(strstr(arena_cstr(&f.arena, buf_view(&f.text)), "port: 9093"));
 
+    /* A URL needs a scheme and a host. */
     f.ruler.alertmanager_urls = (struct str_list){ &STR("am:9093"), 1 };
     assert_null(ruler_config_build(&f.ruler, &f.err));
     f.ruler.alertmanager_urls = (struct str_list){ &STR("/am"), 1 };

@@ -78,6 +78,8 @@ static void corrupt_block_error_names_block_and_cause(void **state)
     memfs_free(w.fs);
 }
 
+/* Of five blocks, a retention of two block ranges keeps two, and a size limit of one byte keeps
+ * none. The second reload must not count again. */
 static void block_retention_is_counted_once_for_the_exceeded_limit(void **state)
 {
     (void)state;
@@ -85,7 +87,8 @@ static void block_retention_is_counted_once_for_the_exceeded_limit(void **state)
         struct fixture w = begin(RANGE_MS);
         struct err err = { 0 };
         assert_int_equal(w.db->blocks_count, 5);
-        tsdb_reconfigure(w.db, 0, (by_size ? 5 : 2) * RANGE_MS, by_size ? 1 : 1u << 30, 0);
+        tsdb_reconfigure(w.db, /*out_of_order_ms=*/0, (by_size ? 5 : 2) * RANGE_MS,
+                         by_size ? 1 : 1u << 30, /*exemplars_max=*/0);
         assert_true(tsdb_reload(w.db, &err));
         assert_true(tsdb_reload(w.db, &err));
         assert_int_equal(w.db->blocks_count, by_size ? 0 : 2);
@@ -96,12 +99,15 @@ static void block_retention_is_counted_once_for_the_exceeded_limit(void **state)
     }
 }
 
+/* The first 100 minutes from NOW are in blocks. An out-of-order sample at NOW + 1 creates a block
+ * that overlaps one of them. */
 static void overlapping_compaction_is_counted_as_vertical(void **state)
 {
     struct fixture w = begin(3 * RANGE_MS);
     (void)state;
     assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 0);
-    tsdb_reconfigure(w.db, 300 * MINUTE, 0, 0, 0);
+    tsdb_reconfigure(w.db, 300 * MINUTE, /*retention_ms=*/0, /*retention_bytes=*/0,
+                     /*exemplars_max=*/0);
     write_at(&w, NOW + 1);
 
     /* Out-of-order samples are compacted together with the head. */
@@ -127,6 +133,8 @@ static void end(struct fixture *w)
     memfs_free(w->fs);
 }
 
+/* Each case is { retention, expected range } in milliseconds. Without a retention, the maximum
+ * applies. */
 static void max_block_range_is_tenth_of_retention_up_to_31_days(void **state)
 {
     const int64_t most = 31 * 24 * 60 * MINUTE;
@@ -138,6 +146,7 @@ static void max_block_range_is_tenth_of_retention_up_to_31_days(void **state)
         assert_int_equal(tsdb_block_max_ms(cases[i][0]), cases[i][1]);
 }
 
+/* Each case is { clock, expected time of the ULID }, relative to the opening of the TSDB. */
 static void block_ulids_ascend_when_clock_stalls_or_goes_back(void **state)
 {
     static const int64_t cases[][2] = { { -5, 0 }, { 0, 1 }, { 1, 2 }, { 9, 9 }, { 3, 10 } };
@@ -159,6 +168,8 @@ static void tsdb_fails_when_appenders_or_series_ids_are_exhausted(void **state)
     struct appender *a, *other;
     struct err err = { 0 };
     (void)state;
+
+    /* Leave room for exactly one more appender. */
     w.db->head.appenders.created = UNLOGGED_UNASSIGNED - 3;
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
     for (int i = 0; i < 3; i++) {
@@ -169,12 +180,16 @@ static void tsdb_fails_when_appenders_or_series_ids_are_exhausted(void **state)
     assert_int_equal(append_sample(a, &(series_ref){ 0 }, &(struct labels){ &name, 1 }, 1, 1),
                      APPEND_STORAGE_FULL);
     append_rollback(a);
+
+    /* The closed appender is reused despite the limit. */
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
     assert_ptr_equal(other, a);
     append_rollback(a);
     end(&w);
 }
 
+/* Creates {a=x, b=x} and files it under the hash of four other label sets: a shorter one, a longer
+ * one, and ones with another name or value. A lookup of these must not return it. */
 static void label_hash_collision_creates_separate_series(void **state)
 {
     const struct label v[] = { { STR("a"), STR("x") }, { STR("b"), STR("x") },
@@ -187,11 +202,12 @@ static void label_hash_collision_creates_separate_series(void **state)
     uint32_t slot;
     bool created;
     (void)state;
-    struct head_series *s = head_series_get(h, (struct labels){ v, 2 }, 0, true, &created, &slot);
+    struct head_series *s =
+        head_series_get(h, (struct labels){ v, 2 }, 0, /*create=*/true, &created, &slot);
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
         s->hash = memindex_hash_labels(others[i]);
         memindex_add(&h->index, 0, s->hash, NULL, 0);
-        assert_null(head_series_get(h, others[i], 0, false, &created, &slot));
+        assert_null(head_series_get(h, others[i], 0, /*create=*/false, &created, &slot));
         assert_false(created);
     }
     end(&w);
@@ -207,8 +223,9 @@ static void head_series_beyond_first_huge_page_are_distinct(void **state)
     (void)state;
     for (uint32_t i = 0; i < n; i++) {
         const struct label l = { STR("i"), str_of((const char *)&i, sizeof i) };
-        assert_true(head_series_get(h, (struct labels){ &l, 1 }, 0, true, &created, &slot) &&
-                    created && slot == i);
+        assert_true(
+            head_series_get(h, (struct labels){ &l, 1 }, 0, /*create=*/true, &created, &slot) &&
+            created && slot == i);
     }
     for (uint32_t i = 0; i < n; i++)
         assert_true(head_at(h, i)->ref == i + 1 && head_at(h, i)->id == i);
@@ -240,17 +257,21 @@ static void reused_appender_allocates_nothing_and_frees_large_buffers(void **sta
     struct err err = { 0 };
     struct rng rng;
     (void)state;
-    rng_seed(&rng, 1);
+    rng_seed(&rng, /*seed=*/1);
     struct tsdb_builder *b = tsdb_builder_new(memfs_fs(fs), STR("d"), RANGE_MS, NOW, &rng, &err);
-    write_batch(b, 10000, true);
+    write_batch(b, 10000, /*with_histogram=*/true);
     for (int i = 0; i < 100; i++)
-        assert_int_equal(write_batch(b, i ? 10 : 10000, true), 0);
-    write_batch(b, 40000, false);
-    assert_true(write_batch(b, 1, false) > 0);
+        assert_int_equal(write_batch(b, i ? 10 : 10000, /*with_histogram=*/true), 0);
+
+    /* The buffers of a very large batch are freed, so the next batch allocates again. */
+    write_batch(b, 40000, /*with_histogram=*/false);
+    assert_true(write_batch(b, 1, /*with_histogram=*/false) > 0);
     tsdb_builder_abandon(b);
     memfs_free(fs);
 }
 
+/* Opens 32 appenders at once, twice. In the second round, an append that allocates nothing shows
+ * that its appender kept its buffers. */
 static void most_appenders_of_a_burst_free_their_buffers(void **state)
 {
     enum { BURST = 32 };
@@ -286,15 +307,23 @@ static void head_selector_cache_is_cleared_at_its_limit(void **state)
     const uint32_t slot = 0;
     (void)state;
     write_at(&w, NOW);
+
+    /* A selector is cached at its second use. Cache two, so that the IDs reach their limit
+     * exactly. */
     for (size_t i = 0; i < 4; i++) {
         s->ids = i == 3 ? SELECT_CACHE_IDS_MAX - 1 : s->ids;
         select_cache_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, 1, &slot, 1);
     }
     assert_true(s->by_text.count == 2 && s->ids == SELECT_CACHE_IDS_MAX);
+
+    /* Fill the set of seen selectors. One more cached ID then clears the results but not that
+     * set. */
     for (uint64_t hash = 1; s->seen.count < SELECT_CACHE_SEEN_MAX; hash++)
         map64_put(&s->seen, hash, s);
     select_cache_put(&w.db->head, &(struct matchers){ names, 1 }, 1, &slot, 1);
     assert_true(s->by_text.count == 1 && s->ids == 1 && s->seen.count == SELECT_CACHE_SEEN_MAX);
+
+    /* One more unseen selector clears the set. */
     select_cache_put(&w.db->head, &(struct matchers){ names, 2 }, 1, &slot, 1);
     assert_int_equal(s->seen.count, 0);
     end(&w);
@@ -319,6 +348,8 @@ static void create_scattered_series(struct fixture *w, unsigned first, unsigned 
     assert_true(append_commit(a, &err));
 }
 
+/* Caches an empty result for the name m, and creates series in batches of various sizes. Every
+ * second one is named m. After each batch, the cache must equal a sorted lookup in the index. */
 static void head_selector_cache_follows_any_number_of_new_series(void **state)
 {
     static const unsigned batches[] = { 600, 4, 0, SELECT_CACHE_NEWER_MAX + 2, 2, 3000 };
@@ -392,8 +423,9 @@ static int count_selected(struct fixture *w, const char *selector, int64_t maxt)
     const bool selected = querier_select(querier, &matchers, NULL, &set, &err);
     while (selected && series_set_next(set, &series, &err) && series)
         count++;
-    assert_int_equal(querier_label_values(querier, STR("__name__"), &matchers, 0, &names, &err),
-                     selected);
+    assert_int_equal(
+        querier_label_values(querier, STR("__name__"), &matchers, /*limit=*/0, &names, &err),
+        selected);
 
     querier_close(querier);
     matchers_deinit(&matchers);
@@ -401,6 +433,8 @@ static int count_selected(struct fixture *w, const char *selector, int64_t maxt)
     return err.code == ERR_CANCELLED ? -1 : count;
 }
 
+/* The interrupt handler checks that the index is unlocked and creates series during each selection.
+ * Every second series is named m, and a selection returns those that existed when it began. */
 static void series_are_created_while_a_regex_is_matched(void **state)
 {
     struct fixture w = begin_empty();
@@ -430,6 +464,8 @@ static bool cancel(void *arg, struct err *err)
     return err_set(err, ERR_CANCELLED, "cancelled");
 }
 
+/* The only series is m. The first time is in a block, and the second in the head. A count of -1
+ * means that the query was cancelled. */
 static void regex_matching_is_interrupted_in_blocks_and_head(void **state)
 {
     const int64_t times[] = { NOW + MINUTE, NOW + 119 * MINUTE };

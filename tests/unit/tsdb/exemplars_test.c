@@ -55,6 +55,8 @@ static void compare(struct exemplar_ring *r, const struct arrival *left, size_t 
     arena_deinit(&a);
 }
 
+/* Adds exemplars that are late by up to twice the window. left[] holds the last PLACES accepted
+ * ones, and the buffer must return the same ones in time order after every step. */
 static void out_of_order_exemplars_in_window_are_sorted(void **state)
 {
     (void)state;
@@ -62,7 +64,7 @@ static void out_of_order_exemplars_in_window_are_sorted(void **state)
     struct arrival left[PLACES];
     size_t n = 0;
     struct rng rng;
-    rng_seed(&rng, 5);
+    rng_seed(&rng, /*seed=*/5);
     for (int64_t step = 0; step < STEPS; step++) {
         const struct arrival one = { (unsigned)rng_below(&rng, SERIES),
                                      2 * step - (int64_t)rng_below(&rng, 2 * WINDOW) };
@@ -79,6 +81,7 @@ static void out_of_order_exemplars_in_window_are_sorted(void **state)
     exemplar_ring_free(r);
 }
 
+/* The last argument is the out-of-order window. An exemplar that is 10 ms late needs 11 ms. */
 static void out_of_order_exemplars_without_window_are_rejected(void **state)
 {
     (void)state;

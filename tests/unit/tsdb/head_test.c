@@ -23,6 +23,8 @@
 #define NOW   INT64_C(1700006400000)
 #define BLOCK (20 * 60000)
 
+/* Opens the TSDB with a block range of BLOCK, an out-of-order window of BLOCK / 2, and `threads` as
+ * its replay_threads option. */
 static struct tsdb *open_db(struct memfs *m, unsigned threads)
 {
     struct tsdb *db;
@@ -53,6 +55,7 @@ struct work {
     uint64_t failures;
 };
 
+/* Returns the labels m{i, writer}, which are stored in v and text. */
 static struct labels labels_of(struct label v[3], char text[16], unsigned writer, unsigned i)
 {
     int n = snprintf(text, 16, "%u", i);
@@ -154,6 +157,7 @@ static void *reads(void *arg)
     return NULL;
 }
 
+/* A thread that runs maintenance and deletes from the out-of-order series until *done is set. */
 static void *maintains(void *arg)
 {
     struct work *w = arg;
@@ -170,11 +174,13 @@ static void *maintains(void *arg)
     return NULL;
 }
 
+/* Two writers commit numbered batches while another thread compacts and deletes. Three readers
+ * count a failure whenever they see part of a batch or miss an earlier one. */
 static void head_readers_see_whole_commits_during_maintenance(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     _Atomic bool done = false;
     enum { ALL = WRITERS + READERS + 1 };
     struct work work[ALL];
@@ -207,6 +213,8 @@ static void head_readers_see_whole_commits_during_maintenance(void **state)
 
 enum { MANY = 6000 }; /* This fills more than two segments of slots. */
 
+/* Commits a sample at t to the series from, from + step, and so on. Every tenth series gets a
+ * histogram, or a staleness marker if value is 7. */
 static void put_many(struct tsdb *db, int64_t t, unsigned from, unsigned step, double value)
 {
     struct appender *a;
@@ -251,7 +259,7 @@ static uint64_t digest(struct tsdb *db, size_t *samples)
     while (series_set_next(set, &s, &err) && s) {
         columns_reset(&c);
         assert_true(series_read(s, INT64_MIN, INT64_MAX, &c, &err));
-        uint64_t h = str_hash(s->labels.v[1].value, 0);
+        uint64_t h = str_hash(s->labels.v[1].value, /*seed=*/0);
         for (size_t i = 0; i < c.n; i++)
             sum += str_hash(str_of((const char *)&c.v[i], 8), h + (uint64_t)c.t[i]);
         for (size_t i = 0; i < c.hn; i++)
@@ -264,11 +272,13 @@ static uint64_t digest(struct tsdb *db, size_t *samples)
     return sum;
 }
 
+/* Writes floats, histograms, staleness markers and a deletion. A replay with 0 to 4 threads must
+ * give the same checksum over all samples as before the restart. */
 static void wal_replay_gives_same_data_with_and_without_workers(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     size_t want_n, n;
     for (unsigned k = 0; k < 9; k++)
         put_many(db, NOW + (int64_t)k * 15000, k % 3 == 2 ? 1 : 0, k % 3 + 1, k);
@@ -296,7 +306,7 @@ static void head_chunks_of_noisy_values_survive_growth_and_restart(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     uint64_t x = 88172645463325252u;
     size_t n;
     for (int64_t k = 0; k < 300; k++) {
@@ -329,7 +339,8 @@ static void head_chunks_of_noisy_values_survive_growth_and_restart(void **state)
 
 /* ---- out of order ---- */
 
-static void put_one(struct tsdb *db, int64_t t)
+/* Commits one sample at t to the series m{i="0", writer="0"}. */
+static void commit_sample_at(struct tsdb *db, int64_t t)
 {
     struct appender *a;
     struct err err = { 0 };
@@ -356,14 +367,14 @@ static struct tsdb *open_small_chunks(struct memfs *m)
     return db;
 }
 
-static size_t samples_in(struct tsdb *db)
+static size_t count_samples(struct tsdb *db)
 {
     size_t n;
     digest(db, &n);
     return n;
 }
 
-static void log_late(struct wal *w, int64_t t)
+static void log_out_of_order_sample(struct wal *w, int64_t t)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -394,22 +405,25 @@ static void out_of_order_samples_survive_loss_of_head_chunk_files(void **state)
     struct wal w;
     struct err err = { 0 };
     struct tsdb *db = open_small_chunks(m);
-    put_one(db, NOW + 500000);
+    commit_sample_at(db, NOW + 500000);
     tsdb_close(db);
+
+    /* Add five out-of-order samples to the WBL, with markers for chunks that do not exist. Every
+     * restart must find them, the in-order sample, and those added since. */
     assert_true(wal_open(&w, memfs_fs(m), STR("d/wbl"), NULL, &err));
     for (int i = 0; i < 4; i++)
-        log_late(&w, NOW + i * 1000);
+        log_out_of_order_sample(&w, NOW + i * 1000);
     log_marker(&w, UINT64_C(1) << 32 | 1000);
-    log_late(&w, NOW + 4000);
+    log_out_of_order_sample(&w, NOW + 4000);
 
     /* This is the reference of the first chunk in a new file. */
     log_marker(&w, UINT64_C(1) << 32 | 8);
     wal_close(&w);
     for (int i = 0; i < 3; i++) {
         db = open_small_chunks(m);
-        assert_int_equal(samples_in(db), 6 + i);
-        put_one(db, NOW + 5000 + i * 1000);
-        assert_int_equal(samples_in(db), 7 + i);
+        assert_int_equal(count_samples(db), 6 + i);
+        commit_sample_at(db, NOW + 5000 + i * 1000);
+        assert_int_equal(count_samples(db), 7 + i);
         tsdb_close(db);
     }
     memfs_free(m);
@@ -417,45 +431,48 @@ static void out_of_order_samples_survive_loss_of_head_chunk_files(void **state)
 
 /* ---- time boundaries ---- */
 
+/* NOW is the start of a block range. The third sample makes the first two due for compaction. */
 static void out_of_order_sample_at_block_start_is_kept(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
-    put_one(db, NOW + 1000);
-    put_one(db, NOW);
-    put_one(db, NOW + 3 * BLOCK);
+    struct tsdb *db = open_db(m, /*threads=*/0);
+    commit_sample_at(db, NOW + 1000);
+    commit_sample_at(db, NOW);
+    commit_sample_at(db, NOW + 3 * BLOCK);
     tsdb_maintain(db, NOW + 3 * BLOCK, NULL);
-    assert_int_equal(samples_in(db), 3);
+    assert_int_equal(count_samples(db), 3);
     tsdb_close(db);
     memfs_free(m);
 }
 
+/* open_db() sets an out-of-order window of BLOCK / 2. */
 static void out_of_order_window_includes_its_lower_bound(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
-    put_one(db, NOW + BLOCK / 2);
-    put_one(db, NOW);
-    assert_int_equal(samples_in(db), 2);
+    struct tsdb *db = open_db(m, /*threads=*/0);
+    commit_sample_at(db, NOW + BLOCK / 2);
+    commit_sample_at(db, NOW);
+    assert_int_equal(count_samples(db), 2);
     tsdb_close(db);
     memfs_free(m);
 }
 
+/* The later sample lets maintenance move the one at NOW + 1000 into a block. */
 static void query_starting_at_last_block_sample_finds_it(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     struct arena a;
     struct err err = { 0 };
     struct matchers none = { 0 };
     struct querier *q;
     struct series_set *set;
     struct series *s;
-    put_one(db, NOW + 1000);
-    put_one(db, NOW + 3 * BLOCK);
+    commit_sample_at(db, NOW + 1000);
+    commit_sample_at(db, NOW + 3 * BLOCK);
     tsdb_maintain(db, NOW + 3 * BLOCK, NULL);
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_querier(tsdb_storage(db), &a, NOW + 1000, NOW + 2000, &q, &err));
@@ -469,7 +486,9 @@ static void query_starting_at_last_block_sample_finds_it(void **state)
 
 /* ---- chunks on disk ---- */
 
-static void fill_a_chunk(struct memfs *m, bool snapshot)
+/* Opens the TSDB, commits 260 samples, which complete at least one chunk, and closes it. Stops at
+ * the first error, because callers inject faults. */
+static void write_260_samples(struct memfs *m, bool snapshot)
 {
     struct tsdb_options o = {
         .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = snapshot
@@ -493,7 +512,7 @@ static void fill_a_chunk(struct memfs *m, bool snapshot)
 }
 
 #ifndef __SANITIZE_THREAD__ /* The test has one thread, and takes minutes under TSan. */
-static bool has_unbegun(struct memfs *m)
+static bool has_temporary_chunk_file(struct memfs *m)
 {
     struct buf names = { 0 };
     struct err err = { 0 };
@@ -510,7 +529,7 @@ static void power_failure_leaves_no_torn_chunk_file(void **state)
     (void)state;
     struct memfs *m = memfs_new();
     uint64_t left_over = 0;
-    fill_a_chunk(m, false);
+    write_260_samples(m, /*snapshot=*/false);
     uint64_t changes = memfs_ops(m);
     memfs_free(m);
     for (uint64_t at = 1; at <= changes; at++) {
@@ -519,11 +538,11 @@ static void power_failure_leaves_no_torn_chunk_file(void **state)
             rng_seed(&rng, seed);
             m = memfs_new();
             memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = at });
-            fill_a_chunk(m, false);
+            write_260_samples(m, /*snapshot=*/false);
             memfs_crash(m, &rng);
-            left_over += has_unbegun(m);
-            tsdb_close(open_db(m, 0));
-            assert_false(has_unbegun(m));
+            left_over += has_temporary_chunk_file(m);
+            tsdb_close(open_db(m, /*threads=*/0));
+            assert_false(has_temporary_chunk_file(m));
             memfs_free(m);
         }
     }
@@ -531,7 +550,9 @@ static void power_failure_leaves_no_torn_chunk_file(void **state)
 }
 #endif
 
-static size_t samples_with_snapshot(struct memfs *m, bool killed)
+/* Opens the TSDB with snapshots enabled and returns its number of samples. If `killed` is set, the
+ * shutdown writes nothing. */
+static size_t reopen_and_count_samples(struct memfs *m, bool killed)
 {
     struct tsdb_options o = {
         .fs = memfs_fs(m), .dir = STR("d"), .seed = 7, .snapshot_on_shutdown = true
@@ -539,7 +560,7 @@ static size_t samples_with_snapshot(struct memfs *m, bool killed)
     struct tsdb *db;
     struct err err = { 0 };
     assert_true(tsdb_open(&o, NOW, &db, &err));
-    size_t n = samples_in(db);
+    size_t n = count_samples(db);
     if (killed)
         memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
     tsdb_close(db);
@@ -551,9 +572,9 @@ static void power_failure_after_memory_snapshot_loses_nothing(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    fill_a_chunk(m, true);
+    write_260_samples(m, /*snapshot=*/true);
     memfs_crash(m, NULL);
-    assert_int_equal(samples_with_snapshot(m, false), 260);
+    assert_int_equal(reopen_and_count_samples(m, /*killed=*/false), 260);
     memfs_free(m);
 }
 
@@ -568,14 +589,14 @@ static void corrupt_chunks_are_restored_from_wal_despite_snapshot(void **state)
     for (size_t i = 0; i < ARRAY_LEN(places); i++) {
         struct memfs *m = memfs_new();
         struct buf file = { 0 };
-        fill_a_chunk(m, true);
-        assert_int_equal(samples_with_snapshot(m, false), 260);
+        write_260_samples(m, /*snapshot=*/true);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/false), 260);
         assert_true(memfs_get(m, STR("d/chunks_head/000001"), &file));
         file.p[places[i]] ^= 0x20;
         memfs_put(m, STR("d/chunks_head/000001"), buf_view(&file));
-        assert_int_equal(samples_with_snapshot(m, true), 260);
-        assert_int_equal(samples_with_snapshot(m, false), 260);
-        assert_int_equal(samples_with_snapshot(m, false), 260);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/true), 260);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/false), 260);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/false), 260);
         buf_deinit(&file);
         memfs_free(m);
     }
@@ -588,7 +609,7 @@ static void kill_during_snapshot_loses_nothing(void **state)
     (void)state;
     struct memfs *m = memfs_new();
     struct buf snapshot = { 0 };
-    fill_a_chunk(m, true);
+    write_260_samples(m, /*snapshot=*/true);
     const uint64_t last_op = memfs_ops(m);
     assert_true(memfs_get(m, STR("d/head_snapshot"), &snapshot));
 
@@ -596,7 +617,7 @@ static void kill_during_snapshot_loses_nothing(void **state)
     for (size_t size = 0; size < snapshot.n; size += 7) {
         struct err err = { 0 };
         memfs_put(m, STR("d/head_snapshot"), str_of(snapshot.p, size));
-        assert_int_equal(samples_with_snapshot(m, true), 260);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/true), 260);
         assert_true(memfs_fs(m)->remove(memfs_fs(m), STR("d/wal/00000001"), &err));
     }
     buf_deinit(&snapshot);
@@ -607,14 +628,16 @@ static void kill_during_snapshot_loses_nothing(void **state)
     for (uint64_t op = last_op - 7; op <= last_op; op++) {
         m = memfs_new();
         memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = op });
-        fill_a_chunk(m, true);
+        write_260_samples(m, /*snapshot=*/true);
         memfs_write_back(m);
         memfs_crash(m, NULL);
-        assert_int_equal(samples_with_snapshot(m, false), 260);
+        assert_int_equal(reopen_and_count_samples(m, /*killed=*/false), 260);
         memfs_free(m);
     }
 }
 
+/* Closes db without letting it write, as if the process were killed, and opens the TSDB again. db
+ * may be NULL. */
 static struct tsdb *kill_and_open(struct memfs *m, struct tsdb *db)
 {
     const struct tsdb_options o = { .fs = memfs_fs(m),
@@ -654,21 +677,23 @@ static void corrupt_wal_loses_nothing_that_is_in_memory(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     for (int i = 0; i < 32; i++) { /* Checkpoints are written at 19 and at 27. */
-        put_one(db, NOW + i * BLOCK / 4);
+        commit_sample_at(db, NOW + i * BLOCK / 4);
         if (i == 14)
             damage_log(m);
         tsdb_maintain(db, NOW + i * BLOCK / 4, NULL);
     }
-    assert_int_equal(samples_in(db), 32);
+    assert_int_equal(count_samples(db), 32);
     db = kill_and_open(m, db);
-    assert_int_equal(samples_in(db), 32);
+    assert_int_equal(count_samples(db), 32);
     tsdb_close(db);
     memfs_free(m);
 }
 
-/* WAL segments are deleted externally, including the one that is being written. */
+/* Each of four WAL segments has one sample. One is deleted externally, even the one that is being
+ * written, or is emptied (""). After maintenance and a kill, those four and a fifth sample must
+ * exist. */
 static void deleted_wal_is_rewritten(void **state)
 {
     static const char *const removed[] = { "d/wal/00000000", "d/wal/00000001", "d/wal/00000002",
@@ -677,9 +702,9 @@ static void deleted_wal_is_rewritten(void **state)
     for (size_t i = 0; i < ARRAY_LEN(removed); i++) {
         struct memfs *m = memfs_new();
         struct err err = { 0 };
-        struct tsdb *db = open_db(m, 0);
+        struct tsdb *db = open_db(m, /*threads=*/0);
         for (int k = 0; k < 4; k++) {
-            put_one(db, NOW + k);
+            commit_sample_at(db, NOW + k);
             assert_true(k == 3 || wal_cut(&db->head.wal, &err));
         }
         tsdb_maintain(db, NOW, NULL);
@@ -688,9 +713,9 @@ static void deleted_wal_is_rewritten(void **state)
         else
             memfs_put(m, STR("d/wal/00000001"), STR_EMPTY);
         tsdb_maintain(db, NOW, NULL);
-        put_one(db, NOW + 4);
+        commit_sample_at(db, NOW + 4);
         db = kill_and_open(m, db);
-        assert_int_equal(samples_in(db), 5);
+        assert_int_equal(count_samples(db), 5);
         tsdb_close(db);
         memfs_free(m);
     }
@@ -703,16 +728,16 @@ static void deleted_wal_and_chunks_are_rewritten(void **state)
     (void)state;
     struct memfs *m = memfs_new();
     struct err err = { 0 };
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     for (int i = 0; i < 300; i++)
-        put_one(db, NOW + i);
+        commit_sample_at(db, NOW + i);
     tsdb_maintain(db, NOW, NULL);
     assert_true(fs_remove_tree(memfs_fs(m), STR("d/chunks_head"), &err));
     assert_true(fs_remove_tree(memfs_fs(m), STR("d/wal"), &err));
     tsdb_maintain(db, NOW, NULL);
-    put_one(db, NOW + 300);
+    commit_sample_at(db, NOW + 300);
     db = kill_and_open(m, db);
-    assert_int_equal(samples_in(db), 301);
+    assert_int_equal(count_samples(db), 301);
     tsdb_close(db);
     memfs_free(m);
 }
@@ -725,22 +750,24 @@ static void deleted_samples_stay_deleted_after_cleaning_tombstones(void **state)
     struct err err = { 0 };
     struct matcher any;
     struct matchers ms = { &any, 1 };
-    struct tsdb *db = open_db(m, 0);
-    put_one(db, NOW);
-    put_one(db, NOW + 3 * BLOCK);
+    struct tsdb *db = open_db(m, /*threads=*/0);
+    commit_sample_at(db, NOW);
+    commit_sample_at(db, NOW + 3 * BLOCK);
     tsdb_maintain(db, NOW + 3 * BLOCK, NULL);
     assert_true(matcher_init(&any, MATCH_EQ, STR("__name__"), STR("m"), &err));
     assert_true(storage_delete(tsdb_storage(db), &ms, 1, NOW, NOW, &err));
     assert_true(storage_clean_tombstones(tsdb_storage(db), NOW + 3 * BLOCK, &err));
-    assert_int_equal(samples_in(db), 1);
+    assert_int_equal(count_samples(db), 1);
     tsdb_close(db);
-    db = open_db(m, 0);
-    assert_int_equal(samples_in(db), 1);
+    db = open_db(m, /*threads=*/0);
+    assert_int_equal(count_samples(db), 1);
     tsdb_close(db);
     matcher_deinit(&any);
     memfs_free(m);
 }
 
+/* The open WAL segment is left intact, changed, shortened or removed. If it was damaged, the
+ * shutdown must write a checkpoint from memory, so that no sample is lost. */
 static void shutdown_repairs_corrupt_wal(void **state)
 {
     (void)state;
@@ -750,11 +777,11 @@ static void shutdown_repairs_corrupt_wal(void **state)
         struct err err = { 0 };
         struct buf file = { 0 };
         struct str path = STR("d/wal/00000000");
-        struct tsdb *db = open_db(m, 0);
-        put_one(db, NOW);
+        struct tsdb *db = open_db(m, /*threads=*/0);
+        commit_sample_at(db, NOW);
         tsdb_maintain(db, NOW, NULL);
         assert_true(memfs_get(m, path, &file));
-        put_one(db, NOW + 1);
+        commit_sample_at(db, NOW + 1);
         assert_true(wal_flush(&db->head.wal, &err));
         file.p[20] ^= way == CHANGED ? 0x20 : 0;
         if (way == REMOVED)
@@ -762,11 +789,11 @@ static void shutdown_repairs_corrupt_wal(void **state)
         else if (way != WHOLE)
             memfs_put(m, path, buf_view(&file));
         if (way == CHANGED)
-            put_one(db, NOW + 2); /* This restores the length of the file. */
+            commit_sample_at(db, NOW + 2); /* This restores the length of the file. */
         tsdb_close(db);
         assert_int_equal(fs_exists(memfs_fs(m), STR("d/wal/checkpoint.00000000")), way != WHOLE);
-        db = open_db(m, 0);
-        assert_int_equal(samples_in(db), way == CHANGED ? 3 : 2);
+        db = open_db(m, /*threads=*/0);
+        assert_int_equal(count_samples(db), way == CHANGED ? 3 : 2);
         tsdb_close(db);
         buf_deinit(&file);
         memfs_free(m);
@@ -775,7 +802,8 @@ static void shutdown_repairs_corrupt_wal(void **state)
 
 enum harm { HARM_FLIP, HARM_ZERO, HARM_EMPTY, HARM_REMOVE, HARMS };
 
-static void harm(struct memfs *m, const char *path, enum harm how)
+/* Flips a bit in a file, fills it with zeros, empties it or removes it. */
+static void damage_file(struct memfs *m, const char *path, enum harm how)
 {
     struct buf file = { 0 };
     struct err err = { 0 };
@@ -795,16 +823,19 @@ static void harm(struct memfs *m, const char *path, enum harm how)
 static void crash_after_wal_or_wbl_integrity_check_loses_nothing(void **state)
 {
     (void)state;
+
+    /* Combine each kind of damage with the WAL or the WBL (late), and an open or finished
+     * segment. */
     for (int way = 0; way < HARMS * 4; way++) {
         const bool late = way & 1, finished = way & 2;
         struct memfs *m = memfs_new();
         struct err err = { 0 };
         struct tsdb *db = open_small_chunks(m);
         for (int i = 0; i < 10; i++)
-            put_one(db, late ? NOW - i : NOW + i);
+            commit_sample_at(db, late ? NOW - i : NOW + i);
         tsdb_maintain(db, NOW, NULL);
-        harm(m, late ? "d/wbl/00000000" : "d/wal/00000000", (enum harm)(way / 4));
-        put_one(db, late ? NOW - 10 : NOW + 10);
+        damage_file(m, late ? "d/wbl/00000000" : "d/wal/00000000", (enum harm)(way / 4));
+        commit_sample_at(db, late ? NOW - 10 : NOW + 10);
         assert_true(!finished || wal_cut(late ? &db->head.wbl : &db->head.wal, &err));
         tsdb_maintain(db, NOW, NULL);
         tsdb_maintain(db, NOW, NULL);
@@ -813,7 +844,7 @@ static void crash_after_wal_or_wbl_integrity_check_loses_nothing(void **state)
             1);
         assert_true(fs_remove_tree(memfs_fs(m), STR("d/chunks_head"), &err));
         db = kill_and_open(m, db);
-        assert_int_equal(samples_in(db), 11);
+        assert_int_equal(count_samples(db), 11);
         tsdb_close(db);
         memfs_free(m);
     }
@@ -825,26 +856,34 @@ static void corrupt_wal_checkpoint_is_rewritten_when_disk_has_space(void **state
     static const char *const files[] = { "d/wal/checkpoint.00000000/00000000", "d/wal/00000001" };
     for (int way = 0; way < 4; way++) {
         struct memfs *m = memfs_new();
-        struct tsdb *db = open_db(m, 0);
-        put_one(db, NOW);
-        harm(m, "d/wal/00000000", HARM_REMOVE);
+        struct tsdb *db = open_db(m, /*threads=*/0);
+
+        /* The loss of segment 0 makes maintenance write a checkpoint. Segment 1 gets three more
+         * samples. */
+        commit_sample_at(db, NOW);
+        damage_file(m, "d/wal/00000000", HARM_REMOVE);
         tsdb_maintain(db, NOW, NULL);
         for (int i = 1; i < 4; i++)
-            put_one(db, NOW + i);
+            commit_sample_at(db, NOW + i);
         db = kill_and_open(m, db);
         tsdb_maintain(db, NOW, NULL);
-        harm(m, files[way & 1], way & 2 ? HARM_EMPTY : HARM_REMOVE);
+
+        /* Remove or empty one of the two. The disk is full at the first repair, but not at the
+         * second. */
+        damage_file(m, files[way & 1], way & 2 ? HARM_EMPTY : HARM_REMOVE);
         memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = memfs_bytes(m) + 1 });
         tsdb_maintain(db, NOW, NULL);
         memfs_set_faults(m, NULL);
         tsdb_maintain(db, NOW, NULL);
         db = kill_and_open(m, db);
-        assert_int_equal(samples_in(db), 4);
+        assert_int_equal(count_samples(db), 4);
         tsdb_close(db);
         memfs_free(m);
     }
 }
 
+/* The WAL segment is removed, so maintenance rewrites it from memory. After a kill, the exemplar
+ * must still exist, and the histogram must still have integer counts. */
 static void rewritten_wal_has_exemplars_and_int_histograms(void **state)
 {
     (void)state;
@@ -864,7 +903,7 @@ static void rewritten_wal_has_exemplars_and_int_histograms(void **state)
                         &(struct exemplar){ .labels = { v + 1, 1 }, .t = NOW, .has_t = true }),
         APPEND_OK);
     assert_true(append_commit(a, &err));
-    harm(m, "d/wal/00000000", HARM_REMOVE);
+    damage_file(m, "d/wal/00000000", HARM_REMOVE);
     tsdb_maintain(db, NOW, NULL);
     db = kill_and_open(m, db);
     assert_int_equal(exemplar_ring_count(db->head.exemplars), 1);
@@ -895,7 +934,7 @@ static void rewritten_wal_includes_concurrent_commit(void **state)
     struct err err = { 0 };
     struct appender *a;
     pthread_t committer, maintainer;
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     for (int round = 0; round < 2; round++) {
         assert_true(storage_appender(tsdb_storage(db), NULL, &a, &err));
         for (unsigned i = 0; i < COUNT; i++) {
@@ -906,7 +945,7 @@ static void rewritten_wal_includes_concurrent_commit(void **state)
         }
         assert_true(round || append_commit(a, &err));
     }
-    harm(m, "d/wal/00000000", HARM_REMOVE);
+    damage_file(m, "d/wal/00000000", HARM_REMOVE);
     struct mutex *stripe = &head_stripe(&db->head, head_at(&db->head, COUNT - 1))->lock;
     const uint64_t before = tsdb_tail_end(db).offset;
     mutex_lock(stripe);
@@ -922,7 +961,7 @@ static void rewritten_wal_includes_concurrent_commit(void **state)
     pthread_join(committer, NULL);
     pthread_join(maintainer, NULL);
     db = kill_and_open(m, db);
-    assert_int_equal(samples_in(db), 2 * COUNT);
+    assert_int_equal(count_samples(db), 2 * COUNT);
     tsdb_close(db);
     memfs_free(m);
 }
@@ -939,12 +978,15 @@ static void incomplete_chunk_file_hides_no_wal_samples(void **state)
         for (int i = 0; i < 1800; i++) {
             if (i % 600 == 0) {
                 tsdb_close(db);
-                db = open_db(m, 0);
+                db = open_db(m, /*threads=*/0);
             }
-            put_one(db, NOW + i);
+            commit_sample_at(db, NOW + i);
         }
+
+        /* Remove the first or the second of the chunk files, or overwrite the start of the
+         * first. */
         if (way < 2) {
-            harm(m, files[way], HARM_REMOVE);
+            damage_file(m, files[way], HARM_REMOVE);
         } else {
             assert_true(memfs_get(m, str_c(files[0]), &file));
             memset(file.p + 8, 0, 32); /* Zeros look like the end of the file. */
@@ -952,7 +994,7 @@ static void incomplete_chunk_file_hides_no_wal_samples(void **state)
         }
         tsdb_maintain(db, NOW, NULL);
         db = kill_and_open(m, db);
-        assert_int_equal(samples_in(db), 1800);
+        assert_int_equal(count_samples(db), 1800);
         tsdb_close(db);
         buf_deinit(&file);
         memfs_free(m);
@@ -963,7 +1005,7 @@ static void duplicate_stale_histogram_is_accepted(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     const struct label name = { STR("__name__"), STR("m") };
     const struct int_histogram stale = { .schema = 3, .zero_threshold = 0.001, .sum = stale_nan() };
     for (int i = 0; i < 2; i++) {
@@ -979,11 +1021,13 @@ static void duplicate_stale_histogram_is_accepted(void **state)
     memfs_free(m);
 }
 
+/* The sample near INT64_MIN is rejected even by an empty head. The other two span two block ranges,
+ * which causes one compaction. */
 static void first_sample_at_minimum_time_does_not_stop_compaction(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 1);
+    struct tsdb *db = open_db(m, /*threads=*/1);
     const int64_t times[] = { INT64_MIN + 1, NOW, NOW + 2 * BLOCK };
     struct label v[3];
     char text[16];
@@ -1003,7 +1047,7 @@ static void first_sample_at_minimum_time_does_not_stop_compaction(void **state)
 }
 
 /* Checks the number of series, label names and metric names from mint onward. */
-static void lists_from(struct tsdb *db, int64_t mint, size_t series, size_t names)
+static void assert_listed_from(struct tsdb *db, int64_t mint, size_t series, size_t names)
 {
     struct arena a;
     struct err err = { 0 };
@@ -1019,19 +1063,21 @@ static void lists_from(struct tsdb *db, int64_t mint, size_t series, size_t name
     while (series_set_next(set, &s, &err) && s)
         found++;
     assert_int_equal(found, series);
-    assert_true(querier_label_names(q, NULL, 0, &list, &err));
+    assert_true(querier_label_names(q, NULL, /*limit=*/0, &list, &err));
     assert_int_equal(list.n, names);
-    assert_true(querier_label_values(q, m.name, NULL, 0, &list, &err));
+    assert_true(querier_label_values(q, m.name, NULL, /*limit=*/0, &list, &err));
     assert_int_equal(list.n, names > 0);
     querier_close(q);
     arena_deinit(&a);
 }
 
+/* Two series with three labels each have their only samples at NOW and NOW + 1. The last two
+ * arguments of each check are the expected numbers of series and of label names. */
 static void series_ending_before_range_are_not_listed(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     for (unsigned i = 0; i < 2; i++) {
         struct appender *a;
         struct err err = { 0 };
@@ -1043,24 +1089,26 @@ static void series_ending_before_range_are_not_listed(void **state)
         assert_int_equal(append_sample(a, &ref, &ls, NOW + i, 1), APPEND_OK);
         assert_true(append_commit(a, &err));
     }
-    lists_from(db, NOW, 2, 3);
-    lists_from(db, NOW + 1, 1, 3);
-    lists_from(db, NOW + 2, 0, 0);
+    assert_listed_from(db, NOW, /*series=*/2, /*names=*/3);
+    assert_listed_from(db, NOW + 1, /*series=*/1, /*names=*/3);
+    assert_listed_from(db, NOW + 2, /*series=*/0, /*names=*/0);
     tsdb_close(db);
     memfs_free(m);
 }
 
+/* The block has only the series m{i="0", writer="0"}. Label i therefore has one value for
+ * writer="0" and none for writer="1". */
 static void block_label_values_come_from_matching_series(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
-    struct tsdb *db = open_db(m, 0);
+    struct tsdb *db = open_db(m, /*threads=*/0);
     struct arena a;
     struct err err = { 0 };
     struct querier *q;
     struct strs values;
-    put_one(db, NOW + 1000);
-    put_one(db, NOW + 3 * BLOCK);
+    commit_sample_at(db, NOW + 1000);
+    commit_sample_at(db, NOW + 3 * BLOCK);
     tsdb_maintain(db, NOW + 3 * BLOCK, NULL);
     arena_init(&a, ARENA_NO_LIMIT);
     assert_true(storage_querier(tsdb_storage(db), &a, NOW, NOW + 2000, &q, &err));
@@ -1068,8 +1116,8 @@ static void block_label_values_come_from_matching_series(void **state)
         struct matcher writer = { .op = MATCH_EQ,
                                   .name = STR("writer"),
                                   .value = is_there ? STR("0") : STR("1") };
-        assert_true(
-            querier_label_values(q, STR("i"), &(struct matchers){ &writer, 1 }, 0, &values, &err));
+        assert_true(querier_label_values(q, STR("i"), &(struct matchers){ &writer, 1 }, /*limit=*/0,
+                                         &values, &err));
         assert_int_equal(values.n, is_there);
     }
     querier_close(q);

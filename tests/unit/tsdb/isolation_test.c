@@ -30,7 +30,9 @@ struct model {
     uint64_t epoch;
 };
 
-static void turn_user(struct model *m, struct user *u, bool is_reader, int64_t mint)
+/* Closes a reader or appender if it is open. Otherwise opens it and records which commits it must
+ * see. */
+static void toggle_user(struct model *m, struct user *u, bool is_reader, int64_t mint)
 {
     if (u->open) {
         (is_reader ? isolation_reader_close : isolation_appender_close)(&m->iso, &u->user);
@@ -43,7 +45,9 @@ static void turn_user(struct model *m, struct user *u, bool is_reader, int64_t m
     (is_reader ? isolation_reader_open : isolation_appender_open)(&m->iso, &u->user, mint);
 }
 
-static void turn_commit(struct model *m, size_t back)
+/* Ends the open commit that is `back` places before the newest open one. If there is none, begins a
+ * commit and checks that its ID is the next one, skipping 0. */
+static void end_or_begin_commit(struct model *m, size_t back)
 {
     size_t open = 0;
     for (size_t i = m->n; i-- > 0;) {
@@ -74,6 +78,8 @@ static void check_commits(struct model *m)
     }
 }
 
+/* Compares the answers about open readers and appenders, for an epoch and a time, with the
+ * model. */
 static void check_users(struct model *m, uint64_t epoch, int64_t mint)
 {
     bool old_reader = false, old_appender = false, low_reader = false, low_appender = false;
@@ -93,6 +99,8 @@ static void check_users(struct model *m, uint64_t epoch, int64_t mint)
     assert_int_equal(isolation_appenders_count(&m->iso), appenders);
 }
 
+/* Randomly opens and closes readers, appenders and commits, and advances the epoch. The state is
+ * compared with the model after each step. With odd seeds, the commit IDs wrap around. */
 static void head_reader_sees_completed_commits_across_id_wraparound(void **state)
 {
     static struct model m;
@@ -108,10 +116,10 @@ static void head_reader_sees_completed_commits_across_id_wraparound(void **state
         for (int step = 0; step < STEPS; step++) {
             const uint64_t what = rng_below(&r, 8), peer = rng_below(&r, USERS);
             if (what < 4)
-                turn_user(&m, what < 3 ? &m.readers[peer] : &m.appenders[peer], what < 3,
-                          (int64_t)rng_below(&r, 4));
+                toggle_user(&m, what < 3 ? &m.readers[peer] : &m.appenders[peer], what < 3,
+                            (int64_t)rng_below(&r, 4));
             else if (what < 7)
-                turn_commit(&m, (size_t)peer);
+                end_or_begin_commit(&m, (size_t)peer);
             else
                 assert_int_equal(isolation_next_epoch(&m.iso), m.epoch++);
             check_commits(&m);

@@ -36,6 +36,7 @@ static int teardown(void **state)
     return 0;
 }
 
+/* Adds a series and checks that its ID is the last in the postings list of each of its labels. */
 static void add(uint32_t slot, uint32_t hash, struct labels ls)
 {
     struct series *s = &series[slot];
@@ -63,6 +64,7 @@ static void drop(uint32_t slot)
     s->live = false;
 }
 
+/* Checks that a lookup by hash finds each live series once and no removed one. */
 static void check_table(void)
 {
     size_t live = 0;
@@ -79,11 +81,13 @@ static void check_table(void)
     assert_int_equal(ix.all.n, live);
 }
 
+/* Adds and removes random series with only 1500 distinct hashes. The last assertion confirms that
+ * their IDs covered more than two pages. */
 static void head_index_hash_lookup_finds_series_despite_collisions(void **state)
 {
     struct rng r;
     (void)state;
-    rng_seed(&r, 1);
+    rng_seed(&r, /*seed=*/1);
     check_table();
     for (int round = 0; round < 12; round++) {
         for (int i = 0; i < 1500; i++) {
@@ -113,10 +117,14 @@ static void head_series_table_doubles_when_three_quarters_are_used(void **state)
 static void head_series_id_page_is_freed_when_empty_unless_current(void **state)
 {
     (void)state;
+
+    /* A page holds 4096 IDs. Page 0 stays while it is empty, because ID 4095 is still to come. */
     ix.next_id = 4094;
     add_pair(0, 0, "a", "b");
     drop(0);
     assert_non_null(ix.pages[0]);
+
+    /* Put one series each on the pages 0, 1 and 40, and remove the first two. */
     add_pair(0, 0, "a", "b");
     add_pair(1, 1, "a", "b");
     ix.next_id = 40 * 4096;
@@ -136,6 +144,8 @@ static void assert_words(const uint32_t *wanted, size_t words_count, uint32_t id
     assert_memory_equal(l->capacity ? l->u.many : l->u.few, wanted, words_count * sizeof *wanted);
 }
 
+/* A run of IDs is stored as its last ID followed by its first, and a single ID as one word. The two
+ * numbers after each array are the counts of words and of IDs. */
 static void postings_list_stores_runs_and_splits_them_on_removal(void **state)
 {
     (void)state;
@@ -168,6 +178,8 @@ static void assert_values(const char *name, const char *wanted)
     buf_deinit(&b);
 }
 
+/* Removes the series n=b, x=d, y=d and n=a. Only the name n remains, with the values c, d, e and f.
+ * The four symbols a, b, x and y are freed when the series release them. */
 static void label_values_and_names_are_freed_with_last_series(void **state)
 {
     static const char *const pairs[][2] = {
@@ -197,6 +209,8 @@ static void label_values_and_names_are_freed_with_last_series(void **state)
     assert_int_equal(symtab_count(ix.symbols), symbols - 4);
 }
 
+/* The index caches the label pairs of the last series. Adding the same labels must still work after
+ * a sweep has freed their entries, and after their symbols were released. */
 static void head_label_pair_cache_is_used_only_while_valid(void **state)
 {
     struct label v[LABELS];
@@ -237,6 +251,8 @@ static bool is_long(const void *arg, struct str value)
     return value.n > 1;
 }
 
+/* Series i has n=values[i], and `ids` has one digit per selected series. They come in value order
+ * with a prefix, and in insertion order without one. is_long() accepts two or more characters. */
 static void head_index_selects_label_values_by_prefix(void **state)
 {
     static const char *const values[] = { "c", "ba", "a", "b", "bb", "cb" };

@@ -13,7 +13,7 @@
 static struct record_sample samples[PACKED_SAMPLES_MAX];
 
 /* Checks the encoding of n samples, and returns its size as a percentage of the library's. */
-static size_t check(size_t n)
+static size_t check_packed_samples(size_t n)
 {
     struct buf plain = { 0 }, packed = { 0 }, back = { 0 };
     struct record r = { 0 };
@@ -45,11 +45,13 @@ static uint64_t some_bits(struct rng *r)
     return v << rng_u64(r) % 64;
 }
 
+/* Generates records in which about one sample in `calm` jumps to another reference or time. Values
+ * repeat earlier ones or differ in some bits. */
 static void compressed_wal_samples_record_round_trips(void **state)
 {
     struct rng r;
     (void)state;
-    rng_seed(&r, 1);
+    rng_seed(&r, /*seed=*/1);
     for (uint64_t round = 0; round < 2000; round++) {
         const uint64_t calm = 1 + round % 7 * (round % 50);
         const size_t n = round < 4 ? PACKED_SAMPLES_MAX : 1 + rng_u64(&r) % 500;
@@ -60,15 +62,17 @@ static void compressed_wal_samples_record_round_trips(void **state)
             s.v = rng_u64(&r) % 3 ? s.v ^ some_bits(&r) : i ? samples[rng_u64(&r) % i].v : 0;
             samples[i] = s;
         }
-        check(n);
+        check_packed_samples(n);
     }
 }
 
+/* Simulates one scrape of 5000 series, with runs of 13 similar values. The record must have 50 to
+ * 110% of the size that libsnappy achieves. */
 static void wal_samples_compress_about_as_well_as_with_libsnappy(void **state)
 {
     struct rng r;
     (void)state;
-    rng_seed(&r, 2);
+    rng_seed(&r, /*seed=*/2);
     for (size_t i = 0; i < 5000; i++) {
         const uint64_t x = rng_u64(&r);
         const double kinds[] = { 0,
@@ -80,9 +84,12 @@ static void wal_samples_compress_about_as_well_as_with_libsnappy(void **state)
         samples[i] = (struct record_sample){ 7000 + i, 1767225600000,
                                              f64_bits(kinds[i / 13 % ARRAY_LEN(kinds)]) };
     }
-    assert_in_range(check(5000), 50, 110);
+    assert_in_range(check_packed_samples(5000), 50, 110);
 }
 
+/* `bytes` is the expected size of the compressed record. The cases with two samples vary how many
+ * leading or trailing bytes the values share, around the shortest repeat that is encoded as a
+ * copy. */
 static void wal_snappy_encoder_copies_repeats_of_four_bytes_or_more(void **state)
 {
     static const struct {
@@ -112,7 +119,7 @@ static void wal_snappy_encoder_copies_repeats_of_four_bytes_or_more(void **state
         struct buf packed = { 0 };
         for (size_t k = 0; k < cases[i].n; k++)
             samples[k] = (struct record_sample){ 1 + k * cases[i].step, 0, cases[i].values[k % 4] };
-        check(cases[i].n);
+        check_packed_samples(cases[i].n);
         buf_c(&packed, "before");
         packed_samples_write(&packed, samples, cases[i].n);
         assert_int_equal(packed.n - strlen("before"), cases[i].bytes);

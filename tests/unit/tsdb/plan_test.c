@@ -115,7 +115,7 @@ static void compaction_prefers_overlaps_then_ranges_then_tombstones(void **state
         struct blocks b;
         size_t chosen[BLOCKS_MAX];
         read_blocks(&b, cases[i].blocks);
-        const size_t count = plan_compaction(b.v, b.n, &ranges, true, chosen);
+        const size_t count = plan_compaction(b.v, b.n, &ranges, /*overlapping=*/true, chosen);
 
         struct buf text = { 0 };
         for (size_t k = 0; k < count; k++)
@@ -126,6 +126,8 @@ static void compaction_prefers_overlaps_then_ranges_then_tombstones(void **state
     }
 }
 
+/* A block expires if it ends at least retention_ms before the newest one ends. The four blocks have
+ * 301 bytes together, so a head of 50 bytes just fits a limit of 351. */
 static void retention_deletes_oldest_blocks_and_counts_head_size(void **state)
 {
     (void)state;

@@ -13,6 +13,8 @@
 
 #define SLAB_BYTES (64u << 10)
 
+/* For every size, checks the granted size and that freed blocks are reused in reverse order. The
+ * last size, 1537, exceeds POOL_BLOCK_MAX and belongs to no class. */
 static void head_allocator_uses_smallest_fitting_size_class(void **state)
 {
     static const size_t classes[] = { 8,   16,  24,  32,  40,  48,   56,   64,   72,  80,  88,
@@ -42,6 +44,8 @@ static void head_allocator_uses_smallest_fitting_size_class(void **state)
     head_pool_deinit(&p);
 }
 
+/* Blocks of 1 KiB fill 64 slabs of 64 KiB and one huge page, and start a second one. Each block has
+ * its number at both ends, which reveals any overlap. */
 static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **state)
 {
     enum {
@@ -67,6 +71,8 @@ static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **st
     head_pool_deinit(&p);
 }
 
+/* Fills a buffer in writes of `step` bytes, and reads back all of it and the new part each time.
+ * With an odd step, each write also replaces the previous last byte. */
 static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **state)
 {
     uint8_t bytes[700], copy[sizeof bytes];
@@ -92,6 +98,8 @@ static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **stat
         assert_null(newest);
         chunk_buffer_free(&p, &newest);
     }
+
+    /* All rounds together used only one piece of 64 bytes and six of 128, so none leaked. */
     assert_int_equal(p.classes[7].slab_left, SLAB_BYTES - POOL_LINE);
     assert_int_equal(p.classes[15].slab_left, SLAB_BYTES - 6 * 2 * POOL_LINE);
     head_pool_deinit(&p);
@@ -116,6 +124,8 @@ static void packed_array_keeps_integers_of_every_width(void **state)
     }
 }
 
+/* Fills ten slabs with 1 KiB blocks and frees all blocks but one. After trimming, nine slabs must
+ * serve 512-byte blocks and the tenth its 63 free blocks, without a new slab. */
 static void trimming_keeps_used_blocks_and_frees_slabs_for_other_sizes(void **state)
 {
     (void)state;

@@ -23,6 +23,8 @@ struct set {
 
 enum form { ARRAY, BIG_ENDIAN_LIST, RUNS, FORMS };
 
+/* Encodes sorted IDs as runs. A run is its last ID followed by its first, and a single ID is one
+ * word. */
 static struct postings *make_runs(struct arena *a, const uint32_t *v, size_t n)
 {
     uint32_t *words = arena_alloc_array(a, n, sizeof *words);
@@ -37,7 +39,7 @@ static struct postings *make_runs(struct arena *a, const uint32_t *v, size_t n)
     return postings_runs(a, words, count, n);
 }
 
-static struct postings *make(struct arena *a, const struct set *s, uint64_t form)
+static struct postings *postings_from_set(struct arena *a, const struct set *s, uint64_t form)
 {
     uint32_t *v = arena_alloc_array(a, NUMBERS, sizeof *v);
     size_t n = 0;
@@ -62,7 +64,7 @@ static void random_set(struct rng *r, struct set *s)
         s->has[i] = i >= from && i < to && (rng_below(r, of) == 0) != is_dense;
 }
 
-static void same(struct postings *p, const struct set *want)
+static void assert_postings_equal_set(struct postings *p, const struct set *want)
 {
     uint32_t i = 0;
     while (postings_next(p)) {
@@ -75,6 +77,8 @@ static void same(struct postings *p, const struct set *want)
         assert_false(want->has[i]);
 }
 
+/* Combines up to six random sets by intersection (kind 0), union (1) or subtraction from the first
+ * (2), and compares the iterator with the same operation on boolean arrays. */
 static void postings_set_operations_match_reference_sets(void **state)
 {
     (void)state;
@@ -90,7 +94,7 @@ static void postings_set_operations_match_reference_sets(void **state)
         for (size_t i = 0; i < n; i++)
             random_set(&r, &sets[i]);
         for (size_t i = 0; i < n; i++)
-            v[i] = make(&a, &sets[i], rng_below(&r, FORMS));
+            v[i] = postings_from_set(&a, &sets[i], rng_below(&r, FORMS));
         uint64_t kind = rng_below(&r, 3);
         struct postings *p;
         for (size_t k = 0; k < NUMBERS; k++) {
@@ -109,7 +113,7 @@ static void postings_set_operations_match_reference_sets(void **state)
             for (size_t i = 1; i < n; i++)
                 p = postings_without(&a, p, v[i]);
         }
-        same(p, &want);
+        assert_postings_equal_set(p, &want);
         arena_deinit(&a);
     }
 }
@@ -128,7 +132,8 @@ static void postings_seek_finds_next_id_and_never_moves_back(void **state)
         random_set(&r, &t);
         if (seed % 2) /* The union is then the other list itself. */
             s = (struct set){ 0 };
-        struct postings *pair[2] = { make(&a, &s, BIG_ENDIAN_LIST), make(&a, &t, seed % FORMS) };
+        struct postings *pair[2] = { postings_from_set(&a, &s, BIG_ENDIAN_LIST),
+                                     postings_from_set(&a, &t, seed % FORMS) };
         struct postings *p = postings_union(&a, pair, 2, &err);
         uint32_t at = 0;
         while (at < NUMBERS) {
@@ -163,6 +168,7 @@ struct table {
     struct sym_pair pairs[SERIES][4];
 };
 
+/* Indexes SERIES series named m, whose labels a, b and c are random or absent. */
 static void table_init(struct table *t, struct rng *r)
 {
     memindex_init(&t->ix);
@@ -206,7 +212,7 @@ static void postings_matching_equals_linear_scan(void **state)
     static struct table t;
     struct rng r;
     struct err err = { 0 };
-    rng_seed(&r, 5);
+    rng_seed(&r, /*seed=*/5);
     table_init(&t, &r);
     for (int round = 0; round < 3000; round++) {
         struct matcher v[3];
@@ -243,8 +249,10 @@ static void removed_series_leave_nothing_in_the_head_index(void **state)
     struct rng r;
     struct err err = { 0 };
     size_t n;
-    rng_seed(&r, 9);
+    rng_seed(&r, /*seed=*/9);
     table_init(&t, &r);
+
+    /* Remove the odd series. A selection without matchers must return the even ones. */
     for (uint32_t i = 0; i < SERIES; i++) {
         if (i % 2)
             memindex_remove(&t.ix, i, i, memindex_hash_labels(t.sets[i]), t.pairs[i], t.sets[i].n);
@@ -260,6 +268,8 @@ static void removed_series_leave_nothing_in_the_head_index(void **state)
         left++;
     }
     assert_int_equal(left, SERIES / 2);
+
+    /* Remove the rest, and release the symbols of all series. */
     for (uint32_t i = 0; i < SERIES; i += 2) {
         memindex_remove(&t.ix, i, i, memindex_hash_labels(t.sets[i]), t.pairs[i], t.sets[i].n);
         memindex_release_symbols(&t.ix, t.pairs[i], t.sets[i].n);
@@ -282,7 +292,7 @@ static void head_label_values_stay_sorted_while_they_grow(void **state)
     struct rng r;
     char text[16];
     memindex_init(&ix);
-    rng_seed(&r, 3);
+    rng_seed(&r, /*seed=*/3);
     for (uint32_t i = 0; i < 2000; i++) {
         snprintf(text, sizeof text, "%llu", (unsigned long long)rng_below(&r, 100000));
         struct label l = { STR("v"), str_c(text) };

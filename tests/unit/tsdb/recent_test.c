@@ -32,6 +32,8 @@ static void must(bool ok, const struct err *err)
         fail_msg("%s", err->text);
 }
 
+/* Commits batch n at time t. Series GAPS has missing samples and staleness markers, HISTOGRAMS
+ * changes its type every 50 batches, and LATE sometimes gets an out-of-order sample. */
 static void write_batch(struct tsdb *db, struct rng *r, int64_t t, int64_t n)
 {
     struct appender *a;
@@ -121,6 +123,9 @@ static void check_newest(const struct columns *x, const struct columns *y)
         assert_memory_equal(&x->v[x->n - 1], &y->v[y->n - 1], sizeof *x->v);
 }
 
+/* Reads all series without hints, with the range hint and with the `newest` hint. The second read
+ * must have the same floats and number of histograms as the first, and the third the same last
+ * sample. */
 static void check_and_close(struct reading *r)
 {
     struct matcher m;
@@ -155,6 +160,8 @@ static void check_and_close(struct reading *r)
     arena_deinit(&r->arena);
 }
 
+/* After every batch, compares hinted and plain reads of a random recent window, which ends at that
+ * batch or the one before. Deletions and compactions change the series between the reads. */
 static void reads_from_bookmarks_match_chunk_reads(void **state)
 {
     (void)state;
@@ -170,7 +177,7 @@ static void reads_from_bookmarks_match_chunk_reads(void **state)
                                     .out_of_order_ms = BLOCK / 2,
                                     .seed = 7 };
     must(tsdb_open(&o, NOW, &db, &err), &err);
-    rng_seed(&r, 3);
+    rng_seed(&r, /*seed=*/3);
     for (int64_t n = 0, t = NOW; n < STEPS; n++, t += STEP) {
         int64_t window = windows[rng_u64(&r) % 4];
 

@@ -371,7 +371,9 @@ static const struct known only_read[] = {
     { .hex = "type=0e rest=01", .decoded = "unknown", .valid_prefixes = 1 },
 };
 
-static void check(struct record *r, const struct known *k, bool is_written)
+/* Checks the decoded text of a record and how many of its prefixes decode. If is_written is set,
+ * also checks that encoding it again gives the same bytes. */
+static void check_known_record(struct record *r, const struct known *k, bool is_written)
 {
     struct buf bytes = { 0 }, message = { 0 }, again = { 0 };
     struct err err = { 0 };
@@ -394,25 +396,31 @@ static void check(struct record *r, const struct known *k, bool is_written)
     buf_deinit(&again);
 }
 
+/* written[] has handwritten bytes for each record type that tocsin writes. Each must decode to its
+ * description and encode to the same bytes. A truncated record is valid only between items. */
 static void wal_records_round_trip_and_end_only_after_an_item(void **state)
 {
     struct record r = { 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(written); i++)
-        check(&r, &written[i], true);
+        check_known_record(&r, &written[i], /*is_written=*/true);
     record_deinit(&r);
     record_deinit(&r);
 }
 
+/* only_read[] has records with start timestamps, unusual schemas, impossible sizes and unknown
+ * types, each with its expected description or "corrupt". */
 static void wal_records_only_prometheus_writes_are_decoded_or_rejected(void **state)
 {
     struct record r = { 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(only_read); i++)
-        check(&r, &only_read[i], false);
+        check_known_record(&r, &only_read[i], /*is_written=*/false);
     record_deinit(&r);
 }
 
+/* Each kind is a record header and a small item, which is appended up to 69 times. One stray byte
+ * must make the record invalid, and decoding again must not use more memory. */
 static void wal_record_holds_any_number_of_minimal_items(void **state)
 {
     static const char *const kinds[][2] = {
@@ -446,6 +454,8 @@ static void wal_record_holds_any_number_of_minimal_items(void **state)
     }
 }
 
+/* The string has a "t" at each type with timestamps: samples (2 and 11), exemplars (4), and
+ * histograms (7 to 10, 12 and 13). */
 static void only_sample_and_exemplar_wal_records_have_timestamps(void **state)
 {
     (void)state;

@@ -59,6 +59,8 @@ static struct seen read_all(struct tail *t)
     return s;
 }
 
+/* A tail without a position starts at the end and reads only the value 2. A new tail from that
+ * position must return the values 3 and 4 from before the restart, and 5 from after it. */
 static void remote_write_wal_reader_resumes_at_position_after_restart(void **state)
 {
     struct memfs *m = memfs_new();
@@ -95,6 +97,8 @@ static void remote_write_wal_reader_resumes_at_position_after_restart(void **sta
     memfs_free(m);
 }
 
+/* Ten minutes of samples in one-minute blocks make maintenance truncate the WAL. A tail from the
+ * original position then misses the first samples. */
 static void remote_write_wal_reader_reports_truncated_data_as_skipped(void **state)
 {
     struct memfs *m = memfs_new();

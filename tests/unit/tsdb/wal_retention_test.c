@@ -30,7 +30,7 @@ struct fixture {
     bool skipped;
 };
 
-static void start(struct fixture *w)
+static void restart_tsdb(struct fixture *w)
 {
     struct err err = { 0 };
     if (w->db)
@@ -46,7 +46,7 @@ static struct fixture begin(uint64_t log_max_bytes)
                                  .block_ms = 20 * 60000,
                                  .seed = 7,
                                  .wal_max_bytes = log_max_bytes };
-    start(&w);
+    restart_tsdb(&w);
     return w;
 }
 
@@ -62,6 +62,8 @@ static void maintain(struct fixture *w)
     tsdb_maintain(w->db, NOW + w->written * STEP_MS, NULL);
 }
 
+/* Commits `count` rounds of one sample per kind, and runs maintenance when it is due. CHURNING
+ * changes its labels every LIFE rounds, and MIXED alternates between floats and histograms. */
 static void write_rounds(struct fixture *w, int count)
 {
     for (; count; count--) {
@@ -100,7 +102,8 @@ struct reported {
     uint32_t segment;
 };
 
-static void take(struct fixture *w, struct reported series, double value)
+/* Checks that a sample is the next of its kind. Gaps are allowed once the tail has reported one. */
+static void check_next_sample(struct fixture *w, struct reported series, double value)
 {
     assert_true(series.known);
     assert_true(w->skipped ? value >= w->read[series.kind] : value == w->read[series.kind]);
@@ -125,53 +128,63 @@ static void read_samples(struct fixture *w, size_t most)
         for (size_t i = 0; b.series_collected && i < ARRAY_LEN(refs); i++)
             refs[i].known &= refs[i].segment >= b.collected_before;
         for (size_t i = 0; i < b.samples_count; i++)
-            take(w, refs[b.samples[i].ref], b.samples[i].v);
+            check_next_sample(w, refs[b.samples[i].ref], b.samples[i].v);
         for (size_t i = 0; i < b.histograms_count; i++)
-            take(w, refs[b.histograms[i].ref],
-                 b.histograms[i].h ? b.histograms[i].h->sum : b.histograms[i].fh->sum);
+            check_next_sample(w, refs[b.histograms[i].ref],
+                              b.histograms[i].h ? b.histograms[i].h->sum : b.histograms[i].fh->sum);
         w->place = b.next;
     }
     tail_close(t);
 }
 
+/* Reads to the end, and checks that the last round arrived and whether the tail reported a gap. */
 static void read_the_rest(struct fixture *w, bool skipped)
 {
-    read_samples(w, SIZE_MAX);
+    read_samples(w, /*most=*/SIZE_MAX);
     assert_int_equal(w->skipped, skipped);
     for (int kind = 0; kind < KINDS; kind++)
         assert_int_equal(w->read[kind], w->written);
 }
 
-static bool has(struct fixture *w, const char *path)
+static bool path_exists(struct fixture *w, const char *path)
 {
     return fs_exists(w->o.fs, str_c(path));
 }
 
+/* The samples span ten block ranges but take less than the limit of 1 MiB, so even the first
+ * segment is kept for the reader. */
 static void remote_write_wal_limit_counts_bytes_not_segments(void **state)
 {
     struct fixture w = begin(1u << 20);
     (void)state;
     write_rounds(&w, ROUNDS);
-    assert_true(has(&w, "d/wal/00000000"));
-    read_the_rest(&w, false);
+    assert_true(path_exists(&w, "d/wal/00000000"));
+    read_the_rest(&w, /*skipped=*/false);
     end(&w);
 }
 
+/* The WAL limit is one byte. The partly read segment 0 is moved aside, and later segments are
+ * replaced by summaries (outlines). The reader misses nothing, and the files are removed once it
+ * has passed them. */
 static void remote_write_reads_samples_beyond_wal_limit_from_blocks(void **state)
 {
-    struct fixture w = begin(1);
+    struct fixture w = begin(/*log_max_bytes=*/1);
     (void)state;
     write_rounds(&w, 50);
     read_samples(&w, 100);
     write_rounds(&w, ROUNDS);
-    assert_false(has(&w, "d/wal/00000003"));
-    assert_true(has(&w, "d/unsent/segments/00000000") && has(&w, "d/unsent/outlines/00000003"));
-    read_the_rest(&w, false);
+    assert_false(path_exists(&w, "d/wal/00000003"));
+    assert_true(path_exists(&w, "d/unsent/segments/00000000") &&
+                path_exists(&w, "d/unsent/outlines/00000003"));
+    read_the_rest(&w, /*skipped=*/false);
     maintain(&w);
-    assert_false(has(&w, "d/unsent/segments/00000000") || has(&w, "d/unsent/outlines/00000003"));
+    assert_false(path_exists(&w, "d/unsent/segments/00000000") ||
+                 path_exists(&w, "d/unsent/outlines/00000003"));
     end(&w);
 }
 
+/* Each cycle writes 510 samples, reads about 250 and restarts. Nothing may be skipped, with a WAL
+ * limit of either one byte or 16 MiB. */
 static void slow_remote_write_survives_truncations_and_restarts(void **state)
 {
     (void)state;
@@ -180,24 +193,27 @@ static void slow_remote_write_survives_truncations_and_restarts(void **state)
         while (w.written < ROUNDS) {
             write_rounds(&w, 170);
             read_samples(&w, 250);
-            start(&w);
+            restart_tsdb(&w);
         }
-        read_the_rest(&w, false);
+        read_the_rest(&w, /*skipped=*/false);
         end(&w);
     }
 }
 
+/* With a WAL limit of one byte, old samples can come only from blocks. Over three hours are
+ * written, but the retention is one hour and an agent has no blocks, so the reader must report a
+ * gap. */
 static void remote_write_reports_samples_lost_to_retention_or_agent(void **state)
 {
     (void)state;
     for (int agent = 0; agent < 2; agent++) {
-        struct fixture w = begin(1);
+        struct fixture w = begin(/*log_max_bytes=*/1);
         w.o.agent_mode = agent;
         w.o.retention_ms = 3600000;
-        start(&w);
+        restart_tsdb(&w);
         write_rounds(&w, ROUNDS);
-        assert_false(has(&w, "d/unsent/outlines/00000001"));
-        read_the_rest(&w, true);
+        assert_false(path_exists(&w, "d/unsent/outlines/00000001"));
+        read_the_rest(&w, /*skipped=*/true);
         end(&w);
     }
 }
@@ -209,18 +225,19 @@ static void agent_forwards_series_that_lags_by_hours(void **state)
     w.o.agent_mode = true;
     w.late_ms = 5 * 3600000;
     while (w.written < ROUNDS) {
-        start(&w);
+        restart_tsdb(&w);
         write_rounds(&w, 600);
         read_samples(&w, 1000);
     }
-    read_the_rest(&w, false);
-    assert_false(has(&w, "d/wal/00000040")); /* Old samples must not cause repeated truncations. */
+    read_the_rest(&w, /*skipped=*/false);
+    assert_false(
+        path_exists(&w, "d/wal/00000040")); /* Old samples must not cause repeated truncations. */
     end(&w);
 }
 
 static void agent_writes_no_out_of_order_blocks(void **state)
 {
-    struct fixture w = begin(0);
+    struct fixture w = begin(/*log_max_bytes=*/0);
     struct label name = { STR("__name__"), STR("z") };
     struct appender *a;
     struct err err = { 0 };
@@ -229,7 +246,7 @@ static void agent_writes_no_out_of_order_blocks(void **state)
     (void)state;
     w.o.agent_mode = true;
     w.o.out_of_order_ms = 60000;
-    start(&w);
+    restart_tsdb(&w);
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
     for (int i = 0; i < 2; i++)
         assert_int_equal(append_sample(a, &ref, &(struct labels){ &name, 1 }, NOW - i, 1),
@@ -242,13 +259,15 @@ static void agent_writes_no_out_of_order_blocks(void **state)
     end(&w);
 }
 
+/* With a WAL limit of one byte, summaries replace the old segments. The reader must report a gap
+ * for the damaged one and still reach the last sample. */
 static void corrupt_wal_segment_summary_loses_only_its_segment(void **state)
 {
-    struct fixture w = begin(1);
+    struct fixture w = begin(/*log_max_bytes=*/1);
     (void)state;
     write_rounds(&w, ROUNDS);
     memfs_put(w.fs, STR("d/unsent/outlines/00000002"), STR("tocsinO1, but then nothing that fits"));
-    read_the_rest(&w, true);
+    read_the_rest(&w, /*skipped=*/true);
     end(&w);
 }
 
@@ -260,26 +279,26 @@ static void wal_rewrite_keeps_unsent_remote_write_samples(void **state)
     for (int agent = 0; agent < 2; agent++) {
         struct fixture w = begin(1u << 20);
         w.o.agent_mode = agent;
-        start(&w);
+        restart_tsdb(&w);
         write_rounds(&w, 50);
         read_samples(&w, 100);
         write_rounds(&w, 1000);
         char path[32];
-        start(&w);
+        restart_tsdb(&w);
         snprintf(path, sizeof path, "d/wal/%08u", tsdb_tail_end(w.db).segment);
-        start(&w);
+        restart_tsdb(&w);
         maintain(&w);
         write_rounds(&w, 50);
         memfs_put(w.fs, str_c(path), STR("of another log"));
         maintain(&w);
-        assert_int_equal(has(&w, path), agent);
+        assert_int_equal(path_exists(&w, path), agent);
 
         /* All samples up to the corruption arrive without a gap. */
         read_samples(&w, KINDS * (size_t)(1050 - w.read[STEADY]));
         assert_false(w.skipped);
-        read_the_rest(&w, true);
+        read_the_rest(&w, /*skipped=*/true);
         maintain(&w);
-        assert_false(has(&w, path));
+        assert_false(path_exists(&w, path));
         end(&w);
     }
 }

@@ -17,6 +17,8 @@
 #define WINDOW_MS  INT64_C(600000)
 #define IN_OUTLINE (UINT64_C(1) << 63)
 
+/* A series is { fingerprint, reference, first time, last time }. The file has a magic string, the
+ * newest time (31), and each fingerprint with three zigzag deltas to the previous series. */
 static void wal_segment_summary_has_newest_time_deltas_and_checksum(void **state)
 {
     static const struct wal_summary_series series[] = { { 0xaa, 5, 10, 30 },
@@ -41,6 +43,8 @@ static void wal_segment_summary_has_newest_time_deltas_and_checksum(void **state
     assert_true(wal_summary_decode(buf_view(&got), &o, &err) && o.n == ARRAY_LEN(series));
     assert_memory_equal(o.v, series, sizeof series);
     wal_summary_deinit(&o);
+
+    /* Every truncation and every damaged byte is detected. The shortest valid file has 20 bytes. */
     for (size_t i = 0; i < got.n; i++) {
         o.n = 1;
         assert_false(wal_summary_decode(str_of(got.p, i), &o, &err));
@@ -53,6 +57,8 @@ static void wal_segment_summary_has_newest_time_deltas_and_checksum(void **state
         assert_true(err.code == ERR_CORRUPT && o.n == 0);
         got.p[i] ^= 1;
     }
+
+    /* A truncated entry is rejected even with a valid checksum. */
     buf_truncate(&wanted, wanted.n - 5);
     buf_be32(&wanted, crc32c(0, wanted.p, wanted.n));
     assert_false(wal_summary_decode(buf_view(&wanted), &o, &err));
@@ -68,7 +74,8 @@ static struct labels series_of(unsigned i)
     return (struct labels){ v, 2 };
 }
 
-static void give(struct storage *st, unsigned series, int64_t t, int64_t n, int64_t step)
+/* Stores n samples of a series, `step` apart and starting at t. */
+static void store_samples(struct storage *st, unsigned series, int64_t t, int64_t n, int64_t step)
 {
     const struct labels ls = series_of(series);
     struct appender *a;
@@ -80,7 +87,8 @@ static void give(struct storage *st, unsigned series, int64_t t, int64_t n, int6
     assert_true(append_commit(a, &err));
 }
 
-static void note(struct wal_summary *o, unsigned series, uint64_t ref, int64_t first, int64_t last)
+static void add_summary_series(struct wal_summary *o, unsigned series, uint64_t ref, int64_t first,
+                               int64_t last)
 {
     wal_summary_add(
         o, (struct wal_summary_series){ labels_fingerprint(series_of(series)), ref, first, last });
@@ -111,57 +119,68 @@ static void assert_batches(struct storage *st, struct wal_summary *o,
     buf_deinit(&text);
 }
 
+/* Series 0 to 3 have a sample every 300000 ms, two per window. The summary lists series 1 under the
+ * references 11 and 12, series 3 under 13, and series 9, which is not stored. A batch is printed as
+ * "window.index reference@first-time+samples". */
 static void wal_summary_reads_series_in_its_range_under_each_ref(void **state)
 {
     static const struct {
         struct tail_position from;
         const char *batches;
     } cases[] = {
+        /* A position outside this summary, which is of segment 7, reads all of it. */
         { { 7, 100 },
           "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
         { { 6, IN_OUTLINE | 1 },
           "0.0 11@300000+2, 0.1 13@600000+1, 1.0 11@900000+1, 1.1 12@1200000+1, 2.0 12@1500000+1" },
+        /* A position inside it resumes there. */
         { { 7, IN_OUTLINE | UINT64_C(1) << 32 | 1 }, "1.1 12@1200000+1, 2.0 12@1500000+1" },
+        /* Without a position, only the series are returned. */
         { { 0, 0 }, "0.0 11@0+0, 0.0 12@0+0, 0.0 13@0+0" },
     };
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
     (void)state;
     for (unsigned i = 0; i < 4; i++)
-        give(st, i, 0, 8, WINDOW_MS / 2);
-    assert_batches(st, &o, &cases[0].from, SIZE_MAX, "");
+        store_samples(st, i, 0, 8, WINDOW_MS / 2);
+    assert_batches(st, &o, &cases[0].from, /*limit=*/SIZE_MAX, "");
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        note(&o, 1, 12, 1200000, 1500000);
-        note(&o, 3, 13, 600000, 600000);
-        note(&o, 1, 11, 300000, 900000);
-        note(&o, 9, 14, 600000, 600000);
-        assert_batches(st, &o, cases[i].from.segment ? &cases[i].from : NULL, SIZE_MAX,
+        add_summary_series(&o, 1, 12, 1200000, 1500000);
+        add_summary_series(&o, 3, 13, 600000, 600000);
+        add_summary_series(&o, 1, 11, 300000, 900000);
+        add_summary_series(&o, 9, 14, 600000, 600000);
+        assert_batches(st, &o, cases[i].from.segment ? &cases[i].from : NULL, /*limit=*/SIZE_MAX,
                        cases[i].batches);
     }
     memory_storage_free(st);
 }
 
+/* The summary spans 2 * 65536 default windows, so the windows are doubled and hold two samples
+ * each. A batch is printed as "window.index reference@first-time+samples". */
 static void wal_summary_widens_time_windows_to_stay_within_65536(void **state)
 {
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
     (void)state;
-    give(st, 0, 0, 5, WINDOW_MS);
-    note(&o, 0, 1, 0, 65536 * 2 * WINDOW_MS);
-    assert_batches(st, &o, &(struct tail_position){ 7, 0 }, 2, "0.0 1@0+2, 1.0 1@1200000+2");
+    store_samples(st, 0, 0, 5, WINDOW_MS);
+    add_summary_series(&o, 0, 1, 0, 65536 * 2 * WINDOW_MS);
+    assert_batches(st, &o, &(struct tail_position){ 7, 0 }, /*limit=*/2,
+                   "0.0 1@0+2, 1.0 1@1200000+2");
     memory_storage_free(st);
 }
 
+/* Ten entries for series 0 yield 1.1 million samples. Series 1 has the same metric name and must
+ * still be read, with its one sample in the range 0..5. */
 static void wal_summary_reader_continues_metric_after_a_full_batch(void **state)
 {
     struct storage *st = memory_storage_new();
     struct wal_summary o = { 0 };
     (void)state;
-    give(st, 0, 0, 110000, 1);
-    give(st, 1, 5, 2, 1);
+    store_samples(st, 0, 0, 110000, 1);
+    store_samples(st, 1, 5, 2, 1);
     for (int i = 0; i < 10; i++)
-        note(&o, 0, 1, 0, 109999);
-    note(&o, 1, 2, 0, 5);
+        add_summary_series(&o, 0, 1, 0, 109999);
+    add_summary_series(&o, 1, 2, 0, 5);
     struct wal_summary_reader *r =
         wal_summary_reader_new(st, &o, 7, &(struct tail_position){ 7, 0 });
     struct tail_batch b;

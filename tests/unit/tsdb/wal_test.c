@@ -42,7 +42,8 @@ static struct str numbered(struct buf *b, uint32_t i)
 
 /* Returns how many numbered records can be read in order from 0, and reports whether corruption
  * stopped the read. */
-static uint32_t count(struct fs *fs, bool *corrupted, uint32_t *segment, uint64_t *record_end)
+static uint32_t count_records(struct fs *fs, bool *corrupted, uint32_t *segment,
+                              uint64_t *record_end)
 {
     struct wal_segments s;
     struct wal_reader r;
@@ -98,12 +99,14 @@ static void wal_records_round_trip_across_pages_and_segments(void **state)
         uint32_t segment;
         uint64_t end;
         write_numbered(m, 300, ways[i], 4 * WAL_PAGE_BYTES);
-        assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 300);
+        assert_int_equal(count_records(memfs_fs(m), &corrupted, &segment, &end), 300);
         assert_false(corrupted);
         memfs_free(m);
     }
 }
 
+/* Damages one byte at a time, at irregular steps through a segment of 40 records. Either all
+ * records are still read, or the reader reports corruption and the repair keeps those before it. */
 static void every_flipped_wal_byte_is_found_and_repaired(void **state)
 {
     (void)state;
@@ -121,10 +124,10 @@ static void every_flipped_wal_byte_is_found_and_repaired(void **state)
         buf_str(&bad, buf_view(&whole));
         bad.p[at] = (char)(bad.p[at] ^ 0x15);
         memfs_put(m, STR("wal/00000000"), buf_view(&bad));
-        uint32_t before = count(fs, &corrupted, &segment, &end);
+        uint32_t before = count_records(fs, &corrupted, &segment, &end);
         if (corrupted) {
             assert_true(wal_repair(fs, DIR, segment, end, &err));
-            assert_int_equal(count(fs, &corrupted, &segment, &end), before);
+            assert_int_equal(count_records(fs, &corrupted, &segment, &end), before);
             assert_false(corrupted);
         } else {
             assert_int_equal(before, 40);
@@ -135,6 +138,8 @@ static void every_flipped_wal_byte_is_found_and_repaired(void **state)
     memfs_free(m);
 }
 
+/* Cuts the segment at every 997th byte. A longer prefix never has fewer records, and its repair
+ * needs no free space. */
 static void wal_truncation_keeps_prefix_and_is_repaired_on_full_disk(void **state)
 {
     (void)state;
@@ -149,13 +154,13 @@ static void wal_truncation_keeps_prefix_and_is_repaired_on_full_disk(void **stat
     assert_true(memfs_get(m, STR("wal/00000000"), &whole));
     for (size_t n = 0; n < whole.n; n += 997) {
         memfs_put(m, STR("wal/00000000"), str_of(whole.p, n));
-        uint32_t got = count(fs, &corrupted, &segment, &end);
+        uint32_t got = count_records(fs, &corrupted, &segment, &end);
         assert_true(got >= last);
         last = got;
         if (corrupted) {
             memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = n });
             assert_true(wal_repair(fs, DIR, segment, end, &err));
-            assert_int_equal(count(fs, &corrupted, &segment, &end), got);
+            assert_int_equal(count_records(fs, &corrupted, &segment, &end), got);
             assert_false(corrupted);
         }
     }
@@ -195,6 +200,8 @@ static void full_disk_keeps_wal_batches_in_memory_up_to_the_bound(void **state)
     assert_true(wal_open(&w, fs, DIR, &o, &err));
     for (; n < 10; n++)
         put(&w, numbered(&b, n), WAL_PLAIN);
+
+    /* Leave 5000 bytes of disk space, and log until the buffer is full as well. */
     memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = memfs_bytes(m) + 5000 });
     for (;; n++) {
         struct wal_item item = { numbered(&b, n), WAL_PLAIN, NULL };
@@ -205,13 +212,15 @@ static void full_disk_keeps_wal_batches_in_memory_up_to_the_bound(void **state)
     assert_int_equal(err.code, ERR_LIMIT);
     assert_true(atomic_load(&w.is_stalled));
     assert_true(n > 12);
+
+    /* With space available again, every accepted record must reach the disk in order. */
     memfs_set_faults(m, NULL);
     assert_true(wal_maintain(&w, &err));
     assert_false(atomic_load(&w.is_stalled));
     for (uint32_t k = 0; k < 30; k++, n++)
         put(&w, numbered(&b, n), WAL_PLAIN);
     wal_close(&w);
-    assert_int_equal(count(fs, &corrupted, &segment, &end), n);
+    assert_int_equal(count_records(fs, &corrupted, &segment, &end), n);
     assert_false(corrupted);
     buf_deinit(&b);
     memfs_free(m);
@@ -234,13 +243,15 @@ static void partial_wal_write_is_retried(void **state)
         for (uint32_t i = 0; i < 150; i++)
             put(&w, numbered(&b, i), WAL_PLAIN);
         wal_close(&w);
-        assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 150);
+        assert_int_equal(count_records(memfs_fs(m), &corrupted, &segment, &end), 150);
         assert_false(corrupted);
         buf_deinit(&b);
         memfs_free(m);
     }
 }
 
+/* Damage to new bytes (way 0) is found by the next periodic check. Damage to bytes that were
+ * already checked is found by the final check (way 1), or by a later periodic one (way 2). */
 static void wal_check_reads_new_bytes_and_periodically_whole_segment(void **state)
 {
     (void)state;
@@ -304,7 +315,7 @@ static void wal_segments_of_previous_run_are_durable_after_maintenance(void **st
     assert_true(wal_maintain(&w, &err));
     memfs_crash(m, NULL);
     wal_close(&w);
-    assert_int_equal(count(memfs_fs(m), &corrupted, &segment, &end), 20);
+    assert_int_equal(count_records(memfs_fs(m), &corrupted, &segment, &end), 20);
     buf_deinit(&b);
     memfs_free(m);
 }
@@ -330,7 +341,7 @@ static void wal_segments_covered_by_checkpoint_are_removed(void **state)
     struct fs *fs = memfs_fs(m);
     struct wal w;
     struct err err = { 0 };
-    write_numbered(m, 3, WAL_PLAIN, 0); /* segment 0 */
+    write_numbered(m, 3, WAL_PLAIN, /*segment_bytes=*/0); /* segment 0 */
     assert_true(fs_mkdir_all(fs, STR("wal/checkpoint.00000007"), &err));
     assert_true(wal_open(&w, fs, DIR, NULL, &err));
     wal_close(&w);
@@ -346,9 +357,9 @@ static void wal_segments_that_reach_past_the_checkpoint_stay(void **state)
     struct wal_segments s;
     struct err err = { 0 };
     for (int i = 0; i < 3; i++)
-        write_numbered(m, 3, WAL_PLAIN, 0); /* segments 0, 1, 2 */
+        write_numbered(m, 3, WAL_PLAIN, /*segment_bytes=*/0); /* segments 0, 1, 2 */
     assert_true(fs_mkdir_all(fs, STR("wal/checkpoint.00000001"), &err));
-    write_numbered(m, 3, WAL_PLAIN, 0);
+    write_numbered(m, 3, WAL_PLAIN, /*segment_bytes=*/0);
     assert_true(wal_segments_list(fs, DIR, &s, &err));
     assert_int_equal(s.n, 4);
     assert_int_equal(s.v[3], 3);
@@ -433,6 +444,9 @@ static bool keep_even(void *arg, uint64_t ref)
     return ref % 2 == 0;
 }
 
+/* Segments 0 to 3 each have one series (1 to 4), its metadata, and samples at the times 0 to 9. A
+ * checkpoint of the first three keeps only the even series 2. Samples are filtered by time alone,
+ * which leaves 3 * 4 from time 6 on. */
 static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
 {
     (void)state;
@@ -472,8 +486,8 @@ static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
                                     .checkpoint_times = &new_times };
     memfs_set_faults(m, &(struct memfs_faults){ .fail_sync_at = 1 });
 
-    /* Otherwise the segments would be removed in favor of a checkpoint that a power failure can
-     * lose. */
+    /* A failed sync must fail the checkpoint. Otherwise the segments would be removed in favor of a
+     * checkpoint that a power failure can lose. */
     assert_false(checkpoint_write(&plan, &err));
     assert_true(checkpoint_write(&plan, &err));
     wal_times_deinit(&new_times);
@@ -507,16 +521,16 @@ static void wal_checkpoint_keeps_live_series_and_newer_samples(void **state)
     memfs_free(m);
 }
 
-/* Writes a WAL of several megabytes with drifting timestamps. It has records of samples, histograms
- * and exemplars; some span a long time range, and some are written without one. */
-static void write_wandering(struct memfs *m, struct wal_times *times)
+/* Writes a WAL of several megabytes with drifting timestamps. It has records of samples and
+ * exemplars; some span a long time range, and some are written without one. */
+static void write_drifting_wal(struct memfs *m, struct wal_times *times)
 {
     struct wal w;
     struct err err = { 0 };
     struct buf b = { 0 }, packed = { 0 };
     struct rng rng;
     struct wal_options o = { .segment_bytes = 40 * WAL_PAGE_BYTES };
-    rng_seed(&rng, 3);
+    rng_seed(&rng, /*seed=*/3);
     assert_true(wal_open(&w, memfs_fs(m), DIR, &o, &err));
     for (int64_t n = 0; n < 3000; n++) {
         int64_t t0 = n + (int64_t)rng_below(&rng, 400), spread = rng_below(&rng, 8) ? 1 : 500;
@@ -586,6 +600,8 @@ static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
     return k;
 }
 
+/* Writes five successive checkpoints with rising mint, without and with the time index. Each must
+ * have the same count and checksum of items as the original segments filtered by that mint. */
 static void wal_checkpoint_with_time_index_matches_full_decode(void **state)
 {
     (void)state;
@@ -593,12 +609,12 @@ static void wal_checkpoint_with_time_index_matches_full_decode(void **state)
     struct memfs *m = memfs_new();
     struct wal_times noted = { 0 }, unknown = { 0 };
     struct err err = { 0 };
-    write_wandering(m, &noted);
+    write_drifting_wal(m, &noted);
     assert_true(noted.n > 8);
     for (int by_times = 0; by_times < 2; by_times++) {
         struct memfs *own = memfs_new();
         struct wal_times same = { 0 }, last = { 0 };
-        write_wandering(own, &same);
+        write_drifting_wal(own, &same);
         wal_times_deinit(&same);
         uint32_t upto = 0;
         for (size_t i = 0; i < ARRAY_LEN(mints); i++, upto++) {

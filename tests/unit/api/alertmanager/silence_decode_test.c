@@ -23,6 +23,8 @@ static int teardown(void **state)
     return 0;
 }
 
+/* Checks the HTTP status, the go-openapi code and, unless it is NULL, the message with which the
+ * body is rejected. */
 static void assert_rejected(const char *body, int status, int code, const char *message)
 {
     struct silence_spec spec;
@@ -38,6 +40,9 @@ static void assert_rejected(const char *body, int status, int code, const char *
 
 #define TIMES "\"startsAt\":\"2024-01-01T00:00:00Z\",\"endsAt\":\"2024-01-02T00:00:00Z\""
 
+/* The bodies supply more and more of the required fields, and each error names the next missing
+ * one. The numbers are the HTTP status and the go-openapi code: 602 for a missing value, 612 for
+ * too few items. */
 static void missing_silence_fields_are_reported_in_upstream_order(void **state)
 {
     (void)state;
@@ -57,8 +62,8 @@ static void missing_silence_fields_are_reported_in_upstream_order(void **state)
     assert_rejected("{\"comment\":\"\",\"createdBy\":\"\"," TIMES
                     ",\"matchers\":[{\"isRegex\":true,\"value\":\"b\"}]}",
                     422, 602, "matchers.0.name in body is required");
-    assert_rejected("{", 400, 400, NULL);
-    assert_rejected("{\"comment\":1}", 400, 400, NULL);
+    assert_rejected("{", 400, 400, /*message=*/NULL);
+    assert_rejected("{\"comment\":1}", 400, 400, /*message=*/NULL);
 }
 
 static void complete_silence_is_decoded_with_operators(void **state)
@@ -81,6 +86,7 @@ static void complete_silence_is_decoded_with_operators(void **state)
     assert_int_equal(spec.annotations.v[0].name.p[0], 'a');
 }
 
+/* Times are { seconds, nanoseconds }. The second argument of the check is the current time. */
 static void invalid_silence_time_range_is_rejected(void **state)
 {
     (void)state;
@@ -88,6 +94,8 @@ static void invalid_silence_time_range_is_rejected(void **state)
     struct silence_spec spec = { .starts_at = { 10, 0 }, .ends_at = { 10, 0 } };
     assert_false(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
     assert_string_equal(err.text, "Failed to create silence: start time must be before end time");
+
+    /* A silence from 10 s to 20 s can be created at 5 s, but not at 21 s. */
     spec.ends_at.s = 20;
     assert_true(silence_check_times(&spec, (struct wire_time){ 5, 0 }, &err));
     assert_false(silence_check_times(&spec, (struct wire_time){ 21, 0 }, &err));
@@ -133,27 +141,34 @@ static const char *describe_decoded(const char *text)
 #define USUAL   "[] c by me, 60 to 86400:"
 #define NO_JSON "400 400 parsing silence body from \"\" failed, because "
 
+/* WITH() appends members to a valid silence with the matcher a=b. A result has the form "[ID]
+ * COMMENT by AUTHOR, START to END: MATCHERS, ANNOTATIONS", with times in Unix seconds. */
 static void silence_fields_are_decoded_like_go_json(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
+        /* Member names are case-insensitive, and a repeated member replaces the earlier one. */
         { WITH("'ID':'x','COMMENT':'d','createdby':'you','StartsAt':'','ENDSAT':'1970-01-01T02:00:"
                "00+01:00'"),
           "[x] d by you, 0 to 3600: a=b" },
+        /* A null ID and unknown members are ignored. */
         { WITH("'id':null,'status':{'comment':[1]},'comment':'d'"),
           "[] d by me, 60 to 86400: a=b" },
+        /* isRegex and isEqual select the operator. A missing or null isEqual means true. */
         { WITH("'Matchers':[{'NAME':'a','x':[{}],'VALUE':'1','isregex':false,'isequal':false},"
                "{'name':'b','value':'2','isRegex':true},{'name':'c','value':'3','isRegex':true,'"
                "isEqual':true},"
                "{'name':'d','value':'4','isRegex':true,'isEqual':false},"
                "{'name':'e','value':'','isRegex':false,'isEqual':false,'isEqual':null}]"),
           USUAL " a!=1 b=~2 c=~3 d!~4 e=" },
+        /* Annotations are sorted and merged, the last duplicate is kept, and null clears them. */
         { WITH("'Annotations':{'d':'1','b':'2','e':'3','a':'4','c':null,'d':'5','a':'6','e':'7'}"),
           USUAL " a=b, a: 6, b: 2, c: , d: 5, e: 7" },
         { WITH("'annotations':{'b':'1'},'annotations':{'a':'2'}"), USUAL " a=b, a: 2, b: 1" },
         { WITH("'annotations':{'b':'1'},'annotations':null"), USUAL " a=b" },
         { WITH("'annotations':{'b':'1'},'annotations':null,'annotations':{'c':'2'}"),
           USUAL " a=b, c: 2" },
+        /* A value of the wrong JSON type is rejected. */
         { WITH("'annotations':[]"), NO_JSON "annotations: expected an object, got an array" },
         { WITH("'matchers':{}"), NO_JSON "matchers: expected an array, got an object" },
         { WITH("'matchers':[{'isEqual':'no'}]"),
@@ -164,6 +179,8 @@ static void silence_fields_are_decoded_like_go_json(void **state)
         assert_string_equal(describe_decoded(cases[i][0]), cases[i][1]);
 }
 
+/* Each case is a body and the field that must be reported as missing. WITH() overrides members of a
+ * valid silence. A body with two faults checks which of them is reported first. */
 static void null_silence_field_counts_as_missing(void **state)
 {
     (void)state;
@@ -187,6 +204,8 @@ static void null_silence_field_counts_as_missing(void **state)
                         "422 612 matchers in body should have at least 1 items");
 }
 
+/* Grows both lists and decodes them at two sizes: 1000 entries are accepted, and 1001 are
+ * rejected. */
 static void silence_matchers_and_annotations_are_limited_to_1000(void **state)
 {
     (void)state;
@@ -208,6 +227,8 @@ static void silence_matchers_and_annotations_are_limited_to_1000(void **state)
     buf_deinit(&annotations);
 }
 
+/* Times are { seconds, nanoseconds }. The second argument of the check is the current time. Each
+ * rejected case is 1 ns beyond the limit. */
 static void silence_may_end_now_but_not_before_its_start(void **state)
 {
     (void)state;

@@ -11,6 +11,8 @@
 
 static const struct wire_time now = { .s = 1800000000 };
 
+/* Returns whether a policy with the maximum duration max_ms permits a silence that ends ends_in_ms
+ * from now. */
 static bool permits_times(int64_t max_ms, struct wire_time starts_at, int64_t ends_in_ms)
 {
     struct err err = { 0 };
@@ -20,6 +22,7 @@ static bool permits_times(int64_t max_ms, struct wire_time starts_at, int64_t en
     return silence_policy_check(&policy, &spec, now, &err);
 }
 
+/* The policy allows one hour, plus a tolerance for clock skew. */
 static void duration_counts_from_the_later_of_start_and_now(void **state)
 {
     (void)state;
@@ -31,9 +34,13 @@ static void duration_counts_from_the_later_of_start_and_now(void **state)
     assert_false(permits_times(HOUR_MS, past, limit_ms + 1));
     assert_true(permits_times(HOUR_MS, future, 5 * HOUR_MS + limit_ms));
     assert_false(permits_times(HOUR_MS, future, 5 * HOUR_MS + limit_ms + 1));
+
+    /* A maximum of 0 means no limit. */
     assert_true(permits_times(0, now, 100000 * HOUR_MS));
 }
 
+/* Returns whether a policy that requires matchers on alertname and team permits a silence with
+ * alertname="A" and the given matcher. */
 static bool permits_matcher(enum match_op op, const char *name, const char *value)
 {
     static const struct str required[] = { STR_INIT("alertname"), STR_INIT("team") };
@@ -46,6 +53,7 @@ static bool permits_matcher(enum match_op op, const char *name, const char *valu
     return silence_policy_check(&policy, &spec, now, &err);
 }
 
+/* The helper's policy requires a matcher on the label team. */
 static void required_label_needs_an_equality_with_a_value(void **state)
 {
     (void)state;

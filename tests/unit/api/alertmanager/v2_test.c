@@ -66,6 +66,8 @@ static bool apply_if_planned(bool planned, struct silence_changes *changes)
     return planned;
 }
 
+/* Creates or updates a silence. A new silence's random ID gets the next alias: <s1>, <s2> and so
+ * on. */
 static bool set_silence(const struct silence_spec *spec, char id[SILENCE_ID_TEXT], struct err *err)
 {
     struct silence_changes changes;
@@ -173,6 +175,8 @@ static bool perform_operation(struct api_op *operation)
     return true;
 }
 
+/* The backend's submit callback. Completes the operation at once, or fails it if a `fail` step
+ * selected it. Also checks that exactly the GET requests can be cancelled. */
 static void submit(void *arg, struct api_op *operation)
 {
     const struct api_call *call = operation->user;
@@ -198,6 +202,7 @@ static struct rule_list *running_rules(void *arg)
     return fixture.rules ? rule_list_retain(fixture.rules) : NULL;
 }
 
+/* Replaces the rendering of route labels with one label that holds the size of the group. */
 static struct labels route_labels(struct arena *arena, const struct dispatch_view *view,
                                   const struct dispatch_group_row *g)
 {
@@ -227,13 +232,17 @@ static struct labels parse_and_name_labels(struct str text)
     return labels;
 }
 
+/* Returns the time in the step's option, which counts from the start of the fixture. Without the
+ * option, returns the current time plus from_now_ms. */
 static struct wire_time time_option(const char *name, int64_t from_now_ms)
 {
     return scenario_has(name) ? wire_time_from_ms(EPOCH_MS + scenario_span(name, 0))
                               : alert_fixture_at(&fixture.alerting, from_now_ms);
 }
 
-/* alert LABELS [--starts=] [--ends=] [--annotations=] [--url=] [--zone=seconds] [--count=N] */
+/* alert LABELS [--starts=] [--ends=] [--annotations=] [--url=] [--zone=seconds] [--count=N]: gives
+ * the dispatcher an alert, which by default fires from now for an hour. --count adds N alerts that
+ * differ in the label i. */
 static void alert(void)
 {
     struct alert_spec spec = { .annotations = scenario_labels(scenario_option("annotations")),
@@ -276,17 +285,19 @@ static void silence(void)
         matchers_deinit(&sets[--spec.sets_count]);
 }
 
+/* run DURATION: advances the clock and runs the dispatcher. */
 static void run(void)
 {
     alert_fixture_run(&fixture.alerting, scenario_ms(scenario_word(1)));
 }
 
+/* later DURATION: sets the time of requests ahead by DURATION, without running the dispatcher. */
 static void later(void)
 {
     fixture.ahead_ms = scenario_ms(scenario_word(1));
 }
 
-/* fail CODE [--operation=N] */
+/* fail CODE [--operation=N]: makes the Nth backend operation from now fail, by default the next. */
 static void fail_operation(void)
 {
     fixture.failure = scenario_code(scenario_word(1));
@@ -338,6 +349,8 @@ static void outcome(void)
     if (added.reason != REASON_NOTIFIED || scenario_has("ended"))
         record.ended_at = at;
 
+    /* A temporary history holds only the new records, so that they can be copied to the history
+     * that was fetched from peers. */
     struct history *alone = history_new(0);
     for (int64_t i = 0; i < scenario_number("times", 1); i++) {
         if (scenario_has("times"))
@@ -410,7 +423,8 @@ static void logged(void)
 }
 
 /* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--last-seen=] [--clock=]
- * [--problem=] [--rules=HASH] [--reload-failed] [--shard=N] */
+ * [--problem=] [--rules=HASH] [--reload-failed] [--shard=N]: adds a replica to the status that the
+ * backend reports. By default it is a running tocsin with the same hashes as the others. */
 static void node(void)
 {
     fixture.nodes = mem_realloc(fixture.nodes, (fixture.nodes_count + 1) * sizeof *fixture.nodes);
@@ -464,7 +478,8 @@ static void cluster(void)
                                             .misconfigurations_count = misconfiguration.n > 0 };
 }
 
-/* set [--classic] [--route-labels] [--origin=REGEX] */
+/* set [--classic] [--route-labels] [--origin=REGEX]: selects the matcher syntax, route labels and
+ * the allowed CORS origins. */
 static void set(void)
 {
     fixture.api.mode = scenario_has("classic") ? MATCHER_CLASSIC : MATCHER_FALLBACK;
@@ -494,7 +509,7 @@ static void counters(void)
     metric_registry_free(registry);
 }
 
-/* GET PATH [--user=] [--pieces]. */
+/* METHOD PATH [--user=] [--pieces]: sends a request to the API and prints the response. */
 static void request(void)
 {
     struct visit visit;
@@ -509,6 +524,8 @@ static void request(void)
     visit_end(&visit);
 }
 
+/* Creates the fixture of a test: a server without a cluster, alerts or history that started a
+ * minute ago. */
 static void begin(void)
 {
     static const struct api_flag flags[] = { { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") },

@@ -60,6 +60,7 @@ static struct rule_list *running_rules(void *arg)
     return fixture.rules ? rule_list_retain(fixture.rules) : NULL;
 }
 
+/* Prints the thread pool and the timeout of a finished job, and the statistics of a query. */
 static void print_job(struct api_call *call)
 {
     static const char *const threads[] = {
@@ -122,6 +123,8 @@ static bool write_merged_response(void *arg, struct api_call *call,
            err_set(err, ERR_INVALID, "a bad parameter");
 }
 
+/* Replaces the ruler: prints the request and responds with a fixed group, or with the error code in
+ * the step's --fails option. */
 static bool print_ruler_request(void *arg, const struct api_v1_ruler_request *request,
                                 struct buf *out, struct err *err)
 {
@@ -136,6 +139,7 @@ static bool print_ruler_request(void *arg, const struct api_v1_ruler_request *re
            err_set(err, scenario_code(scenario_option("fails")), "the ruler fails");
 }
 
+/* Reports the Alertmanagers a and b as active, and c as dropped. */
 static void alertmanagers(void *arg, struct arena *arena, struct notifier_targets *out)
 {
     static struct str urls[] = { STR_INIT("http://a"), STR_INIT("http://b"), STR_INIT("http://c") };
@@ -223,6 +227,7 @@ static void release_config(void *config)
     config_release(config);
 }
 
+/* config: loads the step's body as the configuration and creates a scrape pool for each job. */
 static void configure(void)
 {
     struct scrape_job *jobs[4];
@@ -281,7 +286,7 @@ static void report_named_instance(void *arg, const struct scrape_pool_view *pool
             report_scrape(pool->active[i].target);
 }
 
-/* scraped INSTANCE [GAUGE=HELP].. [--error=] [--left-out=] */
+/* scraped INSTANCE [GAUGE=HELP].. [--error=] [--left-out=]: records a scrape of that target. */
 static void scraped(void)
 {
     scrape_pools_read(fixture.v1.targets.pools, report_named_instance, NULL);
@@ -327,6 +332,8 @@ static void measure(void)
     }
 }
 
+/* Describes the memory that a response holds in words, so that scenarios do not depend on exact
+ * sizes. */
 static const char *describe_held_memory(size_t held_bytes, size_t body_bytes)
 {
     if (held_bytes == 0)
@@ -336,7 +343,9 @@ static const char *describe_held_memory(size_t held_bytes, size_t body_bytes)
     return held_bytes < 1 << 20 ? "a little" : "much";
 }
 
-/* GET PATH [--job] [--timed-out] [--cancelled] [--shed] [--pieces] [--held] */
+/* METHOD PATH: sends a request, prints the response and checks that its memory is released.
+ * --timed-out, --cancelled and --shed end the job early. --job, --pieces and --held also print the
+ * job, the chunk sizes and the memory held by the unsent response. */
 static void send_request(void)
 {
     struct visit visit;
@@ -359,6 +368,8 @@ static void send_request(void)
     assert_int_equal(memory_get_usage(fixture.v1.memory).used_bytes, 0);
 }
 
+/* Creates the fixture of a test: a server with empty storage, no rules and no targets. The status
+ * values are arbitrary constants that the scenarios expect in responses. */
 static void begin(void)
 {
     static const struct storage_opening replay = { .first = 3, .last = 9, .current = 5 };

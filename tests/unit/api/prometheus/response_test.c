@@ -33,6 +33,7 @@ static void ended(struct api_call *call)
     fixture.final_stats = call->job->query_stats;
 }
 
+/* Resets the fixture for a new request and returns the request's job. */
 static struct api_v1_job *begin_call(void)
 {
     memset(&fixture, 0, sizeof fixture);
@@ -175,6 +176,8 @@ static size_t check_shape(const struct shape *shape, bool one_item_per_chunk)
     return check_result(make_result(shape), shape, one_item_per_chunk);
 }
 
+/* All four series point to one array of 3000 timestamps, but use 2, 5, 3000 and 1 of them. The JSON
+ * must have exactly the points of each series. */
 static void series_of_different_lengths_can_share_their_timestamps(void **state)
 {
     const struct shape shape = { .type = PROMQL_MATRIX,
@@ -192,10 +195,13 @@ static void series_of_different_lengths_can_share_their_timestamps(void **state)
     check_result(result, &shape, /*one_item_per_chunk=*/false);
 }
 
+/* Streams results in 32 KiB chunks and compares them with independently written JSON. The sizes
+ * vary so that chunks end among floats, histograms and label sets. */
 static void http_chunk_boundaries_do_not_change_the_api_response(void **state)
 {
     (void)state;
     static const struct shape shapes[] = {
+        /* Type, series, floats and histograms per series, label bytes, timestamp selection bits. */
         { PROMQL_MATRIX, 0, 0, 0, 0, 0 },       { PROMQL_MATRIX, 1, 1, 0, 10, 1 },
         { PROMQL_MATRIX, 5, 3000, 0, 10, 22 },  { PROMQL_MATRIX, 5, 3000, 0, 10, 27 },
         { PROMQL_MATRIX, 700, 1, 0, 60, ~0u },  { PROMQL_MATRIX, 2500, 1, 0, 13, 0x55555555 },
@@ -216,6 +222,7 @@ static void streamed_api_response_advances_unless_chunk_is_full(void **state)
         struct shape shape;
         size_t chunks;
     } cases[] = {
+        /* A shape is: type, series, floats, histograms, label bytes, timestamp selection bits. */
         { { PROMQL_VECTOR, 3, 1, 0, 1, 0 }, 1 + 3 },
         { { PROMQL_MATRIX, 3, 1, 0, 1, 7 }, 1 + 3 },
         { { PROMQL_MATRIX, 3, 129, 0, 1, 3 }, 1 + 3 * 2 },
@@ -229,6 +236,8 @@ static void streamed_api_response_advances_unless_chunk_is_full(void **state)
                          cases[i].chunks);
 }
 
+/* Streams a list of three strings and a list of two label sets. expect_body() returns the number of
+ * chunks: one for the envelope and one per element. */
 static void api_response_list_can_be_split_between_any_elements(void **state)
 {
     (void)state;
@@ -261,6 +270,7 @@ static void api_timestamps_have_three_decimals_or_none(void **state)
         assert_string_equal(got.p, wanted.p);
     }
 
+    /* The two extreme values are written one after the other, without a separator. */
     v1_write_time(&got, INT64_MIN);
     v1_write_time(&got, INT64_MAX);
     assert_string_equal(got.p, "-9223372036854775.8089223372036854775.807");
@@ -293,6 +303,8 @@ static void query_warnings_beyond_ten_are_only_counted(void **state)
     "\"innerEvalTime\":4,\"execQueueTime\":0.5,\"execTotalTime\":8.5},\"samples\":{"
 #define SAMPLES "\"totalQueryableSamples\":11,\"peakSamples\":12,\"samplesRead\":13}}}}"
 
+/* `requested` is the stats parameter. Any value adds timings and totals. Samples per step appear
+ * only with "all", and only if the engine collected them. */
 static void query_statistics_are_encoded_as_requested(void **state)
 {
     (void)state;
@@ -329,6 +341,8 @@ static void query_statistics_are_encoded_as_requested(void **state)
         job->stats = str_c(cases[i].requested);
         job->queued_s = 0.5;
         v1_respond_result(&fixture.call, result);
+
+        /* The job keeps the totals, but no pointer to the result's per-step array. */
         assert_int_equal(fixture.final_stats.samples_total, 11);
         assert_null(fixture.final_stats.per_step);
         expect_body(cases[i].body, /*one_item_per_chunk=*/false);

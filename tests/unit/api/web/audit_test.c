@@ -24,6 +24,8 @@ static void flush(void)
 {
 }
 
+/* Audits a request by the user ann for the silence "the-id" at the given Unix second. `comment` is
+ * also used as the path and the matchers. */
 static void write_record(struct audit_log *log, int64_t second, enum access_method method,
                          struct str comment)
 {
@@ -50,16 +52,20 @@ static void rate_limit_applies_only_to_unauthenticated_clients(void **state)
     struct audit_log log = { 0 };
     lines_count = 0;
     for (int i = 0; i < 1000; i++)
-        write_record(&log, 10, ACCESS_BY_NOTHING, STR("c"));
+        write_record(&log, /*second=*/10, ACCESS_BY_NOTHING, STR("c"));
     assert_int_equal(lines_count, AUDIT_UNAUTHENTICATED_PER_SECOND);
 
+    /* All 1000 authenticated requests are logged, and so is an unauthenticated one in the next
+     * second. */
     lines_count = 0;
     for (int i = 0; i < 1000; i++)
-        write_record(&log, 10, ACCESS_BY_TOKEN, STR("c"));
-    write_record(&log, 11, ACCESS_BY_NOTHING, STR("c"));
+        write_record(&log, /*second=*/10, ACCESS_BY_TOKEN, STR("c"));
+    write_record(&log, /*second=*/11, ACCESS_BY_NOTHING, STR("c"));
     assert_int_equal(lines_count, 1001);
 }
 
+/* Fills the path, the comment and the matchers with 1 to 100 kB of characters that need escaping.
+ * The record must remain one line with the user and the silence ID that write_record() sets. */
 static void long_values_do_not_displace_the_user_or_the_id(void **state)
 {
     (void)state;
@@ -67,7 +73,7 @@ static void long_values_do_not_displace_the_user_or_the_id(void **state)
     struct audit_log log = { 0 };
     for (size_t n = 1000; n < sizeof hostile; n += n / 16) {
         memset(hostile, n % 2 ? '\n' : '\x01', n);
-        write_record(&log, 10, ACCESS_BY_TOKEN, str_of(hostile, n));
+        write_record(&log, /*second=*/10, ACCESS_BY_TOKEN, str_of(hostile, n));
         assert_non_null(strstr(last_line, " user=ann "));
         assert_non_null(strstr(last_line, " silence_id=the-id"));
         assert_string_equal(strchr(last_line, '\n'), "\n");

@@ -47,7 +47,9 @@ static struct {
     struct api_op *held_request;
 } fixture;
 
-static void send_request(void *arg, struct api_op *operation)
+/* A fake backend, whose name is arg. It prints reloads and metric collections. The step's --fails
+ * option fails the operation, and --held delays it until the `release` step. */
+static void submit_to_backend(void *arg, struct api_op *operation)
 {
     if (operation->type == API_RELOAD || operation->type == API_COLLECT)
         scenario_print("%s: %s", (const char *)arg,
@@ -93,7 +95,8 @@ static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct
     return true;
 }
 
-/* open [--alerts] [--metrics] [--prefix=] [--lifecycle] [--reload] [--client-rules] [--login] */
+/* open [--alerts] [--metrics] [--prefix=] [--lifecycle] [--reload] [--client-rules] [--login]: ends
+ * the startup phase, with the given components and features enabled. */
 static void open_router(void)
 {
     struct err err = { 0 };
@@ -110,6 +113,8 @@ static void open_router(void)
     web_open(&fixture.web);
 }
 
+/* METHOD PATH [--held]: routes a request and prints the response. A held request is stored in the
+ * fixture, and the `release` step prints its response. */
 static void request(void)
 {
     struct visit at_once, *v = scenario_has("held") ? &fixture.held : &at_once;
@@ -124,14 +129,14 @@ static void request(void)
         visit_end(v);
 }
 
-static void let_go(void)
+static void release_held_request(void)
 {
     if (fixture.held_request)
         fixture.held_request->done(fixture.held_request);
     visit_end(&fixture.held);
 }
 
-/* measured PART-OF-NAMES */
+/* measured TEXT: prints the router's non-zero metrics whose names contain TEXT. */
 static void measured(void)
 {
     struct metric_registry *registry = metric_registry_new();
@@ -142,6 +147,8 @@ static void measured(void)
     metric_registry_free(registry);
 }
 
+/* Creates a router that is still starting, has fake backends and allows one concurrent GET
+ * request. */
 static void begin(void)
 {
     static const struct api_flag flag = { STR_INIT("a"), STR_INIT("1"), STR_INIT("2") };
@@ -149,11 +156,12 @@ static void begin(void)
     struct storage *st = spy_store_begin();
     memset(&fixture, 0, sizeof fixture);
     fixture.alerts.backend =
-        (struct api_backend){ .arg = alerts, .submit = send_request, .config = no_config };
-    fixture.control =
-        (struct api){ .backend = { .arg = control, .submit = send_request, .config = no_config },
-                      .flags = &flag,
-                      .flags_count = 1 };
+        (struct api_backend){ .arg = alerts, .submit = submit_to_backend, .config = no_config };
+    fixture.control = (struct api){
+        .backend = { .arg = control, .submit = submit_to_backend, .config = no_config },
+        .flags = &flag,
+        .flags_count = 1
+    };
     fixture.v1 = (struct api_v1){ .route_groups = ROUTE_GROUPS,
                                   .rules.configure = client_rules,
                                   .query.storage = st,
@@ -189,7 +197,7 @@ int main(void)
         VISIT_VERBS(request),
         { "BREW", request },
         { "open", open_router },
-        { "release", let_go },
+        { "release", release_held_request },
         { "measured", measured },
         { "series", spy_store_series },
         { 0 },

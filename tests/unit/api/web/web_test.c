@@ -21,7 +21,8 @@ static void finish(struct api_call *call)
     ((struct visit *)call->carrier)->finished++;
 }
 
-static void begin(struct visit *visit, struct web *w, const char *method, const char *path)
+/* Passes a request to the router. visit->finished counts its responses, and is 0 while it waits. */
+static void start_request(struct visit *visit, struct web *w, const char *method, const char *path)
 {
     *visit = (struct visit){ 0 };
     arena_init(&visit->arena, ARENA_NO_LIMIT);
@@ -35,20 +36,20 @@ static void begin(struct visit *visit, struct web *w, const char *method, const 
     web_handle(w, &visit->call);
 }
 
-static void end(struct visit *visit)
+static void free_request(struct visit *visit)
 {
     buf_deinit(&visit->res.body);
     arena_deinit(&visit->arena);
 }
 
-static void check(struct web *w, const char *path, int status, const char *body)
+static void expect_get(struct web *w, const char *path, int status, const char *body)
 {
     struct visit visit;
-    begin(&visit, w, "GET", path);
+    start_request(&visit, w, "GET", path);
     assert_int_equal(visit.finished, 1);
     assert_int_equal(visit.res.status, status);
     assert_true(str_eq(buf_view(&visit.res.body), str_c(body)));
-    end(&visit);
+    free_request(&visit);
 }
 
 static bool not_ready(void *arg, struct buf *why)
@@ -64,7 +65,9 @@ struct fixture {
     struct api_v1 early, whole;
 };
 
-static void init(struct fixture *f)
+/* Sets up a server that is replaying segment 2 of the WAL segments 1 to 5. `early` is the API
+ * during startup, and `whole` is the one that a test can install afterwards. */
+static void init_starting_server(struct fixture *f)
 {
     *f = (struct fixture){ .replay = { 1, 5, 2 } };
     f->early = (struct api_v1){ .route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_STATUS |
@@ -87,13 +90,15 @@ static void starting_server_is_healthy_but_not_ready(void **state)
 {
     (void)state;
     struct fixture f;
-    init(&f);
-    check(&f.web, "/-/healthy", 200, "Prometheus Server is Healthy.\n");
-    check(&f.web, "/-/ready", 503, "Service Unavailable");
-    check(&f.web, "/api/v1/status/walreplay", 200,
-          "{\"status\":\"success\",\"data\":{\"min\":1,\"max\":5,\"current\":2}}");
-    check(&f.web, "/api/v1/query", 503, "Service Unavailable");
-    check(&f.web, "/federate", 503, "Service Unavailable");
+    init_starting_server(&f);
+    expect_get(&f.web, "/-/healthy", 200, "Prometheus Server is Healthy.\n");
+    expect_get(&f.web, "/-/ready", 503, "Service Unavailable");
+
+    /* The fixture is replaying segment 2 of the segments 1 to 5. */
+    expect_get(&f.web, "/api/v1/status/walreplay", 200,
+               "{\"status\":\"success\",\"data\":{\"min\":1,\"max\":5,\"current\":2}}");
+    expect_get(&f.web, "/api/v1/query", 503, "Service Unavailable");
+    expect_get(&f.web, "/federate", 503, "Service Unavailable");
     deinit(&f);
 }
 
@@ -110,9 +115,9 @@ static void starting_combined_server_serves_metrics(void **state)
     (void)state;
     const struct web_metrics_process child = { .fetch = fetch_nothing };
     struct fixture f;
-    init(&f);
+    init_starting_server(&f);
     f.web.metrics_process = &child;
-    check(&f.web, "/metrics", 200, ""); /* The body is streamed. */
+    expect_get(&f.web, "/metrics", 200, ""); /* The body is streamed. */
     deinit(&f);
 }
 
@@ -121,19 +126,20 @@ static void early_http_requests_wait_for_startup(void **state)
     (void)state;
     struct fixture f;
     struct visit waits, too;
-    init(&f);
-    begin(&waits, &f.web, "GET", "/version");
-    begin(&too, &f.web, "GET", "/nothing");
+    init_starting_server(&f);
+    start_request(&waits, &f.web, "GET", "/version");
+    start_request(&too, &f.web, "GET", "/nothing");
     assert_int_equal(waits.finished + too.finished, 0);
 
+    /* The end of startup answers both waiting requests. */
     f.web.v1 = &f.whole;
     web_open(&f.web);
     assert_int_equal(waits.finished, 1);
     assert_int_equal(waits.res.status, 200);
     assert_int_equal(too.finished, 1);
     assert_int_equal(too.res.status, 404);
-    end(&waits);
-    end(&too);
+    free_request(&waits);
+    free_request(&too);
     deinit(&f);
 }
 
@@ -142,13 +148,13 @@ static void failed_startup_rejects_waiting_http_requests(void **state)
     (void)state;
     struct fixture f;
     struct visit waits;
-    init(&f);
-    begin(&waits, &f.web, "GET", "/version");
+    init_starting_server(&f);
+    start_request(&waits, &f.web, "GET", "/version");
     web_close(&f.web);
     assert_int_equal(waits.finished, 1);
     assert_int_equal(waits.res.status, 503);
-    check(&f.web, "/-/healthy", 503, "Service Unavailable");
-    end(&waits);
+    expect_get(&f.web, "/-/healthy", 503, "Service Unavailable");
+    free_request(&waits);
     deinit(&f);
 }
 
@@ -169,22 +175,22 @@ static void root_url_redirects_to_route_prefix_only_for_get(void **state)
     struct fixture f;
     struct visit visit;
 
-    init(&f);
+    init_starting_server(&f);
     f.web.prefix = STR("/ops");
     f.web.v1 = &f.whole;
     web_open(&f.web);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        begin(&visit, &f.web, rows[i].method, rows[i].path);
+        start_request(&visit, &f.web, rows[i].method, rows[i].path);
         assert_int_equal(visit.finished, 1);
         assert_int_equal(visit.res.status, rows[i].status);
-        end(&visit);
+        free_request(&visit);
     }
     deinit(&f);
 }
 
 /* ---- The Alertmanager API ---- */
 
-static void knows_no_silence(void *arg, struct api_op *operation)
+static void respond_silence_not_found(void *arg, struct api_op *operation)
 {
     (void)arg;
     operation->ok = err_set(&operation->err, ERR_NOT_FOUND, "silence not found");
@@ -197,6 +203,7 @@ static const struct config *no_config(void *arg)
     return NULL;
 }
 
+/* The backend has no silences, so a well-formed ID gets 404. A malformed one gets 422. */
 static void silence_id_accepts_every_uuid_form(void **state)
 {
     (void)state;
@@ -213,14 +220,14 @@ static void silence_id_accepts_every_uuid_form(void **state)
                  { "/api/v2/silence/11111111-222203333-4444-55555555555f", 422 } };
     struct fixture f;
     struct visit visit;
-    struct api api = { .backend = { .submit = knows_no_silence, .config = no_config } };
-    init(&f);
+    struct api api = { .backend = { .submit = respond_silence_not_found, .config = no_config } };
+    init_starting_server(&f);
     f.web.api = &api;
     web_open(&f.web);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        begin(&visit, &f.web, "DELETE", rows[i].path);
+        start_request(&visit, &f.web, "DELETE", rows[i].path);
         assert_int_equal(visit.res.status, rows[i].status);
-        end(&visit);
+        free_request(&visit);
     }
     deinit(&f);
 }

@@ -79,12 +79,19 @@ static void aes_gcm_rejects_any_flipped_bit(void **state)
         assert_false(aead_open(a, nonce, STR("label"), buf_view(&sealed), &out));
         sealed.p[i / 8] ^= (char)(1 << i % 8);
     }
+
+    /* Different associated data and a different nonce are rejected too. */
     assert_false(aead_open(a, nonce, STR("labem"), buf_view(&sealed), &out));
     assert_false(aead_open(a, nonce, STR(""), buf_view(&sealed), &out));
     nonce[11] ^= 1;
     assert_false(aead_open(a, nonce, STR("label"), buf_view(&sealed), &out));
+    nonce[11] ^= 1;
+
+    /* So is a truncated message. */
     for (size_t n = 0; n < sealed.n; n++)
         assert_false(aead_open(a, nonce, STR("label"), str_of(sealed.p, n), &out));
+
+    /* No failed call has changed the output. */
     assert_string_equal(out.p, "kept");
     aead_free(a);
     buf_deinit(&sealed);
@@ -171,6 +178,9 @@ static void aes_gcm_seal_and_open_append_nul_terminated_output(void **state)
     const uint8_t nonce[AEAD_NONCE_BYTES] = { 0 };
     struct aead *a = aead_new(STR("0123456789abcdef"), &err);
     struct buf sealed = { 0 }, out = { 0 };
+
+    /* Each buffer holds one byte, with non-zero bytes in its spare capacity to expose a missing
+     * NUL. */
     buf_fill(&sealed, 'x', 100);
     buf_fill(&out, 'x', 100);
     buf_truncate(&sealed, 1);

@@ -33,9 +33,14 @@ static void bcrypt_matches_only_the_correct_password(void **state)
         assert_true(bcrypt_is_hash(hash));
         assert_int_equal(bcrypt_cost(hash), 5);
     }
+
+    /* The first vector's password is "U*U". An appended NUL makes it a different password. */
     assert_false(bcrypt_check(str_c(vectors[0].hash), STR("U*U\0")));
 }
 
+/* The cases are: three strings that are not bcrypt, and then the hash of "U*U" made too short, too
+ * long, with a cost too low and too high, an unknown version, a non-numeric cost and an invalid
+ * character. */
 static void malformed_bcrypt_hash_never_matches(void **state)
 {
     (void)state;
@@ -57,6 +62,8 @@ static void malformed_bcrypt_hash_never_matches(void **state)
     }
 }
 
+/* A thread function. Verifies correct passwords repeatedly, and sets the bool at arg if one
+ * fails. */
 static void *check_many(void *arg)
 {
     for (int i = 0; i < 10; i++)
@@ -79,6 +86,8 @@ static void concurrent_bcrypt_checks_are_independent(void **state)
     }
 }
 
+/* Alters a valid hash, "$2a$05$...", whose bytes 4 and 5 are the cost. bcrypt_cost() returns 0 for
+ * an invalid hash. */
 static void bcrypt_hash_needs_valid_characters_and_cost_4_to_31(void **state)
 {
     (void)state;

@@ -60,6 +60,8 @@ static void xxh64_matches_known_alert_hash(void **state)
     assert_true(hash_xxh64(STR("")) == 0xef46db3751d8e999ull);
     assert_true(hash_xxh64(str_of(NULL, 0)) == 0xef46db3751d8e999ull);
     assert_true(hash_xxh64(STR("a")) == 0xd24ec4f1a98c6e5bull);
+
+    /* An alert is hashed as its sorted label names and values, each followed by the byte 0xff. */
     assert_true(hash_xxh64(STR("A\xff"
                                "4\xff"
                                "a\xff"

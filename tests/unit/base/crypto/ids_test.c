@@ -34,6 +34,8 @@ static void ulids_sort_by_time_and_carry_all_bits(void **state)
         assert_true(str_cmp(str_c(text), str_c(last)) > 0);
         memcpy(last, text, sizeof last);
     }
+
+    /* The first 10 characters encode the 48-bit time, and the other 16 the random bits. */
     uint8_t bits[10] = { 0 };
     ulid_text(1469918176385, bits, text);
     assert_string_equal(text, "01ARYZ6S410000000000000000");
@@ -42,6 +44,8 @@ static void ulids_sort_by_time_and_carry_all_bits(void **state)
     assert_string_equal(text, "7ZZZZZZZZZZZZZZZZZZZZZZZZZ");
 }
 
+/* The UUID shows the bytes in hexadecimal, except for the version and variant bits (cd becomes 4d,
+ * and fe becomes be). The ULID shows the time 1 and the first ten bytes in Crockford's base 32. */
 static void uuid_and_ulid_keep_the_order_of_their_random_bytes(void **state)
 {
     (void)state;
@@ -66,6 +70,9 @@ static void uuid_valid_accepts_four_forms_and_rejects_bad_bytes(void **state)
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         const struct str form = str_c(forms[i]);
         assert_true(uuid_valid(form));
+
+        /* Every truncation and every replaced byte is invalid, except that the two braces are not
+         * checked. */
         for (size_t at = 0; at < form.n; at++) {
             char wrong[64];
             memcpy(wrong, form.p, form.n);

@@ -13,12 +13,14 @@
 
 static struct buf pkcs1, pkcs8, public_pem, ec_pem;
 
-static void keep(struct buf *b, gnutls_datum_t *d)
+static void move_datum_to_buf(struct buf *b, gnutls_datum_t *d)
 {
     buf_append(b, d->data, d->size);
     gnutls_free(d->data);
 }
 
+/* Generates a 2048-bit RSA key and exports it as PKCS #1, PKCS #8 and public PEM. Also generates an
+ * elliptic-curve key, which the signer must reject. */
 static int setup(void **state)
 {
     (void)state;
@@ -29,23 +31,23 @@ static int setup(void **state)
     assert_int_equal(gnutls_x509_privkey_init(&key), 0);
     assert_int_equal(gnutls_x509_privkey_generate(key, GNUTLS_PK_RSA, 2048, 0), 0);
     assert_int_equal(gnutls_x509_privkey_export2(key, GNUTLS_X509_FMT_PEM, &d), 0);
-    keep(&pkcs1, &d);
+    move_datum_to_buf(&pkcs1, &d);
     assert_int_equal(
         gnutls_x509_privkey_export2_pkcs8(key, GNUTLS_X509_FMT_PEM, NULL, GNUTLS_PKCS_PLAIN, &d),
         0);
-    keep(&pkcs8, &d);
+    move_datum_to_buf(&pkcs8, &d);
     assert_int_equal(gnutls_privkey_init(&private), 0);
     assert_int_equal(gnutls_pubkey_init(&public), 0);
     assert_int_equal(gnutls_privkey_import_x509(private, key, 0), 0);
     assert_int_equal(gnutls_pubkey_import_privkey(public, private, 0, 0), 0);
     assert_int_equal(gnutls_pubkey_export2(public, GNUTLS_X509_FMT_PEM, &d), 0);
-    keep(&public_pem, &d);
+    move_datum_to_buf(&public_pem, &d);
     assert_int_equal(gnutls_x509_privkey_init(&ec), 0);
     assert_int_equal(gnutls_x509_privkey_generate(
                          ec, GNUTLS_PK_EC, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0),
                      0);
     assert_int_equal(gnutls_x509_privkey_export2(ec, GNUTLS_X509_FMT_PEM, &d), 0);
-    keep(&ec_pem, &d);
+    move_datum_to_buf(&ec_pem, &d);
     gnutls_x509_privkey_deinit(key);
     gnutls_x509_privkey_deinit(ec);
     gnutls_privkey_deinit(private);
@@ -80,6 +82,8 @@ static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct 
     return rc >= 0;
 }
 
+/* pkcs1 and pkcs8 are encodings of the same 2048-bit key, so they give the same 256-byte signature.
+ * It must not verify for another message or another hash function. */
 static void rsa_signatures_verify_with_the_public_key(void **state)
 {
     static const gnutls_sign_algorithm_t schemes[] = { GNUTLS_SIGN_RSA_SHA256,
@@ -121,6 +125,7 @@ static void unsupported_rsa_keys_are_rejected(void **state)
     assert_int_equal(out.n, 0);
 }
 
+/* Pads a valid PEM key with newlines: 65,535 bytes are accepted, and one more is not. */
 static void rsa_key_size_is_limited_to_64_kib(void **state)
 {
     (void)state;

@@ -108,6 +108,7 @@ static void json_strings_unescape_as_in_go(void **state)
         { STR_INIT("\"\\\"\\\\\\/\\b\\f\\n\\r\\t\""), STR_INIT("\"\\/\b\f\n\r\t") },
         { STR_INIT("\"\\u0041\\u00e9\\u2603\\u0000\""), STR_INIT("A\xc3\xa9\xe2\x98\x83\0") },
         { STR_INIT("\"\\ud83d\\ude00\""), STR_INIT("\xf0\x9f\x98\x80") },
+        /* An unpaired surrogate and each byte of invalid UTF-8 become U+FFFD, which is ef bf bd. */
         { STR_INIT("\"\\ud83d\""), STR_INIT("\xef\xbf\xbd") },
         { STR_INIT("\"\\ud83dx\""), STR_INIT("\xef\xbf\xbdx") },
         { STR_INIT("\"\\ud83d\\u0041\""), STR_INIT("\xef\xbf\xbd"
@@ -136,7 +137,7 @@ static void json_plain_strings_are_slices_of_the_text(void **state)
 {
     (void)state;
     struct arena arena;
-    arena_init(&arena, 0);
+    arena_init(&arena, /*limit_bytes=*/0);
     const struct str text = STR("[\"alertname\",\"h\xc3\xa9llo\",\"\"]");
     struct json_reader r;
     struct str s;
@@ -153,11 +154,12 @@ static void json_plain_strings_are_slices_of_the_text(void **state)
     arena_deinit(&arena);
 }
 
+/* The escape forces a copy of the 41-byte string, which does not fit in the arena. */
 static void json_reader_fails_when_arena_limit_is_exceeded(void **state)
 {
     (void)state;
     struct arena arena;
-    arena_init(&arena, 16);
+    arena_init(&arena, /*limit_bytes=*/16);
     struct json_reader r;
     struct str s;
     struct err err;
@@ -236,6 +238,8 @@ static void json_type_error_includes_the_path(void **state)
                      STR("{\"n\":[{\"x\":\"a,]\"}],\"alerts\":[{\"labels\":{}},\n{\"q\":1,"
                          "\"labels\":{\"a\":5}}]}"),
                      &arena);
+
+    /* Skip the member n and alerts[0]. */
     assert_true(jr_object(&r));
     assert_true(jr_member(&r, &key));
     assert_true(jr_skip(&r));
@@ -243,6 +247,8 @@ static void json_type_error_includes_the_path(void **state)
     assert_true(jr_array(&r));
     assert_true(jr_element(&r));
     assert_true(jr_skip(&r));
+
+    /* In alerts[1], skip q, enter labels, and try to read the number 5 as a string. */
     assert_true(jr_element(&r));
     assert_true(jr_object(&r));
     assert_true(jr_member(&r, &key));
@@ -259,6 +265,7 @@ static void json_type_error_includes_the_path(void **state)
     arena_deinit(&arena);
 }
 
+/* Reading 1 as a string is a type error, but the syntax error later in the text is reported. */
 static void json_syntax_error_takes_precedence_over_type_error(void **state)
 {
     (void)state;
@@ -273,6 +280,8 @@ static void json_syntax_error_takes_precedence_over_type_error(void **state)
     assert_false(jr_str(&r, &s));
     assert_false(jr_finish(&r, &err));
     assert_string_equal(err.text, "invalid character 'x' looking for beginning of value");
+
+    /* If the syntax is valid, the caller's own error is reported. */
     json_reader_init(&r, STR("5"), &arena);
     assert_false(jr_fail(&r, "not %s", "good"));
     assert_false(jr_finish(&r, &err));
@@ -340,7 +349,7 @@ static void json_raw_value_returns_its_source_bytes(void **state)
 
 /* Returns true for input that jansson rejects but Go accepts: unpaired surrogates, very large
  * numbers and invalid UTF-8. */
-static bool only_jansson_objects(const char *text)
+static bool is_jansson_only_error(const char *text)
 {
     return strstr(text, "\\u") || strstr(text, "surrogate") || strstr(text, "overflow") ||
            strstr(text, "too big") || strstr(text, "UTF-8");
@@ -372,7 +381,7 @@ static void mutated_json_documents_validate_as_in_jansson(void **state)
         json_error_t jerr;
         json_t *want = json_loadb(text.p, text.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &jerr);
         bool ok = copy_text(buf_view(&text), &out, &err);
-        if (ok != (want != NULL) && !(ok && only_jansson_objects(jerr.text)))
+        if (ok != (want != NULL) && !(ok && is_jansson_only_error(jerr.text)))
             fail_msg("%s: %s / %s", text.p, ok ? "ok" : err.text, want ? "ok" : jerr.text);
         if (ok && want) {
             json_t *got = json_loadb(out.p, out.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &jerr);
@@ -385,6 +394,8 @@ static void mutated_json_documents_validate_as_in_jansson(void **state)
         buf_deinit(&text);
         buf_deinit(&out);
     }
+
+    /* Enough documents must have remained valid for the comparison of values to be meaningful. */
     assert_true(good > 5000);
 }
 
@@ -424,7 +435,9 @@ static void find_null(struct json_reader *r)
         jr_skip(r);
 }
 
-static void null_is_at(struct str text, const char *want)
+/* Raises the error "null" at the first null in the text, and compares the message, including its
+ * path, with `want`. A second error must not replace it. */
+static void expect_error_at_first_null(struct str text, const char *want)
 {
     struct arena a;
     struct json_reader r;
@@ -438,6 +451,8 @@ static void null_is_at(struct str text, const char *want)
     arena_deinit(&a);
 }
 
+/* Each row is a document and the message of an error raised at its null, in the form "PATH:
+ * null". */
 static void json_error_path_ignores_closed_containers_and_strings(void **state)
 {
     (void)state;
@@ -452,15 +467,18 @@ static void json_error_path_ignores_closed_containers_and_strings(void **state)
         { "{\"a\\\"\xff\":null}", "a\\\"\xef\xbf\xbd: null" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        null_is_at(str_c(rows[i][0]), rows[i][1]);
+        expect_error_at_first_null(str_c(rows[i][0]), rows[i][1]);
+
+    /* A key in the path is truncated to 128 bytes. */
     struct buf text = { 0 }, want = { 0 };
     buf_printf(&text, "{\"%0129d\":null}", 0);
     buf_printf(&want, "%0128d: null", 0);
-    null_is_at(buf_view(&text), want.p);
+    expect_error_at_first_null(buf_view(&text), want.p);
     buf_deinit(&text);
     buf_deinit(&want);
 }
 
+/* Reads one value with the accessor that `kind` selects. An array or object must be empty. */
 static bool read_as(struct json_reader *r, int kind)
 {
     struct str s;
@@ -478,6 +496,8 @@ static bool read_as(struct json_reader *r, int kind)
                        : jr_skip(r);
 }
 
+/* Tries each accessor on each type of value. Kinds 0 to 5 accept only texts[kind]. Kind 6 reads a
+ * double and accepts the number. Kinds 7 and 8, raw and skip, accept everything. */
 static void json_accessors_reject_wrong_types_and_truncated_values(void **state)
 {
     (void)state;
@@ -497,6 +517,10 @@ static void json_accessors_reject_wrong_types_and_truncated_values(void **state)
             assert_string_equal(
                 err.text,
                 fits ? "" : arena_printf(&a, "expected %s, got %s", names[kind], names[t]).p);
+
+            /* Every proper prefix is a syntax error at its end. For a lone "[" or "{", read_as()
+             * still returns true, because it cannot tell the error from the end of the
+             * container. */
             for (size_t n = 0; fits && n < strlen(texts[t]); n++) {
                 json_reader_init(&r, str_of(texts[t], n), &a);
                 assert_int_equal(read_as(&r, kind), n == 1 && (kind == 4 || kind == 5));
@@ -508,6 +532,8 @@ static void json_accessors_reject_wrong_types_and_truncated_values(void **state)
     arena_deinit(&a);
 }
 
+/* Parses every prefix from an allocation of its exact size, so that the sanitizer detects a read
+ * past the end. Only the complete document is valid. */
 static void json_reader_does_not_read_past_the_input(void **state)
 {
     (void)state;
@@ -524,6 +550,8 @@ static void json_reader_does_not_read_past_the_input(void **state)
     }
 }
 
+/* Each row is the content of a JSON string and its UTF-8 value. High surrogates are d800 to dbff
+ * and low ones dc00 to dfff. An unpaired one becomes U+FFFD, which is ef bf bd. */
 static void json_surrogate_pair_requires_high_then_low(void **state)
 {
     (void)state;
@@ -549,6 +577,9 @@ static void json_surrogate_pair_requires_high_then_low(void **state)
     }
 }
 
+/* Puts each byte value at each position of a 19-byte string. Control characters and a stray
+ * backslash are errors. A quote ends the string early. A byte above 127 becomes the three bytes of
+ * U+FFFD, which makes 21. */
 static void json_string_bytes_are_handled_alike_at_every_offset(void **state)
 {
     (void)state;
@@ -572,14 +603,18 @@ static void reading_only_first_json_value_ignores_trailing_text(void **state)
     (void)state;
     struct json_reader r;
     struct err err = { 0 };
-    json_reader_init(&r, STR("[] x"), NULL);
+    json_reader_init(&r, STR("[] x"), /*arena=*/NULL);
     assert_true(jr_skip(&r) && jr_finish_first(&r, &err));
-    json_reader_init(&r, STR("[] x"), NULL);
+
+    /* After a type error, only jr_finish() reports the trailing text instead. */
+    json_reader_init(&r, STR("[] x"), /*arena=*/NULL);
     assert_false(jr_object(&r) || jr_finish_first(&r, &err));
     assert_string_equal(err.text, "expected an object, got an array");
     assert_false(jr_finish(&r, &err));
     assert_string_equal(err.text, "invalid character 'x' after top-level value");
-    json_reader_init(&r, STR("{\"a\":1}"), NULL);
+
+    /* The first value must still be read to its end. */
+    json_reader_init(&r, STR("{\"a\":1}"), /*arena=*/NULL);
     assert_true(jr_object(&r));
     assert_false(jr_finish_first(&r, &err));
     assert_string_equal(err.text, "unexpected value");

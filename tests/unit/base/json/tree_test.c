@@ -16,6 +16,8 @@ static void invalid_utf8_is_replaced(void **state)
     (void)state;
     json_t *v = js_parse(STR("{\"a\": \"x\xff\\u0000\", \"\": 1, \"n\": 1.5}"), &err);
     assert_true(str_eq(js_str(v, "a"), STR("x\xef\xbf\xbd\0")));
+
+    /* An empty key is never found, and a fraction does not count as an integer. */
     assert_null(js_get(v, STR_EMPTY));
     assert_int_equal(js_i64(v, "n"), 0);
     assert_false(js_expect(v, JSON_ARRAY, &err));
@@ -42,6 +44,8 @@ static void member_of_another_type_is_named_in_the_error(void **state)
     (void)state;
     assert_null(js_parse_object(STR("[]"), &err));
     json_t *v = js_parse_object(STR("{\"Name\": \"x\", \"none\": null}"), &err);
+
+    /* Names are case-insensitive, and null counts as an absent member of any type. */
     assert_true(js_member(v, "name", JSON_STRING, &member, &err));
     assert_string_equal(js_text(member).p, "x");
     assert_true(js_member(v, "none", JSON_ARRAY, &member, &err));
@@ -51,7 +55,8 @@ static void member_of_another_type_is_named_in_the_error(void **state)
     json_decref(v);
 }
 
-/* The estimate counts 210 bytes for each object. */
+/* The memory estimate counts 210 bytes for each opening brace. A text of braces that just fits 512
+ * MiB reaches the parser and fails there. With one more brace, the limit rejects it first. */
 static void json_over_memory_limit_is_rejected(void **state)
 {
     const size_t most = ((size_t)512 << 20) / 210;

@@ -62,10 +62,10 @@ static void json_strings_escape_as_in_go(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf out = { 0 };
-        json_escape(&out, cases[i].text, true);
+        json_escape(&out, cases[i].text, /*html=*/true);
         assert_true(str_eq(buf_view(&out), str_c(cases[i].html)));
         buf_reset(&out);
-        json_escape(&out, cases[i].text, false);
+        json_escape(&out, cases[i].text, /*html=*/false);
         assert_true(str_eq(buf_view(&out), str_c(cases[i].plain)));
         buf_deinit(&out);
     }

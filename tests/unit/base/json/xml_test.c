@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-static void as_json(const char *xml, const char *want)
+static void assert_converts_to_json(const char *xml, const char *want)
 {
     struct arena a;
     struct err err = { 0 };
@@ -30,10 +30,11 @@ static void as_json(const char *xml, const char *want)
 static void xml_elements_convert_to_json_strings_objects_and_arrays(void **state)
 {
     (void)state;
-    as_json("<a>x &amp; y</a>", "\"x & y\"");
-    as_json("<a xmlns='u'><b/><n:c xmlns:n='v'>1</n:c></a>", "{\"b\":\"\",\"c\":\"1\"}");
-    as_json("<a><i>1</i><i><x>2</x></i><i>3</i><j>4</j></a>",
-            "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
+    assert_converts_to_json("<a>x &amp; y</a>", "\"x & y\"");
+    assert_converts_to_json("<a xmlns='u'><b/><n:c xmlns:n='v'>1</n:c></a>",
+                            "{\"b\":\"\",\"c\":\"1\"}");
+    assert_converts_to_json("<a><i>1</i><i><x>2</x></i><i>3</i><j>4</j></a>",
+                            "{\"i\":[\"1\",{\"x\":\"2\"},\"3\"],\"j\":\"4\"}");
 }
 
 static void excessive_xml_nesting_and_expansion_are_rejected(void **state)
@@ -43,10 +44,14 @@ static void excessive_xml_nesting_and_expansion_are_rejected(void **state)
     struct buf deep = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
+
+    /* The elements are nested one level deeper than the limit. */
     for (int i = 0; i <= XML_DEPTH_MAX; i++)
         buf_c(&deep, "<a>");
     assert_null(xml_parse(&a, buf_view(&deep), &err));
     assert_non_null(strstr(err.text, "too deep"));
+
+    /* Each entity repeats the previous one ten times, so e9 expands to 10^9 copies of e0. */
     buf_reset(&deep);
     buf_c(&deep, "<!DOCTYPE a [<!ENTITY e0 \"laughs\">");
     for (int i = 1; i < 10; i++)
@@ -67,10 +72,14 @@ static void xml_element_exposes_text_source_and_enabled_attribute(void **state)
     const struct xml_node *top = xml_parse(
         &a, STR("<a>1<b x='enabled' y='2' enabled='yes'>&lt;<c/></b>2<d>3</d><d>4</d></a>"), &err);
     const struct xml_node *b = xml_child(top, "b");
+
+    /* `text` is an element's own decoded text, and `inner` is the source between its tags. */
     assert_true(str_eq(top->text, STR("12")) && top->enabled.n == 0);
     assert_true(str_eq(b->text, STR("<")) && str_eq(b->inner, STR("&lt;<c/>")) &&
                 str_eq(b->enabled, STR("yes")));
     assert_int_equal(xml_child(b, "c")->inner.n, 0);
+
+    /* A lookup finds the first direct child of that name. <c> is not a direct child of <a>. */
     assert_true(str_eq(xml_text(top, "d"), STR("3")));
     assert_int_equal(xml_text(top, "c").n + xml_text(NULL, "c").n, 0);
     assert_null(xml_parse(&a, STR("<a>open\n<b>too</a>"), &err));
@@ -78,6 +87,8 @@ static void xml_element_exposes_text_source_and_enabled_attribute(void **state)
     arena_deinit(&a);
 }
 
+/* Nests <b/> inside `open` <a> elements, which puts it first at the depth limit and then one
+ * level beyond it. */
 static void empty_xml_element_beyond_max_depth_is_rejected(void **state)
 {
     struct arena a;

@@ -8,6 +8,8 @@
 
 #include "base/regex/effort.h"
 
+/* A literal or a character class costs one step for each input offset at which it can start. The
+ * model counts 64 offsets from an unbounded repetition onwards. */
 static void states_cost_one_step_for_each_possible_offset(void **state)
 {
     (void)state;
@@ -22,11 +24,12 @@ static void states_cost_one_step_for_each_possible_offset(void **state)
         { ".*", 64 },
         { ".*name", 2 * 64 },
         { ".*[a-z]{10}", 11 * 64 },
-        { "a?b", 1 + 2 },
+        { "a?b", 1 + 2 }, /* b can start at two offsets. */
         { "(.*){1000}", 2000 * 64 },
         { "(?P<n>.*){1000}?", 2000 * 64 },
         { "(.*)(?i){1000}", 2000 * 64 },
         { "(.*)\\Q\\E{1000}", 2000 * 64 },
+        /* The repetition operators in these patterns are ordinary characters. */
         { "[(.*){1000}]", 1 },
         { "[][:alpha:]*]", 1 },
         { "\\Q(.*){1000}", 1 },
@@ -58,6 +61,8 @@ static void compact_compilation_fits_large_classes(void **state)
     }
 }
 
+/* The pattern has 3,000 alternatives of up to 167 bytes. Matching a value of about that length
+ * must stay within the step limit. */
 static void long_list_can_match_a_long_value(void **state)
 {
     (void)state;
@@ -68,7 +73,7 @@ static void long_list_can_match_a_long_value(void **state)
     struct err err;
     struct regex *re = regex_compile_compact(buf_view(&list), REGEX_ANCHORED, &err);
     assert_non_null(re);
-    assert_true(regex_steps(re, 170) < REGEX_STEPS_MAX);
+    assert_true(regex_steps(re, /*bytes=*/170) < REGEX_STEPS_MAX);
     regex_release(re);
     buf_deinit(&list);
 }

@@ -60,6 +60,9 @@ static void regex_syntax_errors_use_go_wording(void **state)
         assert_string_equal(err.text, want.p);
         buf_deinit(&want);
     }
+
+    /* With REGEX_ALONE, the pattern must be valid without the surrounding "^(?:" and ")$", and
+     * errors quote it without them. The match is still anchored. */
     struct err err = { 0 };
     assert_null(regex_compile(STR("a)(b"), REGEX_ANCHORED | REGEX_ALONE, &err));
     assert_string_equal(err.text, "error parsing regexp: unexpected ): `a)(b`");
@@ -68,10 +71,10 @@ static void regex_syntax_errors_use_go_wording(void **state)
     assert_true(matches("\\Qa.", REGEX_ANCHORED | REGEX_ALONE, "a."));
     assert_true(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "b"));
     assert_false(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "ab"));
-    assert_null(regex_compile(STR("a\\"), 0, &err));
+    assert_null(regex_compile(STR("a\\"), /*flags=*/0, &err));
     assert_string_equal(err.text,
                         "error parsing regexp: trailing backslash at end of expression: ``");
-    assert_null(regex_compile(STR("a\xff"), 0, &err));
+    assert_null(regex_compile(STR("a\xff"), /*flags=*/0, &err));
     assert_int_equal(strncmp(err.text, "error parsing regexp: invalid UTF-8: `", 38), 0);
 }
 
@@ -85,15 +88,15 @@ static void go_syntax_missing_from_re2_is_accepted(void **state)
         matches("\\p{ASCII}\\P{ascii}[\\p{^ASCII}1]+[^\\P{^ASCII}]", REGEX_ANCHORED, "aéé1é"));
     assert_false(matches("\\p{ASCII}", REGEX_ANCHORED, "é"));
     assert_true(matches("a(?i)*", REGEX_ANCHORED, "aaa"));
-    assert_true(matches("^\\Qa.b", 0, "a.b"));
-    assert_false(matches("^\\Qa.b", 0, "axb"));
+    assert_true(matches("^\\Qa.b", /*flags=*/0, "a.b"));
+    assert_false(matches("^\\Qa.b", /*flags=*/0, "axb"));
 }
 
 static void anchored_regex_must_match_whole_input(void **state)
 {
     (void)state;
     assert_false(matches("foo|bar", REGEX_ANCHORED, "xbar"));
-    assert_true(matches("foo|bar", 0, "xbar"));
+    assert_true(matches("foo|bar", /*flags=*/0, "xbar"));
     assert_false(matches("a.*b", REGEX_ANCHORED, "a\nb"));
     assert_true(matches("a.*b", REGEX_ANCHORED | REGEX_DOTALL, "a\nb"));
     assert_true(matches("FOO", REGEX_ANCHORED | REGEX_FOLD, "foo"));
@@ -113,6 +116,8 @@ static void literals_of_a_regex_alternation_are_sorted_and_unique(void **state)
     }
     assert_false(regex_match(re, STR("prod-a3")));
     regex_release(re);
+
+    /* A pattern with a repetition operator is not expanded, but still matches. */
     re = compile("a(b|c)?", REGEX_ANCHORED);
     assert_int_equal(regex_literals(re, &v), 0);
     assert_true(regex_match(re, STR("a")));
@@ -165,10 +170,10 @@ static void regex_reports_whether_it_matches_the_empty_string(void **state)
     regex_release(no);
 }
 
-static void replace_is(const char *text, const char *subject, const char *replacement,
-                       const char *want)
+static void assert_replace_all(const char *text, const char *subject, const char *replacement,
+                               const char *want)
 {
-    struct regex *re = compile(text, 0);
+    struct regex *re = compile(text, /*flags=*/0);
     struct buf out = { 0 };
     regex_replace_all(re, str_c(subject), str_c(replacement), &out);
     assert_string_equal(buf_view(&out).p, want);
@@ -179,15 +184,25 @@ static void replace_is(const char *text, const char *subject, const char *replac
 static void regex_replacement_expands_as_in_go(void **state)
 {
     (void)state;
-    replace_is("(a)(b)?", "xaab", "[$1$2]", "x[a][ab]");
-    replace_is("a*", "baac", "X", "XbXcX");
-    replace_is("a", "a", "$1a${0}$$${x}$-${", "a$$-${");
-    replace_is("(?P<n>b)", "abc", "<$n|${n}x|$nx>", "a<b|bx|>c");
-    replace_is("é", "aéb", "e", "aeb");
-    replace_is("\\B", "aé€bc", "-", "aé-€b-c");
-    assert_false(matches("\\B", 0, "a€b"));
-    replace_is("(a)", "a", "$01", "");
-    replace_is("(?P<n>a)|(?P<n>b)", "ab", "<$n>", "<a><b>");
+    assert_replace_all("(a)(b)?", "xaab", "[$1$2]", "x[a][ab]");
+
+    /* An empty match counts, except directly after another match. */
+    assert_replace_all("a*", "baac", "X", "XbXcX");
+
+    /* Unknown groups, such as "1a" and "x", expand to nothing. Malformed references are kept. */
+    assert_replace_all("a", "a", "$1a${0}$$${x}$-${", "a$$-${");
+    assert_replace_all("(?P<n>b)", "abc", "<$n|${n}x|$nx>", "a<b|bx|>c");
+    assert_replace_all("é", "aéb", "e", "aeb");
+
+    /* \B treats only ASCII as word characters, and never matches inside a UTF-8 sequence. */
+    assert_replace_all("\\B", "aé€bc", "-", "aé-€b-c");
+    assert_false(matches("\\B", /*flags=*/0, "a€b"));
+
+    /* A number with a leading zero does not refer to a numbered group. */
+    assert_replace_all("(a)", "a", "$01", "");
+
+    /* If two groups have the same name, the one that matched is used. */
+    assert_replace_all("(?P<n>a)|(?P<n>b)", "ab", "<$n>", "<a><b>");
 }
 
 static void literal_regex_supports_capture_groups(void **state)
@@ -208,7 +223,7 @@ static void literal_regex_supports_capture_groups(void **state)
 static void regex_invalid_bytes_are_one_character_each(void **state)
 {
     (void)state;
-    struct regex *re = compile("a(.)b", 0);
+    struct regex *re = compile("a(.)b", /*flags=*/0);
     struct str groups[2], subject = STR("x\xffya\xff"
                                         "bz");
     assert_true(regex_find(re, subject, 0, groups, 2));
@@ -224,7 +239,7 @@ static void regex_over_length_limit_is_rejected(void **state)
     struct buf text = { 0 };
     buf_fill(&text, 'a', REGEX_TEXT_MAX + 1);
     struct err err = { 0 };
-    assert_null(regex_compile(buf_view(&text), 0, &err));
+    assert_null(regex_compile(buf_view(&text), /*flags=*/0, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     buf_deinit(&text);
 }
@@ -243,6 +258,8 @@ static void regex_with_thousands_of_names_matches(void **state)
         struct err err = { 0 };
         struct regex *re = regex_compile(buf_view(&text), REGEX_ANCHORED, &err);
         assert_non_null(re);
+
+        /* 9e3779b1 is 2654435761 in hexadecimal, so it starts the name for n = 1. */
         assert_true(regex_match(re, STR("9e3779b1-checkout-api-1")));
         assert_false(regex_match(re, STR("9e3779b1-checkout-api-2")));
         assert_int_equal(regex_groups_count(re), 1);
@@ -258,11 +275,13 @@ static void regex_program_over_memory_limit_is_rejected(void **state)
 {
     (void)state;
     struct err err = { 0 };
-    assert_null(regex_compile(STR("(\\pL{1000})"), 0, &err));
+    assert_null(regex_compile(STR("(\\pL{1000})"), /*flags=*/0, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     assert_string_equal(err.text, "error parsing regexp: expression too large");
 }
 
+/* A thread function that matches repeatedly and releases its reference to the regex `arg`.
+ * Returns NULL if a match fails. */
 static void *find_many(void *arg)
 {
     struct regex *re = arg;
@@ -302,7 +321,7 @@ static void expensive_regex_is_rejected_before_compiling(void **state)
         struct err err = { 0 };
         for (int k = 0; k < rows[i].times; k++)
             buf_c(&text, rows[i].piece);
-        assert_null(regex_compile(buf_view(&text), 0, &err));
+        assert_null(regex_compile(buf_view(&text), /*flags=*/0, &err));
         assert_string_equal(err.text, "error parsing regexp: expression too large");
         buf_deinit(&text);
     }
@@ -313,7 +332,7 @@ static void regex_replace_all_takes_linear_time(void **state)
 {
     (void)state;
     static const char *const words[] = { "\xc3\xa9 ", "\xff " };
-    struct regex *re = compile(" ", 0);
+    struct regex *re = compile(" ", /*flags=*/0);
     for (size_t i = 0; i < ARRAY_LEN(words); i++) {
         struct buf text = { 0 }, out = { 0 };
         for (int k = 0; k < 200000; k++)
@@ -326,6 +345,9 @@ static void regex_replace_all_takes_linear_time(void **state)
     regex_release(re);
 }
 
+/* Compares regex_match(), which has the fast path, with regex_find(), which uses RE2. Each
+ * pattern runs with and without REGEX_DOTALL. The base-4 digits of `number` select the up to
+ * five characters of the input. */
 static void regex_substring_fast_path_agrees_with_re2(void **state)
 {
     (void)state;
@@ -338,8 +360,9 @@ static void regex_substring_fast_path_agrees_with_re2(void **state)
             size_t n = 0;
             for (unsigned rest = number; rest; rest /= 4)
                 text[n++] = "aab\n"[rest % 4];
-            assert_int_equal(regex_match(re, str_of(text, n)),
-                             regex_find(re, str_of(text, n), 0, NULL, 0));
+            assert_int_equal(
+                regex_match(re, str_of(text, n)),
+                regex_find(re, str_of(text, n), 0, /*groups=*/NULL, /*groups_count=*/0));
         }
         regex_release(re);
     }

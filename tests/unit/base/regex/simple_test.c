@@ -37,7 +37,8 @@ static void describe(struct str text, struct buf *out)
     arena_deinit(&a);
 }
 
-static void all_are(const char *const (*cases)[2], size_t n)
+/* Each case is a pattern and the text that describe() must produce for it. */
+static void assert_descriptions(const char *const (*cases)[2], size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         struct buf got = { 0 };
@@ -48,6 +49,8 @@ static void all_are(const char *const (*cases)[2], size_t n)
     }
 }
 
+/* Each case is a pattern and its analysis: "set", the sorted strings that it matches, and their
+ * common prefix if they have one. */
 static void finite_regex_expands_to_all_its_literals(void **state)
 {
     static const char *const cases[][2] = {
@@ -67,7 +70,7 @@ static void finite_regex_expands_to_all_its_literals(void **state)
         { "[a-a]", "set a, prefix a" },
     };
     (void)state;
-    all_are(cases, ARRAY_LEN(cases));
+    assert_descriptions(cases, ARRAY_LEN(cases));
 }
 
 static void complex_regex_is_not_expanded_to_literals(void **state)
@@ -80,9 +83,11 @@ static void complex_regex_is_not_expanded_to_literals(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        all_are(&(const char *const[2]){ texts[i], "none" }, 1);
+        assert_descriptions(&(const char *const[2]){ texts[i], "none" }, 1);
 }
 
+/* In the expected text, "affix *a+" means the literal a with .* before it and .+ after it.
+ * "none" means that the pattern needs the automaton. */
 static void regex_literal_with_outer_wildcard_needs_no_automaton(void **state)
 {
     static const char *const cases[][2] = {
@@ -92,7 +97,7 @@ static void regex_literal_with_outer_wildcard_needs_no_automaton(void **state)
         { "a.*?", "none, prefix a" }, { ".*a|b", "none" },
     };
     (void)state;
-    all_are(cases, ARRAY_LEN(cases));
+    assert_descriptions(cases, ARRAY_LEN(cases));
 }
 
 static void list_of_prefixes_needs_no_automaton(void **state)
@@ -108,7 +113,7 @@ static void list_of_prefixes_needs_no_automaton(void **state)
         { "(a|b).+", "none" },
     };
     (void)state;
-    all_are(cases, ARRAY_LEN(cases));
+    assert_descriptions(cases, ARRAY_LEN(cases));
 }
 
 static void list_of_prefixes_matches_like_the_automaton(void **state)
@@ -119,11 +124,14 @@ static void list_of_prefixes_matches_like_the_automaton(void **state)
     struct regex *re = regex_compile(STR("(ab|abcb|abd|b|b\n).*"), REGEX_ANCHORED, &err);
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(subjects); i++)
-        assert_int_equal(regex_match(re, str_c(subjects[i])),
-                         regex_find(re, str_c(subjects[i]), 0, NULL, 0));
+        assert_int_equal(
+            regex_match(re, str_c(subjects[i])),
+            regex_find(re, str_c(subjects[i]), 0, /*groups=*/NULL, /*groups_count=*/0));
     regex_release(re);
 }
 
+/* All these patterns need the automaton, which is shown as "none". "prefix" is literal text that
+ * every match is known to start with. */
 static void other_regexes_yield_literal_prefix_unless_alternated(void **state)
 {
     static const char *const cases[][2] = {
@@ -144,7 +152,7 @@ static void other_regexes_yield_literal_prefix_unless_alternated(void **state)
         { "|a.", "none" },
     };
     (void)state;
-    all_are(cases, ARRAY_LEN(cases));
+    assert_descriptions(cases, ARRAY_LEN(cases));
 }
 
 static void nul_in_regex_is_a_literal_except_in_a_class(void **state)
@@ -159,6 +167,8 @@ static void nul_in_regex_is_a_literal_except_in_a_class(void **state)
     }
 }
 
+/* The pattern is `first`, then `piece` repeated `times` times, then `last`. `is_set` says
+ * whether it must be expanded to a set of literals. */
 static void regex_expansion_to_literals_is_limited(void **state)
 {
     static const struct {
@@ -167,19 +177,23 @@ static void regex_expansion_to_literals_is_limited(void **state)
         const char *last;
         bool is_set;
     } cases[] = {
+        /* The number of literals. Twelve classes of two characters give 4096. */
         { "", "[ab]", 12, "", true },
         { "", "[ab]", 12, "|c", false },
         { "", "[ab]", 11, "[abc]", false },
         { "", "a|", SIMPLE_LITERALS_MAX - 1, "a", true },
         { "", "a|", SIMPLE_LITERALS_MAX, "a", false },
         { "", "abcdefghijklmnop|", 2 * SIMPLE_LITERALS_MAX, "a", true },
+        /* The total size of the literals. */
         { "", "a", SIMPLE_BYTES_MAX, "|b", true },
         { "[ab]", "a", SIMPLE_BYTES_MAX / 2 - 1, "", true },
         { "[ab]", "a", SIMPLE_BYTES_MAX / 2, "", false },
         { "", "a", SIMPLE_BYTES_MAX / 2, "[ab]", false },
+        /* The nesting depth, which is at most 16. */
         { "((((((((((((((((a", ")", 16, "", true },
         { "(((((((((((((((((a", ")", 17, "", false },
         { "", "(a)", 17, "", true },
+        /* The work that the expansion takes. */
         { "[a-p][a-p][a-p]", "()", 20, "", true }, /* Each group copies all 4096 literals again. */
         { "[a-p][a-p][a-p]", "()", 30, "", false },
         { "", "()", 60000, "[a][b]", true },

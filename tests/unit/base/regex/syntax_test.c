@@ -23,6 +23,8 @@ static struct str with_bytes(struct str text)
     return exact;
 }
 
+/* Translates and compiles the pattern `text`. Prints `shown` followed by the error, the
+ * translation if it differs, or the compile effort if it is not zero. */
 static void print_outcome(struct str shown, struct str text)
 {
     struct str pattern = with_bytes(text);
@@ -31,7 +33,7 @@ static void print_outcome(struct str shown, struct str text)
     size_t effort = SIZE_MAX;
     bool ok = regex_translate(pattern, &out, &effort, &err);
     if (ok && !scenario_has("translate-only")) {
-        struct regex *re = regex_compile(pattern, 0, &err);
+        struct regex *re = regex_compile(pattern, /*flags=*/0, &err);
         ok = re != NULL;
         regex_release(re);
     }
@@ -60,7 +62,7 @@ static void repeated(void)
 {
     struct buf text = { 0 };
     for (size_t i = 1; scenario_word(i).n; i++)
-        for (int64_t k = scenario_number("times", 0); k > 0; k--)
+        for (int64_t k = scenario_number("times", /*fallback=*/0); k > 0; k--)
             buf_str(&text, scenario_word(i));
     print_outcome(STR("it"), arena_str_take(scenario_arena(), &text));
 }

@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+/* Asserts the contents of the buffer and then empties it. */
 static void assert_buf(struct buf *b, const char *want)
 {
     struct str got = buf_view(b);
@@ -297,6 +298,8 @@ static void url_password_is_redacted_and_request_url_is_absolute(void **state)
     assert_true(http_url_parse(&a, STR("http://u:secret@h/"), &u, &err));
     http_url_write_redacted(&b, &u);
     assert_buf(&b, "http://u:xxxxx@h/");
+
+    /* A request target must be absolute. A leading "//" is part of its path, not a host. */
     assert_false(http_url_parse_request(&a, STR("p/q"), &u, &err));
     assert_string_equal(err.text, "parse \"p/q\": invalid URI for request");
     assert_false(http_url_parse_request(&a, STR(""), &u, &err));

@@ -17,18 +17,18 @@
 
 static void encode_zstd(struct str in, struct buf *out)
 {
-    zstd_encode(in, 3, out);
+    zstd_encode(in, /*level=*/3, out);
 }
 
 static void encode_gzip(struct str in, struct buf *out)
 {
-    gzip_encode(in, -1, out);
+    gzip_encode(in, /*level=*/-1, out);
 }
 
 static void encode_deflate(struct str in, struct buf *out)
 {
-    struct deflater *d = deflater_new(DEFLATE_ZLIB, 6);
-    deflater_write(d, in, true, out);
+    struct deflater *d = deflater_new(DEFLATE_ZLIB, /*level=*/6);
+    deflater_write(d, in, /*last=*/true, out);
     deflater_free(d);
 }
 
@@ -38,7 +38,7 @@ static bool sliced_gzip_decode(struct str in, size_t limit_bytes, struct buf *ou
     enum decompress_state state;
     decompressor_begin(u, DECOMPRESS_GZIP, in, limit_bytes);
     do
-        state = decompressor_step(u, 1, out, err);
+        state = decompressor_step(u, /*slice_bytes=*/1, out, err);
     while (state == DECOMPRESS_MORE);
     decompressor_free(u);
     return state == DECOMPRESS_DONE;
@@ -53,13 +53,15 @@ static const struct codec {
     { encode_gzip, sliced_gzip_decode },
 };
 
-static void fill(struct rng *rng, struct buf *b, size_t n, unsigned variety)
+/* Replaces the contents of b with n random bytes below `variety`. Fewer values compress better. */
+static void fill_random(struct rng *rng, struct buf *b, size_t n, unsigned variety)
 {
     buf_reset(b);
     for (size_t i = 0; i < n; i++)
         buf_byte(b, (char)rng_below(rng, variety));
 }
 
+/* The output buffers already hold "ab" and "cd". Every codec must append after these two bytes. */
 static void compressed_texts_round_trip_and_are_appended(void **state)
 {
     (void)state;
@@ -71,7 +73,7 @@ static void compressed_texts_round_trip_and_are_appended(void **state)
         for (size_t i = 0; i < ARRAY_LEN(sizes); i++) {
             struct buf packed = { 0 }, out = { 0 };
             struct err err;
-            fill(&rng, &text, sizes[i], i % 2 ? 3 : 256);
+            fill_random(&rng, &text, sizes[i], i % 2 ? 3 : 256);
             buf_c(&packed, "ab");
             codecs[c].encode(buf_view(&text), &packed);
             buf_c(&out, "cd");
@@ -114,10 +116,12 @@ static void corrupt_compressed_input_never_exceeds_output_limit(void **state)
     struct rng rng;
     rng_seed(&rng, 3);
     struct buf text = { 0 };
-    fill(&rng, &text, 2000, 5);
+    fill_random(&rng, &text, 2000, /*variety=*/5);
     for (size_t c = 0; c < ARRAY_LEN(codecs); c++) {
         struct buf packed = { 0 };
         codecs[c].encode(buf_view(&text), &packed);
+
+        /* Every truncation fails without output. */
         for (size_t n = 0; n < packed.n; n++) {
             struct buf out = { 0 };
             struct err err;
@@ -126,6 +130,8 @@ static void corrupt_compressed_input_never_exceeds_output_limit(void **state)
             assert_int_equal(out.n, 0);
             buf_deinit(&out);
         }
+
+        /* A changed byte may go undetected, but the limit of 4000 bytes must still hold. */
         for (int i = 0; i < 2000; i++) {
             struct buf out = { 0 }, bad = { 0 };
             struct err err;
@@ -149,6 +155,8 @@ static void snappy_rejects_huge_length_before_allocating(void **state)
     struct buf out = { 0 };
     struct err err;
     uint64_t before = alloc_count();
+
+    /* The header declares 2^32 - 1 decoded bytes, and the limit is 1 MiB. */
     assert_false(snappy_decode(STR("\xff\xff\xff\xff\x0f\x00"), 1u << 20, &out, &err));
     assert_int_equal(alloc_count() - before, 0);
     assert_int_equal(err.code, ERR_LIMIT);
@@ -161,20 +169,23 @@ static void consecutive_compressed_streams_are_concatenated(void **state)
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
     struct err err;
-    gzip_encode(STR("hello "), 1, &packed);
-    gzip_encode(STR("world"), 9, &packed);
-    assert_true(gzip_decode(buf_view(&packed), 100, &out, &err));
+    gzip_encode(STR("hello "), /*level=*/1, &packed);
+    gzip_encode(STR("world"), /*level=*/9, &packed);
+    assert_true(gzip_decode(buf_view(&packed), /*limit_bytes=*/100, &out, &err));
     assert_string_equal(out.p, "hello world");
     buf_reset(&packed);
     buf_reset(&out);
-    zstd_encode(STR("hello "), 1, &packed);
-    zstd_encode(STR("world"), 9, &packed);
-    assert_true(zstd_decode(buf_view(&packed), 100, &out, &err));
+    zstd_encode(STR("hello "), /*level=*/1, &packed);
+    zstd_encode(STR("world"), /*level=*/9, &packed);
+    assert_true(zstd_decode(buf_view(&packed), /*limit_bytes=*/100, &out, &err));
     assert_string_equal(out.p, "hello world");
     buf_deinit(&packed);
     buf_deinit(&out);
 }
 
+/* A block is a varint with the decoded length, a tag byte and data. Tags whose low two bits are
+ * 0 start a literal, and 0xf0 and 0xfc are followed by one and four length bytes, written as
+ * "-". A block that is truncated, is empty or starts with a copy has no first byte. */
 static void snappy_peek_reads_first_byte_from_first_literal(void **state)
 {
     (void)state;
@@ -201,7 +212,7 @@ static void decompression_failure_has_reason_and_terminated_output(void **state)
 {
     (void)state;
     static const struct {
-        size_t codec;
+        size_t codec; /* An index into `codecs`: snappy, zstd, gzip, deflate. */
         struct str packed;
         const char *text;
     } cases[] = {
@@ -229,16 +240,17 @@ static void gzip_member_is_checked_from_header_to_trailer(void **state)
     enum { HEADER_BYTES = 10, FLAGS_AT = 3, HAS_NAME = 8, HAS_COMMENT = 16, TRAILER_BYTES = 8 };
     struct buf plain = { 0 }, named = { 0 }, out = { 0 };
     struct err err;
-    gzip_encode(STR("hello"), 1, &plain);
+    gzip_encode(STR("hello"), /*level=*/1, &plain);
     for (size_t n = 0; n < plain.n; n++) {
-        assert_false(sliced_gzip_decode(str_of(plain.p, n), 100, &out, &err));
+        assert_false(sliced_gzip_decode(str_of(plain.p, n), /*limit_bytes=*/100, &out, &err));
         assert_string_equal(err.text, "gzip: unexpected EOF");
         assert_int_equal(err.cause, ERR_CAUSE_TRUNCATED);
     }
 
+    /* A flipped bit in the checksum or the length of the trailer is detected. */
     for (size_t i = plain.n - TRAILER_BYTES; i < plain.n; i++) {
         plain.p[i] ^= 1;
-        assert_false(sliced_gzip_decode(buf_view(&plain), 100, &out, &err));
+        assert_false(sliced_gzip_decode(buf_view(&plain), /*limit_bytes=*/100, &out, &err));
         assert_true(str_starts(err_text(&err), STR("gzip: incorrect ")));
         plain.p[i] ^= 1;
     }
@@ -250,13 +262,16 @@ static void gzip_member_is_checked_from_header_to_trailer(void **state)
     buf_str(&named, STR("\0comment\0"));
     buf_str(&named, str_from(buf_view(&plain), HEADER_BYTES));
     buf_str(&named, buf_view(&plain));
-    assert_true(sliced_gzip_decode(buf_view(&named), 100, &out, &err));
+    assert_true(sliced_gzip_decode(buf_view(&named), /*limit_bytes=*/100, &out, &err));
     assert_string_equal(out.p, "hellohello");
     buf_deinit(&plain);
     buf_deinit(&named);
     buf_deinit(&out);
 }
 
+/* The input is a gzip header and 100 kB of empty blocks, without an end. A limited step must
+ * return before the end of the input although it has no output. An unlimited step then finds the
+ * truncation. */
 static void empty_deflate_blocks_end_a_slice_early(void **state)
 {
     (void)state;
@@ -267,9 +282,9 @@ static void empty_deflate_blocks_end_a_slice_early(void **state)
     while (packed.n < 100000)
         buf_str(&packed, STR("\x02\x08\x20\x80\x00")); /* Four empty blocks with fixed codes. */
 
-    decompressor_begin(u, DECOMPRESS_GZIP, buf_view(&packed), 100);
+    decompressor_begin(u, DECOMPRESS_GZIP, buf_view(&packed), /*limit_bytes=*/100);
     assert_int_equal(decompressor_step(u, 1 << 20, &out, &err), DECOMPRESS_MORE);
-    assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err), DECOMPRESS_FAILED);
+    assert_int_equal(decompressor_step(u, /*slice_bytes=*/SIZE_MAX, &out, &err), DECOMPRESS_FAILED);
     assert_string_equal(err.text, "gzip: unexpected EOF");
     decompressor_free(u);
     buf_deinit(&packed);
@@ -285,6 +300,9 @@ static struct buf used_buffer(void)
     return b;
 }
 
+/* Compresses 20,000 random bytes and then 300,000 equal bytes in two writes. After each write,
+ * the stream is decoded from its start. The smallest step must return the whole first write,
+ * which shows that it was flushed, or one slice of 128 KiB when more is available. */
 static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
 {
     (void)state;
@@ -293,12 +311,13 @@ static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
     struct rng rng;
     struct err err;
     rng_seed(&rng, 4);
-    fill(&rng, &text, 20000, 256);
+    fill_random(&rng, &text, 20000, /*variety=*/256);
     buf_fill(&text, 'y', 300000);
     for (enum decompress_format format = DECOMPRESS_GZIP; format <= DECOMPRESS_ZSTD; format++) {
         struct zstd_compressor *z = format == DECOMPRESS_ZSTD ? zstd_compressor_new(1) : NULL;
         struct deflater *d =
-            z ? NULL : deflater_new(format == DECOMPRESS_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
+            z ? NULL
+              : deflater_new(format == DECOMPRESS_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, /*level=*/1);
         struct buf packed = used_buffer(), out = used_buffer();
         for (int last = 0; last < 2; last++) {
             const struct str piece =
@@ -310,16 +329,19 @@ static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
             assert_int_equal(packed.p[packed.n], 0);
             buf_reset(&out);
             decompressor_begin(u, format, buf_view(&packed), text.n);
-            assert_int_equal(decompressor_step(u, 0, &out, &err), DECOMPRESS_MORE);
+            assert_int_equal(decompressor_step(u, /*slice_bytes=*/0, &out, &err), DECOMPRESS_MORE);
             assert_int_equal(out.n, 0);
-            assert_int_equal(decompressor_step(u, 1, &out, &err), DECOMPRESS_MORE);
+            assert_int_equal(decompressor_step(u, /*slice_bytes=*/1, &out, &err), DECOMPRESS_MORE);
             assert_int_equal(out.n, last ? 128 << 10 : 20000);
         }
-        assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err), DECOMPRESS_DONE);
+        assert_int_equal(decompressor_step(u, /*slice_bytes=*/SIZE_MAX, &out, &err),
+                         DECOMPRESS_DONE);
         assert_true(str_eq(buf_view(&out), buf_view(&text)) && out.p[out.n] == 0);
+
+        /* Only the zlib format ignores bytes after the end of the stream. */
         buf_c(&packed, "what follows the end");
         decompressor_begin(u, format, buf_view(&packed), text.n);
-        assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err),
+        assert_int_equal(decompressor_step(u, /*slice_bytes=*/SIZE_MAX, &out, &err),
                          format == DECOMPRESS_ZLIB ? DECOMPRESS_DONE : DECOMPRESS_FAILED);
         zstd_compressor_free(z);
         deflater_free(d);
@@ -352,10 +374,10 @@ static void streaming_compressor_uses_its_compression_level(void **state)
     struct buf text = { 0 }, packed[2] = { { 0 }, { 0 } };
     struct rng rng;
     rng_seed(&rng, 5);
-    fill(&rng, &text, 20000, 16);
+    fill_random(&rng, &text, 20000, /*variety=*/16);
     for (int fast = 0; fast < 2; fast++) {
         struct zstd_compressor *z = zstd_compressor_new(fast ? -5 : 1);
-        zstd_compressor_write(z, buf_view(&text), true, &packed[fast]);
+        zstd_compressor_write(z, buf_view(&text), /*last=*/true, &packed[fast]);
         zstd_compressor_free(z);
     }
     assert_true(packed[0].n < packed[1].n);

@@ -12,15 +12,15 @@
 static void crc_checksums_match_published_values(void **state)
 {
     (void)state;
-    assert_int_equal(crc32_802_3(0, "123456789", 9), 0xCBF43926);
-    assert_int_equal(crc32c(0, "123456789", 9), 0xE3069283);
+    assert_int_equal(crc32_802_3(/*crc=*/0, "123456789", 9), 0xCBF43926);
+    assert_int_equal(crc32c(/*crc=*/0, "123456789", 9), 0xE3069283);
     unsigned char block[32] = { 0 };
-    assert_int_equal(crc32c(0, block, 32), 0x8A9136AA); /* RFC 3720, B.4 */
+    assert_int_equal(crc32c(/*crc=*/0, block, 32), 0x8A9136AA); /* RFC 3720, B.4 */
     for (size_t i = 0; i < 32; i++)
         block[i] = (unsigned char)i;
-    assert_int_equal(crc32c(0, block, 32), 0x46DD794E);
-    assert_int_equal(crc32c(0, NULL, 0), 0);
-    assert_int_equal(crc32_802_3(0, NULL, 0), 0);
+    assert_int_equal(crc32c(/*crc=*/0, block, 32), 0x46DD794E);
+    assert_int_equal(crc32c(/*crc=*/0, NULL, 0), 0);
+    assert_int_equal(crc32_802_3(/*crc=*/0, NULL, 0), 0);
 }
 
 static void crc32c_implementations_agree_incrementally(void **state)
@@ -32,13 +32,13 @@ static void crc32c_implementations_agree_incrementally(void **state)
     rng_bytes(&rng, bytes, sizeof bytes);
     for (size_t n = 0; n <= sizeof bytes; n++) {
         size_t cut = n ? (size_t)rng_below(&rng, n) : 0;
-        uint32_t whole = crc32c_portable(0, bytes, n);
-        assert_int_equal(crc32c(0, bytes, n), whole);
-        assert_int_equal(crc32c(crc32c(0, bytes, cut), bytes + cut, n - cut), whole);
-        assert_int_equal(crc32c_portable(crc32c_portable(0, bytes, cut), bytes + cut, n - cut),
-                         whole);
-        assert_int_equal(crc32_802_3(crc32_802_3(0, bytes, cut), bytes + cut, n - cut),
-                         crc32_802_3(0, bytes, n));
+        uint32_t whole = crc32c_portable(/*crc=*/0, bytes, n);
+        assert_int_equal(crc32c(/*crc=*/0, bytes, n), whole);
+        assert_int_equal(crc32c(crc32c(/*crc=*/0, bytes, cut), bytes + cut, n - cut), whole);
+        assert_int_equal(
+            crc32c_portable(crc32c_portable(/*crc=*/0, bytes, cut), bytes + cut, n - cut), whole);
+        assert_int_equal(crc32_802_3(crc32_802_3(/*crc=*/0, bytes, cut), bytes + cut, n - cut),
+                         crc32_802_3(/*crc=*/0, bytes, n));
     }
 }
 

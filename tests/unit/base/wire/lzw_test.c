@@ -76,6 +76,8 @@ static void long_lzw_input_encodes_as_in_go(void **state)
     }
 }
 
+/* Appends a code of `width` bits, least significant bit first. *bits holds the *count bits that
+ * do not yet fill a byte. */
 static void put_code(struct buf *b, uint32_t *bits, unsigned *count, uint32_t code, unsigned width)
 {
     *bits |= code << *count;
@@ -102,10 +104,10 @@ static void lzw_decoder_keeps_using_a_full_dictionary(void **state)
             }
         }
     }
-    put_code(&packed, &bits, &count, 4095, width); /* the last entry of a full table */
-    put_code(&packed, &bits, &count, 257, width);
-    put_code(&packed, &bits, &count, 0, 8);
-    assert_true(lzw_decode(buf_view(&packed), 10000, &out, &err));
+    put_code(&packed, &bits, &count, 4095, width);   /* the last entry of a full table */
+    put_code(&packed, &bits, &count, 257, width);    /* the end code */
+    put_code(&packed, &bits, &count, /*code=*/0, 8); /* padding that flushes the last byte */
+    assert_true(lzw_decode(buf_view(&packed), /*limit_bytes=*/10000, &out, &err));
     assert_int_equal(out.n, 6002);
     for (int i = 0; i < 6000; i++)
         assert_int_equal(out.p[i], 'a' + i % 7);
@@ -123,14 +125,18 @@ static void corrupt_lzw_input_is_rejected(void **state)
     (void)state;
     struct buf out = { 0 };
     struct err err;
-    assert_false(lzw_decode(STR(""), 100, &out, &err));
-    assert_false(lzw_decode(STR("\x00"), 100, &out, &err));
-    assert_false(lzw_decode(STR("\x61\x00"), 100, &out, &err)); /* The end code is missing. */
+    assert_false(lzw_decode(STR(""), /*limit_bytes=*/100, &out, &err));
+    assert_false(lzw_decode(STR("\x00"), /*limit_bytes=*/100, &out, &err));
+    assert_false(lzw_decode(STR("\x61\x00"), /*limit_bytes=*/100, &out,
+                            &err)); /* The end code is missing. */
     assert_string_equal(err.text, "lzw: unexpected EOF");
-    assert_false(lzw_decode(STR("\xff\xff"), 100, &out, &err)); /* The code is not defined. */
+    assert_false(lzw_decode(STR("\xff\xff"), /*limit_bytes=*/100, &out,
+                            &err)); /* The code is not defined. */
     assert_string_equal(err.text, "lzw: invalid code");
     assert_int_equal(out.n, 0);
-    assert_true(lzw_decode(STR("\x00\xc3\x04\x04trailing"), 100, &out, &err));
+
+    /* Bytes after the end code are ignored. */
+    assert_true(lzw_decode(STR("\x00\xc3\x04\x04trailing"), /*limit_bytes=*/100, &out, &err));
     assert_string_equal(out.p, "a");
     buf_deinit(&out);
 }
@@ -146,31 +152,36 @@ static void random_input_does_not_crash_lzw_decoder(void **state)
         rng_bytes(&rng, bytes, n);
         struct buf out = { 0 };
         struct err err;
-        if (lzw_decode(str_of(bytes, n), 1000, &out, &err))
+        if (lzw_decode(str_of(bytes, n), /*limit_bytes=*/1000, &out, &err))
             assert_true(out.n <= 1000);
         buf_deinit(&out);
     }
 }
 
+/* A step decodes whole codes until it has produced at least the requested number of bytes: 1 + 2
+ * bytes in the first step and 3 + 4 in the second. They follow the 4 bytes of "kept". */
 static void lzw_decoder_pauses_when_its_output_buffer_is_full(void **state)
 {
     (void)state;
     struct buf packed = { 0 }, out = { 0 };
     struct err err;
     lzw_encode(STR("aaaaaaaaaa"), &packed); /* strings of 1, 2, 3 and 4 */
-    struct lzw_decoder *d = lzw_decoder_new(10);
+    struct lzw_decoder *d = lzw_decoder_new(/*limit_bytes=*/10);
     buf_c(&out, "kept");
-    assert_true(lzw_decoder_step(d, buf_view(&packed), 3, &out, &err) == LZW_MORE &&
+    assert_true(lzw_decoder_step(d, buf_view(&packed), /*slice_bytes=*/3, &out, &err) == LZW_MORE &&
                 out.n == 4 + 3);
-    assert_true(lzw_decoder_step(d, buf_view(&packed), 4, &out, &err) == LZW_MORE &&
+    assert_true(lzw_decoder_step(d, buf_view(&packed), /*slice_bytes=*/4, &out, &err) == LZW_MORE &&
                 out.n == 4 + 10);
-    assert_int_equal(lzw_decoder_step(d, buf_view(&packed), 1, &out, &err), LZW_DONE);
+    assert_int_equal(lzw_decoder_step(d, buf_view(&packed), /*slice_bytes=*/1, &out, &err),
+                     LZW_DONE);
     assert_string_equal(out.p, "keptaaaaaaaaaa");
     lzw_decoder_free(d);
     buf_deinit(&packed);
     buf_deinit(&out);
 }
 
+/* No pair of bytes repeats in the text, so n bytes take n codes plus the clear and end codes.
+ * The first 256 codes have 9 bits, and later ones have 10. */
 static void lzw_lengths_near_code_width_change_round_trip(void **state)
 {
     (void)state;

@@ -65,6 +65,8 @@ static void msgpack_signed_integers_of_every_width_are_read(void **state)
     }
 }
 
+/* The old "raw" format has fixstr (0xA0 + length), str 16 (0xDA) and str 32 (0xDB), but no str
+ * 8. */
 static void msgpack_strings_are_written_in_raw_format(void **state)
 {
     (void)state;
@@ -91,6 +93,8 @@ static void msgpack_reader_accepts_every_format(void **state)
     (void)state;
     struct msgpack_reader r;
     struct str s;
+
+    /* "ab" as fixstr, str 8, 16 and 32, and bin 8, 16 and 32. */
     const struct str strings[] = {
         STR("\xa2"
             "ab"),
@@ -113,11 +117,14 @@ static void msgpack_reader_accepts_every_format(void **state)
         assert_true(str_eq(s, STR("ab")));
         assert_int_equal(r.rest.n, 0);
     }
+
+    /* nil is read as an empty string. */
     msgpack_reader_init(&r, STR("\xc0"));
     assert_true(msgpack_str(&r, &s));
     assert_int_equal(s.n, 0);
     assert_null(s.p);
 
+    /* 42 as uint 8 to 64, fixint and int 8 to 64. */
     const struct str numbers[] = {
         STR("\xcc\x2a"),
         STR("\xcd\x00\x2a"),
@@ -133,14 +140,16 @@ static void msgpack_reader_accepts_every_format(void **state)
         uint64_t u;
         int64_t v;
         msgpack_reader_init(&r, numbers[i]);
-        assert_true(msgpack_u64(&r, 42, &u));
+        assert_true(msgpack_u64(&r, /*max=*/42, &u));
         assert_int_equal(u, 42);
         msgpack_reader_init(&r, numbers[i]);
         assert_true(msgpack_i64(&r, &v));
         assert_int_equal(v, 42);
         msgpack_reader_init(&r, numbers[i]);
-        assert_false(msgpack_u64(&r, 41, &u));
+        assert_false(msgpack_u64(&r, /*max=*/41, &u));
     }
+
+    /* The integers 1 and 0 are also accepted as booleans. */
     const struct {
         struct str text;
         bool want;
@@ -173,6 +182,8 @@ static void msgpack_negative_value_is_rejected_as_unsigned(void **state)
     }
 }
 
+/* The reader knows the keys SeqNo and Node. It must skip the nested map under Later and the
+ * extension value under Ext, and stop at the end of the map. */
 static void msgpack_map_allows_any_key_order_and_unknown_keys(void **state)
 {
     (void)state;
@@ -244,11 +255,12 @@ static void msgpack_truncated_or_overlong_values_are_rejected(void **state)
     (void)state;
     const struct str bad[] = {
         STR(""),
-        STR("\xdf\xff\xff\xff\xff"),
-        STR("\xdd\xff\xff\xff\xff"),
-        STR("\x81\x01"),
-        STR("\x91"),
-        STR("\xc1"),
+        STR("\xdf\xff\xff\xff\xff"), /* a map of 2^32 - 1 missing pairs */
+        STR("\xdd\xff\xff\xff\xff"), /* an array of 2^32 - 1 missing items */
+        STR("\x81\x01"),             /* a key without a value */
+        STR("\x91"),                 /* an array without its item */
+        STR("\xc1"),                 /* the reserved type */
+        /* Values that end inside their length or their data. */
         STR("\xa5"
             "ab"),
         STR("\xdb\xff\xff\xff\xff"),
@@ -267,6 +279,8 @@ static void msgpack_truncated_or_overlong_values_are_rejected(void **state)
         assert_false(msgpack_skip(&r));
         assert_true(r.failed);
     }
+
+    /* 100,000 nested arrays must not overflow the stack. */
     struct buf deep = { 0 };
     struct msgpack_reader r;
     buf_fill(&deep, (char)0x91, 100000);
@@ -275,7 +289,10 @@ static void msgpack_truncated_or_overlong_values_are_rejected(void **state)
     buf_deinit(&deep);
 }
 
-/* Returns the kind and size of a value whose first byte is `type` and whose other bytes are 1. */
+/* Returns the kind of a value whose first byte is `type` and whose other bytes are 1: n(il),
+ * b(ool), s(tring), (e)x(tension), f(loat), u(nsigned), signed i(nteger), a(rray), m(ap), '-'
+ * for a negative fixint or '?' for the reserved type. Sets *bytes to its size, or to 0 if it is
+ * reserved or has a four-byte length, which exceeds the test's input. */
 static char kind_of(unsigned type, size_t *bytes)
 {
     static const char kinds[] = "n?bbsssxxxffuuuuiiiixxxxxsssaamm"; /* from 0xc0 on */
@@ -296,7 +313,7 @@ static char kind_of(unsigned type, size_t *bytes)
 
 static struct msgpack_reader reader;
 
-static struct msgpack_reader *reading(const char *p, size_t n)
+static struct msgpack_reader *reset_reader(const char *p, size_t n)
 {
     msgpack_reader_init(&reader, str_of(p, n));
     return &reader;
@@ -308,7 +325,9 @@ static void expect_read(bool ok, bool wanted)
     assert_int_equal(reader.failed, !wanted);
 }
 
-/* A four-byte length made of these bytes exceeds the input. */
+/* Tries every type byte, followed by bytes of value 1, both complete and truncated. A read must
+ * succeed only if the value is complete and of a kind that the function accepts. kind_of()
+ * explains the letters. */
 static void each_msgpack_type_is_skipped_fully_and_read_only_as_itself(void **state)
 {
     (void)state;
@@ -322,19 +341,20 @@ static void each_msgpack_type_is_skipped_fully_and_read_only_as_itself(void **st
         int64_t i;
         bool b;
         v[0] = (char)type;
-        expect_read(msgpack_skip(reading(v, sizeof v)), bytes > 0);
+        expect_read(msgpack_skip(reset_reader(v, sizeof v)), bytes > 0);
         assert_true(!bytes || reader.rest.n == sizeof v - bytes);
         for (size_t n = bytes > 20 ? 19 : 0; n <= bytes; n++) {
             const bool whole = bytes > 0 && n == bytes;
-            expect_read(msgpack_skip(reading(v, n)), whole);
-            expect_read(msgpack_str(reading(v, n), &s), whole && strchr("sn", kind));
-            expect_read(msgpack_u64(reading(v, n), UINT64_MAX, &u), whole && strchr("ui", kind));
-            expect_read(msgpack_i64(reading(v, n), &i), whole && strchr("ui-", kind));
-            expect_read(msgpack_bool(reading(v, n), &b), whole && (kind == 'b' || type < 2));
-            const size_t pairs = msgpack_map(reading(v, n));
+            expect_read(msgpack_skip(reset_reader(v, n)), whole);
+            expect_read(msgpack_str(reset_reader(v, n), &s), whole && strchr("sn", kind));
+            expect_read(msgpack_u64(reset_reader(v, n), UINT64_MAX, &u),
+                        whole && strchr("ui", kind));
+            expect_read(msgpack_i64(reset_reader(v, n), &i), whole && strchr("ui-", kind));
+            expect_read(msgpack_bool(reset_reader(v, n), &b), whole && (kind == 'b' || type < 2));
+            const size_t pairs = msgpack_map(reset_reader(v, n));
             expect_read(!reader.failed, whole && strchr("mn", kind));
             assert_int_equal(pairs, reader.failed ? 0 : reader.rest.n / 2);
-            const size_t items = msgpack_array(reading(v, n));
+            const size_t items = msgpack_array(reset_reader(v, n));
             expect_read(!reader.failed, whole && strchr("an", kind));
             assert_int_equal(items, reader.failed ? 0 : reader.rest.n);
         }
@@ -346,14 +366,21 @@ static void msgpack_limits_are_enforced_and_failure_persists(void **state)
     (void)state;
     char deep[MSGPACK_DEPTH_MAX + 1] = { 0 };
     int64_t i;
+
+    /* 0x91 starts an array of one item. The innermost integer also counts as a level. */
     memset(deep, 0x91, MSGPACK_DEPTH_MAX);
-    expect_read(msgpack_skip(reading(deep + 1, MSGPACK_DEPTH_MAX)), true);
-    expect_read(msgpack_skip(reading(deep, MSGPACK_DEPTH_MAX + 1)), false);
-    expect_read(msgpack_skip(reading("\xc9\0\0\0\x01xy", 7)), true);
-    assert_true(msgpack_i64(reading("\xe0", 1), &i) && i == -32);
-    expect_read(msgpack_i64(reading("\xcf\x80\0\0\0\0\0\0\0\x01\x01", 11), &i), false);
-    expect_read(msgpack_i64(&reader, &i), false);
-    expect_read(msgpack_skip(&reader), false);
+    expect_read(msgpack_skip(reset_reader(deep + 1, MSGPACK_DEPTH_MAX)), /*wanted=*/true);
+    expect_read(msgpack_skip(reset_reader(deep, MSGPACK_DEPTH_MAX + 1)), /*wanted=*/false);
+
+    /* An ext 32 value with one data byte, and the smallest negative fixint. */
+    expect_read(msgpack_skip(reset_reader("\xc9\0\0\0\x01xy", 7)), /*wanted=*/true);
+    assert_true(msgpack_i64(reset_reader("\xe0", 1), &i) && i == -32);
+
+    /* 2^63 does not fit in int64_t. After that failure, the valid values behind it fail too. */
+    expect_read(msgpack_i64(reset_reader("\xcf\x80\0\0\0\0\0\0\0\x01\x01", 11), &i),
+                /*wanted=*/false);
+    expect_read(msgpack_i64(&reader, &i), /*wanted=*/false);
+    expect_read(msgpack_skip(&reader), /*wanted=*/false);
 }
 
 static void msgpack_other_values_are_written_in_their_shortest_form(void **state)

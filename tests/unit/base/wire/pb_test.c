@@ -99,6 +99,8 @@ static void protobuf_delimited_stream_round_trips(void **state)
         assert_true(pb_next(&r, &f) && f.value == i);
     }
     assert_false(pb_delimited(&rest, &message, &failed) || failed);
+
+    /* A stream without its last byte is an error, not a normal end. */
     rest = str_of(b.p, b.n - 1);
     while (pb_delimited(&rest, &message, &failed)) {
     }
@@ -110,23 +112,24 @@ static void protobuf_malformed_messages_are_rejected(void **state)
 {
     (void)state;
     const struct str bad[] = {
-        STR("\x08"),
-        STR("\x08\x80"),
+        STR("\x08"),     /* missing varint */
+        STR("\x08\x80"), /* truncated varint */
+        /* A string, a fixed64 and a fixed32 that each lack one byte. */
         STR("\x12\x05"
             "abcd"),
         STR("\x09"
             "1234567"),
         STR("\x0d"
             "123"),
-        STR("\x00\x01"),
-        STR("\x0c"),
-        STR("\x0b"),
-        STR("\x0b\x14"),
-        STR("\x0e\x01"),
-        STR("\x0f\x01"),
-        STR("\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
-        STR("\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01\x01"),
-        STR("\x88\x80\x80\x80\x10\x01"),
+        STR("\x00\x01"), /* field number 0 */
+        STR("\x0c"),     /* end of a group that was not started */
+        STR("\x0b"),     /* group without an end */
+        STR("\x0b\x14"), /* group 1 ended as group 2 */
+        STR("\x0e\x01"), /* wire type 6 */
+        STR("\x0f\x01"), /* wire type 7 */
+        STR("\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),     /* length 2^64 - 1 */
+        STR("\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01\x01"), /* tag of 11 bytes */
+        STR("\x88\x80\x80\x80\x10\x01"),                         /* field number above 2^29 - 1 */
     };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct pb_reader r;
@@ -144,6 +147,8 @@ static void protobuf_groups_are_skipped(void **state)
     (void)state;
     struct pb_reader r;
     struct pb_field f;
+
+    /* Group 1 holds a varint and the nested group 3. Field 5 with the value 7 follows it. */
     pb_reader_init(&r, STR("\x0b\x10\x01\x1b\x22\x01x\x1c\x0c\x28\x07"));
     assert_true(pb_next(&r, &f));
     assert_int_equal(f.number, 5);
@@ -166,6 +171,8 @@ static void protobuf_packed_fields_are_read_to_the_end(void **state)
     assert_false(pb_packed_varint(&packed, &v, &failed));
     assert_true(failed);
     failed = false;
+
+    /* The double 1.5, followed by only half of another. */
     packed = STR("\0\0\0\0\0\0\xf8\x3f"
                  "1234");
     assert_true(pb_packed_f64(&packed, &d, &failed) && fabs(d - 1.5) < 1e-12);
@@ -185,9 +192,13 @@ static void protobuf_fields_are_found_by_their_number(void **state)
     assert_true(pb_next_bytes(&r, 1, &bytes) && str_eq(bytes, STR("x")));
     assert_true(pb_next_bytes(&r, 1, &bytes) && str_eq(bytes, STR("z")));
     assert_false(pb_next_bytes(&r, 1, &bytes) || r.failed);
+
+    /* v[i] receives the last occurrence of field i. Field 3 is absent, and 4 is out of range. */
     assert_true(pb_last_fields(message, v, ARRAY_LEN(v)));
     assert_true(str_eq(v[1].bytes, STR("z")) && str_eq(v[2].bytes, STR("y")) && v[3].bytes.n == 0 &&
                 v[3].value == 0);
+
+    /* If the message ends inside field 2, the fields before it are still stored. */
     assert_false(pb_last_fields(str_sub(message, 0, 7), v, ARRAY_LEN(v)));
     assert_int_equal(v[1].value, 5);
 }
@@ -209,6 +220,8 @@ static void expect_fields(struct str message, const char *wanted)
     mem_free(memory);
 }
 
+/* The expected text has "number:hex value+byte count" for each field, and "!" for an error. One
+ * struct is reused for all fields, so the member that a field does not use must be reset to 0. */
 static void protobuf_field_may_end_message_and_has_no_stale_values(void **state)
 {
     (void)state;
@@ -216,8 +229,12 @@ static void protobuf_field_may_end_message_and_has_no_stale_values(void **state)
     expect_fields(STR("\x1d\x01\0\0\x02\x0a\x00"), "3:2000001+0 1:0+0 ");
     expect_fields(STR("\x08\x80\x01\x1d\x01\0\0\x02"), "1:80+0 3:2000001+0 ");
     expect_fields(STR("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"), "1:ffffffffffffffff+0 ");
+
+    /* A varint of more than 64 bits, and a missing varint. */
     expect_fields(STR("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02"), "!");
     expect_fields(STR("\x08\x01\x08"), "1:1+0 !");
+
+    /* A truncated group, a mismatched group end, an end without a start, and wire type 6. */
     expect_fields(STR("\x0b\x08"), "!");
     expect_fields(STR("\x0b\x14\x08\x01"), "!");
     expect_fields(STR("\x0c\x08\x01"), "!");
@@ -225,6 +242,8 @@ static void protobuf_field_may_end_message_and_has_no_stale_values(void **state)
     assert_int_equal(pb_count(STR("\x08\x01\x10\x01\x08\x01\x08"), 1), 2);
 }
 
+/* 0x0b starts a group and 0x0c ends it. Field 2 with the value 1 follows the groups, and is read
+ * only if they could be skipped. "!" stands for an error. */
 static void protobuf_group_nesting_is_limited_to_64(void **state)
 {
     (void)state;
@@ -238,6 +257,8 @@ static void protobuf_group_nesting_is_limited_to_64(void **state)
     }
 }
 
+/* The message needs 131 bytes: a tag, the length 0x80 0x01 and 128 bytes of data. With a lower
+ * limit, the placeholder for the length must stay 0. */
 static void protobuf_message_that_overflows_its_buffer_is_not_closed(void **state)
 {
     (void)state;

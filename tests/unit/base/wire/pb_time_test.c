@@ -34,6 +34,8 @@ static void protobuf_timestamp_nanoseconds_carry_and_seconds_are_clamped(void **
         struct wire_time t;
         pb_write_i64(&b, 1, cases[i].s);
         pb_write_i64(&b, 2, cases[i].ns);
+
+        /* An unknown field and a field with the wrong wire type must be ignored. */
         pb_write_i64(&b, 3, 9);
         pb_write_fixed64(&b, 1, 9);
         assert_true(pb_read_time(buf_view(&b), &t) && t.s == cases[i].wanted.s &&
@@ -47,9 +49,9 @@ static void protobuf_timestamp_zero_fields_are_omitted(void **state)
     (void)state;
     struct buf b = { 0 };
     struct wire_time t;
-    pb_write_time(&b, 3, (struct wire_time){ 0, 0 });
-    pb_write_time(&b, 3, (struct wire_time){ 5, 0 });
-    pb_write_time(&b, 3, (struct wire_time){ 0, 6 });
+    pb_write_time(&b, /*number=*/3, (struct wire_time){ 0, 0 });
+    pb_write_time(&b, /*number=*/3, (struct wire_time){ 5, 0 });
+    pb_write_time(&b, /*number=*/3, (struct wire_time){ 0, 6 });
     assert_true(str_eq(buf_view(&b), STR("\x1a\x00\x1a\x02\x08\x05\x1a\x02\x10\x06")));
     assert_true(pb_read_time(STR(""), &t) && t.s == 0 && t.ns == 0);
     assert_false(pb_read_time(STR("\x08"), &t));

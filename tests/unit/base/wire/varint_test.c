@@ -56,6 +56,8 @@ static void zigzag_encoding_keeps_small_numbers_small(void **state)
 static void truncated_length_prefixed_string_is_not_consumed(void **state)
 {
     (void)state;
+
+    /* The strings "x" and "", then a length of 2 with only one byte of data. */
     struct str rest = STR("\x01x\x00\x02y"), text;
     uint64_t v;
     assert_true(uvarint_take_str(&rest, &text) && str_eq(text, STR("x")));

@@ -96,6 +96,7 @@ struct fixture {
     struct err err;
 };
 
+/* Initializes the fixture and decodes the YAML text into f->thing. On failure, sets f->err. */
 static bool bind(struct fixture *f, const char *text)
 {
     *f = (struct fixture){ 0 };
@@ -107,7 +108,7 @@ static bool bind(struct fixture *f, const char *text)
     return bind_document(&b, &thing_bind, f->doc.root, &f->thing, &f->err);
 }
 
-static void done(struct fixture *f)
+static void release_fixture(struct fixture *f)
 {
     yaml_doc_deinit(&f->doc);
     notices_deinit(&f->notices);
@@ -120,7 +121,7 @@ static void rejects(const char *text, const char *want)
     if (bind(&f, text))
         fail_msg("`%s` was taken", text);
     assert_string_equal(f.err.text, want);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void every_yaml_field_type_is_decoded(void **state)
@@ -147,7 +148,7 @@ static void every_yaml_field_type_is_decoded(void **state)
                 str_eq(str_map_get(&t->map, STR("b")), STR("1")));
     assert_int_equal(t->lists.v[0].values.n, 2);
     assert_int_equal(t->tree->kind, YAML_MAPPING);
-    assert_int_equal(t->object.n, 7);
+    assert_int_equal(t->object.n, 7); /* The default of n. */
     assert_int_equal(t->pointer->n, 3);
     assert_true(str_eq(t->inlined.text, STR("i")));
     assert_int_equal(t->items_count, 2);
@@ -156,11 +157,15 @@ static void every_yaml_field_type_is_decoded(void **state)
     assert_true(t->items[1].null && t->items[1].n == 0);
     assert_int_equal(t->keyed_count, 2);
     assert_true(str_eq(t->keyed[0].key, STR("a")));
+
+    /* thing_fields marks `keyed` as inactive, so using it causes a notice. */
     assert_int_equal(f.notices.n, 1);
     assert_string_equal(f.notices.v[0].text.p, "keyed: nobody reads it");
-    done(&f);
+    release_fixture(&f);
 }
 
+/* The tables declare the defaults flag: true, text: hello and object.n: 7. An absent list has a
+ * NULL pointer, and an empty one does not. */
 static void yaml_defaults_apply_and_null_clears_them(void **state)
 {
     (void)state;
@@ -169,14 +174,14 @@ static void yaml_defaults_apply_and_null_clears_them(void **state)
     assert_true(f.thing.flag && str_eq(f.thing.text, STR("hello")) && f.thing.object.n == 7 &&
                 !f.thing.pointer);
     assert_null(f.thing.list.v);
-    done(&f);
+    release_fixture(&f);
     assert_true(bind(&f, "flag: ~\ntext: null\nlist: []\nobject:\n"));
     assert_true(!f.thing.flag && f.thing.text.n == 0 && f.thing.object.n == 0);
     assert_non_null(f.thing.list.v);
-    done(&f);
+    release_fixture(&f);
     assert_true(bind(&f, ""));
     assert_true(f.thing.flag);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void yaml_type_errors_are_collected(void **state)
@@ -199,6 +204,7 @@ static void yaml_type_errors_are_collected(void **state)
             "line 2: size: expected an integer from 0 to 2^64 - 1");
 }
 
+/* The schema of `object` and `items` requires a name, and item_check() rejects n: 13. */
 static void yaml_decoding_continues_after_failed_validation(void **state)
 {
     (void)state;
@@ -213,7 +219,7 @@ static void yaml_decoding_continues_after_failed_validation(void **state)
     struct fixture f;
     assert_false(bind(&f, "flag: yes\n\nitems:\n- name: a\n- name: b\n  n: 13\n"));
     assert_int_equal(f.err.line, 5);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void yaml_merged_keys_are_not_duplicates(void **state)
@@ -223,14 +229,16 @@ static void yaml_merged_keys_are_not_duplicates(void **state)
     assert_true(bind(&f, "object: &o {name: a, n: 1}\npointer: {<<: *o, n: 2}\n"));
     assert_int_equal(f.thing.pointer->n, 2);
     assert_true(str_eq(f.thing.pointer->name, STR("a")));
-    done(&f);
+    release_fixture(&f);
+
+    /* The nested merges bring `count` into the root 4 * 5 * 5 + 1 = 101 times. */
     assert_false(
         bind(&f, "tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
                  "*b]}]\n<<: [*c, *c, *c, *c, *a]\n"));
     assert_string_equal(f.err.text, "line 1: tree[1].count: the key is already set\n"
                                     "line 1: tree[2].count: the key is already set\n"
                                     "line 1: count: the key is merged more than 100 times");
-    done(&f);
+    release_fixture(&f);
 }
 
 static void misspelt_yaml_keys_get_a_hint(void **state)
@@ -241,9 +249,11 @@ static void misspelt_yaml_keys_get_a_hint(void **state)
     assert_string_equal(
         f.err.text,
         "line 1: txet: unknown key; did you mean text?\nline 2: something: unknown key");
-    done(&f);
+    release_fixture(&f);
 }
 
+/* The dump also has the defaults flag: true and n: 7. The key n is quoted because YAML 1.1 would
+ * read it as a boolean. */
 static void yaml_dump_redacts_secrets_and_omits_zero_values(void **state)
 {
     (void)state;
@@ -261,7 +271,7 @@ static void yaml_dump_redacts_secrets_and_omits_zero_values(void **state)
         "flag: true\nsecret: <secret>\nwait: 1m30s\ncolor: red\nlist: [a, \"5\"]\nmap:\n  b9: z\n"
         "  b10: x\nobject:\n  \"n\": 7\nitems:\n- name: x\n  \"n\": 7\n");
     buf_deinit(&out);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void count_row(void *arg, struct str path, const struct bind_type *owner,
@@ -272,6 +282,8 @@ static void count_row(void *arg, struct str path, const struct bind_type *owner,
     ++*(size_t *)arg;
 }
 
+/* The inlined struct is replaced by its one field. item_fields is visited three times, under
+ * `object`, `pointer` and `items`. */
 static void yaml_schema_walk_visits_every_field(void **state)
 {
     (void)state;
@@ -281,6 +293,8 @@ static void yaml_schema_walk_visits_every_field(void **state)
                                3 * ARRAY_LEN(item_fields) + ARRAY_LEN(keyed_fields));
 }
 
+/* The list items use up the error limit, so the type error in object.name is not stored. The
+ * validation of `object`, which rejects n: 13, must still be skipped. */
 static void yaml_object_with_ignored_type_error_is_not_validated(void **state)
 {
     struct buf text = { 0 };
@@ -294,10 +308,12 @@ static void yaml_object_with_ignored_type_error_is_not_validated(void **state)
     assert_true(
         str_starts(err_text(&f.err), STR("line 1: list[0]: expected a string, got a list\n")));
     assert_true(str_ends(err_text(&f.err), STR("\nand 85 more")));
-    done(&f);
+    release_fixture(&f);
     buf_deinit(&text);
 }
 
+/* The four nodes are a valid and an invalid list of strings, then a valid and an invalid map of
+ * strings. The invalid ones have [] in place of a string. */
 static void custom_yaml_decoder_receives_errors_of_list_elements(void **state)
 {
     struct fixture f;
@@ -315,7 +331,7 @@ static void custom_yaml_decoder_receives_errors_of_list_elements(void **state)
                 !str_map_get(&(struct str_map){ 0 }, STR_EMPTY).n);
     assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) &&
                 str_map_get(&map, STR("b")).n == 0);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void entries_of_yaml_maps_are_sorted_by_their_bytes(void **state)
@@ -324,7 +340,7 @@ static void entries_of_yaml_maps_are_sorted_by_their_bytes(void **state)
     (void)state;
     assert_true(bind(&f, "lists: {b9: [], b10: []}"));
     assert_true(str_eq(f.thing.lists.v[0].key, STR("b10")));
-    done(&f);
+    release_fixture(&f);
 }
 
 /* Returns true if a can be turned into b by at most `edits` insertions, deletions, substitutions or
@@ -341,6 +357,8 @@ static bool is_within(struct str a, struct str b, size_t edits)
            (swapped && is_within(str_from(a, 2), str_from(b, 2), edits - 1));
 }
 
+/* The only key of small_bind is "inner". The test tries every key of one to six letters from
+ * "iner" and compares the presence of a hint with an independent edit distance. */
 static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
 {
     struct fixture f;
@@ -361,7 +379,7 @@ static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
         if (has_hint != (!known && is_within(key.text, STR("inner"), 2)))
             fail_msg("%.*s", STR_ARG(key.text));
     }
-    done(&f);
+    release_fixture(&f);
 }
 
 int main(void)

@@ -41,6 +41,8 @@ static void release(void *what)
     scenario_print("releases %s", (const char *)what);
 }
 
+/* A custom scalar parser that stores the text. A word that starts with "held" registers a
+ * cleanup, "placed" fails with its own line and column, and "bad" fails without a position. */
 static bool parse_word(struct binding *b, struct str text, void *out, struct err *err)
 {
     *(struct str *)out = text;
@@ -51,6 +53,8 @@ static bool parse_word(struct binding *b, struct str text, void *out, struct err
     return !str_eq(text, STR("bad")) || err_set(err, ERR_INVALID, "a bad word");
 }
 
+/* A custom node parser that adds the number of items to *out and fails if there are none. For a
+ * string, it reports the error without a node. */
 static enum bind_result parse_length(struct binding *b, const struct yaml_node *node, void *out)
 {
     *(int64_t *)out += (int64_t)node->n;
@@ -73,6 +77,7 @@ static const struct bind_scalar length = { .size = sizeof(int64_t),
                                            .emit = emit_length,
                                            .is_zero = length_is_zero };
 
+/* A validation callback that prints each call and rejects the number 13. */
 static bool check_part(struct binding *b, void *object, struct err *err)
 {
     const struct part *p = object;
@@ -93,6 +98,8 @@ static enum bind_result parse_name(struct binding *b, const struct yaml_node *no
     return *taken ? bind_read_str(b, node, &p->name) : BIND_OK;
 }
 
+/* Writes the short form of a part that was null or was read from the short form (number -1).
+ * Returns false for other parts. */
 static bool emit_name(struct yaml_emitter *e, const void *object)
 {
     const struct part *p = object;
@@ -174,6 +181,7 @@ static const struct bind_type shown = BIND_TYPE(struct all, shown_fields);
 
 /* ---- Steps ---- */
 
+/* Returns word i of the step, or the body if there is no such word, with %XX escapes decoded. */
 static struct str text_of(size_t i)
 {
     struct buf b = { 0 };
@@ -188,6 +196,8 @@ static struct str text_of(size_t i)
     return arena_str_take(scenario_arena(), &b);
 }
 
+/* Parses the text, or prints the error. *doc is first filled with garbage to check that the
+ * parser initializes it. */
 static bool parse(struct yaml_doc *doc, struct str text)
 {
     struct err err = { 0 };
@@ -199,6 +209,7 @@ static bool parse(struct yaml_doc *doc, struct str text)
     return false;
 }
 
+/* Prints `object` as YAML. If `type` is NULL, `object` is a struct yaml_node. */
 static void print_emitted(const struct bind_type *type, const void *object)
 {
     struct buf out = { 0 };
@@ -240,6 +251,8 @@ static void bind(void)
     }
 }
 
+/* Appends the tree on one line. Scalars other than strings are preceded by their kind, and a
+ * merged key is followed by "of N", its merge group. --places adds the position and style. */
 static void write_node(struct buf *b, const struct yaml_node *n)
 {
     bool map = n->kind == YAML_MAPPING;
@@ -267,14 +280,15 @@ static void write_node(struct buf *b, const struct yaml_node *n)
     buf_byte(b, map ? '}' : ']');
 }
 
-/* tree TEXT... [--v3] [--places] [--emit] */
+/* tree TEXT... [--v3] [--places] [--emit]: parses each text and prints its tree. --v3 uses
+ * yaml_parse_v3(), --places adds positions, and --emit prints the tree as YAML. */
 static void tree(void)
 {
     for (size_t i = 1; i == 1 || scenario_word(i).n; i++) {
         struct yaml_doc doc;
         struct buf b = { 0 };
         if (parse(&doc, text_of(i)) && scenario_has("emit")) {
-            print_emitted(NULL, doc.root);
+            print_emitted(/*type=*/NULL, doc.root);
         } else if (doc.root) {
             write_node(&b, doc.root);
             scenario_print("%s%s", arena_str_take(scenario_arena(), &b).p,
@@ -293,6 +307,7 @@ static void note_row(void *arg, struct str path, const struct bind_type *owner,
     buf_printf(arg, "%.*s, ", STR_ARG(path));
 }
 
+/* walk: prints the path of every field that bind_walk() visits in the table `all`. */
 static void walk(void)
 {
     struct buf b = { 0 };

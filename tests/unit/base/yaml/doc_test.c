@@ -30,7 +30,8 @@ static void rejects(const char *text, const char *want)
     yaml_doc_deinit(&doc);
 }
 
-static void resolves(const char *text, enum yaml_kind kind, double number)
+/* `number` is compared only for YAML_INT and YAML_FLOAT. */
+static void assert_resolves_to(const char *text, enum yaml_kind kind, double number)
 {
     struct yaml_doc doc;
     const struct yaml_node *n = parse(&doc, text);
@@ -55,33 +56,33 @@ static void plain_scalars_resolve_as_in_yaml_1_1(void **state)
         assert_true(parse(&doc, no[i])->kind == YAML_BOOL && !doc.root->b);
         yaml_doc_deinit(&doc);
     }
-    resolves("~", YAML_NULL, 0);
-    resolves("null", YAML_NULL, 0);
-    resolves("nULL", YAML_STRING, 0);
-    resolves("0x1F", YAML_INT, 31);
-    resolves("0o17", YAML_INT, 15);
-    resolves("017", YAML_INT, 15);
-    resolves("08", YAML_FLOAT, 8);
-    resolves("0b101", YAML_INT, 5);
-    resolves("1_000", YAML_INT, 1000);
-    resolves("-5", YAML_INT, -5);
-    resolves("18446744073709551615", YAML_INT, 18446744073709551615.0);
-    resolves("1e3", YAML_FLOAT, 1000);
-    resolves("1.", YAML_FLOAT, 1);
-    resolves(".5", YAML_FLOAT, 0.5);
-    resolves("-.inf", YAML_FLOAT, -INFINITY);
-    resolves(".NaN", YAML_FLOAT, NAN);
-    resolves("1e400", YAML_STRING, 0);
-    resolves("1:30", YAML_STRING, 0);
-    resolves("2020-01-02", YAML_TIMESTAMP, 0);
-    resolves("2020-1-2T3:4:5Z", YAML_TIMESTAMP, 0);
-    resolves("2020-01-02 03:04:05.5", YAML_TIMESTAMP, 0);
-    resolves("2020-02-30", YAML_STRING, 0);
-    resolves("2020-01-02T03:04:05", YAML_STRING, 0);
-    resolves("\"5\"", YAML_STRING, 0);
-    resolves("!!str 5", YAML_STRING, 0);
-    resolves("!!float 5", YAML_FLOAT, 5);
-    resolves("!custom 5", YAML_STRING, 0);
+    assert_resolves_to("~", YAML_NULL, 0);
+    assert_resolves_to("null", YAML_NULL, 0);
+    assert_resolves_to("nULL", YAML_STRING, 0);
+    assert_resolves_to("0x1F", YAML_INT, 31);
+    assert_resolves_to("0o17", YAML_INT, 15);
+    assert_resolves_to("017", YAML_INT, 15);
+    assert_resolves_to("08", YAML_FLOAT, 8);
+    assert_resolves_to("0b101", YAML_INT, 5);
+    assert_resolves_to("1_000", YAML_INT, 1000);
+    assert_resolves_to("-5", YAML_INT, -5);
+    assert_resolves_to("18446744073709551615", YAML_INT, 18446744073709551615.0);
+    assert_resolves_to("1e3", YAML_FLOAT, 1000);
+    assert_resolves_to("1.", YAML_FLOAT, 1);
+    assert_resolves_to(".5", YAML_FLOAT, 0.5);
+    assert_resolves_to("-.inf", YAML_FLOAT, -INFINITY);
+    assert_resolves_to(".NaN", YAML_FLOAT, NAN);
+    assert_resolves_to("1e400", YAML_STRING, 0);
+    assert_resolves_to("1:30", YAML_STRING, 0);
+    assert_resolves_to("2020-01-02", YAML_TIMESTAMP, 0);
+    assert_resolves_to("2020-1-2T3:4:5Z", YAML_TIMESTAMP, 0);
+    assert_resolves_to("2020-01-02 03:04:05.5", YAML_TIMESTAMP, 0);
+    assert_resolves_to("2020-02-30", YAML_STRING, 0);
+    assert_resolves_to("2020-01-02T03:04:05", YAML_STRING, 0);
+    assert_resolves_to("\"5\"", YAML_STRING, 0);
+    assert_resolves_to("!!str 5", YAML_STRING, 0);
+    assert_resolves_to("!!float 5", YAML_FLOAT, 5);
+    assert_resolves_to("!custom 5", YAML_STRING, 0);
 }
 
 static void yaml_scalars_keep_their_text(void **state)
@@ -113,6 +114,8 @@ static void yaml_merged_pairs_appear_at_position_of_merge_key(void **state)
     assert_int_equal(yaml_get(yaml_get(n, STR("both")), STR("x"))->i,
                      8); /* the first of a list wins */
     assert_int_equal(yaml_get(yaml_get(n, STR("both")), STR("y"))->i, 2);
+
+    /* Pairs from the first merge are in group 1, and the mapping's own pairs are in group 0. */
     assert_int_equal(yaml_get(n, STR("early"))->pairs[0].group, 1);
     assert_int_equal(yaml_get(n, STR("early"))->pairs[2].group, 0);
     yaml_doc_deinit(&doc);
@@ -150,6 +153,8 @@ static void yaml_billion_laughs_attack_is_rejected(void **state)
 {
     (void)state;
     struct buf text = { 0 };
+
+    /* Each of the 12 lists holds ten copies of the previous one, which gives 10^12 scalars. */
     buf_c(&text, "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for (int i = 1; i < 12; i++) {
         buf_printf(&text, "a%d: &a%d [", i, i);
@@ -163,6 +168,8 @@ static void yaml_billion_laughs_attack_is_rejected(void **state)
     assert_string_equal(err.text, "invalid YAML: document contains excessive aliasing");
     assert_int_equal(err.code, ERR_LIMIT);
     yaml_doc_deinit(&doc);
+
+    /* Nesting beyond the depth limit is also rejected. */
     buf_reset(&text);
     for (int i = 0; i <= YAML_DEPTH_MAX; i++)
         buf_c(&text, "[");
@@ -173,6 +180,8 @@ static void yaml_billion_laughs_attack_is_rejected(void **state)
     buf_deinit(&text);
 }
 
+/* The first three items are double-quoted and have one, two and three backslashes before the
+ * apostrophe. In the single-quoted, plain and block scalars after them, a backslash is literal. */
 static void yaml_apostrophe_may_be_escaped_in_double_quotes(void **state)
 {
     (void)state;
@@ -186,6 +195,8 @@ static void yaml_apostrophe_may_be_escaped_in_double_quotes(void **state)
     yaml_doc_deinit(&doc);
 }
 
+/* A slash may follow an escaped backslash, or the literal backslash of a single-quoted, plain or
+ * block scalar. Only the escape sequence \/ in double quotes is an error. */
 static void yaml_slash_may_not_be_escaped_in_double_quotes(void **state)
 {
     (void)state;
@@ -225,6 +236,8 @@ static void yaml_depth_and_size_are_bounded(void **state)
     }
     assert_string_equal(err.text, "line 2: invalid YAML: exceeded max depth of 100");
     assert_true(err.line == 2 && err.column == 0);
+
+    /* '@' is invalid YAML, so a syntax error shows that the text passed the size check. */
     buf_fill(&text, '@', YAML_BYTES_MAX);
     assert_int_equal(outcome(&text, &err), ERR_INVALID);
     buf_fill(&text, '@', YAML_BYTES_MAX + 1);
@@ -254,19 +267,22 @@ static void yaml_alias_expansion_budget_grows_with_the_text(void **state)
     (void)state;
 
     /* 505 bytes allow 26,250 nodes. An alias costs 250, and its own three bytes allow 150. */
-    assert_int_equal(with_aliases("[", "x,", "]", 249, 262), ERR_NONE);
-    assert_int_equal(with_aliases("[", "x,", "]", 249, 263), ERR_LIMIT);
+    assert_int_equal(with_aliases("[", "x,", "]", /*items=*/249, /*aliases=*/262), ERR_NONE);
+    assert_int_equal(with_aliases("[", "x,", "]", /*items=*/249, /*aliases=*/263), ERR_LIMIT);
 
     /* 513 bytes allow 26,650 nodes. The merge costs 100, and an alias costs 202 and allows 150. */
-    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", 100, 510), ERR_NONE);
-    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", 100, 511), ERR_LIMIT);
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", /*items=*/100, /*aliases=*/510),
+                     ERR_NONE);
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", /*items=*/100, /*aliases=*/511),
+                     ERR_LIMIT);
 }
 
 static void yaml_alias_expansion_budget_has_a_fixed_limit(void **state)
 {
     (void)state;
-    assert_int_equal(with_aliases("[", "x,", "]", 24999, 50), ERR_NONE); /* 1,250,000 nodes */
-    assert_int_equal(with_aliases("[", "x,", "]", 24999, 51), ERR_LIMIT);
+    assert_int_equal(with_aliases("[", "x,", "]", /*items=*/24999, /*aliases=*/50),
+                     ERR_NONE); /* 1,250,000 nodes */
+    assert_int_equal(with_aliases("[", "x,", "]", /*items=*/24999, /*aliases=*/51), ERR_LIMIT);
 }
 
 static void yaml_lookup_matches_only_scalar_keys_of_mappings(void **state)

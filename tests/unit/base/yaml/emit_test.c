@@ -8,7 +8,7 @@
 #include "base/yaml/emit.h"
 
 /* Checks the output for a string against that of go-yaml v2. */
-static void prints(struct str text, const char *want)
+static void assert_emitted_value(struct str text, const char *want)
 {
     struct buf out = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&out);
@@ -33,33 +33,34 @@ static void quoting_matches_go_yaml(void **state)
 {
     (void)state;
     yaml_emitter_free(NULL);
-    prints(STR("plain text"), "k: plain text\n");
-    prints(STR(""), "k: \"\"\n");
-    prints(STR("true"), "k: \"true\"\n");
-    prints(STR("5"), "k: \"5\"\n");
-    prints(STR("1:30"), "k: \"1:30\"\n");
-    prints(STR("1:90"), "k: 1:90\n");
-    prints(STR("2020-01-01"), "k: \"2020-01-01\"\n");
-    prints(STR("null"), "k: \"null\"\n");
-    prints(STR("{{ .x }}"), "k: '{{ .x }}'\n");
-    prints(STR("it's: x"), "k: 'it''s: x'\n");
-    prints(STR(" lead"), "k: ' lead'\n");
-    prints(STR("- x"), "k: '- x'\n");
-    prints(STR("a #b"), "k: 'a #b'\n");
-    prints(STR("a\nb\n"), "k: |\n  a\n  b\n");
-    prints(STR("a\nb"), "k: |-\n  a\n  b\n");
-    prints(STR("tab\there"), "k: \"tab\\there\"\n");
-    prints(STR("\xc3\xa9"), "k: \xc3\xa9\n");
-    prints(STR("\xff"), "k: !!binary /w==\n");
+    assert_emitted_value(STR("plain text"), "k: plain text\n");
+    assert_emitted_value(STR(""), "k: \"\"\n");
+    assert_emitted_value(STR("true"), "k: \"true\"\n");
+    assert_emitted_value(STR("5"), "k: \"5\"\n");
+    assert_emitted_value(STR("1:30"), "k: \"1:30\"\n");
+    assert_emitted_value(STR("1:90"), "k: 1:90\n");
+    assert_emitted_value(STR("2020-01-01"), "k: \"2020-01-01\"\n");
+    assert_emitted_value(STR("null"), "k: \"null\"\n");
+    assert_emitted_value(STR("{{ .x }}"), "k: '{{ .x }}'\n");
+    assert_emitted_value(STR("it's: x"), "k: 'it''s: x'\n");
+    assert_emitted_value(STR(" lead"), "k: ' lead'\n");
+    assert_emitted_value(STR("- x"), "k: '- x'\n");
+    assert_emitted_value(STR("a #b"), "k: 'a #b'\n");
+    assert_emitted_value(STR("a\nb\n"), "k: |\n  a\n  b\n");
+    assert_emitted_value(STR("a\nb"), "k: |-\n  a\n  b\n");
+    assert_emitted_value(STR("tab\there"), "k: \"tab\\there\"\n");
+    assert_emitted_value(STR("\xc3\xa9"), "k: \xc3\xa9\n");
+    assert_emitted_value(STR("\xff"), "k: !!binary /w==\n");
 }
 
 static void yaml_output_long_lines_are_folded(void **state)
 {
     (void)state;
-    prints(STR("a long text of many words that does not fit into the eighty columns of a line and "
-               "goes on"),
-           "k: a long text of many words that does not fit into the eighty columns of a line and\n "
-           " goes on\n");
+    assert_emitted_value(
+        STR("a long text of many words that does not fit into the eighty columns of a line and "
+            "goes on"),
+        "k: a long text of many words that does not fit into the eighty columns of a line and\n "
+        " goes on\n");
 }
 
 static void keys_sort_as_in_go_yaml(void **state)

@@ -21,7 +21,8 @@ static struct yaml_node resolved(struct str text)
     return n;
 }
 
-static void all_are(enum yaml_kind kind, const char *texts)
+/* `texts` is a list of scalars separated by '|'. */
+static void assert_all_resolve_to(enum yaml_kind kind, const char *texts)
 {
     for (struct str rest = str_c(texts), text; str_split(&rest, '|', &text);)
         if (resolved(text).kind != kind)
@@ -31,7 +32,7 @@ static void all_are(enum yaml_kind kind, const char *texts)
 static void yaml_timestamps_have_four_layouts(void **state)
 {
     (void)state;
-    all_are(
+    assert_all_resolve_to(
         YAML_TIMESTAMP,
         "2020-1-1|2020-12-31|2020-02-29|0000-01-01|2020-01-02 0:0:0|2020-01-02 23:59:59|"
         "2020-01-02t03:04:05Z|2020-01-02T03:04:05.6Z|2020-01-02 03:04:05,678|2020-01-02 03:04:05.6|"
@@ -41,21 +42,29 @@ static void yaml_timestamps_have_four_layouts(void **state)
 static void malformed_yaml_timestamp_is_a_string(void **state)
 {
     (void)state;
-    all_are(YAML_STRING, "202-01-02|20200-01-02|2020-|2020--02|2020-001-02|2020-01|2020-01-|2020-"
-                         "01-002|2020/01-02|2020-01/02|"
-                         "2020-00-01|2020-13-01|2020-01-00|2020-01-32|2021-02-29|2020-01-02x03:04:"
-                         "05|2020-01-02T|2020-01-02 ");
-    all_are(
+
+    /* Malformed dates. '|' separates the cases. */
+    assert_all_resolve_to(YAML_STRING,
+                          "202-01-02|20200-01-02|2020-|2020--02|2020-001-02|2020-01|2020-01-|2020-"
+                          "01-002|2020/01-02|2020-01/02|"
+                          "2020-00-01|2020-13-01|2020-01-00|2020-01-32|2021-02-29|2020-01-02x03:04:"
+                          "05|2020-01-02T|2020-01-02 ");
+
+    /* Malformed times of day after a space. */
+    assert_all_resolve_to(
         YAML_STRING,
         "2020-01-02 :4:5|2020-01-02 003:4:5|2020-01-02 3|2020-01-02 3::5|2020-01-02 "
         "3:004:5|2020-01-02 3:4|"
         "2020-01-02 3:4:|2020-01-02 3:4:005|2020-01-02 24:0:0|2020-01-02 0:60:0|2020-01-02 0:0:60|"
         "2020-01-02 3:4:5.|2020-01-02 3:4:5.x|2020-01-02 3:4:5x6|2020-01-02 3:4:5.6x|2020-01-02 "
         "3:4:5Z");
-    all_are(YAML_STRING, "2020-1-2T3:4:5|2020-1-2T3:4:5Zx|2020-1-2T3:4:5z|2020-1-2T3:4:5+|2020-1-"
-                         "2T3:4:5+1:00|2020-1-2T3:4:5+001:00|"
-                         "2020-1-2T3:4:5+0100|2020-1-2T3:4:5+01:0|2020-1-2T3:4:5+01:000|2020-1-2T3:"
-                         "4:5+25:00|2020-1-2T3:4:5+00:61");
+
+    /* Missing or malformed time zones. */
+    assert_all_resolve_to(
+        YAML_STRING, "2020-1-2T3:4:5|2020-1-2T3:4:5Zx|2020-1-2T3:4:5z|2020-1-2T3:4:5+|2020-1-"
+                     "2T3:4:5+1:00|2020-1-2T3:4:5+001:00|"
+                     "2020-1-2T3:4:5+0100|2020-1-2T3:4:5+01:0|2020-1-2T3:4:5+01:000|2020-1-2T3:"
+                     "4:5+25:00|2020-1-2T3:4:5+00:61");
 }
 
 static void yaml_numbers_are_integers_if_they_fit(void **state)
@@ -67,9 +76,9 @@ static void yaml_numbers_are_integers_if_they_fit(void **state)
     assert_true(n.kind == YAML_INT && n.is_u64 && n.u == UINT64_C(1) << 63 && n.f == 0x1p63);
     n = resolved(STR("18_446_744_073_709_551_616"));
     assert_true(n.kind == YAML_FLOAT && n.f == 0x1p64);
-    all_are(YAML_FLOAT, "-.5|+1E2|+.inf|-.INF");
-    all_are(YAML_STRING, "+|-|.|0x1p2|+inf|1e|_1|e1|t|yess|falsey|.infx");
-    all_are(YAML_NULL, "|~|NULL");
+    assert_all_resolve_to(YAML_FLOAT, "-.5|+1E2|+.inf|-.INF");
+    assert_all_resolve_to(YAML_STRING, "+|-|.|0x1p2|+inf|1e|_1|e1|t|yess|falsey|.infx");
+    assert_all_resolve_to(YAML_NULL, "|~|NULL");
 }
 
 static void yaml_number_has_at_most_512_characters(void **state)

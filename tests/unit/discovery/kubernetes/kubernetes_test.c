@@ -35,7 +35,8 @@ static bool stream(struct sd_fixture *fixture, struct sd_request *request, const
                                              str_from(s, s.n / 2));
 }
 
-static void list(struct sd_fixture *fixture, const char *url, const char *text)
+/* Answers the pending request whose URL contains `url` with the body `text` and status 200. */
+static void respond_to_list(struct sd_fixture *fixture, const char *url, const char *text)
 {
     struct sd_request *request = sd_fixture_pop_request(fixture, url);
     assert_true(stream(fixture, request, text));
@@ -47,10 +48,11 @@ static void kubernetes_paginated_list_is_published_when_complete(void **state)
     struct sd_fixture fixture;
     (void)state;
     begin(&fixture);
-    list(&fixture, "/api/v1/services?limit=500&resourceVersion=0",
-         LIST("5", ",\"continue\":\"c/d\"", SERVICE("a", "1")));
+    respond_to_list(&fixture, "/api/v1/services?limit=500&resourceVersion=0",
+                    LIST("5", ",\"continue\":\"c/d\"", SERVICE("a", "1")));
     assert_string_equal(sd_fixture_targets(&fixture), "");
-    list(&fixture, "/api/v1/services?limit=500&continue=c%2Fd", LIST("6", "", SERVICE("b", "2")));
+    respond_to_list(&fixture, "/api/v1/services?limit=500&continue=c%2Fd",
+                    LIST("6", "", SERVICE("b", "2")));
     assert_string_equal(sd_fixture_targets(&fixture), TARGET("a") TARGET("b"));
     sd_fixture_pop_request(&fixture, "watch=true&resourceVersion=6")->next = NULL;
     sd_fixture_end(&fixture);
@@ -61,7 +63,7 @@ static void kubernetes_objects_over_the_limit_are_counted(void **state)
     struct sd_fixture fixture;
     (void)state;
     begin(&fixture);
-    list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
+    respond_to_list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
     struct sd_request *request = sd_fixture_pop_request(&fixture, "resourceVersion=5");
     struct k8s_watch *watch = request->user_data;
 
@@ -76,12 +78,14 @@ static void kubernetes_objects_over_the_limit_are_counted(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The list has version 5. The watch adds b, deletes a and ends with a bookmark for version 9,
+ * from which every later watch must start. */
 static void kubernetes_watch_resumes_from_last_version(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
     begin(&fixture);
-    list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
+    respond_to_list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
     struct sd_request *request = sd_fixture_pop_request(&fixture, "resourceVersion=5");
     assert_true(stream(&fixture, request,
                        "{\"type\":\"ADDED\",\"object\":" SERVICE(
@@ -106,12 +110,14 @@ static void kubernetes_watch_resumes_from_last_version(void **state)
 #define BOOKMARK(version)                                                                          \
     "{\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"" version "\"}}}\n"
 
+/* The first bookmark starts an idle timer. If it expires without new data, the watch is
+ * cancelled and restarted from the last version, and the targets are kept. */
 static void kubernetes_idle_watch_is_restarted(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
     begin(&fixture);
-    list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
+    respond_to_list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
     struct sd_request *request = sd_fixture_pop_request(&fixture, "resourceVersion=5");
     assert_true(fixture.mechanism->wake.ms ==
                 MONO_NEVER.ms); /* Not every server sends bookmarks. */
@@ -130,12 +136,14 @@ static void kubernetes_idle_watch_is_restarted(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* After a 410 event, the services a and b are replaced by a new list with b and c. Service a
+ * must remain a target until that list is complete. */
 static void kubernetes_sd_relists_after_expired_resource_version(void **state)
 {
     struct sd_fixture fixture;
     (void)state;
     begin(&fixture);
-    list(&fixture, "limit", LIST("5", "", SERVICE("a", "1") "," SERVICE("b", "2")));
+    respond_to_list(&fixture, "limit", LIST("5", "", SERVICE("a", "1") "," SERVICE("b", "2")));
     struct sd_request *request = sd_fixture_pop_request(&fixture, "watch");
     fixture.now.ms += 5000;
     assert_false(stream(&fixture, request,
@@ -156,6 +164,7 @@ static void kubernetes_sd_relists_after_expired_resource_version(void **state)
 
 static void kubernetes_watch_error_relists_unless_server_is_busy(void **state)
 {
+    /* A watch event, and a part of the next URL. "limit=500" identifies a new list. */
     static const char *const events[][2] = {
         { "{\"type\":\"ERROR\",\"object\":{\"code\":504}}\n", "limit=500" },
         { "{\"type\":\"ADDED\",\"object\":null}\n", "limit=500" },
@@ -166,7 +175,7 @@ static void kubernetes_watch_error_relists_unless_server_is_busy(void **state)
     for (size_t i = 0; i < ARRAY_LEN(events); i++) {
         struct sd_fixture fixture;
         begin(&fixture);
-        list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
+        respond_to_list(&fixture, "limit", LIST("5", "", SERVICE("a", "1")));
         struct sd_request *request = sd_fixture_pop_request(&fixture, "watch");
         assert_false(stream(&fixture, request, events[i][0]));
         sd_fixture_respond(&fixture, request, 200, NULL, NULL, STR_EMPTY);
@@ -201,6 +210,8 @@ static void rejected_kubernetes_list_reports_server_message(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The server rejects 12 list requests. Each retry waits between 0.8 s and 60 s, and the first
+ * five waits must increase. */
 static void rejected_kubernetes_requests_are_retried_with_backoff(void **state)
 {
     struct sd_fixture fixture;

@@ -23,6 +23,9 @@ static void begin(struct sd_fixture *fixture)
     sd_fixture_start(fixture);
 }
 
+/* begin() watches the namespaces a and b. Its kubeconfig has the CA "ca" (Y2E=) and runs
+ * `bin/login get 1` with A=b and cluster information. Both watches wait for a single run, whose
+ * client certificate is then used. */
 static void plugin_runs_once_for_all_watches(void **state)
 {
     struct sd_fixture fixture;
@@ -59,6 +62,8 @@ static void fail_list(struct sd_fixture *fixture, const char *part, int status)
     sd_fixture_wake(fixture);
 }
 
+/* The provider watches the namespaces a and b, and "login" is its plugin. Token 1 expires after
+ * 60 s. A retry reuses it before then, and runs the plugin afterwards. */
 static void plugin_runs_again_after_expiry_or_401(void **state)
 {
     struct sd_fixture fixture;

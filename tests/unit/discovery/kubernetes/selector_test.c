@@ -73,6 +73,7 @@ static void assert_check_result(bool (*check)(struct str text, struct err *err),
         fail_msg("`%s`: %s", text.p, err.text);
 }
 
+/* Each case is a selector and the end of its error, or "" if it is valid. */
 static void kubernetes_selector_error_names_the_unexpected_token(void **state)
 {
     static const char *const labels[][2] = {
@@ -117,6 +118,8 @@ static void kubernetes_selector_error_names_the_unexpected_token(void **state)
         assert_check_result(k8s_field_selector_check, str_c(fields[i][0]), fields[i][1]);
 }
 
+/* Each selector is tried with `most` letters between `before` and `after`, which is valid, and
+ * with one more. The prefix "a." and 251 letters make 253 characters. */
 static void kubernetes_selector_limits_name_to_63_and_prefix_to_253(void **state)
 {
     static const struct {

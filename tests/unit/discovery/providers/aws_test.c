@@ -31,6 +31,8 @@ static void reply(struct sd_fixture *fixture, const char *url, const char *body,
     fail_msg("nothing asked %s for %s", url, body);
 }
 
+/* The first page has only a token for the second. Of the two instances there, "off" has no
+ * address and is skipped. The zone ID comes from the first response. */
 static void ec2_sd_lists_instances_with_an_address_page_by_page(void **state)
 {
     struct sd_fixture fixture;
@@ -93,6 +95,8 @@ static void lightsail_sd_uses_json_protocol(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The provider lists the clusters and then the nodes of each. The broker and the controller
+ * become targets, and the empty node does not. */
 static void aws_msk_sd_uses_rest_paths(void **state)
 {
     struct sd_fixture fixture;
@@ -128,6 +132,8 @@ static void aws_msk_sd_uses_rest_paths(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The provider lists the clusters, then their instances with the configured filter. The target
+ * has the labels of both and uses the default port 80, not the database port. */
 static void aws_rds_sd_sends_forms_and_parses_xml(void **state)
 {
     struct sd_fixture fixture;
@@ -213,7 +219,9 @@ static void elasticache_sd_finds_nodes_and_serverless_caches(void **state)
     sd_fixture_end(&fixture);
 }
 
-/* This test also covers the delegation from aws_sd. */
+/* Task T1 belongs to the service "web" and has its own network interface, 10.0.0.1. T2 has none
+ * and uses the address of its EC2 host, 10.0.0.2. This test also covers the delegation from
+ * aws_sd. */
 static void ecs_sd_task_uses_own_interface_or_host_address(void **state)
 {
     struct sd_fixture fixture;
@@ -225,6 +233,8 @@ static void ecs_sd_task_uses_own_interface_or_host_address(void **state)
     reply(&fixture, "ecs", "{\"clusters\":[\"C\"],\"include\":[\"TAGS\"]}",
           "{\"clusters\":[{\"clusterArn\":\"C\",\"clusterName\":\"c\",\"tags\":[{\"key\":\"a\","
           "\"value\":\"b\"}]}]}");
+
+    /* ListServices and ListTasks may be requested in either order. */
     struct sd_request *list = sd_fixture_pop_request(&fixture, "ecs"),
                       *other = sd_fixture_pop_request(&fixture, "ecs");
     bool services_first = str_ends(header(list, "X-Amz-Target"), STR("ListServices"));

@@ -5,6 +5,8 @@
 
 #include <gnutls/x509.h>
 
+/* The link to page 2 names another host, but the request must go to the API's host. Targets
+ * appear only after the last page. Droplet 2 has no address and is skipped. */
 static void cloud_sd_requests_all_pages_from_one_host(void **state)
 {
     struct sd_fixture fixture;
@@ -80,6 +82,8 @@ static void hetzner_sd_servers_have_network_labels(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The instance's addresses are looked up in a separate list of two pages. The first public one
+ * is the target, and the second is an extra IP. The API reports the disk size in MiB. */
 static void linode_sd_addresses_are_classified(void **state)
 {
     struct sd_fixture fixture;
@@ -132,6 +136,8 @@ static void linode_sd_addresses_are_classified(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* Linode needs three lists. The test answers their 12 pages in turn, which works only if each
+ * list has a pending request at the same time. */
 static void cloud_sd_fetches_several_lists_concurrently(void **state)
 {
     static const char *const lists[] = { "/v4/linode/instances", "/v4/networking/ips",
@@ -162,6 +168,7 @@ static void cloud_sd_keeps_targets_if_one_page_fails(void **state)
                         "__meta_vultr_instance_main_ip=\"1.1.1.1\"}\n";
     assert_string_equal(sd_fixture_targets(&fixture), want);
 
+    /* Page 2 of the next refresh fails, so instance j from page 1 must not be published. */
     sd_fixture_wake(&fixture);
     sd_fixture_reply(&fixture, "/v2/instances", JSON({
         "instances" : [ { "id" : "j", "main_ip" : "2.1.1.1" } ],
@@ -225,6 +232,8 @@ static void gce_sd_authenticates_with_service_account(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The provider searches the tenancy t and the active compartment c, but not the deleted d.
+ * Instance i gets its address from its attached interface v. */
 static void oci_sd_instance_uses_primary_interface(void **state)
 {
     struct sd_fixture fixture;
@@ -232,6 +241,8 @@ static void oci_sd_instance_uses_primary_interface(void **state)
     (void)state;
     sd_fixture_begin(&fixture, &oci_kind,
                      "{region: r, tenancy: t, user: u, fingerprint: 'f:f', key_file: key.pem}");
+
+    /* new_key() escapes newlines for JSON. Restore them for the PEM file. */
     for (struct str rest = new_key(&fixture.arena), line; rest.n;
          rest = str_from(rest, line.n + 2)) {
         line = str_sub(rest, 0, str_find(rest, STR("\\n")));
@@ -277,6 +288,7 @@ static void oci_sd_instance_uses_primary_interface(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The key is encrypted with "sesame". A request is queued only if the key can sign it. */
 static void oci_sd_encrypted_key_needs_its_passphrase(void **state)
 {
     static const struct {
@@ -378,6 +390,8 @@ static const char catalog[] =
     "{\"type\":\"load-balancer\",\"endpoints\":[{\"interface\":\"public\",\"region\":\"R\",\"url\":"
     "\"http://octavia/v2.0\"}]}]}}";
 
+/* Starts the provider and asserts that its login request has the body `form`. Responds with the
+ * token "token" and the service URLs of `catalog`. */
 static void openstack_begin(struct sd_fixture *fixture, const char *config, const char *form)
 {
     sd_fixture_begin(fixture, &openstack_kind, config);
@@ -387,6 +401,9 @@ static void openstack_begin(struct sd_fixture *fixture, const char *config, cons
     sd_fixture_respond(fixture, request, 201, "X-Subject-Token", "token", str_c(catalog));
 }
 
+/* The server lists three addresses. 1.1.1.1 is the floating IP of 10.0.0.1, so it becomes a
+ * label instead of a target. 10.0.0.2 remains a target, because the floating IP with that
+ * address has no port. */
 static void openstack_sd_instances_have_floating_ips(void **state)
 {
     struct sd_fixture fixture;
@@ -453,6 +470,7 @@ static void openstack_sd_instances_have_floating_ips(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* Only load balancer a has a PROMETHEUS listener. It becomes a target at that listener's port. */
 static void openstack_load_balancer_requires_metrics_listener(void **state)
 {
     struct sd_fixture fixture;
@@ -500,6 +518,8 @@ static void openstack_load_balancer_requires_metrics_listener(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* There are two standalone machines and one in a scale set. Each needs a request for its network
+ * interface. The interface of "off" is not found, so only "vm" and "set_0" become targets. */
 static void azure_sd_machines_use_interface_addresses(void **state)
 {
     struct sd_fixture fixture;
@@ -609,6 +629,8 @@ static void azure_sd_machines_use_interface_addresses(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* Server b has a public address. Server a has only a private interface, whose address comes from
+ * the IPAM API. Server c has neither and is skipped. */
 static void scaleway_instance_falls_back_to_private_nic(void **state)
 {
     struct sd_fixture fixture;

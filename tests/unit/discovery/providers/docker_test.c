@@ -90,6 +90,7 @@ static const char tasks[] = JSON([ {
     "NetworksAttachments" : [ { "Network" : { "ID" : "n" }, "Addresses" : ["10.0.0.7/24"] } ]
 } ]);
 
+/* Starts the provider and answers its version negotiation with API version 1.45. */
 static void begin(struct sd_fixture *fixture, const struct discovery_kind *kind, const char *config)
 {
     sd_fixture_begin(fixture, kind, config);
@@ -98,6 +99,9 @@ static void begin(struct sd_fixture *fixture, const struct discovery_kind *kind,
                        "Api-Version", "1.45", STR("OK"));
 }
 
+/* In `containers`, a has one TCP port and the networks "first" (10.0.0.2) and "second". b shares
+ * the network of a and has no ports, so it gets the default port 80. c uses the host network. A
+ * fourth container has no name and is skipped. */
 static void docker_containers_are_targets_in_their_first_network(void **state)
 {
     struct sd_fixture fixture;
@@ -141,6 +145,7 @@ static void docker_containers_are_targets_in_their_first_network(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* `nodes` has one manager, at 192.0.2.1. The port is the default, 80. */
 static void dockerswarm_nodes_are_targets_at_the_configured_port(void **state)
 {
     struct sd_fixture fixture;
@@ -162,6 +167,8 @@ static void dockerswarm_nodes_are_targets_at_the_configured_port(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* In `services`, s publishes TCP port 90 and a UDP port, which is ignored. t publishes no port
+ * and gets the default, 80. */
 static void dockerswarm_services_are_targets_at_their_tcp_ports(void **state)
 {
     struct sd_fixture fixture;
@@ -182,6 +189,8 @@ static void dockerswarm_services_are_targets_at_their_tcp_ports(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* Task j of service s runs on node m (192.0.2.1), where it publishes port 91. It also has the
+ * address 10.0.0.7 in network n, which is combined with the service's port 90. */
 static void dockerswarm_tasks_are_targets_on_their_node_and_networks(void **state)
 {
     struct sd_fixture fixture;

@@ -26,9 +26,11 @@ static void file_sd_rereads_files_when_directory_changes(void **state)
     struct sd_request *directory = sd_fixture_pop_request(&h, "/t/"),
                       *other = sd_fixture_pop_request(&h, "/t/");
     sd_fixture_wake(&h); /* The second scan catches changes made before the watch started. */
+    /* The clock starts at 1000 ms. That scan follows after 50 ms, and the refresh after 1m. */
     assert_int_equal(h.now.ms, 1050);
     assert_int_equal(h.mechanism->wake.ms, 61000);
 
+    /* Change a file and deliver a notification for its directory. */
     memfs_put(h.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:9\"]}]"));
     assert_true(h.mechanism->type->on_data(sd_fixture_enter(&h), directory, STR_EMPTY));
     sd_fixture_wake(&h);
@@ -48,6 +50,8 @@ static void file_sd_keeps_targets_of_invalid_but_not_removed_file(void **state)
     sd_fixture_begin(&fixture, &file_kind, "{files: [/t/*.json]}");
     memfs_put(fixture.files, STR("/t/a.json"), STR("[{\"targets\": [\"a:1\"]}]"));
     sd_fixture_start(&fixture);
+
+    /* The null group makes the whole file invalid. */
     memfs_put(fixture.files, STR("/t/a.json"), STR("[{\"targets\": [\"b:1\"]}, null]"));
     sd_fixture_wake(&fixture);
     assert_string_equal(sd_fixture_targets(&fixture),

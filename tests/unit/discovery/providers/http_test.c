@@ -26,6 +26,7 @@ static void failed_http_sd_fetch_keeps_previous_targets(void **state)
         "[{\"targets\": [\"a:1\"], \"labels\": {\"env\": \"x\"}}, {\"Targets\": null}]");
     assert_string_equal(sd_fixture_targets(&fixture), want);
 
+    /* Invalid bodies, status 500 and a wrong content type all count as failures. */
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         sd_fixture_wake(&fixture);
         sd_fixture_reply(&fixture, "/sd", bad[i]);
@@ -39,6 +40,7 @@ static void failed_http_sd_fetch_keeps_previous_targets(void **state)
                        "text/plain", STR("[]"));
     assert_string_equal(sd_fixture_targets(&fixture), want);
 
+    /* A valid empty list removes the targets. */
     sd_fixture_wake(&fixture);
     sd_fixture_reply(&fixture, "/sd", "[]");
     assert_string_equal(sd_fixture_targets(&fixture), "");

@@ -3,6 +3,8 @@
 #include "discovery/providers/registry.h"
 #include "unit/discovery/mechanism_fixture.h"
 
+/* Only "shop" has the tag "web", so "db" is never requested. An instance uses its service
+ * address if it has one, and otherwise the address of its node. */
 static void consul_sd_watches_the_services_that_have_the_tags(void **state)
 {
     struct sd_fixture fixture;
@@ -62,6 +64,7 @@ static void consul_sd_watches_the_services_that_have_the_tags(void **state)
                         "__meta_consul_tags=\",web,\"}\n");
     assert_null(fixture.mechanism->requests);
 
+    /* A response with an unchanged index keeps the targets. */
     sd_fixture_wake(&fixture);
     sd_fixture_respond(
         &fixture,
@@ -70,6 +73,7 @@ static void consul_sd_watches_the_services_that_have_the_tags(void **state)
         200, "X-Consul-Index", "5", STR_EMPTY);
     assert_string_not_equal(sd_fixture_targets(&fixture), "");
 
+    /* The service disappears from the catalog, which removes its targets. */
     sd_fixture_respond(&fixture,
                        sd_fixture_pop_request(&fixture, "/v1/catalog/services?stale=&index=5&"),
                        200, "X-Consul-Index", "6", STR("{}"));
@@ -157,6 +161,8 @@ static void eureka_sd_has_a_target_for_each_instance(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* /mapped has host port 0 and uses the port assigned to its task. /inside is on a container
+ * network and uses the container's address and port. /plain has only the task's port. */
 static void marathon_sd_reads_ports_from_three_locations(void **state)
 {
     struct sd_fixture fixture;

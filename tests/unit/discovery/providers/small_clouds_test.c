@@ -62,6 +62,8 @@ static void ionos_sd_lists_last_interface_first(void **state)
     sd_fixture_end(&fixture);
 }
 
+/* The second request must repeat the version and nonce of the first response. Status 304 keeps
+ * the targets, and both fetches are timed. */
 static void kuma_sd_requests_changes_since_last_response(void **state)
 {
     struct sd_fixture fixture;
@@ -186,6 +188,8 @@ static void stackit_sd_without_a_key_uses_the_http_client_config(void **state)
 #define MEMBER(name, value) "<member><name>" name "</name><value>" value "</value></member>"
 #define ARRAY(value)        "<array><data><value>" value "</value></data></array>"
 
+/* The provider logs in, lists the monitored systems with their groups, and then requests the
+ * endpoints and host name of system 7. */
 static void uyuni_sd_uses_xml_rpc(void **state)
 {
     struct sd_fixture fixture;
@@ -209,6 +213,8 @@ static void uyuni_sd_uses_xml_rpc(void **state)
         STR(RESPONSE(ARRAY("<struct>" MEMBER("id", "<i4>7</i4>") MEMBER(
             "system_groups",
             ARRAY("<struct>" MEMBER("name", "<string>g</string>") "</struct>")) "</struct>"))));
+
+    /* The last two requests may arrive in either order. */
     struct sd_request *endpoints = sd_fixture_pop_request(&fixture, "/rpc/api"),
                       *networks = sd_fixture_pop_request(&fixture, "/rpc/api");
     if (!str_contains(endpoints->body, STR("listEndpoints"))) {

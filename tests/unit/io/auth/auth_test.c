@@ -60,7 +60,7 @@ static void sigv4_signatures_match_reference(void **state)
         const char *method, *url, *region, *service, *token;
         const struct http_header *header;
         struct str body;
-        size_t count;
+        size_t count; /* The expected number of headers that signing adds. */
         const char *want;
     } cases[] = {
         { .method = "GET",

@@ -80,6 +80,8 @@ static void let_time_pass(void)
 
 /* ---- AWS ---- */
 
+/* Prints the result of a step of the AWS chain: the credentials, the error or the next request.
+ * --brief omits the request's headers and body. */
 static void print_step(enum auth_step step, const struct auth_request *request,
                        const struct err *err)
 {
@@ -102,6 +104,7 @@ static void print_step(enum auth_step step, const struct auth_request *request,
         scenario_print("%s", shown(request->body));
 }
 
+/* start-aws-chain YAML: starts the credential chain with this `sigv4` section. */
 static void aws(void)
 {
     struct auth_request request = { 0 };
@@ -118,6 +121,8 @@ static void aws(void)
                &err);
 }
 
+/* Completes the pending AWS request with STATUS and BODY, or with a transport error if the step
+ * has no arguments. */
 static void respond(void)
 {
     struct auth_response response = { .arrived = scenario_word(1).n > 0, .body = word(2) };
@@ -141,6 +146,7 @@ static struct str decoded(struct str text)
     return arena_str_take(scenario_arena(), &b);
 }
 
+/* Verifies the JWT by signing it again with the test key, and prints its header and claims. */
 static void print_assertion(struct str jwt)
 {
     struct str signature = jwt, head, claims;
@@ -156,6 +162,8 @@ static void print_assertion(struct str jwt)
     buf_deinit(&wanted);
 }
 
+/* Prints the fields of a form. A value that starts with "eyJ", the base64 of a JSON object, is
+ * verified and printed as a JWT. */
 static void print_form(struct str form)
 {
     struct http_params params;
@@ -192,6 +200,8 @@ static void print_request(bool ok, const struct auth_request *request, const str
     print_form(request->body);
 }
 
+/* azure-token-request METHOD: prints the token request for the identity that the options
+ * describe. A METHOD that is not in `names` selects the certificate. */
 static void azure(void)
 {
     struct azuread_identity identity = { .client_id = option("client"),
@@ -215,6 +225,7 @@ static void azure(void)
                   &request, &err);
 }
 
+/* google-token-request [JSON] [--file=PATH]: prints the first request for the scopes "a b". */
 static void google(void)
 {
     const struct google_identity identity = { STR("a b"), scenario_word(1), option("file") };
@@ -225,6 +236,7 @@ static void google(void)
                   &request, &err);
 }
 
+/* oauth-grant YAML [--key]: prints the form of the token request for this `oauth2` section. */
 static void grant(void)
 {
     struct http_client_config config = { 0 };
@@ -239,8 +251,8 @@ static void grant(void)
         scenario_print("%s", recall(NULL, key).n ? "seen" : "new");
         remember(NULL, key, key);
     } else if (!oauth_is_jwt(config.oauth2)) {
-        print_form(
-            oauth_client_form(scenario_arena(), config.oauth2, config.oauth2->client_secret, true));
+        print_form(oauth_client_form(scenario_arena(), config.oauth2, config.oauth2->client_secret,
+                                     /*in_params=*/true));
     } else {
         assert_true(oauth_jwt_form(scenario_arena(), config.oauth2, buf_view(&key_pem),
                                    fixture.env.now, STR("id"), &form, &err));
@@ -248,6 +260,8 @@ static void grant(void)
     }
 }
 
+/* parse-token-response STATUS TYPE BODY: prints the token and its lifetime, or -1 if it does not
+ * expire. */
 static void token(void)
 {
     struct oauth_token parsed = { 0 };

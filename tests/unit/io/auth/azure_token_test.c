@@ -22,6 +22,7 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     return true;
 }
 
+/* Returns an environment without variables, in which every file has the content *file. */
 static struct auth_env fixture(struct arena *a, struct str *file)
 {
     return (struct auth_env){ .arena = a,
@@ -46,16 +47,21 @@ static void azure_token_request_uses_secret_or_managed_identity(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     struct auth_env w = fixture(&a, &token);
     assert_true(azure_token_request(
-        &w, &(struct azuread_config){ .oauth = &i, .cloud = STR("AzurePublic") }, NULL, &q, &err));
+        &w, &(struct azuread_config){ .oauth = &i, .cloud = STR("AzurePublic") }, /*http=*/NULL, &q,
+        &err));
     assert_true(str_eq(q.url, STR("https://login.microsoftonline.com/t/oauth2/v2.0/token")));
     assert_true(str_contains(q.body, STR("client_secret=s%26s")));
+
+    /* A workload identity sends the content of its token file. */
     assert_true(azure_token_request(
-        &w, &(struct azuread_config){ .workload_identity = &i, .cloud = STR("AzureChina") }, NULL,
-        &q, &err));
+        &w, &(struct azuread_config){ .workload_identity = &i, .cloud = STR("AzureChina") },
+        /*http=*/NULL, &q, &err));
     assert_true(str_contains(q.body, STR("client_assertion=projected")));
+
+    /* A managed identity has no form and sends its client ID in the URL. */
     assert_true(azure_token_request(
-        &w, &(struct azuread_config){ .managed_identity = &i, .cloud = STR("AzurePublic") }, NULL,
-        &q, &err));
+        &w, &(struct azuread_config){ .managed_identity = &i, .cloud = STR("AzurePublic") },
+        /*http=*/NULL, &q, &err));
     assert_true(q.headers_count == 1 && q.body.n == 0 && str_contains(q.url, STR("client_id=c")));
     arena_deinit(&a);
 }

@@ -54,44 +54,51 @@ static enum auth_step respond(struct fixture *f, int status, const char *body)
     return credential_provider_resume(f->provider, &f->system, &response, &f->request, &f->err);
 }
 
+/* Advances the clock by `seconds` and returns the state. Successive calls add up. */
 static enum credential_state state_after(struct fixture *f, int64_t seconds)
 {
     f->system.now.ms += seconds * 1000;
     return credential_provider_state(f->provider, f->system.now);
 }
 
+/* A token counts as expired 10 s early, so this one lasts 3600 s and is due after 3300 s. */
 static void token_is_due_five_minutes_before_expiry(void **state)
 {
     struct fixture *f = *state;
-    assert_int_equal(state_after(f, 0), CREDENTIALS_MISSING);
+    assert_int_equal(state_after(f, /*seconds=*/0), CREDENTIALS_MISSING);
     assert_int_equal(start(f, &oauth2), AUTH_SEND_REQUEST);
     assert_int_equal(respond(f, 200, "{\"access_token\":\"t\",\"expires_in\":3610}"), AUTH_DONE);
 
     assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
-    assert_int_equal(state_after(f, 3299), CREDENTIALS_FRESH);
-    assert_int_equal(state_after(f, 1), CREDENTIALS_DUE);
-    assert_int_equal(state_after(f, 300), CREDENTIALS_MISSING);
+    assert_int_equal(state_after(f, /*seconds=*/3299), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, /*seconds=*/1), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, /*seconds=*/300), CREDENTIALS_MISSING);
 }
 
+/* The token lasts 80 s after the 10 s safety margin, and is due after half of that. The renewal
+ * gets no response (status 0), so the next one is due after half of the remaining 40 s. Only a
+ * failure after expiry is reported. */
 static void failed_renewal_keeps_token_until_expiry(void **state)
 {
     struct fixture *f = *state;
     start(f, &oauth2);
     respond(f, 200, "{\"access_token\":\"t\",\"expires_in\":\"90\"}");
-    assert_int_equal(state_after(f, 40), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, /*seconds=*/40), CREDENTIALS_DUE);
 
     start(f, &oauth2);
-    assert_int_equal(respond(f, 0, ""), AUTH_DONE);
+    assert_int_equal(respond(f, /*status=*/0, ""), AUTH_DONE);
     assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
-    assert_int_equal(state_after(f, 19), CREDENTIALS_FRESH);
-    assert_int_equal(state_after(f, 1), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, /*seconds=*/19), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, /*seconds=*/1), CREDENTIALS_DUE);
 
-    assert_int_equal(state_after(f, 20), CREDENTIALS_MISSING);
+    assert_int_equal(state_after(f, /*seconds=*/20), CREDENTIALS_MISSING);
     start(f, &oauth2);
-    assert_int_equal(respond(f, 0, ""), AUTH_FAILED);
+    assert_int_equal(respond(f, /*status=*/0, ""), AUTH_FAILED);
     assert_string_equal(f->err.text, "no route");
 }
 
+/* The first request has the secret in its second header, Authorization. After a 401, the secret
+ * moves to the form. A second 401 is final. */
 static void rejected_client_secret_is_sent_once_in_the_form(void **state)
 {
     struct fixture *f = *state;
@@ -108,11 +115,13 @@ static void token_without_expiry_lasts_until_invalidated(void **state)
     struct fixture *f = *state;
     start(f, &oauth2);
     respond(f, 200, "{\"access_token\":\"t\"}");
-    assert_int_equal(state_after(f, 1000000000), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, /*seconds=*/1000000000), CREDENTIALS_FRESH);
     credential_provider_invalidate(f->provider);
-    assert_int_equal(state_after(f, 0), CREDENTIALS_MISSING);
+    assert_int_equal(state_after(f, /*seconds=*/0), CREDENTIALS_MISSING);
 }
 
+/* The keys come from the container endpoint. When the chain runs again after 60 s, it finishes
+ * without a request. */
 static void temporary_aws_keys_are_reused_by_next_exchange(void **state)
 {
     static const struct sigv4_config config = { .region = STR_INIT("r") };
@@ -123,12 +132,13 @@ static void temporary_aws_keys_are_reused_by_next_exchange(void **state)
     assert_int_equal(start(f, &source), AUTH_SEND_REQUEST);
     assert_int_equal(respond(f, 200, "{\"AccessKeyId\":\"a\",\"SecretAccessKey\":\"s\"}"),
                      AUTH_DONE);
-    assert_int_equal(state_after(f, 60), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, /*seconds=*/60), CREDENTIALS_DUE);
     assert_int_equal(start(f, &source), AUTH_DONE);
-    assert_int_equal(state_after(f, 59), CREDENTIALS_FRESH);
+    assert_int_equal(state_after(f, /*seconds=*/59), CREDENTIALS_FRESH);
     assert_string_equal(credential_provider_value(f->provider)->aws.secret_key.p, "s");
 }
 
+/* Discards the current credentials and returns the profile's access key, or the error text. */
 static const char *aws_key(struct fixture *f, const char *profile)
 {
     const struct sigv4_config config = { .region = STR("r"), .profile = str_c(profile) };
@@ -157,6 +167,8 @@ static void aws_profile_comes_from_credentials_file_or_config_file(void **state)
     assert_string_equal(aws_key(f, ""), "d");
     assert_string_equal(aws_key(f, "p"), "p");
     assert_string_equal(aws_key(f, "both"), "first");
+
+    /* In the config file, a section needs the "profile" prefix. */
     assert_non_null(strstr(aws_key(f, "bare"), "no valid credential sources"));
     assert_non_null(strstr(aws_key(f, "role"), "profile sso uses sso_session"));
     assert_non_null(strstr(aws_key(f, "loop"), "more than 7 roles"));
@@ -169,7 +181,7 @@ static enum auth_step run_without_metadata(struct fixture *f,
 {
     enum auth_step step = start(f, source);
     while (step == AUTH_SEND_REQUEST)
-        step = respond(f, 0, "");
+        step = respond(f, /*status=*/0, "");
     return step;
 }
 
@@ -180,16 +192,19 @@ static void access_is_anonymous_only_if_there_never_was_a_source(void **state)
                                               .aws_options.allows_anonymous = true };
     struct fixture *f = *state;
 
+    /* A configured source that does not respond is an error. */
     f->system.environ = (const char *const[]){ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/c", NULL };
     assert_int_equal(run_without_metadata(f, &source), AUTH_FAILED);
 
+    /* Without any source, access is anonymous. */
     f->system.environ = NULL;
     assert_int_equal(run_without_metadata(f, &source), AUTH_DONE);
     assert_int_equal(credential_provider_value(f->provider)->aws.access_key.n, 0);
 
+    /* Once keys have been found, losing them is an error. */
     f->system.environ = (const char *const[]){ "AWS_ACCESS_KEY=a", "AWS_SECRET_KEY=s", NULL };
     assert_int_equal(run_without_metadata(f, &source), AUTH_DONE);
-    assert_int_equal(state_after(f, 600), CREDENTIALS_MISSING);
+    assert_int_equal(state_after(f, /*seconds=*/600), CREDENTIALS_MISSING);
     f->system.environ = NULL;
     assert_int_equal(run_without_metadata(f, &source), AUTH_FAILED);
 }
@@ -220,6 +235,8 @@ static void external_account_exchanges_token_from_file(void **state)
     assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
 }
 
+/* The exchange has three requests: fetch the subject token, exchange it for a federated token,
+ * and use that to impersonate the service account. */
 static void external_account_fetches_token_and_impersonates(void **state)
 {
     struct fixture *f = *state;
@@ -243,10 +260,13 @@ static void external_account_fetches_token_and_impersonates(void **state)
         respond(f, 200, "{\"accessToken\":\"t\",\"expireTime\":\"1970-01-01T01:00:10Z\"}"),
         AUTH_DONE);
     assert_string_equal(credential_provider_value(f->provider)->authorization.p, "Bearer t");
-    assert_int_equal(state_after(f, 3599), CREDENTIALS_DUE);
-    assert_int_equal(state_after(f, 1), CREDENTIALS_MISSING);
+
+    /* The wall clock is at 0. The token expires at 3610 s, less a safety margin of 10 s. */
+    assert_int_equal(state_after(f, /*seconds=*/3599), CREDENTIALS_DUE);
+    assert_int_equal(state_after(f, /*seconds=*/1), CREDENTIALS_MISSING);
 }
 
+/* The sources are an unsupported AWS environment, a missing file and a URL that returns 403. */
 static void external_account_with_unusable_source_fails(void **state)
 {
     struct fixture *f = *state;

@@ -30,6 +30,8 @@ static struct http_oauth2_config config(void)
     };
 }
 
+/* config() has the client ID "my id", the scopes "read" and "write all", and the endpoint
+ * parameters audience=x&y and zone=1. */
 static void oauth_client_credentials_are_sent_by_header_or_in_the_form(void **state)
 {
     (void)state;
@@ -37,18 +39,19 @@ static void oauth_client_credentials_are_sent_by_header_or_in_the_form(void **st
     arena_init(&arena, ARENA_NO_LIMIT);
     struct http_oauth2_config c = config();
     assert_false(oauth_is_jwt(&c));
-    assert_str(oauth_client_form(&arena, &c, STR("s"), false),
+    assert_str(oauth_client_form(&arena, &c, STR("s"), /*in_params=*/false),
                "audience=x%26y&grant_type=client_credentials&scope=read+write+all&zone=1");
-    assert_str(oauth_client_form(&arena, &c, STR("s&"), true),
+    assert_str(oauth_client_form(&arena, &c, STR("s&"), /*in_params=*/true),
                "audience=x%26y&client_id=my+id&client_secret=s%26&grant_type=client_credentials&"
                "scope=read+write+all&zone=1");
     assert_str(oauth_authorization(&arena, &c, STR("s&")),
                "Basic bXkraWQ6cyUyNg=="); /* my+id:s%26 */
 
+    /* Endpoint parameters can override grant_type, but not client_id. */
     static const struct str_pair own[] = { { STR_INIT("client_id"), STR_INIT("x") },
                                            { STR_INIT("grant_type"), STR_INIT("password") } };
     c.endpoint_params = (struct str_map){ own, 2 };
-    assert_str(oauth_client_form(&arena, &c, STR_EMPTY, true),
+    assert_str(oauth_client_form(&arena, &c, STR_EMPTY, /*in_params=*/true),
                "client_id=my+id&grant_type=password&scope=read+write+all");
     arena_deinit(&arena);
 }
@@ -148,7 +151,7 @@ static void oauth_response_yields_token_or_go_error_text(void **state)
     arena_deinit(&arena);
 }
 
-static struct str decode(struct arena *arena, struct str s)
+static struct str decode_unpadded_base64url(struct arena *arena, struct str s)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     char *out = arena_alloc(arena, s.n + 1);
@@ -164,6 +167,8 @@ static struct str decode(struct arena *arena, struct str s)
     return str_of(out, n);
 }
 
+/* The claims iss, aud and scope come from the client ID, token URL and scopes of config(). The
+ * JWT is issued at 1000 s and is valid for 600 s. */
 static void oauth_jwt_is_signed_and_carries_the_configured_claims(void **state)
 {
     (void)state;
@@ -199,12 +204,13 @@ static void oauth_jwt_is_signed_and_carries_the_configured_claims(void **state)
         str_from(form, end),
         "&grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&scope=read+write+all");
 
-    jwt = str_sub(form, 10, end - 10);
+    jwt = str_sub(form, 10, end - 10); /* Skip "assertion=". */
     rest = jwt;
     assert_true(str_split(&rest, '.', &head));
     assert_true(str_split(&rest, '.', &claims));
-    assert_str(decode(&arena, head), "{\"alg\":\"RS384\",\"kid\":\"kid1\",\"typ\":\"JWT\"}");
-    assert_str(decode(&arena, claims),
+    assert_str(decode_unpadded_base64url(&arena, head),
+               "{\"alg\":\"RS384\",\"kid\":\"kid1\",\"typ\":\"JWT\"}");
+    assert_str(decode_unpadded_base64url(&arena, claims),
                "{\"iss\":\"my id\",\"aud\":\"http://t/token\",\"jti\":\"jti-1\",\"scope\":\"read "
                "write all\",\"iat\":1000,\"exp\":1600,"
                "\"sub\":\"other\",\"n\":3,\"list\":[\"a\",true,null,1.5],\"deep\":{\"k\":\"v\"}}");
@@ -212,7 +218,7 @@ static void oauth_jwt_is_signed_and_carries_the_configured_claims(void **state)
     struct str signed_part = str_sub(jwt, 0, head.n + 1 + claims.n);
     struct buf signature = { 0 }; /* the scheme is deterministic */
     assert_true(rsa_sign(pem_text, RSA_SHA384, signed_part, &signature, &err));
-    assert_true(str_eq(buf_view(&signature), decode(&arena, rest)));
+    assert_true(str_eq(buf_view(&signature), decode_unpadded_base64url(&arena, rest)));
     buf_deinit(&signature);
 
     assert_false(oauth_jwt_form(&arena, &c, STR("no key"), (struct wire_time){ 1000, 0 }, STR("j"),
@@ -236,6 +242,7 @@ static void oauth_token_cache_key_depends_on_every_setting(void **state)
     d.scopes.n = 1;
     assert_false(str_eq(key, oauth_cache_key(&arena, &d, STR("s"))));
 
+    /* Splitting the client ID "my id" across two fields must give another key. */
     d = config();
     d.client_id = STR("my i");
     d.iss = STR("d");

@@ -87,6 +87,7 @@ static int teardown(void **state)
     return 0;
 }
 
+/* Parses the NULL-terminated arguments into the globals `values`, `line` and `err`. */
 static bool parse(const struct command *program, const char *first, ...)
 {
     char *argv[16] = { (char *)(uintptr_t)"program" };
@@ -114,6 +115,7 @@ static void flag_value_follows_equals_sign_or_is_next_word(void **state)
     assert_true(str_eq(values.mode, STR("b")));
 }
 
+/* `flags` declares the defaults --config.file=x.yml, --verbose and --wait=1m30s. */
 static void unset_flags_get_defaults(void **state)
 {
     (void)state;
@@ -154,6 +156,7 @@ static void flag_usage_errors_match_kingpin(void **state)
     assert_string_equal(err.text, "expected command but got \"nope\"");
 }
 
+/* "alert" has the subcommands "query", which is the default, and "add". Only "query" has -q. */
 static void default_subcommand_accepts_arguments_and_flags(void **state)
 {
     (void)state;
@@ -183,6 +186,7 @@ static void flag_units_and_letter_case_match_kingpin(void **state)
     assert_string_equal(err.text, "time: unknown unit \"x\" in duration \"5x\"");
 }
 
+/* Text after "=" becomes a positional argument. `flat` accepts none, and "alert query" does. */
 static void boolean_flag_takes_no_value(void **state)
 {
     (void)state;

@@ -117,6 +117,7 @@ static const struct command *const strict_groups[] = {
 };
 static const struct command strict = { .commands = strict_groups, .commands_count = 1 };
 
+/* Parses space-separated arguments for the program `by` into `values`, `line` and `err`. */
 static bool parse_by(const struct command *by, const char *words_text)
 {
     static char copy[256];
@@ -141,7 +142,7 @@ static bool parse(const char *words_text)
     return parse_by(&program, words_text);
 }
 
-static const char *page(void)
+static const char *render_help_page(void)
 {
     buf_reset(&out);
     command_line_help(&line, "prog", "A program.\n\nIt does things.", &out);
@@ -149,31 +150,34 @@ static const char *page(void)
     return out.p;
 }
 
+/* The page is built from `flags` and `commands`. The inactive --old moves from "Storage" to its
+ * own section, and a heading that has only hidden flags is omitted. */
 static void help_page_groups_flags_by_heading(void **state)
 {
     (void)state;
     assert_true(parse("--help"));
     assert_string_equal(
-        page(), "usage: prog [<flags>] <command>\n\n"
-                "A program.\n\n"
-                "It does things.\n\n"
-                "Commands:\n"
-                "  thing                     Things.\n"
-                "  render                    Render.\n\n"
-                "Global flags:\n"
-                "  -o, --output=simple|json  How it is printed (default: simple)\n\n"
-                "Storage:\n"
-                "  --a.rather.long.name.of.a.flag=STRING\n"
-                "                            Something (default: x y)\n"
-                "  --[no-]sync               Wait for the disk after each write, however long\n"
-                "                            that takes (default: true)\n\n"
-                "Accepted for compatibility, without effect:\n"
-                "  --old=N                   Not needed\n\n"
-                "Help and version:\n"
-                "  -h, --help                Print the help for the program or a command.\n"
-                "  --help-long               Print the help with all flags and commands.\n"
-                "  --help-man                Print the complete help as a man page.\n"
-                "  --version                 Print the version and build details.\n");
+        render_help_page(),
+        "usage: prog [<flags>] <command>\n\n"
+        "A program.\n\n"
+        "It does things.\n\n"
+        "Commands:\n"
+        "  thing                     Things.\n"
+        "  render                    Render.\n\n"
+        "Global flags:\n"
+        "  -o, --output=simple|json  How it is printed (default: simple)\n\n"
+        "Storage:\n"
+        "  --a.rather.long.name.of.a.flag=STRING\n"
+        "                            Something (default: x y)\n"
+        "  --[no-]sync               Wait for the disk after each write, however long\n"
+        "                            that takes (default: true)\n\n"
+        "Accepted for compatibility, without effect:\n"
+        "  --old=N                   Not needed\n\n"
+        "Help and version:\n"
+        "  -h, --help                Print the help for the program or a command.\n"
+        "  --help-long               Print the help with all flags and commands.\n"
+        "  --help-man                Print the complete help as a man page.\n"
+        "  --version                 Print the version and build details.\n");
 }
 
 static void command_help_can_be_requested_in_three_ways(void **state)
@@ -184,7 +188,7 @@ static void command_help_can_be_requested_in_three_ways(void **state)
     for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
         assert_true(parse(ways[i]));
         assert_true(line.help);
-        const char *text = page();
+        const char *text = render_help_page();
         if (i == 0)
             snprintf(first, sizeof first, "%s", text);
         assert_string_equal(text, first);
@@ -194,14 +198,16 @@ static void command_help_can_be_requested_in_three_ways(void **state)
                                   "                 Load one.\n"));
 }
 
+/* The examples of "thing load" are declared with % in place of the program name. */
 static void help_examples_show_program_name(void **state)
 {
     (void)state;
     assert_true(parse("help thing load"));
-    assert_non_null(
-        strstr(page(), "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
+    assert_non_null(strstr(render_help_page(),
+                           "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
 }
 
+/* Headings are entries of the flag table. An empty flag name must not match one. */
 static void help_heading_is_not_parsed_as_flag(void **state)
 {
     (void)state;
@@ -209,11 +215,12 @@ static void help_heading_is_not_parsed_as_flag(void **state)
     assert_string_equal(err.text, "unknown long flag '--'");
 }
 
+/* The help of "thing show" has one long line of prose and an indented code block. */
 static void help_prose_is_wrapped_and_code_is_kept(void **state)
 {
     (void)state;
     assert_true(parse("help thing show"));
-    const char *text = page();
+    const char *text = render_help_page();
     assert_non_null(strstr(
         text,
         "\n\nA long sentence that has to be broken somewhere, because no terminal is as wide\n"
@@ -226,7 +233,7 @@ static void no_line_of_help_text_is_wider_than_a_terminal(void **state)
 {
     (void)state;
     assert_true(parse("--help-long"));
-    struct str rest = str_c(page()), one;
+    struct str rest = str_c(render_help_page()), one;
     while (str_split(&rest, '\n', &one))
         assert_true(one.n <= 80);
     assert_non_null(
@@ -234,11 +241,13 @@ static void no_line_of_help_text_is_wider_than_a_terminal(void **state)
     assert_null(strstr(out.p, "hidden"));
 }
 
+/* The help of "thing show" has a code block, and a line that starts with a dot and contains a
+ * backslash. */
 static void man_page_escapes_roff_syntax(void **state)
 {
     (void)state;
     assert_true(parse("--help-man"));
-    const char *text = page();
+    const char *text = render_help_page();
     assert_true(strncmp(text, ".TH prog 1 ", 11) == 0);
     assert_non_null(strstr(text, ".SH NAME\nprog \\- A program\n"));
     assert_non_null(strstr(text, "\n\\&.dots and \\ebackslashes\n"));
@@ -248,6 +257,8 @@ static void man_page_escapes_roff_syntax(void **state)
         strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
 }
 
+/* "thing" has the default subcommand "show" in `program`, which parse() uses, and none in
+ * `strict`. The later cases cover other missing or unknown words. */
 static void command_group_without_default_requires_subcommand(void **state)
 {
     (void)state;
@@ -265,6 +276,7 @@ static void command_group_without_default_requires_subcommand(void **state)
     assert_string_equal(err.text, "required flag(s) '--text' not provided");
 }
 
+/* -q and --quiet belong to "show", the default subcommand of "thing". --output is global. */
 static void flag_of_default_subcommand_selects_that_subcommand(void **state)
 {
     (void)state;
@@ -277,7 +289,8 @@ static void flag_of_default_subcommand_selects_that_subcommand(void **state)
     assert_string_equal(err.text, "unknown long flag '--other'");
 }
 
-static const char *offered(int n, const char *a, const char *b, const char *c)
+/* Returns the candidates, one per line, for a command line of the first n of a, b and c. */
+static const char *completions_for(int n, const char *a, const char *b, const char *c)
 {
     char *argv[3] = { (char *)(uintptr_t)a, (char *)(uintptr_t)b, (char *)(uintptr_t)c };
     buf_reset(&out);
@@ -286,20 +299,24 @@ static const char *offered(int n, const char *a, const char *b, const char *c)
     return out.p;
 }
 
+/* The arguments are the number of words and the words typed so far. The last word is being
+ * completed. Candidates are not filtered by its prefix. */
 static void shell_completion_offers_valid_candidates(void **state)
 {
     (void)state;
-    assert_string_equal(offered(0, NULL, NULL, NULL), "help\nthing\nrender\n");
-    assert_string_equal(offered(2, "thing", "", NULL), "show\nload\n");
-    assert_string_equal(offered(2, "-o", "", NULL), "simple\njson\n");
-    assert_string_equal(offered(3, "thing", "--output", "j"), "simple\njson\n");
+    assert_string_equal(completions_for(0, NULL, NULL, NULL), "help\nthing\nrender\n");
+    assert_string_equal(completions_for(2, "thing", "", NULL), "show\nload\n");
+    assert_string_equal(completions_for(2, "-o", "", NULL), "simple\njson\n");
+    assert_string_equal(completions_for(3, "thing", "--output", "j"), "simple\njson\n");
     assert_string_equal(
-        offered(3, "thing", "show", "-"),
+        completions_for(3, "thing", "show", "-"),
         "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
+
+    /* The flags of the default subcommand "show" are offered for its group too. */
     assert_string_equal(
-        offered(2, "thing", "--", NULL),
+        completions_for(2, "thing", "--", NULL),
         "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
-    assert_string_equal(offered(2, "render", "", NULL), "");
+    assert_string_equal(completions_for(2, "render", "", NULL), "");
 }
 
 int main(void)

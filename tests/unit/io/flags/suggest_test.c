@@ -73,6 +73,8 @@ static void expect_hint(const char *text, const char *hint)
     assert_string_equal(arena_cstr(&arena, line.hint), hint);
 }
 
+/* "ls" is an alias of "query". --server and --alertmanager.url are aliases of --url, so the last
+ * command line repeats a flag. */
 static void command_line_alias_selects_the_same_flag_or_command(void **state)
 {
     (void)state;
@@ -83,6 +85,7 @@ static void command_line_alias_selects_the_same_flag_or_command(void **state)
     assert_false(parse("alert --url=x --alertmanager.url=y"));
 }
 
+/* The program has the commands "alert query", "alert history", "check rules" and "check config". */
 static void unknown_command_gets_a_suggestion_or_a_list(void **state)
 {
     (void)state;
@@ -94,6 +97,8 @@ static void unknown_command_gets_a_suggestion_or_a_list(void **state)
     expect_hint("check", "The commands are: rules, config.");
 }
 
+/* "alert" passes unknown words to its default subcommand "query". A word that resembles the
+ * subcommand "history" is rejected, unless "query" is explicit or the word is capitalized. */
 static void mistyped_command_is_not_taken_as_an_argument(void **state)
 {
     (void)state;
@@ -117,6 +122,8 @@ static void unknown_flag_gets_a_suggestion(void **state)
     expect_hint("--hlep", "Did you mean --help?");
     expect_hint("alert history --quiet", "This flag belongs to \"alert query\".");
     expect_hint("alert --quiet=true", "This flag has no value. Write --quiet or --no-quiet.");
+
+    /* There is no hint if the selected command has no similar flag. */
     expect_hint("--tent", "");
     expect_hint("check --quite", "");
 }

@@ -34,6 +34,8 @@ struct worker {
 };
 static struct worker *workers;
 
+/* Implements the test service. Echo returns the request, Long sends one long message, Many sends
+ * RESPONSES of them, and Endless sends until the client is gone. */
 static void run_method(void *arg)
 {
     struct worker *worker = arg;
@@ -86,7 +88,9 @@ static int set_up(void **state)
 {
     struct fixture *fixture = MEM_NEW(struct fixture);
 
-    /* The state is the reserve of unverified clients on a full server, which is 1% of its limit. */
+    /* If *state is set, it points to the number of bytes that unverified clients may use. A
+     * server at its memory limit reserves 1% for them, so simulate a full server of 100 times
+     * that size. */
     if (*state) {
         fixture->full.live_bytes = 100 * *(size_t *)*state;
         fixture->memory = fake_memory_policy(&fixture->full, fixture->full.live_bytes);
@@ -130,7 +134,7 @@ static struct grpc_request send_request(struct fixture *fixture, const char *met
                                     .method = str_c(method),
                                     .message = message,
                                     .timeout_ms = 20000 };
-    assert_true(grpc_request_all(fixture->client, &request, 1, NULL));
+    assert_true(grpc_request_all(fixture->client, &request, 1, /*stop=*/NULL));
     return request;
 }
 
@@ -143,12 +147,15 @@ static void grpc_call_returns_responses(void **state)
     assert_true(str_eq(message, STR("hello")));
     assert_false(grpc_next(&rest, &message));
     buf_deinit(&request.messages);
+
+    /* The server answers health checks itself, without the test's handler. */
     request = send_request(*state, "/grpc.health.v1.Health/Check", STR_EMPTY);
     if (!request.ok)
         fail_msg("%d %s", request.status, request.err.text);
     buf_deinit(&request.messages);
 }
 
+/* /t/Many sends RESPONSES messages of LONG_MESSAGE_BYTES each. */
 static void large_grpc_responses_arrive_complete(void **state)
 {
     struct grpc_request request = send_request(*state, "/t/Many", STR_EMPTY);
@@ -167,22 +174,26 @@ static void large_grpc_responses_arrive_complete(void **state)
 static void grpc_failures_have_a_status(void **state)
 {
     struct fixture *fixture = *state;
+
+    /* The handler rejects unknown methods with a message whose % must survive the encoding. */
     struct grpc_request request = send_request(fixture, "/t/Nothing", STR_EMPTY);
     assert_false(request.ok);
     assert_int_equal(request.status, GRPC_UNIMPLEMENTED);
     assert_string_equal(request.err.text, "rpc error: code 12: no method 100 %");
     buf_deinit(&request.messages);
 
+    /* Nothing listens on port 1. */
     request = (struct grpc_request){ .target = STR("127.0.0.1:1"), .method = STR("/t/Echo") };
-    assert_true(grpc_request_all(fixture->client, &request, 1, NULL));
+    assert_true(grpc_request_all(fixture->client, &request, 1, /*stop=*/NULL));
     assert_false(request.ok);
     assert_int_equal(request.err.code, ERR_UNAVAILABLE);
     buf_deinit(&request.messages);
 
+    /* /t/Endless never finishes, so the call times out. */
     request = (struct grpc_request){ .target = buf_view(&fixture->target),
                                      .method = STR("/t/Endless"),
                                      .timeout_ms = 50 };
-    assert_true(grpc_request_all(fixture->client, &request, 1, NULL));
+    assert_true(grpc_request_all(fixture->client, &request, 1, /*stop=*/NULL));
     assert_false(request.ok);
     assert_string_equal(request.err.text, "context deadline exceeded");
     buf_deinit(&request.messages);
@@ -206,7 +217,7 @@ static void grpc_idle_timeout_fails_only_calls_without_progress(void **state)
     };
     const mono_ms began = clock_mono();
 
-    assert_true(grpc_request_all(fixture->client, requests, 2, NULL));
+    assert_true(grpc_request_all(fixture->client, requests, 2, /*stop=*/NULL));
     assert_false(mono_before(clock_mono(), mono_add(began, 2400)));
     for (size_t i = 0; i < 2; i++) {
         assert_int_equal(requests[i].err.code, ERR_TIMEOUT);
@@ -216,6 +227,7 @@ static void grpc_idle_timeout_fails_only_calls_without_progress(void **state)
     close(fd);
 }
 
+/* `stop` is already set, so the call of a method that never finishes must return at once. */
 static void stop_request_cancels_grpc_call_and_handler(void **state)
 {
     struct fixture *fixture = *state;
@@ -226,6 +238,7 @@ static void stop_request_cancels_grpc_call_and_handler(void **state)
     buf_deinit(&request.messages);
 }
 
+/* Opens more idle connections than the server keeps. A new call must still succeed. */
 static void idle_grpc_connection_is_evicted(void **state)
 {
     enum { IDLE_CONNECTIONS = 1100 };
@@ -332,13 +345,15 @@ static void repeated_grpc_status_message_does_not_accumulate(void **state)
     snprintf(target, sizeof target, "127.0.0.1:%u", (unsigned)port);
     struct grpc_client *client = grpc_client_new();
     struct grpc_request request = { .target = str_c(target), .method = STR("/m") };
-    grpc_request_all(client, &request, 1, NULL);
+    grpc_request_all(client, &request, 1, /*stop=*/NULL);
     grpc_client_free(client);
     thread_join(&server);
     close(listener);
     assert_string_equal(request.err.text, "rpc error: code 13: once");
 }
 
+/* Clients may use 2 MiB. One connection exceeds that with 200 unfinished requests of 16 KiB, and
+ * another with 30 unread responses of 100 kB. The server must close both and still answer calls. */
 static void grpc_memory_limit_closes_largest_connection(void **state)
 {
     static const char zeros[16384];
@@ -348,6 +363,9 @@ static void grpc_memory_limit_closes_largest_connection(void **state)
     grpc_call_returns_responses(state);
 }
 
+/* Clients may use 16 MiB. /t/Many sends 30 MB to a client that accepts no data. The server
+ * reaches the limit and closes the connection only if the handler keeps sending. The request is
+ * an empty gRPC message. */
 static void unread_grpc_response_does_not_block_handler(void **state)
 {
     call_until_closed(*state, "Many", /*calls=*/1, STR("\0\0\0\0\0"), /*ends_stream=*/true);

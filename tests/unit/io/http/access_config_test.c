@@ -10,6 +10,8 @@
 /* The SHA-256 digest of "abc", from FIPS 180-2. */
 #define HASH "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
 
+/* Each case is a web configuration and a part of its error. No error may reveal "hunter2", a
+ * token that was written in place of its hash. */
 static void mistake_is_rejected_with_its_line_and_field(void **state)
 {
     (void)state;
@@ -55,7 +57,8 @@ static void mistake_is_rejected_with_its_line_and_field(void **state)
         struct web_config config;
         struct err err = { 0 };
         arena_init(&arena, ARENA_NO_LIMIT);
-        if (web_config_parse(&arena, str_c(cases[i][0]), STR("/"), NULL, &config, &err) ||
+        if (web_config_parse(&arena, str_c(cases[i][0]), STR("/"), /*notices=*/NULL, &config,
+                             &err) ||
             !strstr(err.text, cases[i][1]) || strstr(err.text, "hunter2"))
             fail_msg("%s: %s", cases[i][0], err.text);
         arena_deinit(&arena);
@@ -78,7 +81,8 @@ static void roles_enable_the_audit_log_by_default(void **state)
         struct web_config config;
         struct err err = { 0 };
         arena_init(&arena, ARENA_NO_LIMIT);
-        assert_true(web_config_parse(&arena, str_c(cases[i].text), STR("/"), NULL, &config, &err));
+        assert_true(web_config_parse(&arena, str_c(cases[i].text), STR("/"), /*notices=*/NULL,
+                                     &config, &err));
         assert_int_equal(config.access.audit_log, cases[i].audit_log);
         arena_deinit(&arena);
     }

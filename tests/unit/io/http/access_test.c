@@ -9,6 +9,8 @@
 
 #include "io/http/access.h"
 
+/* Without a policy, or for a known user under a policy without roles, even admin routes are
+ * open. A route that names no role is still closed. An unidentified client gets no access. */
 static void route_without_a_role_is_closed_to_everyone(void **state)
 {
     (void)state;
@@ -19,7 +21,7 @@ static void route_without_a_role_is_closed_to_everyone(void **state)
 
     assert_true(access_permits(&open, ACCESS_ADMIN));
     assert_true(access_permits(&user, ACCESS_ADMIN));
-    assert_false(access_permits(&open, 0) || access_permits(&user, 0));
+    assert_false(access_permits(&open, /*roles=*/0) || access_permits(&user, /*roles=*/0));
     assert_false(access_permits(&unidentified, ACCESS_ALL_ROLES | ACCESS_PROBE));
 }
 
@@ -45,6 +47,9 @@ static void local_reload_needs_a_loopback_address(void **state)
     }
 }
 
+/* The request goes to the host here:1 of a server whose external URL is https://external. `site`
+ * and `origin` are its Sec-Fetch-Site and Origin headers, and `allowed` is the entry of
+ * allowed_origins. */
 static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
 {
     (void)state;
@@ -86,6 +91,8 @@ static void cross_site_is_detected_by_fetch_metadata_or_by_origin(void **state)
     }
 }
 
+/* The request has "Host: here" and one proxy header, `name: value`. Origin must match the host
+ * and port that the first proxy saw. */
 static void origin_is_compared_with_the_host_before_a_proxy(void **state)
 {
     (void)state;

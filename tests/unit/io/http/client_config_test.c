@@ -25,7 +25,7 @@ static bool bind(struct fixture *f, const char *text)
            bind_document(&binding, &http_client_config_bind, f->doc.root, &f->c, &f->err);
 }
 
-static void done(struct fixture *f)
+static void release_fixture(struct fixture *f)
 {
     yaml_doc_deinit(&f->doc);
     arena_deinit(&f->arena);
@@ -37,7 +37,7 @@ static void rejects(const char *text, const char *want)
     if (bind(&f, text))
         fail_msg("`%s` was taken", text);
     assert_string_equal(f.err.text, want);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void multiple_http_auth_methods_are_rejected(void **state)
@@ -79,7 +79,7 @@ static void oauth2_requires_client_id_and_token_url(void **state)
 
     /* A missing secret is not a configuration error. */
     assert_true(bind(&f, "{oauth2: {client_id: a, token_url: b}}"));
-    done(&f);
+    release_fixture(&f);
 }
 
 static void conflicting_http_proxy_settings_are_rejected(void **state)
@@ -126,18 +126,18 @@ static void http_config_is_checked_again_when_client_is_built(void **state)
                                   "tls_config.min_version if both are "
                                   "specified");
 
-    done(&f);
+    release_fixture(&f);
     assert_true(bind(&f, "{authorization: {credentials_ref: a}}"));
     assert_false(http_client_config_check_build(&f.c, &err));
     assert_string_equal(err.text,
                         "unable to use credentials: cannot use secret ref without manager");
 
-    done(&f);
+    release_fixture(&f);
     assert_true(bind(&f, "{}"));
     assert_true(http_client_config_check_build(&f.c, &err));
     assert_true(f.c.follow_redirects);
     assert_true(f.c.enable_http2);
-    done(&f);
+    release_fixture(&f);
 }
 
 static void bearer_token_setting_becomes_authorization_setting(void **state)
@@ -149,6 +149,8 @@ static void bearer_token_setting_becomes_authorization_setting(void **state)
     assert_str(f.c.authorization->type, "Bearer");
     assert_str(f.c.authorization->credentials, "t");
     assert_true(f.c.bearer_token.n == 0);
+
+    /* Headers are sorted by name, and their relative file paths are resolved. */
     assert_str(f.c.http_headers[0].name, "a");
 
     http_client_config_resolve(&f.c, STR("/etc"), &f.arena);
@@ -156,7 +158,7 @@ static void bearer_token_setting_becomes_authorization_setting(void **state)
     assert_str(f.c.http_headers[1].files.v[1], "/y");
     assert_str(http_join_dir(&f.arena, STR("."), STR("a/../b")), "b");
     assert_true(http_join_dir(&f.arena, STR("/x"), STR_EMPTY).n == 0);
-    done(&f);
+    release_fixture(&f);
 }
 
 int main(void)

@@ -15,6 +15,7 @@ enum { PIECES = 40 };
 
 static const char line[] = "{\"labels\":{\"alertname\":\"DoorOpen\",\"room\":\"attic\"}}\n";
 
+/* A body callback that produces PIECES compressible chunks. `arg` points to the chunk counter. */
 static bool pull(void *arg, struct buf *out, bool *done)
 {
     int *at = arg;
@@ -32,7 +33,10 @@ static struct str coding_of(const struct http_response *res)
     return STR_EMPTY;
 }
 
-static void check(const char *accepted, const char *coding, bool pulled)
+/* Compresses a response for the Accept-Encoding value `accepted`. Asserts that it uses `coding`
+ * ("" for none) and decodes to the original. If `pulled` is true, the body is streamed from a
+ * callback. */
+static void assert_negotiated_coding(const char *accepted, const char *coding, bool pulled)
 {
     struct arena arena;
     struct buf packed = { 0 }, got = { 0 }, want = { 0 };
@@ -83,12 +87,12 @@ static void first_supported_http_content_coding_is_chosen(void **state)
 {
     (void)state;
     for (int pulled = 0; pulled < 2; pulled++) {
-        check("gzip", "gzip", pulled);
-        check("br, gzip, deflate", "gzip", pulled);
-        check("zstd;q=0.9, gzip", "zstd", pulled);
-        check("gzip;q=0, deflate", "deflate", pulled);
-        check("identity", "", pulled);
-        check("", "", pulled);
+        assert_negotiated_coding("gzip", "gzip", pulled);
+        assert_negotiated_coding("br, gzip, deflate", "gzip", pulled);
+        assert_negotiated_coding("zstd;q=0.9, gzip", "zstd", pulled);
+        assert_negotiated_coding("gzip;q=0, deflate", "deflate", pulled);
+        assert_negotiated_coding("identity", "", pulled);
+        assert_negotiated_coding("", "", pulled);
     }
 }
 
@@ -168,6 +172,8 @@ static void end_source(void *arg)
     ((struct source *)arg)->ends++;
 }
 
+/* The source yields 16 KiB per call and fails on its sixth call. The first slice therefore takes
+ * four calls, and the second fails. The source must be closed exactly once. */
 static void compressed_http_stream_uses_64_kib_slices_and_keeps_errors(void **state)
 {
     (void)state;
@@ -193,6 +199,9 @@ static void compressed_http_stream_uses_64_kib_slices_and_keeps_errors(void **st
     arena_deinit(&arena);
 }
 
+/* "Vary: Accept-Encoding" takes the place of the first Vary header, and the existing ones follow
+ * in order. "text/event-stream" in a header other than Content-Type must not prevent
+ * compression. */
 static void vary_accept_encoding_comes_first_even_for_empty_body(void **state)
 {
     (void)state;

@@ -35,7 +35,7 @@ static void most_specific_accept_range_decides_the_quality(void **state)
     (void)state;
     static const struct {
         const char *accept, *type;
-        unsigned quality;
+        unsigned quality; /* The q value in thousandths. */
     } cases[] = {
         { "", "application/json", 1000 },
         { "*/*", "application/json", 1000 },

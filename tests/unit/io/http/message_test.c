@@ -40,6 +40,7 @@ static void setting_http_header_replaces_all_of_that_name(void **state)
     assert_str(res.headers[0].name, "X");
     assert_str(res.headers[1].value, "c");
 
+    /* A second text response replaces the first, so only one Content-Type is added. */
     http_response_text(&res, 404, STR("text/plain"), STR("no"));
     http_response_text(&res, 405, STR("text/html"), STR("never"));
     assert_int_equal(res.status, 405);

@@ -1,5 +1,6 @@
 /* Runs the scenario files for URLs, messages and configurations. Each command calls one public
- * function with the step's words as arguments (see words.h). Results start as "old", to check that the function overwrites them. */
+ * function with the step's words as arguments (see words.h). Results start as "old", to check
+ * that the function overwrites them. */
 #include "unit/io/http/words.h"
 
 #include "base/url/ip.h"
@@ -66,6 +67,7 @@ static void parse_url(void)
     print_url(&url);
 }
 
+/* path PATH: prints the decoded path, its encoding and its cleaned form. */
 static void path(void)
 {
     struct buf out = { 0 };
@@ -87,6 +89,8 @@ static void encode(void)
     scenario_print("%s", shown_buf(&out));
 }
 
+/* address IP [--in=CIDR]: prints the canonical address ("none" if it is invalid), its classes,
+ * and whether the network contains it. */
 static void address(void)
 {
     struct buf out = { 0 };
@@ -137,6 +141,8 @@ static void apply_no_proxy(void)
 
 /* ---- requests ---- */
 
+/* header TEXT: prints the canonical header name, and whether TEXT is valid as a name and as a
+ * value. */
 static void header(void)
 {
     struct buf out = { 0 };
@@ -145,12 +151,14 @@ static void header(void)
                    http_header_value_valid(word(1)));
 }
 
+/* accept-quality HEADER OFFER [--encoding]: prints the quality of the offer in thousandths. */
 static void quality(void)
 {
     scenario_print("%u", (scenario_has("encoding") ? http_accept_encoding_quality
                                                    : http_accept_quality)(word(1), word(2)));
 }
 
+/* parse-media-type TEXT: prints any error, and the type and parameters that were parsed. */
 static void media(void)
 {
     struct http_media_type type = { .type = STR("old"), .params_count = 1 };
@@ -202,7 +210,9 @@ static void parse_basic_auth(void)
         scenario_print("none");
 }
 
-/* Compares the signatures of two URLs. The third and fourth words form a header. */
+/* compare-signatures URL URL [VALUE VALUE]: prints whether two requests have the same SigV4
+ * signature. Each has its VALUE in the header A. --body sets the body of the first request, and
+ * --hash the body hash of the second. */
 static void compare_signatures(void)
 {
     struct http_header signed_headers[2][SIGV4_HEADERS_MAX];
@@ -257,6 +267,8 @@ static void print_response(struct http_response *res)
     buf_deinit(&res->body);
 }
 
+/* route METHOD PATH [--exact] [--query=] [--prefix=]: prints the matching pattern and its
+ * parameters, or the response for a request without a route. */
 static void route(void)
 {
     static const struct http_route table[] = {
@@ -325,7 +337,7 @@ static struct str read_response(struct str bytes, size_t step)
 /* Parses the response at once and, unless it is long, byte by byte. */
 static void parse_response(void)
 {
-    struct str bytes = word(1), output = read_response(bytes, SIZE_MAX);
+    struct str bytes = word(1), output = read_response(bytes, /*step=*/SIZE_MAX);
     if (bytes.n < 1000)
         assert_string_equal(read_response(bytes, 1).p, output.p);
     scenario_print("%s", output.p);
@@ -365,6 +377,8 @@ static void client(void)
         print_object(&http_client_config_bind, &config);
 }
 
+/* urls YAML: decodes an ordinary URL (`open`) and a secret one, and prints their dump or the
+ * error. */
 static void urls(void)
 {
     struct two {
@@ -383,12 +397,14 @@ static void urls(void)
         print_failure(&err);
 }
 
+/* web-config YAML [--show]: prints the error or a summary. --show prints the whole
+ * configuration. */
 static void web(void)
 {
     struct web_config config = { .tls_enabled = true, .rate_limit.burst = 9 };
     struct str text = scenario_word(1).n ? word(1) : scenario_more();
     struct err err = { 0 };
-    if (!web_config_parse(scenario_arena(), text, STR("/etc"), NULL, &config, &err))
+    if (!web_config_parse(scenario_arena(), text, STR("/etc"), /*notices=*/NULL, &config, &err))
         print_failure(&err);
     else if (scenario_has("show"))
         print_object(&web_config_bind, &config);
@@ -397,12 +413,13 @@ static void web(void)
                        (int)config.tls.client_auth, config.users.n);
 }
 
+/* cluster-tls: parses the step's body and prints the configuration or the error. */
 static void cluster_tls(void)
 {
     struct cluster_tls_config config = { .client.server_name = STR("old") };
     struct err err = { 0 };
-    if (!cluster_tls_config_parse(scenario_arena(), scenario_more(), STR("/etc"), NULL, &config,
-                                  &err)) {
+    if (!cluster_tls_config_parse(scenario_arena(), scenario_more(), STR("/etc"), /*notices=*/NULL,
+                                  &config, &err)) {
         print_failure(&err);
         return;
     }

@@ -19,6 +19,8 @@ static struct str user_of(const char *peer, const struct http_header *headers, s
     return proxy_auth_user(&l, &req);
 }
 
+/* user_of() trusts X-User from 10.0.0.0/8, ::1 and 192.168.1.7. Its last argument is the number
+ * of headers. */
 static void user_name_header_is_accepted_only_from_trusted_proxy(void **state)
 {
     static const struct http_header ann[] = { { STR_INIT("x-user"), STR_INIT(" ann ") } };

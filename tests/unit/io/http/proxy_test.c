@@ -13,7 +13,7 @@ static void no_proxy_excludes_by_name_suffix_port_address_and_network(void **sta
     (void)state;
     static const struct {
         const char *no_proxy, *host_port;
-        bool wanted;
+        bool wanted; /* True if the request must use the proxy. */
     } cases[] = {
         { "", "example.com:80", true },
         { "", "localhost:80", false },

@@ -5,8 +5,9 @@
 #include <stdarg.h>
 #include <cmocka.h>
 
-/* Parses a response in chunks of step bytes and compares "status keep-alive body", or the error
- * text. */
+/* Parses a response in chunks of `step` bytes. If `ends` is true, the connection closes after
+ * them. `expected` is the error text, or "STATUS stays|goes BODY", where "stays" means
+ * keep-alive. */
 static void expect(const char *bytes, size_t step, bool ends, const char *expected)
 {
     struct http_response_parser a = { 0 };
@@ -34,67 +35,75 @@ static void expect(const char *bytes, size_t step, bool ends, const char *expect
     http_parser_deinit(&a);
 }
 
+/* The body ends by Content-Length, by the last chunk, at once for status 204, or with the
+ * connection. "stays" means that the connection can be reused, and "goes" that it cannot. */
 static void http_response_headers_determine_end_of_body(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
-        expect("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", step, false, "200 stays hello");
+        expect("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", step, /*ends=*/false,
+               "200 stays hello");
         expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: "
                "chunked\r\n\r\n3\r\nhel\r\n2;x\r\nlo\r\n0\r\nT: t\r\n\r\n",
-               step, false, "200 stays hello");
+               step, /*ends=*/false, "200 stays hello");
         expect("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n",
-               step, false, "204 goes ");
-        expect("HTTP/1.0 200 OK\n\nhello", step, true, "200 goes hello");
+               step, /*ends=*/false, "204 goes ");
+        expect("HTTP/1.0 200 OK\n\nhello", step, /*ends=*/true, "200 goes hello");
     }
 }
 
+/* The parser accepts folded headers, extra spaces, leading zeros in a chunk size and a missing
+ * reason phrase. It ignores Transfer-Encoding in HTTP/1.0. "stays" means keep-alive. */
 static void http_header_parsing_is_as_lenient_as_go(void **state)
 {
     (void)state;
     for (size_t step = 1; step < 80; step += 13) {
-        expect("HTTP/1.1 200 OK\r\nX: a\r\n b\r\nContent-Length:\r\n\t2\r\n\r\nhello", step, false,
-               "200 stays he");
-        expect("HTTP/1.1  200  OK\r\n\r\nhello", step, true, "200 goes hello");
+        expect("HTTP/1.1 200 OK\r\nX: a\r\n b\r\nContent-Length:\r\n\t2\r\n\r\nhello", step,
+               /*ends=*/false, "200 stays he");
+        expect("HTTP/1.1  200  OK\r\n\r\nhello", step, /*ends=*/true, "200 goes hello");
         expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: "
                "chunked\r\n\r\n0000000000000002\r\nhe\r\n0\r\n\r\n",
-               step, false, "200 stays he");
-        expect("HTTP/2.0 200\r\n\r\nhello", step, true, "200 goes hello");
-        expect("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nhello", step, true,
+               step, /*ends=*/false, "200 stays he");
+        expect("HTTP/2.0 200\r\n\r\nhello", step, /*ends=*/true, "200 goes hello");
+        expect("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nhello", step, /*ends=*/true,
                "200 goes hello");
     }
 }
 
-static void expect_too_much(const char *first, const char *repeated)
+static void expect_header_limit_error(const char *first, const char *repeated)
 {
     struct buf b = { 0 };
     buf_c(&b, first);
     while (b.n < 2 * HTTP_HEADERS_BYTES_MAX)
         buf_c(&b, repeated);
     buf_byte(&b, '\0');
-    expect(b.p, 4096, false, "net/http: server response headers exceeded 1048576 bytes; aborted");
+    expect(b.p, /*step=*/4096, /*ends=*/false,
+           "net/http: server response headers exceeded 1048576 bytes; aborted");
     buf_deinit(&b);
 }
 
 static void http_1xx_responses_and_trailers_are_bounded(void **state)
 {
     (void)state;
-    expect_too_much("", "HTTP/1.1 100 Continue\r\n\r\n");
-    expect_too_much("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n", "T: t\r\n");
+    expect_header_limit_error("", "HTTP/1.1 100 Continue\r\n\r\n");
+    expect_header_limit_error("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n",
+                              "T: t\r\n");
 }
 
 static void truncated_http_response_errors_match_go(void **state)
 {
     (void)state;
-    expect("", 1, true, "EOF");
-    expect("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 99, true, "unexpected EOF");
-    expect("HTTP/1.1 200 OK\r\nContent-", 99, true,
+    expect("", /*step=*/1, /*ends=*/true, "EOF");
+    expect("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", /*step=*/99, /*ends=*/true,
+           "unexpected EOF");
+    expect("HTTP/1.1 200 OK\r\nContent-", /*step=*/99, /*ends=*/true,
            "net/http: HTTP/1.x transport connection broken: malformed MIME header: missing colon: "
            "\"Content-\"");
-    expect("SSH-2.0-OpenSSH\r\n\r\n", 99, true,
+    expect("SSH-2.0-OpenSSH\r\n\r\n", /*step=*/99, /*ends=*/true,
            "net/http: HTTP/1.x transport connection broken: malformed HTTP response "
            "\"SSH-2.0-OpenSSH\"");
-    expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n", 99, true,
-           "invalid byte in chunk length");
+    expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n", /*step=*/99,
+           /*ends=*/true, "invalid byte in chunk length");
 }
 
 int main(void)

@@ -16,6 +16,7 @@ static void seconds_and_dates_give_a_delay(void **state)
     assert_int_equal(http_retry_after_ms(STR("Thu, 01 Jan 2026 00:01:30 GMT"), NOW), 90000);
 }
 
+/* NOW is 00:00:00, so 1700 ms remain at 00:00:00.300. */
 static void delay_does_not_end_before_the_date(void **state)
 {
     (void)state;

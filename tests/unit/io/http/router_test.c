@@ -31,6 +31,8 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", want \"%s\"", STR_ARG(got), want);
 }
 
+/* `id` is the expected entry of `routes`. GET /silence/new matches both /silence/:id (4) and the
+ * literal (6), which wins. DELETE has only the pattern (5). */
 static void http_router_prefers_literal_pattern_and_returns_params(void **state)
 {
     (void)state;
@@ -61,6 +63,8 @@ static void http_router_prefers_literal_pattern_and_returns_params(void **state)
         if (r != HTTP_ROUTE_FOUND || ((const struct row *)m.route)->id != cases[i].id)
             fail_msg("%s %s: %d", cases[i].method, cases[i].path, (int)r);
     }
+
+    /* The pattern is /a/:x/c/:y. Parameters are percent-decoded. */
     assert_int_equal(ROUTE("GET", "/a/%2F/c/y y"), HTTP_ROUTE_FOUND);
     assert_str(http_route_param(&m, STR("x")), "/");
     assert_str(http_route_param(&m, STR("y")), "y y");
@@ -79,18 +83,24 @@ static void http_router_classifies_unmatched_requests(void **state)
     assert_int_equal(ROUTE("GET", "/nope"), HTTP_ROUTE_NOT_FOUND);
     assert_int_equal(ROUTE("GET", "nope"), HTTP_ROUTE_NOT_FOUND);
     assert_int_equal(ROUTE("GET", "/silence/a/b"), HTTP_ROUTE_NOT_FOUND);
+
+    /* The path has routes, but only for other methods. */
     assert_int_equal(ROUTE("PUT", "/alerts"), HTTP_ROUTE_NO_METHOD);
     assert_str(m.allowed, "GET, OPTIONS, POST");
     assert_int_equal(ROUTE("PUT", "/silence/new"), HTTP_ROUTE_NO_METHOD);
     assert_str(m.allowed, "DELETE, GET, OPTIONS");
     assert_int_equal(ROUTE("OPTIONS", "/alerts"), HTTP_ROUTE_OPTIONS);
     assert_str(m.allowed, "GET, OPTIONS, POST");
+
+    /* The path matches after a trailing slash is added or removed. */
     assert_int_equal(ROUTE("GET", "/alerts/"), HTTP_ROUTE_SLASH);
     assert_str(m.fixed, "/alerts");
     assert_int_equal(ROUTE("GET", "/debug"), HTTP_ROUTE_SLASH);
     assert_str(m.fixed, "/debug/");
     assert_int_equal(ROUTE("GET", "/assets"), HTTP_ROUTE_SLASH);
     assert_str(m.fixed, "/assets/");
+
+    /* The path matches after it is cleaned and its case is corrected. */
     assert_int_equal(ROUTE("GET", "/ALERTS"), HTTP_ROUTE_FIXED);
     assert_str(m.fixed, "/alerts");
     assert_int_equal(ROUTE("GET", "/x/..//Alerts/"), HTTP_ROUTE_FIXED);
@@ -102,6 +112,8 @@ static void http_router_classifies_unmatched_requests(void **state)
     arena_deinit(&a);
 }
 
+/* `routes` has /alerts for GET and POST. The cases are an unknown path, a wrong method, and a
+ * trailing slash with GET and with POST, where 307 preserves the method. */
 static void http_error_and_redirect_responses_match_go(void **state)
 {
     (void)state;
@@ -137,6 +149,7 @@ static void http_error_and_redirect_responses_match_go(void **state)
     arena_deinit(&a);
 }
 
+/* A browser would read the location "//evil.example/" as a host name, so one slash is removed. */
 static void http_router_redirect_never_leads_to_another_host(void **state)
 {
     (void)state;

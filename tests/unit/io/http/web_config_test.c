@@ -15,7 +15,7 @@ static void rejects(const char *text, const char *want)
     struct web_config config;
     struct err err = { 0 };
     arena_init(&arena, 1 << 20);
-    if (web_config_parse(&arena, str_c(text), STR("/etc"), NULL, &config, &err))
+    if (web_config_parse(&arena, str_c(text), STR("/etc"), /*notices=*/NULL, &config, &err))
         fail_msg("`%s` was taken", text);
     assert_string_equal(err.text, want);
     arena_deinit(&arena);
@@ -60,7 +60,8 @@ static void empty_web_config_disables_all_features(void **state)
     struct web_config config;
     struct err err = { 0 };
     arena_init(&arena, 1 << 20);
-    assert_true(web_config_parse(&arena, STR("# nothing\n"), STR("/etc"), NULL, &config, &err));
+    assert_true(
+        web_config_parse(&arena, STR("# nothing\n"), STR("/etc"), /*notices=*/NULL, &config, &err));
     assert_false(config.tls_enabled);
     assert_true(config.users.n == 0);
     assert_true(config.http.http2);
@@ -100,6 +101,7 @@ static void web_config_errors_match_exporter_toolkit(void **state)
                                         "password; create one with: htpasswd -nBC 10 USER");
 }
 
+/* The client section has defaults and may be omitted, but it must not be null. */
 static void cluster_tls_requires_server_and_client_sections(void **state)
 {
     (void)state;
@@ -110,15 +112,15 @@ static void cluster_tls_requires_server_and_client_sections(void **state)
 
     assert_true(cluster_tls_config_parse(&arena,
                                          STR("tls_server_config: {cert_file: c, key_file: k}\n"),
-                                         STR("/m"), NULL, &config, &err));
+                                         STR("/m"), /*notices=*/NULL, &config, &err));
     assert_true(str_eq(config.server.cert_file, STR("/m/c")));
     assert_true(config.client.ca_file.n == 0);
-    assert_false(cluster_tls_config_parse(&arena, STR("tls_client_config: {}\n"), STR("/m"), NULL,
-                                          &config, &err));
+    assert_false(cluster_tls_config_parse(&arena, STR("tls_client_config: {}\n"), STR("/m"),
+                                          /*notices=*/NULL, &config, &err));
     assert_string_equal(err.text, "missing 'tls_server_config' entry in the TLS configuration");
     assert_false(cluster_tls_config_parse(
-        &arena, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"), STR("/m"), NULL,
-        &config, &err));
+        &arena, STR("tls_server_config: {cert: c, key: k}\ntls_client_config:\n"), STR("/m"),
+        /*notices=*/NULL, &config, &err));
     assert_string_equal(err.text, "missing 'tls_client_config' entry in the TLS configuration");
     arena_deinit(&arena);
 }
@@ -133,7 +135,7 @@ static void web_client_ca_is_valid_with_any_certificate_policy(void **state)
     assert_true(web_config_parse(&arena,
                                  STR("tls_server_config: {cert: a, key: b, client_ca: c, "
                                      "client_auth_type: RequestClientCert}"),
-                                 STR("/etc"), NULL, &config, &err));
+                                 STR("/etc"), /*notices=*/NULL, &config, &err));
     assert_int_equal(config.tls.client_auth, WEB_CLIENT_AUTH_REQUEST);
     arena_deinit(&arena);
 }

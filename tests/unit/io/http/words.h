@@ -55,6 +55,8 @@ static inline struct str option(const char *name)
     return words_bytes(scenario_option(name));
 }
 
+/* Decodes the YAML text, or the step's body if the text is empty, into `object`. The document is
+ * kept until words_end(). */
 static inline bool words_bind(const struct bind_type *type, struct str text, void *object,
                               struct err *err)
 {

@@ -110,6 +110,8 @@ static void basic_auth_accepts_only_known_user_with_right_password(void **state)
     stop(&f);
 }
 
+/* A verified password is cached in the http_auth that verified it. The test compares two of them:
+ * `auth` never verifies alice's password, and the server's f.auth verifies it once. */
 static void correct_basic_auth_password_is_hashed_only_once(void **state)
 {
     (void)state;
@@ -126,6 +128,8 @@ static void correct_basic_auth_password_is_hashed_only_once(void **state)
     assert_int_equal(basic_auth_check(auth, &req, &facts, /*now_ns=*/0, &check),
                      BASIC_AUTH_VERIFY_PASSWORD);
     assert_true(check.known_user);
+
+    /* After one request, only f.auth accepts the password without another verification. */
     start(&f, &(struct http_auth_spec){ .users = &alice, .users_count = 1 });
     expect_response(&f, RIGHT_PASSWORD, "HTTP/1.1 200 ");
     assert_int_equal(basic_auth_check(f.auth, &req, &facts, /*now_ns=*/0, &check), BASIC_AUTH_PASS);
@@ -136,6 +140,8 @@ static void correct_basic_auth_password_is_hashed_only_once(void **state)
     arena_deinit(&arena);
 }
 
+/* Two POST requests share a connection. The second is parsed correctly only if the server has read
+ * the body of the first. The handler responds with "hello\n". */
 static void request_body_is_read_after_password_check(void **state)
 {
     (void)state;
@@ -195,6 +201,7 @@ static void full_password_check_queue_does_not_cause_401(void **state)
     stop(&f);
 }
 
+/* The limit allows a burst of two requests, and then one request every 1000 ns. */
 static void http_rate_limit_refills_over_time(void **state)
 {
     (void)state;
@@ -223,11 +230,15 @@ static void rate_limit_and_invalid_web_config_return_429_and_500(void **state)
 {
     (void)state;
     struct fixture f;
+
+    /* This rate limit allows one request and never refills. */
     start(&f, &(struct http_auth_spec){ .rate_interval_ns = INT64_MAX, .rate_burst = 1 });
     expect_response(&f, NO_CREDENTIALS, "HTTP/1.1 200 ");
     expect_response(&f, NO_CREDENTIALS, "HTTP/1.1 429 ");
     expect_response(&f, NO_CREDENTIALS, "\r\n\r\nToo Many Requests\n");
     stop(&f);
+
+    /* While the web configuration is invalid, no request reaches the handler. */
     start(&f, &(struct http_auth_spec){ .broken = STR("yaml: oops") });
     expect_response(&f, RIGHT_PASSWORD, "HTTP/1.1 500 ");
     expect_response(&f, RIGHT_PASSWORD, "\r\n\r\nInternal Server Error\n");

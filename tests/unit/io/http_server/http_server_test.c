@@ -306,9 +306,13 @@ static void http_head_response_has_length_and_no_body(void **state)
 {
     (void)state;
     start_default_server();
+
+    /* The body of /a would be "hello\n". */
     struct str response = round_trip("HEAD /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_contains(response, "Content-Length: 6\r\n");
     assert_lacks(response, "hello");
+
+    /* /endless has a streamed body. The stream is ended without being read. */
     response = round_trip("HEAD /endless HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
     assert_contains(response, "200 OK");
     assert_int_equal(chunks_pulled, 0);
@@ -329,6 +333,7 @@ static void client_that_expects_100_continue_gets_it(void **state)
     close(fd);
 }
 
+/* The handler leaves requests for /defer unanswered, and the test's thread responds to them. */
 static void http_response_can_be_sent_from_another_thread(void **state)
 {
     (void)state;
@@ -370,7 +375,9 @@ static void resume_exchange(void *exchange)
     http_exchange_resume(exchange);
 }
 
-/* A producer may resume its exchange until pull_end has returned. */
+/* The server stops and closes the connection while a request is unanswered. The producer of the
+ * response then resumes the exchange from pull_end, which is allowed. A use of the freed connection
+ * would crash the test or be reported by a sanitizer. */
 static void abandoned_exchange_does_not_use_its_closed_connection(void **state)
 {
     (void)state;
@@ -448,6 +455,8 @@ static const char *request_with_header_bytes(const char *header_name, size_t byt
     return FORMAT("%s%s\r\n\r\n[]", start, filler(bytes - strlen(start) - strlen("\r\n\r\n")));
 }
 
+/* Requests with growing headers share one connection. All are handled except the last, which
+ * exceeds the default limit by one byte. */
 static void reused_http_connection_responds_to_long_headers(void **state)
 {
     (void)state;
@@ -482,6 +491,8 @@ static void reused_http_connection_responds_to_long_headers(void **state)
     close(fd);
 }
 
+/* After a successful request, the client sends headers far above the 8 KiB limit. It must receive
+ * status 431, not only a closed connection. */
 static void reused_http_connection_responds_when_the_library_rejects_headers(void **state)
 {
     (void)state;
@@ -536,17 +547,20 @@ static void oversized_http_url_headers_and_body_are_rejected(void **state)
     (void)state;
     START_SERVER(.limits.body_bytes_max = 1000);
 
+    /* The URL is too long. */
     int fd = connect_to_server();
     send_ignoring_errors(fd, FORMAT("GET /%s HTTP/1.1\r\nHost: h\r\n\r\n", filler(3000000)));
     expect_to_receive(fd, "HTTP/1.1 414 ");
     close(fd);
 
+    /* A header is too long. */
     fd = connect_to_server();
     send_ignoring_errors(
         fd, FORMAT("GET / HTTP/1.1\r\nHost: h\r\nX-Long: %s\r\n\r\n", filler(3000000)));
     expect_to_receive(fd, "HTTP/1.1 431 ");
     close(fd);
 
+    /* The body is too long, first by its declared length and then by the size of a chunk. */
     const char *post = "POST /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n";
     const char *long_length = FORMAT("%sContent-Length: 9999999\r\n\r\n", post);
     const char *long_chunk = FORMAT("%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n",
@@ -602,6 +616,8 @@ static void rejected_small_http_body_keeps_connection_open(void **state)
     close(fd);
 }
 
+/* Four clients stop sending: before the request, in the headers, after a complete request, and in
+ * the body. The server closes and counts each connection. */
 static void slow_and_idle_http_clients_are_disconnected(void **state)
 {
     (void)state;
@@ -658,6 +674,7 @@ static void half_closed_http_connection_is_closed(void **state)
     close(incomplete);
 }
 
+/* The handler of /pieces streams "piece0\n" to "piece2\n", numbered by chunks_pulled. */
 static void streamed_http_body_is_sent_in_chunks(void **state)
 {
     (void)state;
@@ -677,6 +694,8 @@ static void streamed_http_body_is_sent_in_chunks(void **state)
     assert_contains(response, "\r\n\r\npiece2\n");
 }
 
+/* The stream of /broken produces "some" and then fails. The missing zero-length chunk tells the
+ * client that the body is incomplete. */
 static void failed_http_stream_closes_without_final_chunk(void **state)
 {
     (void)state;
@@ -702,14 +721,16 @@ static void non_reading_http_client_uses_little_memory_and_times_out(void **stat
     close(fd);
 }
 
-static void stopping_http_server_sends_response_that_finishes_later(void **state)
+/* A request is still unanswered when the grace period ends, so its client gets status 503. The
+ * handler can read and finish the exchange even after the server is freed. */
+static void stopping_http_server_answers_unfinished_request_with_503(void **state)
 {
     (void)state;
     start_default_server();
     int fd = connect_to_server();
     send_text(fd, "GET /defer HTTP/1.1\r\nHost: h\r\n\r\n");
     struct http_exchange *exchange = await_deferred_exchange();
-    assert_false(http_server_stop(server, 20));
+    assert_false(http_server_stop(server, /*grace_ms=*/20));
 
     struct str response = receive_until_closed(fd);
     assert_contains(response, "503 Service Unavailable");
@@ -804,6 +825,8 @@ static int connect_from(const char *address)
     return fd;
 }
 
+/* Four times as many clients as the limit allows connect in turn and stay connected. Each is
+ * served. */
 static void idle_http_connections_are_evicted_for_new_clients(void **state)
 {
     (void)state;
@@ -819,6 +842,8 @@ static void idle_http_connections_are_evicted_for_new_clients(void **state)
         close(fds[i]);
 }
 
+/* 127.0.0.2 opens twice as many connections as the limit allows and never completes a request.
+ * 127.0.0.1 is still served, both on a new connection and on the oldest one of the server. */
 static void http_client_address_with_most_connections_is_evicted(void **state)
 {
     (void)state;
@@ -840,6 +865,8 @@ static void http_client_address_with_most_connections_is_evicted(void **state)
         close(fds[i]);
 }
 
+/* Starts a server, occupies every connection with an unanswered read, and checks that only a
+ * critical request is still served. */
 static void send_critical_request_to_full_server(void)
 {
     enum { CONNECTIONS_MAX = 16 };
@@ -902,7 +929,9 @@ static void large_http_requests_do_not_block_others(void **state)
     close(second);
 }
 
-/* Unfinished bodies use no more than their reserve on a full server, and a critical one fits. */
+/* With 30 of 32 MiB of memory in use, eight clients each send an unfinished body of 400 kB. At most
+ * three fit in the reserve for bodies, and the rest are shed. A critical request with a larger body
+ * is still served. */
 static void bodies_of_all_http_requests_together_are_bounded(void **state)
 {
     (void)state;
@@ -941,6 +970,8 @@ static void hang(void *arg, struct http_exchange *exchange)
         pause();
 }
 
+/* A child process runs a server whose handler never returns. The server must abort the process
+ * after stuck_timeout_ms. Otherwise SIGALRM ends it, and the test fails. */
 static void hanging_http_worker_thread_ends_the_process(void **state)
 {
     (void)state;
@@ -1142,6 +1173,9 @@ static void storm_client(void *arg)
     }
 }
 
+/* Client threads send valid, incomplete and malformed requests while another thread finishes the
+ * deferred ones. The server is stopped under this load. Nothing may crash or hang, and every
+ * deferred exchange must be finished. */
 static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
 {
     (void)state;
@@ -1174,6 +1208,8 @@ static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
             assert_true(
                 thread_start(&clients[i].thread, "client", storm_client, &clients[i], &err));
         }
+
+        /* Wait for enough connections, then stop. The first round has no grace period. */
         for (uint32_t i = 0; i < CONNECTIONS;)
             i += sem_wait(&storm.ended) == 0;
         http_server_stop(storm.server, round == 0 ? 0 : 5);
@@ -1195,6 +1231,7 @@ static void http_server_stops_cleanly_despite_misbehaving_clients(void **state)
     }
 }
 
+/* The admission hook rejects the query "denied". The client never sends the declared body. */
 static void denied_request_is_answered_before_its_body(void **state)
 {
     (void)state;
@@ -1204,6 +1241,8 @@ static void denied_request_is_answered_before_its_body(void **state)
     assert_contains(response, "HTTP/1.1 403 ");
 }
 
+/* Each GET /busy occupies a worker until it is cancelled. Twenty of them must not block a POST, and
+ * reads must work again once their clients have disconnected. */
 static void busy_reads_spare_writes_and_end_with_their_clients(void **state)
 {
     (void)state;
@@ -1222,6 +1261,7 @@ static void busy_reads_spare_writes_and_end_with_their_clients(void **state)
     assert_contains(response, "hello\n");
 }
 
+/* The handler of /busy runs until it is cancelled, and only then responds with "hello". */
 static void read_past_its_deadline_gets_503(void **state)
 {
     (void)state;
@@ -1231,7 +1271,8 @@ static void read_past_its_deadline_gets_503(void **state)
     assert_lacks(response, "hello");
 }
 
-/* The second write waits for the first, because both are large. */
+/* Large requests are handled one at a time, so the second write waits for the unanswered first.
+ * Both clients time out and disconnect, but both writes must still reach the handler. */
 static void queued_write_is_handled_after_its_client_has_left(void **state)
 {
     (void)state;
@@ -1294,7 +1335,7 @@ int main(void)
         TEST(streamed_http_body_is_sent_in_chunks),
         TEST(failed_http_stream_closes_without_final_chunk),
         TEST(non_reading_http_client_uses_little_memory_and_times_out),
-        TEST(stopping_http_server_sends_response_that_finishes_later),
+        TEST(stopping_http_server_answers_unfinished_request_with_503),
         TEST(stopping_http_server_waits_for_running_requests),
         TEST(multiple_http_listeners_report_their_bound_ports),
         TEST(http_port_in_use_error_matches_go),

@@ -27,7 +27,9 @@ static inline struct str key_pem(const struct cert *c)
     return str_of((const char *)c->key_pem.data, c->key_pem.size);
 }
 
-/* `dns` and `ip` (4 bytes) become subject alternative names; signer NULL makes a CA. */
+/* Generates a key and a certificate with the common name `name` that expires in `days` days. `dns`
+ * and `ip` (4 bytes) are optional subject alternative names. If signer is NULL, the result is a
+ * self-signed CA. The caller frees it with cert_free(). */
 static inline void cert_make(struct cert *c, const char *name, const struct cert *signer,
                              const char *dns, const unsigned char *ip, int days)
 {

@@ -42,7 +42,9 @@ static void dns_lookup_completes_asynchronously_with_port(void **state)
     struct loop *loop = loop_new("dns");
     struct dns *dns = dns_new(loop, DNS_POOL_GENERAL);
     struct answer a = { 0 }, b = { 0 };
-    dns_resolve(dns, STR("::ffff:1.2.3.4"), 7, MONO_NEVER, on_done, &a);
+
+    /* An IPv4-mapped address becomes a 4-byte address. Even a literal is reported only later. */
+    dns_resolve(dns, STR("::ffff:1.2.3.4"), /*port=*/7, MONO_NEVER, on_done, &a);
     assert_false(a.done);
 
     wait_done(loop, &a);
@@ -50,7 +52,7 @@ static void dns_lookup_completes_asynchronously_with_port(void **state)
     assert_int_equal(a.first.ip.n, 4);
     assert_int_equal(a.first.port, 7);
 
-    dns_resolve(dns, STR("localhost"), 8, MONO_NEVER, on_done, &b);
+    dns_resolve(dns, STR("localhost"), /*port=*/8, MONO_NEVER, on_done, &b);
     wait_done(loop, &b);
     assert_true(b.count >= 1);
     assert_true(ip_is_loopback(&b.first.ip));
@@ -65,12 +67,12 @@ static void unknown_dns_name_error_matches_go(void **state)
     struct loop *loop = loop_new("dns");
     struct dns *dns = dns_new(loop, DNS_POOL_GENERAL);
     struct answer a = { 0 }, b = { 0 };
-    dns_resolve(dns, STR("nope.invalid"), 7, MONO_NEVER, on_done, &a);
+    dns_resolve(dns, STR("nope.invalid"), /*port=*/7, MONO_NEVER, on_done, &a);
     wait_done(loop, &a);
     assert_int_equal(a.count, 0);
     assert_string_equal(a.err.text, "lookup nope.invalid: no such host");
 
-    dns_resolve(dns, STR(""), 7, MONO_NEVER, on_done, &b);
+    dns_resolve(dns, STR(""), /*port=*/7, MONO_NEVER, on_done, &b);
     wait_done(loop, &b);
     assert_string_equal(b.err.text, "lookup : no such host");
     dns_free(dns);
@@ -83,9 +85,11 @@ static void cancelled_dns_lookup_gets_no_callback(void **state)
     struct loop *loop = loop_new("dns");
     struct dns *dns = dns_new(loop, DNS_POOL_GENERAL);
     struct answer a[5] = { { 0 } };
+
+    /* Start five lookups and cancel all but the last. */
     for (size_t i = 0; i < 5; i++) {
         struct dns_lookup *lookup =
-            dns_resolve(dns, STR("localhost"), 1, MONO_NEVER, on_done, &a[i]);
+            dns_resolve(dns, STR("localhost"), /*port=*/1, MONO_NEVER, on_done, &a[i]);
         if (i != 4)
             dns_cancel(lookup);
     }
@@ -93,25 +97,30 @@ static void cancelled_dns_lookup_gets_no_callback(void **state)
     wait_done(loop, &a[4]);
     for (size_t i = 0; i < 4; i++)
         assert_false(a[i].done);
-    dns_resolve(dns, STR("localhost"), 1, MONO_NEVER, on_done, &a[0]);
+
+    /* Freeing the resolver also cancels a pending lookup. */
+    dns_resolve(dns, STR("localhost"), /*port=*/1, MONO_NEVER, on_done, &a[0]);
     dns_free(dns);
     loop_free(loop);
     assert_false(a[0].done);
 }
 
+/* The deadline has already passed. The lookup races with its timer, so both an address and a
+ * timeout are valid results. */
 static void dns_lookup_ends_by_deadline(void **state)
 {
     (void)state;
     struct loop *loop = loop_new("dns");
     struct dns *dns = dns_new(loop, DNS_POOL_GENERAL);
     struct answer answer = { 0 };
-    dns_resolve(dns, STR("localhost"), 1, mono_add(clock_mono(), -1), on_done, &answer);
+    dns_resolve(dns, STR("localhost"), /*port=*/1, mono_add(clock_mono(), -1), on_done, &answer);
     wait_done(loop, &answer);
-    assert_true(answer.count > 0 || answer.err.code == ERR_TIMEOUT); /* whichever came first */
+    assert_true(answer.count > 0 || answer.err.code == ERR_TIMEOUT);
     dns_free(dns);
     loop_free(loop);
 }
 
+/* Each lookup uses its index as the port, and must get that port back. */
 static void concurrent_dns_lookups_of_one_name_all_complete(void **state)
 {
     (void)state;

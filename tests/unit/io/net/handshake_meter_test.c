@@ -10,6 +10,7 @@
 static const int64_t MS = 1000000;
 static const struct ip flooder = { .b = { 10, 0, 0, 1 }, .n = 4 };
 
+/* One address attempts a 10 ms handshake every 10 ms for 60 s. It gets about half of that time. */
 static void flood_gets_half_of_the_time_and_spares_others(void **state)
 {
     (void)state;
@@ -23,7 +24,8 @@ static void flood_gets_half_of_the_time_and_spares_others(void **state)
     }
     assert_in_range(used_ms, 30000, 31100);
 
-    /* A few other addresses may have the same hash. */
+    /* Put the flooder, 10.0.0.1, over its limit. Of the 99 other addresses, only the few that have
+     * the same hash may be rejected. */
     size_t allowed = 0;
     handshake_meter_charge(&meter, &flooder, 100 * MS, now_ms * MS);
     for (uint8_t i = 1; i <= 100; i++)
@@ -32,6 +34,7 @@ static void flood_gets_half_of_the_time_and_spares_others(void **state)
     assert_in_range(allowed, 90, 99);
 }
 
+/* The handshakes cost four times the elapsed time, but a negative charge refunds each of them. */
 static void refunded_handshakes_are_not_limited(void **state)
 {
     (void)state;
@@ -43,6 +46,8 @@ static void refunded_handshakes_are_not_limited(void **state)
     }
 }
 
+/* 5000 addresses use 50 s of CPU time at time 0. After that, an unknown address is rejected and a
+ * trusted one is allowed. */
 static void flood_from_many_addresses_spares_a_known_sender(void **state)
 {
     (void)state;

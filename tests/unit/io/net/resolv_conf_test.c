@@ -26,6 +26,8 @@ static void echo_query(void *listener)
     close(fd);
 }
 
+/* A zeroed socket field in the resolver state would refer to descriptor 0. The test sends a query
+ * to a local echo server, closes the resolver, and checks that stdin is still open. */
 static void basic_resolver_state_queries_over_tcp_and_spares_stdin(void **state)
 {
     (void)state;

@@ -178,6 +178,8 @@ static void tcp_connection_refused_error_matches_go(void **state)
 {
     (void)state;
     listen_without_tls();
+
+    /* Find a port on which nothing listens. */
     uint16_t port;
     close(listen_any(&port));
     struct addr to = loopback;
@@ -253,6 +255,8 @@ static void tcp_listener_pauses_at_connection_limit_and_resumes(void **state)
     RUN_LOOP_UNTIL(loop, second.opened);
     loop_run_once(loop, 10);
     assert_ptr_equal(server.tcp, first);
+
+    /* Closing the first connection lets the listener accept the second. */
     tcp_free(first);
     server.tcp = NULL;
     RUN_LOOP_UNTIL(loop, server.tcp != NULL);
@@ -304,6 +308,7 @@ static void listen_with_tls(void)
     start_listener((struct tcp_listener_options){ .tls = retain_tls, .arg = tls_server });
 }
 
+/* The receiver gets one data callback per TLS record, and `reads` counts these callbacks. */
 static void each_write_becomes_one_tls_record(void **state)
 {
     (void)state;
@@ -318,6 +323,7 @@ static void each_write_becomes_one_tls_record(void **state)
     RUN_LOOP_UNTIL(loop, server.received.n == strlen("firstsecondthird"));
     assert_int_equal(server.reads, 3);
 
+    /* A write above the record size is split, here into three full records and one of 5 bytes. */
     struct buf big = { 0 };
     buf_fill(&big, 'z', 3 * TLS_RECORD_BYTES_MAX + 5);
     assert_true(tcp_write(server.tcp, buf_view(&big)));
@@ -428,6 +434,7 @@ static void tls_client_certificates_are_requested_and_verified(void **state)
     assert_true(server_accepts(TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY, &client_cert));
 }
 
+/* client_cert is signed by the trusted CA, but its only alternative name is cli.test. */
 static void client_certificate_without_an_allowed_san_is_rejected(void **state)
 {
     (void)state;
@@ -450,6 +457,7 @@ static void disjoint_tls_versions_fail_handshake(void **state)
     assert_non_null(strstr(client.close_reason.text, "remote error: tls: "));
 }
 
+/* Loads the same CA file three times: with a certificate, with junk, and after its removal. */
 static void tls_file_with_invalid_content_is_rejected(void **state)
 {
     (void)state;
@@ -540,7 +548,8 @@ static size_t read_available(SSL *ssl, struct buf *into)
     return into->n;
 }
 
-/* RFC 6066, section 4. The data is large enough to fill the socket. */
+/* Connects a client that limits TLS records to 512 bytes (RFC 6066, section 4). The server writes
+ * copies of `data` until the socket is full, and the client must receive every copy intact. */
 static void send_in_small_records(int version)
 {
     struct buf data = { 0 };
@@ -606,7 +615,9 @@ static void tls_extensions_survive_the_compatibility_mode(void **state)
     SSL_free(ssl);
 }
 
-/* Otherwise a client that keeps sending warnings would occupy the thread. */
+/* The client sends a warning alert and then one byte. The server's first read must return after the
+ * alert, and its second read gets the byte. If a read continued after an alert, a client that keeps
+ * sending warnings would occupy the thread. */
 static void tls_read_returns_after_a_warning_alert(void **state)
 {
     (void)state;

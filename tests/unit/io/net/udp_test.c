@@ -68,12 +68,15 @@ static void udp_packets_arrive_whole_and_from_the_bound_address(void **state)
     assert_string_equal(b.got.p, "onetwo");
     assert_true(addr_eq(&b.from, udp_address(a.udp)));
 
+    /* A packet of 60,000 bytes arrives whole. */
     struct buf big = { 0 };
     buf_fill(&big, 'x', 60000);
     assert_true(udp_send(b.udp, udp_address(a.udp), buf_view(&big), &err));
 
     wait_packets(loop, &a, 1);
     assert_int_equal(a.got.n, 60000);
+
+    /* 70,000 bytes exceed the maximum size of a UDP packet. */
     buf_fill(&big, 'x', 10000);
     assert_false(udp_send(b.udp, udp_address(a.udp), buf_view(&big), &err));
     assert_non_null(strstr(err.text, "message too long"));
@@ -85,6 +88,7 @@ static void udp_packets_arrive_whole_and_from_the_bound_address(void **state)
     loop_free(loop);
 }
 
+/* Socket b closes itself when it receives the first of two packets, so it never gets the second. */
 static void udp_socket_may_be_closed_from_its_callback(void **state)
 {
     (void)state;
@@ -106,6 +110,8 @@ static void udp_socket_may_be_closed_from_its_callback(void **state)
     loop_free(loop);
 }
 
+/* Socket a is bound to [::] and b to 127.0.0.1. They can exchange packets, and a sees b's address
+ * as 4 bytes, not as an IPv4-mapped IPv6 address. */
 static void dual_stack_udp_socket_uses_plain_ipv4_addresses(void **state)
 {
     (void)state;

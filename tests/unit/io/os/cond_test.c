@@ -37,6 +37,8 @@ static void pass_gate(void *arg)
     mutex_unlock(&gate->lock);
 }
 
+/* Each thread increments `arrived`, waits for gate.opened and increments `passed`. One broadcast
+ * must let all of them pass. */
 static void cond_broadcast_wakes_every_waiter(void **state)
 {
     (void)state;
@@ -74,6 +76,8 @@ static void cond_wait_without_a_signal_lasts_until_the_deadline(void **state)
     while (cond_wait_until(&cond, &lock, deadline))
         assert_true(mono_before(clock_mono(), mono_add(deadline, PATIENCE_MS)));
     assert_false(mono_before(clock_mono(), deadline));
+
+    /* A deadline in the past times out, even if it is negative. */
     assert_false(cond_wait_until(&cond, &lock, deadline));
     assert_false(cond_wait_until(&cond, &lock, (mono_ms){ -1 }));
 

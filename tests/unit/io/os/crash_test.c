@@ -73,10 +73,11 @@ static void abort_and_stack_overflow_are_recorded(void **state)
     assert_true(is_recorded(overflow_stack_of_thread, SIGSEGV));
 }
 
+/* The recording process forks a child that aborts, and then exits normally itself. */
 static void crash_of_a_child_is_not_recorded(void **state)
 {
     (void)state;
-    assert_false(is_recorded(abort_child, 0));
+    assert_false(is_recorded(abort_child, /*expected_signal=*/0));
 }
 
 int main(void)

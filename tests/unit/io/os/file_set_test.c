@@ -57,6 +57,8 @@ static void replace(const char *path, const char *text)
     assert_true(fs_replace_file(fs_posix(), str_c(path), str_c(text), &err));
 }
 
+/* Two reads of an unchanged file share one copy of its content. A read after a change returns the
+ * new content, and earlier results stay valid. */
 static void each_async_file_read_returns_the_current_content(void **state)
 {
     (void)state;
@@ -107,6 +109,9 @@ static void cancelled_async_file_read_gets_no_callback(void **state)
     file_set_free(kept.set);
 }
 
+/* Reading a FIFO without a writer hangs. Twice as many such reads as there are workers must not
+ * block the read of another file. They time out, and the path works again once it is a regular
+ * file. */
 static void hanging_file_read_delays_only_its_users_until_replaced(void **state)
 {
     (void)state;

@@ -29,6 +29,7 @@ static int remove_dir(void **state)
     return fs_remove_tree(fs_posix(), str_c(dir), &err) ? 0 : -1;
 }
 
+/* Returns the path of `name` in the test directory. The last four results stay valid. */
 static char *path(const char *name)
 {
     static char p[4][128];
@@ -58,7 +59,7 @@ static void written_file_data_is_read_back_at_its_offset(void **state)
     size_t n;
     uint64_t size;
 
-    assert_true(fs->write(fs, file, 3, "xyz", 3, &err));
+    assert_true(fs->write(fs, file, /*offset=*/3, "xyz", 3, &err));
     assert_true(fs->sync(fs, file, &err));
     assert_true(fs->read(fs, file, 0, got, sizeof got, &n, &err));
     assert_int_equal(n, 6);
@@ -87,7 +88,7 @@ static void released_mapped_pages_keep_their_content(void **state)
     /* The 64 pages are filled with their numbers, from 1 to 64. */
     for (size_t i = 0; i < 64 * page_bytes; i++)
         buf_byte(&content, (char)(i / page_bytes + 1));
-    assert_true(fs->write(fs, file, 0, content.p, content.n, &err));
+    assert_true(fs->write(fs, file, /*offset=*/0, content.p, content.n, &err));
 
     struct fs_map mapping;
     assert_true(fs->map(fs, file, &mapping, &err));
@@ -112,8 +113,8 @@ static void file_append_ignores_offset(void **state)
     struct err err;
     struct buf b = { 0 };
     struct fs_file *file = open_file("log", FS_WRITE | FS_CREATE | FS_APPEND);
-    assert_true(fs->write(fs, file, 0, "one", 3, &err));
-    assert_true(fs->write(fs, file, 0, "two", 3, &err));
+    assert_true(fs->write(fs, file, /*offset=*/0, "one", 3, &err));
+    assert_true(fs->write(fs, file, /*offset=*/0, "two", 3, &err));
     fs->close(fs, file);
     assert_true(fs_read_file(fs, str_c(path("log")), 100, &b, &err));
     assert_string_equal(b.p, "onetwo");
@@ -137,6 +138,8 @@ static void file_system_error_texts_match_go(void **state)
 
     snprintf(want, sizeof want, "stat %s: no such file or directory", path("nope"));
     assert_string_equal(err.text, want);
+
+    /* A path that contains a NUL byte is rejected. */
     assert_false(fs->open(fs, str_of("a\0b", 3), FS_READ, &file, &err));
 
     file = open_file("x", FS_WRITE | FS_CREATE | FS_EXCLUSIVE);
@@ -145,6 +148,7 @@ static void file_system_error_texts_match_go(void **state)
     assert_int_equal(err.code, ERR_CONFLICT);
 }
 
+/* Creating a directory twice succeeds. A listing consists of sorted, NUL-terminated names. */
 static void directories_are_made_listed_in_order_and_removed(void **state)
 {
     (void)state;
@@ -169,6 +173,7 @@ static void directories_are_made_listed_in_order_and_removed(void **state)
     assert_true(fs_remove_tree(fs, str_c(path("d")), &err));
 }
 
+/* Directories of procfs do not support fsync(). */
 static void sync_dir_succeeds_when_unsupported(void **state)
 {
     (void)state;

@@ -70,6 +70,8 @@ static void overflow(void)
         _exit(1);
 }
 
+/* The child logs more than its pipe and queue can hold, and nothing reads the pipe. It must count
+ * dropped lines and exit with status 0. */
 static void blocked_log_output_stops_neither_logging_nor_exit(void **state)
 {
     (void)state;
@@ -84,6 +86,8 @@ static void overflow_and_pause(void)
     raise(SIGSTOP);
 }
 
+/* The child overflows its log queue and stops itself. The test then resumes it and starts to
+ * read. */
 static void dropped_log_lines_are_reported_after_recovery(void **state)
 {
     (void)state;
@@ -102,6 +106,7 @@ static void log_and_abort(void)
     log_abort("fatal: %d", 7);
 }
 
+/* The child logs "last" and then calls log_abort(). */
 static void fatal_message_follows_queued_log_lines(void **state)
 {
     (void)state;
@@ -124,6 +129,8 @@ static void log_around_fork(void)
     log_info("after");
 }
 
+/* The child logs "before", forks a process that logs "forked", and logs "after". The fork copies
+ * the queue, but "before" must appear only once. */
 static void forked_process_logs_only_its_own_lines(void **state)
 {
     (void)state;

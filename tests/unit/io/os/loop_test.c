@@ -142,6 +142,8 @@ static void tick_and_rearm_for_now(void *arg)
         loop_timer_in(loop, &countdown->timer, 0);
 }
 
+/* The countdown timer records "tick" and rearms itself with no delay. The other timer, which is
+ * already due, must fire before the second tick. */
 static void rearming_timer_does_not_starve_other_events(void **state)
 {
     (void)state;
@@ -226,6 +228,8 @@ static void schedule_later_calls(void *arg)
     RECORD("first timer");
 }
 
+/* The first timer registers the end hook and defers a call. The hook runs after all callbacks of
+ * that iteration, and not in the next two iterations. */
 static void event_loop_runs_end_hook_once_after_callbacks(void **state)
 {
     (void)state;

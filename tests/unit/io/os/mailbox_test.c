@@ -71,6 +71,8 @@ static void deinit(struct reader *reader)
     loop_free(reader->loop);
 }
 
+/* Several threads post numbered messages and retry while the mailbox is full. The reader clears
+ * in_order if a sender's numbers are not consecutive. */
 static void thread_queue_loses_nothing_and_keeps_each_senders_order(void **state)
 {
     (void)state;
@@ -102,6 +104,8 @@ static struct message *new_message(unsigned number)
     return message;
 }
 
+/* Messages 0 and 1 fill the mailbox. Request 9 is rejected, but response 2 is accepted, so the
+ * reader gets 0, 1 and 2. */
 static void full_thread_queue_rejects_requests_but_accepts_responses(void **state)
 {
     (void)state;
@@ -158,6 +162,7 @@ static void thread_queue_delivers_batch_in_order_and_empties_it(void **state)
     assert_true(reader.in_order);
     mailbox_close(reader.mailbox);
 
+    /* A closed mailbox rejects a batch and leaves its messages with the sender. */
     struct message *late = new_message(4);
     mailbox_batch_add(&batch, &late->envelope);
     assert_false(mailbox_post_batch(reader.mailbox, &batch));
@@ -187,6 +192,8 @@ static void record_progress(void *arg)
     slow->delivered_at_timer = slow->delivered;
 }
 
+/* Delivering all messages takes much longer than 1 ms. A 1 ms timer records how many have been
+ * delivered when it fires, which must be some but not all. */
 static void timers_fire_while_a_long_thread_queue_is_drained(void **state)
 {
     (void)state;

@@ -64,6 +64,8 @@ static void stopping_periodic_task_does_not_wait_for_the_next_run(void **state)
     assert_int_equal(f.runs, 1);
 }
 
+/* The task runs again only on request. While `held` blocks its first run, one request asks for a
+ * run within 1 ms and a later one within an hour. The second run must not wait for the hour. */
 static void periodic_task_honors_earliest_wakeup_requested_during_run(void **state)
 {
     (void)state;
@@ -75,6 +77,7 @@ static void periodic_task_honors_earliest_wakeup_requested_during_run(void **sta
     f.held = false;
     await_runs(&f, 2);
 
+    /* One more request causes exactly one more run. */
     periodic_task_run_within(&f.periodic, 0);
     await_runs(&f, 3);
     periodic_task_stop(&f.periodic);

@@ -110,14 +110,18 @@ static void socket_activation_requires_matching_pid(void **state)
     char pid[16];
     int fd;
     snprintf(pid, sizeof pid, "%d", (int)getpid());
+
+    /* The two sockets are meant for another process. */
     setenv("LISTEN_PID", "1", 1);
     setenv("LISTEN_FDS", "2", 1);
     assert_int_equal(systemd_listen_fds(&fd), 0);
 
+    /* They are meant for this process. systemd passes descriptors from 3 upwards. */
     setenv("LISTEN_PID", pid, 1);
     assert_int_equal(systemd_listen_fds(&fd), 2);
     assert_int_equal(fd, 3);
 
+    /* The count is not a number. */
     setenv("LISTEN_FDS", "x", 1);
     assert_int_equal(systemd_listen_fds(&fd), 0);
     unsetenv("LISTEN_PID");
@@ -132,6 +136,7 @@ static void fd_limit_is_raised_to_hard_limit(void **state)
     assert_true(fd_limit_get() >= before);
 }
 
+/* The machine may have neither kind of address, so only those that are found are checked. */
 static void local_interface_addresses_are_found(void **state)
 {
     (void)state;
@@ -164,6 +169,8 @@ static void socket_addresses_are_parsed_and_formatted(void **state)
     struct addr address;
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         assert_false(addr_parse(&address, str_c(bad[i])));
+
+    /* An IPv4-mapped address becomes a 4-byte address. */
     assert_true(addr_parse(&address, STR("[::ffff:1.2.3.4]:5")));
     assert_int_equal(address.ip.n, 4);
 }
@@ -185,6 +192,8 @@ static uint64_t memory_of_process(pid_t pid)
     return bytes;
 }
 
+/* The process touches 16 MiB and forks. Parent and child together must measure about as much as the
+ * parent did alone, not 16 MiB more. PID 0 means this process. */
 static void pages_shared_with_a_child_count_once(void **state)
 {
     (void)state;

@@ -13,6 +13,7 @@
 
 enum { CHECKS_TO_STALL = PROGRESS_STALL_MS / PROGRESS_INTERVAL_MS };
 
+/* Advances the simulated clock and runs a check. Returns the name of a stalled thread, or NULL. */
 static const char *check_after(int64_t ms)
 {
     static mono_ms now;
@@ -64,6 +65,8 @@ static void block(void *arg)
     sem_wait(&released);
 }
 
+/* A callback blocks the loop "alert" until the watchdog reports it. The report ends when the loop's
+ * thread has stopped. */
 static void watchdog_reports_event_loop_stall_only_while_it_runs(void **state)
 {
     (void)state;

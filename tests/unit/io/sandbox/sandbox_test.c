@@ -32,7 +32,8 @@ enum { NOT_OFFERED = 1 };
 #define HOLDS(what)       ((what) ? (void)0 : _exit(__LINE__))
 #define FAILS(call, code) HOLDS((call) < 0 && errno == (code))
 
-static void in_a_child(void (*attempts)(struct err *err))
+/* Runs attempts() in a child process in a temporary directory, and expects exit status 0. */
+static void run_in_child(void (*attempts)(struct err *err))
 {
     char directory[] = "/tmp/tocsin-sandbox-XXXXXX";
     struct err err = { 0 };
@@ -60,6 +61,8 @@ static bool is_log(void *arg, enum broker_access access, struct str path)
     return access == BROKER_APPEND && (str_ends(path, STR("log")));
 }
 
+/* Restricts writes to data/, in which wal is a symbolic link to an outside directory, and checks
+ * which file operations remain possible. */
 static void try_files(struct err *err)
 {
     const struct str data = STR("data");
@@ -68,6 +71,8 @@ static void try_files(struct err *err)
     HOLDS(broker_start(&(struct broker_options){ .may_open = is_log }, err));
     if (!sandbox_files(&data, 1, err))
         _exit(NOT_OFFERED);
+
+    /* Writes below data/ and reads outside it succeed. Writes outside it fail. */
     HOLDS(creat("data/a", 0600) >= 0 && mkdir("data/d", 0700) == 0 &&
           link("data/a", "data/d/a") == 0 && truncate("data/a", 1) == 0);
     HOLDS(creat("data/wal/0", 0600) >= 0 && open("config", O_RDONLY) >= 0);
@@ -79,6 +84,8 @@ static void try_files(struct err *err)
     FAILS(mkdir("other", 0700), EACCES);
     FAILS(symlink("../config", "data/log"), EACCES);
     HOLDS(link("config", "data/log") < 0);
+
+    /* The broker opens only paths that end in "log", and only until it is stopped. */
     FAILS(broker_open_file(BROKER_APPEND, "config"), EACCES);
     FAILS(broker_open_file(BROKER_APPEND, "no/log"), ENOENT);
     HOLDS(write(broker_open_file(BROKER_APPEND, "log"), "x", 1) == 1);
@@ -89,21 +96,23 @@ static void try_files(struct err *err)
 static void sandbox_allows_writes_only_to_data_and_logs(void **state)
 {
     (void)state;
-    in_a_child(try_files);
+    run_in_child(try_files);
 }
 
-static void try_on_a_thread(void *arg)
+static void try_exec(void *arg)
 {
     (void)arg;
     FAILS(execl("/nothing", "nothing", (char *)NULL), EPERM);
 }
 
+/* Installs the system call filter. Starting a thread must work, but starting programs, tracing and
+ * changing permissions must fail. */
 static void try_calls(struct err *err)
 {
     struct thread thread = { 0 };
     if (!sandbox_calls(err))
         _exit(NOT_OFFERED);
-    HOLDS(thread_start(&thread, "intruder", try_on_a_thread, NULL, err));
+    HOLDS(thread_start(&thread, "intruder", try_exec, NULL, err));
     thread_join(&thread);
     FAILS(fork(), EPERM);
     FAILS(ptrace(PTRACE_TRACEME, 0, NULL, NULL), EPERM);
@@ -123,6 +132,9 @@ static void try_calls(struct err *err)
     /* The kernel ignores the upper half of these arguments, so it must not hide the lower half. */
     FAILS(syscall(SYS_openat, AT_FDCWD, "program", 1L << 32 | O_CREAT, 1L << 32 | 04755), EPERM);
     FAILS(syscall(SYS_removexattr, ".", "system.posix_acl_access"), EPERM);
+
+    /* Files cannot be created with the setuid or setgid bit. Without O_CREAT, the mode is
+     * ignored. */
     FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
     FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
     FAILS(mknod("program", S_IFREG | 04755, 0), EPERM);
@@ -133,10 +145,10 @@ static void try_calls(struct err *err)
 static void sandbox_allows_threads_and_blocks_exec(void **state)
 {
     (void)state;
-    in_a_child(try_calls);
+    run_in_child(try_calls);
 }
 
-static void try_what_is_left(struct err *err)
+static void try_allowed_operations(struct err *err)
 {
     const struct str data = STR("data");
     HOLDS(mkdir("data", 0700) == 0 && creat("secret", 0600) >= 0);
@@ -149,7 +161,7 @@ static void try_what_is_left(struct err *err)
 static void sandbox_allows_reads_sockets_signals_and_times(void **state)
 {
     (void)state;
-    in_a_child(try_what_is_left);
+    run_in_child(try_allowed_operations);
 }
 
 int main(void)

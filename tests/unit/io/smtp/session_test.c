@@ -27,20 +27,27 @@ static void exchange(struct smtp_session *session, const char *reply, const char
     buf_deinit(&out);
 }
 
+/* Each row has the server's reply to EHLO, the sender address and the client's next command. The
+ * client has the user name "u" and the password "p". */
 static void extensions_determine_the_command_after_ehlo(void **state)
 {
     (void)state;
     static const struct {
         const char *reply, *from, *command;
     } rows[] = {
+        /* The first line of the reply is a greeting, not an extension. */
         { "250 AUTH PLAIN\r\n", "f@x", "MAIL FROM:<f@x>\r\n" },
+        /* SMTPUTF8 is requested only for a non-ASCII address. */
         { "250-m\r\n250-SMTPUTF8\r\n250 8bitmime\r\n", "f@x", "MAIL FROM:<f@x> BODY=8BITMIME\r\n" },
         { "250-m\r\n250 SMTPUTF8\r\n", "é@x", "MAIL FROM:<é@x> SMTPUTF8\r\n" },
+        /* The first supported mechanism is used, even in an irregular reply. */
         { "250-m\n250-AUTH PLAIN LOGIN\n250\n", "f@x", "AUTH PLAIN AHUAcA==\r\n" },
         { "250-m\r\nno code\r\n250 AUTH LOGIN PLAIN\r\n", "f@x", "AUTH LOGIN\r\n" },
         { "250-m\r\n250-AUTH NTLM\r\n250 AUTH LOGIN\r\n", "f@x", "AUTH LOGIN\r\n" },
         { "250-m\r\n250-AUTH LOGIN\r\n250 AUTH NTLM\r\n", "f@x", "AUTH LOGIN\r\n" },
+        /* No mechanism is supported. */
         { "250-m\r\n250 AUTH NTLM\r\n", "f@x", "QUIT\r\n" },
+        /* If EHLO fails, the client falls back to HELO. */
         { "pardon?\r\n", "f@x", "HELO me\r\n" },
         { "500 no\r\n", "f@x", "HELO me\r\n" },
     };
@@ -55,6 +62,8 @@ static void extensions_determine_the_command_after_ehlo(void **state)
     }
 }
 
+/* The client logs in as "u" with the password "p" (in base64) and sends the message ".hi". The
+ * server accepts it and disconnects without a reply to QUIT. */
 static void accepted_message_stays_delivered_after_a_disconnect(void **state)
 {
     (void)state;
@@ -73,7 +82,8 @@ static void accepted_message_stays_delivered_after_a_disconnect(void **state)
     smtp_session_deinit(&session);
 }
 
-/* Alertmanager sends one message to the servers of this test and the next. */
+/* The server asks 20 times for "Username:", and the client answers "u" each time, both in base64.
+ * Alertmanager also delivers to such a server. */
 static void repeated_login_prompts_are_answered(void **state)
 {
     (void)state;
@@ -85,6 +95,8 @@ static void repeated_login_prompts_are_answered(void **state)
     smtp_session_deinit(&session);
 }
 
+/* The server closes the connection before the end of the line that replies to the message. A final
+ * 250 line counts as delivery, as in Alertmanager. Anything else causes a retry. */
 static void confirmation_without_a_line_ending_counts(void **state)
 {
     (void)state;
@@ -108,6 +120,8 @@ static void confirmation_without_a_line_ending_counts(void **state)
     }
 }
 
+/* The server offers AUTH and 8BITMIME only in clear text, partly after its reply to STARTTLS. An
+ * attacker could have inserted those lines, so the client uses neither after the handshake. */
 static void replies_before_the_handshake_are_forgotten(void **state)
 {
     (void)state;
@@ -127,6 +141,7 @@ static void replies_before_the_handshake_are_forgotten(void **state)
     smtp_session_deinit(&session);
 }
 
+/* The greeting consists of 8-byte continuation lines, one more than the limit allows. */
 static void endless_reply_fails_at_the_limit(void **state)
 {
     (void)state;
@@ -139,6 +154,8 @@ static void endless_reply_fails_at_the_limit(void **state)
     smtp_session_deinit(&session);
 }
 
+/* The server's error repeats the base64 credentials and the password "p". Neither may be
+ * reported. */
 static void quoted_credentials_are_masked(void **state)
 {
     (void)state;

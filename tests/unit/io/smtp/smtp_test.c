@@ -85,6 +85,7 @@ static void plain_needs_tls_or_a_local_server(void **state)
     assert_int_equal(smtp_choose_auth(&job, STR("PLAIN"), &err), SMTP_AUTH_PLAIN);
 }
 
+/* A CR, LF or NUL in the EHLO name, the sender or a recipient makes the envelope invalid. */
 static void envelope_cannot_inject_commands(void **state)
 {
     (void)state;
@@ -103,10 +104,12 @@ static void envelope_cannot_inject_commands(void **state)
         *fields[i] = STR("ok");
     }
 
+    /* An envelope without recipients is also invalid. */
     job.to_count = 0;
     assert_false(smtp_check_envelope(&job, &err));
 }
 
+/* A bare LF and a missing final line ending become CRLF, and a leading dot is doubled. */
 static void every_message_line_ends_with_crlf(void **state)
 {
     (void)state;

@@ -113,6 +113,7 @@ static bool reply_to_line(struct mail_server *server, struct str line, bool *is_
     return true;
 }
 
+/* The server thread. Serves one connection and copies the client's bytes to server->received. */
 static void serve(void *arg)
 {
     struct mail_server *server = arg;
@@ -200,6 +201,7 @@ static void deliver(struct delivery *delivery, uint16_t port, int64_t timeout_ms
     loop_free(loop);
 }
 
+/* deliver() sends a message from a@x to b@y. AHUAcA== is "\0u\0p" in base64. */
 static void email_is_delivered_in_clear_text(void **state)
 {
     (void)state;
@@ -222,8 +224,8 @@ static void check_tls_delivery(bool implicit_tls, const char *failing_step)
 {
     struct cert ca, cert;
     struct err err;
-    cert_make(&ca, "ca", NULL, NULL, NULL, 10);
-    cert_make(&cert, "srv", &ca, NULL, LOOPBACK_IP, 10);
+    cert_make(&ca, "ca", /*signer=*/NULL, /*dns=*/NULL, /*ip=*/NULL, /*days=*/10);
+    cert_make(&cert, "srv", &ca, /*dns=*/NULL, LOOPBACK_IP, /*days=*/10);
     const struct tls_server_spec spec = { .cert = cert_pem(&cert), .key = key_pem(&cert) };
     struct tls_server *tls = tls_server_load(&spec, fs_posix(), &err);
     const struct mail_server settings = { .tls = tls,
@@ -291,7 +293,7 @@ static void unknown_smarthost_is_named_in_the_error(void **state)
 {
     (void)state;
     struct delivery delivery = { .job.host = STR("nope.invalid") };
-    deliver(&delivery, 25, /*timeout_ms=*/0);
+    deliver(&delivery, /*port=*/25, /*timeout_ms=*/0);
     assert_string_equal(
         delivery.result.err.text,
         "establish connection to server: dial tcp: lookup nope.invalid: no such host");
@@ -358,6 +360,8 @@ static void missing_reply_to_final_dot_times_out(void **state)
     server_stop(&server);
 }
 
+/* 99 emails go to a port that never sends a greeting. The last one goes to a working server, and
+ * must be delivered while the others are still pending. */
 static void hanging_smarthost_delays_only_its_own_email(void **state)
 {
     (void)state;

@@ -144,6 +144,8 @@ static bool upload_block_one(struct err *err)
     return bucket_block_upload(&bucket, memfs_fs(disk), STR("tsdb/" ONE), &thanos, true, NOW, err);
 }
 
+/* Readers treat a block with a meta.json as complete, so that file may exist only while the others
+ * do. Block ONE has two chunk files and an index. */
 static void meta_json_is_uploaded_last_and_removed_first(void **state)
 {
     (void)state;
@@ -155,6 +157,8 @@ static void meta_json_is_uploaded_last_and_removed_first(void **state)
                       "put chunks/000002\n"
                       "put index\n"
                       "put meta.json\n");
+
+    /* Marking the block twice uploads only one mark. */
     assert_true(bucket_block_mark(&bucket, &one, MARK_DELETION, STR_EMPTY, STR("because"), NOW,
                                   &added, &err));
     assert_true(added);
@@ -162,6 +166,8 @@ static void meta_json_is_uploaded_last_and_removed_first(void **state)
                                   &added, &err));
     assert_false(added);
     expect_operations("put deletion-mark.json\n");
+
+    /* The mark is removed last. Removing the block again succeeds. */
     assert_true(bucket_block_remove(&bucket, &one, &err));
     expect_operations("remove meta.json\n"
                       "remove chunks/000001\n"
@@ -176,6 +182,8 @@ static void failed_bucket_upload_leaves_no_partial_block(void **state)
     (void)state;
     struct err err = { 0 };
     bool exists;
+
+    /* If the upload of the index fails, the chunks that were already uploaded are removed. */
     failing_suffix = STR("index");
     assert_false(upload_block_one(&err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
@@ -184,12 +192,15 @@ static void failed_bucket_upload_leaves_no_partial_block(void **state)
     assert_true(bucket_exists(&bucket, STR(ONE "/chunks/000001"), &exists, &err));
     assert_false(exists);
 
-    failing_suffix = STR("meta.json"); /* The uploader cannot know whether meta.json arrived. */
+    /* If the upload of meta.json fails, it may still have arrived, so the other files are kept. */
+    failing_suffix = STR("meta.json");
     assert_false(upload_block_one(&err));
     assert_true(bucket_exists(&bucket, STR(ONE "/index"), &exists, &err));
     assert_true(exists);
 }
 
+/* Block ONE has the chunk files "one" and "two", an index, and a meta.json with the unknown member
+ * "own". It is uploaded at NOW with file hashes, the source "sidecar" and cluster="<a>". */
 static void downloaded_block_equals_uploaded_block(void **state)
 {
     (void)state;
@@ -245,6 +256,8 @@ static void bucket_sync_detects_block_states(void **state)
     struct err err = { 0 };
     struct bucket_blocks blocks = { 0 };
     struct ulid one = ulid(ONE);
+
+    /* Block ONE is complete, block TWO has no meta.json, and debug/ is not a block. */
     assert_true(upload_block_one(&err));
     assert_true(bucket_put(&bucket, STR(TWO "/index"), STR("i"), &err));
     assert_true(bucket_put(&bucket, STR("debug/metas/" TWO ".json"), STR("{}"), &err));
@@ -270,6 +283,8 @@ static void bucket_sync_detects_block_states(void **state)
     assert_true(first->marked_s[MARK_DELETION] == NOW / 1000);
     assert_int_equal(blocks.v[1]->state, BLOCK_BROKEN);
     assert_true(blocks.v[1]->why.n > 0);
+
+    /* The next sync notices that the mark and block TWO were removed. */
     assert_true(bucket_block_unmark(&bucket, &one, MARK_DELETION, &err));
     assert_true(bucket_remove_dir(&bucket, STR(TWO), &err));
     assert_true(bucket_blocks_sync(&blocks, &bucket, NULL, NULL, &err));
@@ -292,16 +307,19 @@ static void bucket_filters_select_blocks_by_time_age_and_marks(void **state)
     filter.maxt = 99;
     assert_false(block_filter_accepts(&filter, &block, NOW));
 
-    filter =
-        (struct block_filter){ .mint = 200, .maxt = 1000 }; /* the end is not part of the block */
+    /* The block's maxt is exclusive. */
+    filter = (struct block_filter){ .mint = 200, .maxt = 1000 };
     assert_false(block_filter_accepts(&filter, &block, NOW));
 
+    /* A block is hidden for delay_ms after its upload, unless a compactor wrote it. */
     filter = (struct block_filter){ .maxt = 1000, .delay_ms = 60000 };
     assert_false(block_filter_accepts(&filter, &block, NOW + 59999));
     assert_true(block_filter_accepts(&filter, &block, NOW + 60000));
 
     block.thanos.source = STR("compactor");
     assert_true(block_filter_accepts(&filter, &block, NOW));
+
+    /* A block with a deletion mark is accepted until deletion_delay_s has passed. */
     block.marked[MARK_DELETION] = true;
     block.marked_s[MARK_DELETION] = NOW / 1000;
     filter.deletion_delay_s = 10;
@@ -326,6 +344,7 @@ static void bucket_blocks_are_grouped_by_resolution_and_labels(void **state)
                ignore_all[] = { STR("replica"), STR("cluster") };
     struct block_groups groups = { 0 };
 
+    /* The replica labels differ, so each block has its own group. */
     block_groups_build(&groups, blocks, 2, &(struct str_list){ 0 });
     assert_int_equal(groups.n, 2);
     struct str key = STR("0@18207539984468730714"); /* recorded from Thanos */
@@ -341,10 +360,12 @@ static void bucket_blocks_are_grouped_by_resolution_and_labels(void **state)
     assert_ptr_equal(block_group_covers(&groups.v[0], &smaller), &larger);
     assert_null(block_group_covers(&groups.v[0], &larger));
 
+    /* A block that is marked for deletion covers no other block. */
     larger.marked[MARK_DELETION] = true;
     assert_null(block_group_covers(&groups.v[0], &smaller));
     block_groups_deinit(&groups);
 
+    /* If all labels are ignored, the first ignored label gets the value "deduped". */
     block_groups_build(&groups, blocks, 2, &(struct str_list){ ignore_all, 2 });
     assert_true(groups.n == 1);
     assert_str(labels_get(groups.v[0].labels, STR("replica")), "deduped");

@@ -12,7 +12,8 @@ static void print_failure(bool ok, const struct err *err)
         scenario_print_err(err);
 }
 
-/* sync [--parallel] [--sizes] [--quiet] */
+/* sync [--parallel] [--sizes] [--quiet]: updates the list of blocks from the bucket, and prints it
+ * unless --quiet is given. --sizes also prints sizes and modification times. */
 static void sync_blocks(void)
 {
     static char reads[] = "reads";
@@ -33,7 +34,9 @@ static void print_and_free(struct buf *line)
     buf_deinit(line);
 }
 
-/* accepts NOW, with a filter's options; --keep=LABEL --matching=REGEX */
+/* accepts NOW [--keep=LABEL --matching=REGEX]: prints the blocks that the filter accepts at NOW.
+ * --keep adds a relabeling rule, and spy_filter() reads the other options. A copy of the filter
+ * that is fixed at NOW must accept the same blocks. */
 static void accepts(void)
 {
     const struct str label = scenario_option("keep");
@@ -62,7 +65,8 @@ static void accepts(void)
     relabel_rule_deinit(&rule);
 }
 
-/* groups [LABEL...]: without those */
+/* groups [LABEL [LABEL]]: groups the blocks while ignoring these labels, and prints the key, labels
+ * and blocks of each group. "A (in B)" means that block B covers block A. */
 static void groups(void)
 {
     const struct str without[] = { scenario_word(1), scenario_word(2) };
@@ -86,7 +90,8 @@ static void groups(void)
     block_groups_deinit(&gs);
 }
 
-/* upload DIRECTORY LABELS [--hashes] */
+/* upload DIRECTORY LABELS [--hashes]: uploads a local block at time 1.5 s. The metadata lists a
+ * file "stale", which the upload must replace with the real files. */
 static void upload(void)
 {
     struct thanos_file stale = { .name = STR("stale") };
@@ -101,7 +106,7 @@ static void upload(void)
 }
 
 /* download BLOCK, remove BLOCK, unmark BLOCK MARK */
-static void with_block(void)
+static void run_block_operation(void)
 {
     const struct ulid id = spy_ulid(scenario_word(1));
     struct err err;
@@ -114,7 +119,8 @@ static void with_block(void)
         &err);
 }
 
-/* thanos [JSON]: the member is read, and written again */
+/* thanos [JSON]: parses the word or the step's body as the "thanos" member of a meta.json, encodes
+ * it again and prints the result or the error. */
 static void thanos(void)
 {
     struct str json = scenario_more().n ? str_trim(scenario_more()) : scenario_word(1);
@@ -150,11 +156,16 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "sync", sync_blocks },    { "accepts", accepts },
-        { "groups", groups },       { "upload", upload },
-        { "download", with_block }, { "remove", with_block },
-        { "unmark", with_block },   { "thanos", thanos },
-        SPY_BLOCKS_COMMANDS,        { 0 },
+        { "sync", sync_blocks },
+        { "accepts", accepts },
+        { "groups", groups },
+        { "upload", upload },
+        { "download", run_block_operation },
+        { "remove", run_block_operation },
+        { "unmark", run_block_operation },
+        { "thanos", thanos },
+        SPY_BLOCKS_COMMANDS,
+        { 0 },
     };
     static const char *const paths[] = { "tests/unit/longterm/block/sync.scn",
                                          "tests/unit/longterm/block/groups.scn",

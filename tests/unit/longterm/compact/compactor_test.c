@@ -67,7 +67,9 @@ static struct ulid upload_block(struct fixture *f, const char *server, int64_t f
     return u;
 }
 
-static size_t round_quarantined(struct fixture *f)
+/* Runs one round with a new compactor and updates f->all. Returns the number of quarantined
+ * groups. */
+static size_t run_round_and_count_quarantined(struct fixture *f)
 {
     struct err err = { 0 };
     f->o.seed++; /* Each process generates different ULIDs. */
@@ -83,7 +85,7 @@ static size_t round_quarantined(struct fixture *f)
 
 /* Compares the blocks, in ULID order, with entries of the form "server from-to". Marked blocks have
  * a *. */
-static void expect(struct fixture *f, const char *want)
+static void expect_blocks(struct fixture *f, const char *want)
 {
     struct buf got = { 0 };
     for (size_t i = 0; i < f->all.n; i++) {
@@ -97,6 +99,8 @@ static void expect(struct fixture *f, const char *want)
     buf_deinit(&got);
 }
 
+/* Servers a and b each have five 2-hour blocks, and a has another for hours 3-5 that overlaps two
+ * of them. The group of a is quarantined and left unchanged, while that of b is compacted. */
 static void block_overlap_halts_compaction_of_only_its_group(void **state)
 {
     (void)state;
@@ -107,23 +111,28 @@ static void block_overlap_halts_compaction_of_only_its_group(void **state)
         upload_block(&f, "b", 2 * i, 2 * i + 2);
     }
     struct ulid odd = upload_block(&f, "a", 3, 5);
-    assert_int_equal(round_quarantined(&f), 1);
+    assert_int_equal(run_round_and_count_quarantined(&f), 1);
     size_t touched = 0;
     for (size_t i = 0; i < f.all.n; i++)
         touched += f.all.v[i]->marked[MARK_DELETION] &&
                    str_eq(labels_get(f.all.v[i]->thanos.labels, STR("server")), STR("a"));
     assert_int_equal(touched, 0);
-    assert_int_equal(f.all.n, 12); /* b's 0-8 is new */
+
+    /* The bucket has the 11 uploaded blocks and b's new block for hours 0-8. */
+    assert_int_equal(f.all.n, 12);
     struct err err;
     assert_true(bucket_block_mark(f.b, &odd, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
                                   NULL, &err));
-    assert_int_equal(round_quarantined(&f), 0); /* An operator has resolved the overlap. */
+    assert_int_equal(run_round_and_count_quarantined(&f),
+                     0); /* An operator has resolved the overlap. */
+    /* With vertical compaction, the overlap needs no mark. */
     assert_true(bucket_block_unmark(f.b, &odd, MARK_NO_COMPACT, &err));
     f.o.vertical = true;
-    assert_int_equal(round_quarantined(&f), 0);
+    assert_int_equal(run_round_and_count_quarantined(&f), 0);
     end(&f);
 }
 
+/* The third of five 2-hour blocks has a corrupt chunk file. No block is added or marked. */
 static void corrupt_block_halts_compaction_of_its_group(void **state)
 {
     (void)state;
@@ -138,12 +147,15 @@ static void corrupt_block_halts_compaction_of_its_group(void **state)
             assert_true(bucket_put(f.b, buf_view(&name), STR("nonsense"), &err));
         }
     }
-    assert_int_equal(round_quarantined(&f), 1);
-    expect(&f, "a0-2 a2-4 a4-6 a6-8 a8-10");
+    assert_int_equal(run_round_and_count_quarantined(&f), 1);
+    expect_blocks(&f, "a0-2 a2-4 a4-6 a6-8 a8-10");
     buf_deinit(&name);
     end(&f);
 }
 
+/* Two blocks were marked 50 hours ago, and the deletion delay is 48 hours. Block 0-2 was marked as
+ * a source of a compaction whose result does not exist, so it is restored. Block 2-4 was marked by
+ * hand and is deleted. */
 static void deletion_mark_is_removed_if_replacement_block_is_missing(void **state)
 {
     (void)state;
@@ -157,11 +169,13 @@ static void deletion_mark_is_removed_if_replacement_block_is_missing(void **stat
     u = upload_block(&f, "a", 2, 4);
     assert_true(bucket_block_mark(f.b, &u, MARK_DELETION, STR_EMPTY, STR("by hand"),
                                   now_ms - 50 * HOUR, NULL, &err));
-    round_quarantined(&f);
-    expect(&f, "a0-2");
+    run_round_and_count_quarantined(&f);
+    expect_blocks(&f, "a0-2");
     end(&f);
 }
 
+/* At hour 1000, both raw blocks are past their retention and get a deletion mark (*). Block 0-2 is
+ * too short for downsampling. Block 48-96 first gets a 5-minute copy, which is kept. */
 static void block_retention_waits_for_the_downsampled_copy(void **state)
 {
     (void)state;
@@ -170,12 +184,12 @@ static void block_retention_waits_for_the_downsampled_copy(void **state)
     begin(&f);
     f.o.retention_ms[0] = 100 * HOUR;
     f.o.downsamples = true;
-    upload_block(&f, "a", 0, 2); /* too narrow for a copy */
+    upload_block(&f, "a", 0, 2);
     struct ulid wide = upload_block(&f, "a", 48, 96);
     assert_true(bucket_block_mark(f.b, &wide, MARK_NO_COMPACT, STR("manual"), STR_EMPTY, now_ms,
                                   NULL, &err));
-    round_quarantined(&f);
-    expect(&f, "a0-2* a48-96* a48-96"); /* with its copy, which has no limit */
+    run_round_and_count_quarantined(&f);
+    expect_blocks(&f, "a0-2* a48-96* a48-96");
     assert_int_equal(f.all.v[2]->thanos.resolution_ms, RESOLUTION_5M);
     end(&f);
 }

@@ -22,6 +22,7 @@ static wall_ms now(void)
     return w.now;
 }
 
+/* Runs before each bucket request. Uploading a meta.json advances the clock by w.upload_ms. */
 static void before(const char *call, struct str name)
 {
     w.name_blocks(call, name);
@@ -52,7 +53,8 @@ static struct matchers matchers_of(struct str text)
 
 /* ---- scenario commands ---- */
 
-/* Simulates a new process. --upload= sets the duration of a block upload. */
+/* compactor [OPTION...]: replaces the compactor and its metrics, as a restart does. --upload= sets
+ * the simulated duration of a block upload, and the other options set compactor_options. */
 static void compactor(void)
 {
     static char steps[] = "steps", reads[] = "reads";
@@ -85,7 +87,8 @@ static void compactor(void)
                         compactor_stats(w.c), NULL, NULL);
 }
 
-/* round [TIME] [--stopped] */
+/* round [TIME] [--stopped]: runs a compaction round at TIME. --stopped stops the compactor first.
+ * Prints any error, and "N aside" if N groups are quarantined. */
 static void round_at(void)
 {
     struct err err;
@@ -104,7 +107,7 @@ static void counters(void)
     scenario_print_metrics(w.registry, scenario_word(1));
 }
 
-/* delete BLOCK MATCHERS: by tombstones */
+/* delete BLOCK MATCHERS: writes tombstones for the matching series into a block in the bucket. */
 static void delete_series(void)
 {
     struct matchers ms = matchers_of(scenario_word(2));

@@ -28,6 +28,8 @@ static int64_t hours(struct str s)
     return n;
 }
 
+/* Parses blocks such as "0-2 2-4! 4-6x". Times are hours, ! is a no-compact mark, and x is a failed
+ * compaction. Every block gets an index of 100 bytes. */
 static void read_blocks(struct set *set, const char *text)
 {
     struct str rest = str_c(text), one, from;
@@ -55,7 +57,7 @@ static void write_blocks(const struct plan *plan, struct buf *out)
                    (int)(plan->v[i]->meta.maxt / HOUR));
 }
 
-static void expect(const char *blocks, const char *want, const struct plan_options *options)
+static void expect_plan(const char *blocks, const char *want, const struct plan_options *options)
 {
     struct set set;
     struct buf got = { 0 };
@@ -68,6 +70,9 @@ static void expect(const char *blocks, const char *want, const struct plan_optio
     mem_free(plan.v);
 }
 
+/* Each row has the time ranges of the blocks in hours and the expected plan. An x marks a failed
+ * compaction. Levels 1 to 4 have windows of 2, 8, 48 and 336 hours. The newest block is left
+ * out. */
 static void block_time_windows_are_compacted_once_full_or_past(void **state)
 {
     (void)state;
@@ -89,30 +94,37 @@ static void block_time_windows_are_compacted_once_full_or_past(void **state)
     };
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
-    expect("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing",
-           &(struct plan_options){ .level_max = 2 });
+        expect_plan(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
+
+    /* The 48-hour window is above level 2. */
+    expect_plan("0-8 8-16 16-24 24-32 32-40 40-48 48-50", "nothing",
+                &(struct plan_options){ .level_max = 2 });
 }
 
+/* Blocks are ranges of hours, and ! is a no-compact mark. Only two or more consecutive unmarked
+ * blocks of the window 0-8 are compacted. An overlap with a marked block is ignored. */
 static void no_compact_blocks_split_their_compaction_window(void **state)
 {
     (void)state;
     const struct plan_options options = { .level_max = 4 };
-    expect("0-2 2-4! 4-6 6-8 8-10", "compact 4-6 6-8", &options);
-    expect("0-2 2-4! 4-6 6-8! 8-10", "nothing", &options);
-    expect("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8",
-           &options); /* what is marked may overlap */
+    expect_plan("0-2 2-4! 4-6 6-8 8-10", "compact 4-6 6-8", &options);
+    expect_plan("0-2 2-4! 4-6 6-8! 8-10", "nothing", &options);
+    expect_plan("0-2 1-3! 2-4 4-6 6-8 8-10", "compact 2-4 4-6 6-8", &options);
 }
 
+/* The four blocks of hours 0-8 have 100 bytes of index each. Their sum must stay below 85% of the
+ * limit. */
 static void oversized_index_selects_block_to_mark_no_compact(void **state)
 {
     (void)state;
-    expect("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
-           &(struct plan_options){ .level_max = 4, .index_bytes_max = 400 });
-    expect("0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8",
-           &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
+    expect_plan("0-2 2-4 4-6 6-8 8-10", "too big 0-2",
+                &(struct plan_options){ .level_max = 4, .index_bytes_max = 400 });
+    expect_plan("0-2 2-4 4-6 6-8 8-10", "compact 0-2 2-4 4-6 6-8",
+                &(struct plan_options){ .level_max = 4, .index_bytes_max = 500 });
 }
 
+/* A raw block of at least 40 hours is downsampled to 5 minutes, unless the blocks of that
+ * resolution already contain all its sources. */
 static void blocks_with_long_time_range_are_downsampled_once(void **state)
 {
     (void)state;
@@ -128,13 +140,18 @@ static void blocks_with_long_time_range_are_downsampled_once(void **state)
 
     assert_true(plan_downsample(&raw, NULL, &to_ms));
     assert_true(to_ms == RESOLUTION_5M);
-    assert_true(plan_downsample(&raw, &coarser, &to_ms)); /* half of it is not enough */
+
+    /* The existing 5-minute block has first one of the two sources, and then both. */
+    assert_true(plan_downsample(&raw, &coarser, &to_ms));
 
     fine.meta.sources_count = 2;
     assert_false(plan_downsample(&raw, &coarser, &to_ms));
+
+    /* The block is 1 ms too short. */
     raw.meta.maxt--;
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 
+    /* A 5-minute block of 240 hours is downsampled to 1 hour, unless a mark forbids it. */
     raw.meta.maxt = 240 * HOUR;
     raw.thanos.resolution_ms = RESOLUTION_5M;
     assert_true(plan_downsample(&raw, NULL, &to_ms));
@@ -143,15 +160,20 @@ static void blocks_with_long_time_range_are_downsampled_once(void **state)
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 }
 
+/* Each row has the time ranges of the blocks in hours and the expected plan. ! is a no-compact
+ * mark, and x is a failed compaction. */
 static void first_block_overlap_is_compacted_first(void **state)
 {
     (void)state;
     static const char *const rows[][2] = {
+        /* The oldest chain of overlapping blocks is selected. */
         { "0-2 1-3", "overlap 0-2 1-3" },
         { "0-9 1-2 3-4 9-10", "overlap 0-9 1-2 3-4" },
         { "0-2 2-4 3-6 5-7 7-9 8-10", "overlap 2-4 3-6 5-7" },
+        /* Marked blocks do not count as overlapping. */
         { "0-2 1-3!", "nothing" },
         { "0-2! 1-3!", "nothing" },
+        /* Without an overlap, blocks are selected by their time windows. */
         { "0-1 1-2 2-4", "compact 0-1 1-2" },
         { "0-4 4-8 8-10!", "compact 0-4 4-8" },
         { "0-2! 2-4 4-6 6-8! 8-10", "compact 2-4 4-6" },
@@ -160,12 +182,16 @@ static void first_block_overlap_is_compacted_first(void **state)
     };
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
-    expect("0-1 1-2 2-4", "compact 0-1 1-2", &(struct plan_options){ .level_max = 1 });
-    expect("0-1 1-2 2-4", "nothing", &(struct plan_options){ .level_max = 0 });
+        expect_plan(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
+
+    /* The 2-hour window requires level 1. */
+    expect_plan("0-1 1-2 2-4", "compact 0-1 1-2", &(struct plan_options){ .level_max = 1 });
+    expect_plan("0-1 1-2 2-4", "nothing", &(struct plan_options){ .level_max = 0 });
     assert_int_equal(plan_next(NULL, 0, &(struct plan_options){ 0 }).kind, PLAN_NOTHING);
 }
 
+/* Blocks are ranges of hours, and those with a no-compact mark (!) are ignored. a and b are the
+ * indexes of the expected pair. */
 static void block_overlap_check_returns_oldest_pair(void **state)
 {
     (void)state;
@@ -189,9 +215,9 @@ static void block_overlap_check_returns_oldest_pair(void **state)
     }
 }
 
-/* Of a set that the test has changed: n blocks from the index `first` on. */
-static void expect_of(struct set *set, const struct plan_options *options, enum plan_kind kind,
-                      size_t first, size_t n)
+/* Checks that the plan for the set has this kind and n blocks, starting with set->v[first]. */
+static void expect_plan_for_set(struct set *set, const struct plan_options *options,
+                                enum plan_kind kind, size_t first, size_t n)
 {
     struct plan plan = plan_next(set->v, set->n, options);
     assert_int_equal(plan.kind, kind);
@@ -200,6 +226,7 @@ static void expect_of(struct set *set, const struct plan_options *options, enum 
     mem_free(plan.v);
 }
 
+/* After a shift by -8 hours, the first two blocks lie in the window from -8 h to 0. */
 static void compaction_windows_are_epoch_aligned_also_before_1970(void **state)
 {
     (void)state;
@@ -209,9 +236,14 @@ static void compaction_windows_are_epoch_aligned_also_before_1970(void **state)
         set.v[i]->meta.mint -= 8 * HOUR;
         set.v[i]->meta.maxt -= 8 * HOUR;
     }
-    expect_of(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, 0, 2);
+    expect_plan_for_set(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, /*first=*/0,
+                        /*n=*/2);
 }
 
+/* The block at index deleted_in has one tombstone. It is rewritten if tombstones / (series + 1)
+ * exceeds 5%, it is neither the newest block nor marked no-compact (!), and it and the blocks
+ * between it and the newest are long enough. The minimum is 8 hours for level_max 3 and 4, 2 hours
+ * for 1 and 2, and 1 hour for 0. */
 static void long_block_with_many_tombstones_is_compacted_alone(void **state)
 {
     (void)state;
@@ -235,12 +267,15 @@ static void long_block_with_many_tombstones_is_compacted_alone(void **state)
         read_blocks(&set, rows[i].blocks);
         set.v[rows[i].deleted_in]->meta.stats =
             (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
-        expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max },
-                  rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
-                  rows[i].compacted);
+        expect_plan_for_set(&set, &(struct plan_options){ .level_max = rows[i].level_max },
+                            rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
+                            rows[i].compacted);
     }
 }
 
+/* The four blocks of hours 0-8 count as 100, 300, 300 and 1000 bytes of index. When the running sum
+ * reaches 85% of the limit, the plan names the largest block so far. At 800, that happens with the
+ * third block. The total of 1700 is exactly 85% of 2000. */
 static void compaction_index_size_limit_excludes_largest_index(void **state)
 {
     (void)state;
@@ -254,14 +289,16 @@ static void compaction_index_size_limit_excludes_largest_index(void **state)
     /* Without a file list, the size of the whole block counts. */
     set.v[3]->thanos = (struct thanos_meta){ .files = files + 1 };
     set.v[3]->size_bytes = 1000;
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG,
-              1, 1);
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 }, PLAN_TOO_BIG,
-              3, 1); /* 85 % */
-    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 }, PLAN_COMPACT,
-              0, 4);
+    expect_plan_for_set(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 },
+                        PLAN_TOO_BIG, 1, 1);
+    expect_plan_for_set(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 },
+                        PLAN_TOO_BIG, 3, 1);
+    expect_plan_for_set(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 },
+                        PLAN_COMPACT, 0, 4);
 }
 
+/* A 5-minute block is downsampled if it spans 240 hours, but not 1 ms less. A 1-hour block never
+ * is. */
 static void downsampling_needs_minimum_duration_per_resolution(void **state)
 {
     (void)state;

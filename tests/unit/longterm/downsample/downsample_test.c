@@ -23,6 +23,8 @@ struct fixture {
     struct columns c;
 };
 
+/* Prepares downsampling from resolution from_ms, which is 0 for raw samples, to resolution
+ * to_ms. */
 static void begin(struct fixture *f, int64_t from_ms, int64_t to_ms)
 {
     *f = (struct fixture){ .d = { .from_ms = from_ms, .to_ms = to_ms } };
@@ -39,7 +41,7 @@ static void end(struct fixture *f)
     arena_deinit(&f->arena);
 }
 
-static void give(struct fixture *f, const struct raw_sample *v, size_t n)
+static void add_input_chunks(struct fixture *f, const struct raw_sample *v, size_t n)
 {
     struct raw_samples samples = { 0 };
     struct err err;
@@ -56,8 +58,9 @@ static void run(struct fixture *f)
         fail_msg("%s", err.text);
 }
 
-static void expect(struct fixture *f, size_t chunk, enum aggregate a, const int64_t *t,
-                   const double *v, size_t n)
+/* Checks that aggregate `a` of an output chunk has exactly the n timestamps t and values v. */
+static void expect_aggregate(struct fixture *f, size_t chunk, enum aggregate a, const int64_t *t,
+                             const double *v, size_t n)
 {
     struct aggr_chunk c;
     struct err err;
@@ -79,6 +82,9 @@ static struct raw_sample at(int64_t t, double v)
     return (struct raw_sample){ .t = t, .v = f64_bits(v) };
 }
 
+/* NaN and stale samples are dropped, so the first window has 4, 7 and 2, and the second has 3. A
+ * window's timestamp is its last millisecond, except that the last window ends at its last
+ * sample. */
 static void raw_samples_downsample_to_5m_aggregates(void **state)
 {
     (void)state;
@@ -92,29 +98,34 @@ static void raw_samples_downsample_to_5m_aggregates(void **state)
                   counter[] = { MINUTE, 5 * MINUTE - 1, 6 * MINUTE, 6 * MINUTE };
 
     begin(&f, 0, 5 * MINUTE);
-    give(&f, raw, ARRAY_LEN(raw));
+    add_input_chunks(&f, raw, ARRAY_LEN(raw));
     run(&f);
     assert_int_equal(f.out.n, 1);
     assert_true(f.out.v[0].mint == windows[0]);
     assert_true(f.out.v[0].maxt == windows[1]);
 
-    expect(&f, 0, AGGR_COUNT, windows, (const double[]){ 3, 1 }, 2);
-    expect(&f, 0, AGGR_SUM, windows, (const double[]){ 13, 3 }, 2);
-    expect(&f, 0, AGGR_MIN, windows, (const double[]){ 2, 3 }, 2);
-    expect(&f, 0, AGGR_MAX, windows, (const double[]){ 7, 3 }, 2);
-    expect(&f, 0, AGGR_COUNTER, counter, (const double[]){ 4, 9, 10, 3 }, 4); /* raw, totals, raw */
+    expect_aggregate(&f, /*chunk=*/0, AGGR_COUNT, windows, (const double[]){ 3, 1 }, 2);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_SUM, windows, (const double[]){ 13, 3 }, 2);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_MIN, windows, (const double[]){ 2, 3 }, 2);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_MAX, windows, (const double[]){ 7, 3 }, 2);
+
+    /* The counter has the first raw value, the total of each window corrected for the reset (7 + 2
+     * and 7 + 3), and the last raw value. */
+    expect_aggregate(&f, /*chunk=*/0, AGGR_COUNTER, counter, (const double[]){ 4, 9, 10, 3 }, 4);
     end(&f);
 }
 
+/* A counter has one sample per minute for three hours: 0 to 99, and after a reset 0 to 79. It is
+ * downsampled to 5 minutes, and the result to 1 hour. */
 static void aggregates_of_5m_downsample_to_1h(void **state)
 {
     (void)state;
     struct fixture raw, f;
     struct raw_sample v[180];
     for (int i = 0; i < 180; i++)
-        v[i] = at(i * MINUTE, i % 100); /* resets at 100 */
+        v[i] = at(i * MINUTE, i % 100);
     begin(&raw, 0, 5 * MINUTE);
-    give(&raw, v, ARRAY_LEN(v));
+    add_input_chunks(&raw, v, ARRAY_LEN(v));
     run(&raw);
     begin(&f, 5 * MINUTE, 60 * MINUTE);
     struct err err;
@@ -125,27 +136,33 @@ static void aggregates_of_5m_downsample_to_1h(void **state)
     const int64_t counter[] = { 0, windows[0], windows[1], windows[2], windows[2] };
     assert_int_equal(f.out.n, 1);
 
-    expect(&f, 0, AGGR_COUNT, windows, (const double[]){ 60, 60, 60 }, 3);
-    expect(&f, 0, AGGR_MIN, windows, (const double[]){ 0, 0, 20 }, 3);
-    expect(&f, 0, AGGR_MAX, windows, (const double[]){ 59, 99, 79 }, 3);
-    expect(&f, 0, AGGR_COUNTER, counter, (const double[]){ 0, 59, 118, 178, 79 }, 5);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_COUNT, windows, (const double[]){ 60, 60, 60 }, 3);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_MIN, windows, (const double[]){ 0, 0, 20 }, 3);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_MAX, windows, (const double[]){ 59, 99, 79 }, 3);
+
+    /* The first and last points are raw values. After the reset, the totals are 99 + 19 and 99 +
+     * 79. */
+    expect_aggregate(&f, /*chunk=*/0, AGGR_COUNTER, counter,
+                     (const double[]){ 0, 59, 118, 178, 79 }, 5);
     end(&raw);
     end(&f);
 }
 
+/* Thanos also reports DBL_MAX as the minimum of a window that contains only +Inf. */
 static void downsampled_minimum_of_positive_infinity_is_max_double(void **state)
 {
     (void)state;
     struct fixture f;
     const struct raw_sample raw[] = { at(MINUTE, INFINITY) };
     begin(&f, 0, 5 * MINUTE);
-    give(&f, raw, 1);
+    add_input_chunks(&f, raw, 1);
     run(&f);
-    expect(&f, 0, AGGR_MIN, (const int64_t[]){ MINUTE }, (const double[]){ DBL_MAX },
-           1); /* as upstream */
+    expect_aggregate(&f, /*chunk=*/0, AGGR_MIN, (const int64_t[]){ MINUTE },
+                     (const double[]){ DBL_MAX }, 1);
     end(&f);
 }
 
+/* The 800 windows need several chunks. No window may appear in two of them. */
 static void long_downsampled_series_is_cut_between_windows(void **state)
 {
     (void)state;
@@ -155,7 +172,7 @@ static void long_downsampled_series_is_cut_between_windows(void **state)
     for (int i = 0; i < N; i++)
         v[i] = at(i * MINUTE, 1);
     begin(&f, 0, 5 * MINUTE);
-    give(&f, v, N);
+    add_input_chunks(&f, v, N);
     run(&f);
     assert_true(f.out.n > 3);
 
@@ -191,6 +208,9 @@ static double last_count(struct fixture *f, size_t chunk, enum aggregate a)
     return f->c.h[f->c.hn - 1]->count;
 }
 
+/* Twelve histograms, one per minute, have the counts 3, 6, ..., 36. The zero threshold changes at
+ * minute 6, which starts a second chunk. The last window of chunk 0 has only the count 18, and that
+ * of chunk 1 has 33 and 36. */
 static void downsampled_histograms_have_sum_and_running_total(void **state)
 {
     (void)state;
@@ -200,30 +220,32 @@ static void downsampled_histograms_have_sum_and_running_total(void **state)
     struct raw_sample raw[12];
     for (int i = 0; i < 12; i++) /* grows by 3 a minute; the zero bucket changes in the middle */
         raw[i] = histogram(&f.arena, i * MINUTE, (uint64_t)i + 1, i < 6 ? 0.001 : 0.002);
-    give(&f, raw, ARRAY_LEN(raw));
+    add_input_chunks(&f, raw, ARRAY_LEN(raw));
     run(&f);
     assert_int_equal(f.out.n, 2);
 
-    expect(&f, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE - 1, 5 * MINUTE },
-           (const double[]){ 5, 1 }, 2);
-    assert_true(last_count(&f, 0, AGGR_COUNTER) == 18);
-    assert_true(last_count(&f, 0, AGGR_SUM) == 18);
-    assert_true(last_count(&f, 1, AGGR_COUNTER) == 36);
-    assert_true(last_count(&f, 1, AGGR_SUM) == 33 + 36);
+    expect_aggregate(&f, /*chunk=*/0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE - 1, 5 * MINUTE },
+                     (const double[]){ 5, 1 }, 2);
+    assert_true(last_count(&f, /*chunk=*/0, AGGR_COUNTER) == 18);
+    assert_true(last_count(&f, /*chunk=*/0, AGGR_SUM) == 18);
+    assert_true(last_count(&f, /*chunk=*/1, AGGR_COUNTER) == 36);
+    assert_true(last_count(&f, /*chunk=*/1, AGGR_SUM) == 33 + 36);
 
+    /* At 1-hour resolution, the six histograms of the first chunk form one window. */
     begin(&hour, 5 * MINUTE, 60 * MINUTE);
     for (size_t i = 0; i < f.out.n; i++)
         assert_true(chunk_list_add(&hour.in, &f.out.v[i], &err));
     run(&hour);
     assert_int_equal(hour.out.n, 2);
 
-    expect(&hour, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE }, (const double[]){ 6 }, 1);
+    expect_aggregate(&hour, 0, AGGR_COUNT, (const int64_t[]){ 5 * MINUTE }, (const double[]){ 6 },
+                     1);
     assert_true(last_count(&hour, 0, AGGR_SUM) == 3 * (1 + 2 + 3 + 4 + 5 + 6));
     end(&f);
     end(&hour);
 }
 
-static void rejected(struct fixture *f, const char *why)
+static void expect_error_and_clean_up(struct fixture *f, const char *why)
 {
     struct err err = { 0 };
     assert_false(downsample_series(&f->d, &f->in, &f->out, &err));
@@ -237,14 +259,18 @@ static void invalid_downsampling_input_is_rejected(void **state)
     struct fixture f;
     struct buf bytes = { 0 };
     struct err err;
-    begin(&f, 0, 5 * MINUTE);
-    give(&f, &(struct raw_sample){ .t = 9 * MINUTE }, 1);
-    give(&f, &(struct raw_sample){ .t = 1 * MINUTE }, 1);
-    rejected(&f, "overlap");
 
+    /* The second raw chunk is older than the first. */
+    begin(&f, 0, 5 * MINUTE);
+    add_input_chunks(&f, &(struct raw_sample){ .t = 9 * MINUTE }, 1);
+    add_input_chunks(&f, &(struct raw_sample){ .t = 1 * MINUTE }, 1);
+    expect_error_and_clean_up(&f, "overlap");
+
+    /* The only input is an aggregate chunk with a float sum and a histogram counter. */
     begin(&f, 5 * MINUTE, 60 * MINUTE);
-    give(&f, &(struct raw_sample){ .t = MINUTE }, 1);
-    give(&f, &(struct raw_sample){ .t = MINUTE, .fh = &(struct float_histogram){ 0 } }, 1);
+    add_input_chunks(&f, &(struct raw_sample){ .t = MINUTE }, 1);
+    add_input_chunks(&f, &(struct raw_sample){ .t = MINUTE, .fh = &(struct float_histogram){ 0 } },
+                     1);
     aggr_chunk_encode(
         &(struct aggr_chunk){
             .parts = { [AGGR_SUM] = { f.in.v[0].encoding, f.in.v[0].bytes },
@@ -253,7 +279,7 @@ static void invalid_downsampling_input_is_rejected(void **state)
     f.in.n = 0;
     assert_true(chunk_list_add(
         &f.in, &(struct encoded_chunk){ .encoding = CHUNK_AGGR, .bytes = buf_view(&bytes) }, &err));
-    rejected(&f, "mixes floats and histograms");
+    expect_error_and_clean_up(&f, "mixes floats and histograms");
     buf_deinit(&bytes);
 }
 

@@ -21,8 +21,9 @@ static void end(void)
     downsampler_deinit(&d);
 }
 
-/* chunk SAMPLES [--as-aggregates]; chunk [--count=SAMPLES] [--sum=] [--min=] [--max=]
- * [--counter=] */
+/* Adds an input chunk. `chunk SAMPLES` adds a raw one, which --as-aggregates mislabels as an
+ * aggregate chunk. Without SAMPLES, the options --count=, --sum=, --min=, --max= and --counter=
+ * give the samples of each part of an aggregate chunk. */
 static void chunk(void)
 {
     struct encoded_chunk c = chunk_of_text(scenario_word(1));
@@ -42,6 +43,8 @@ static void chunk(void)
     chunk_list_borrow(&in, &c);
 }
 
+/* Prints the time range and window count of an aggregate chunk, and the counter reset hint if it
+ * holds histograms. Without --brief, also prints the samples of each aggregate. */
 static void print_chunk(const struct encoded_chunk *c)
 {
     static const char *const flags[] = { "", ", no reset", ", reset", ", gauge" };

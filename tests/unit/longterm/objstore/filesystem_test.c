@@ -57,29 +57,35 @@ static void filesystem_bucket_objects_are_listed_read_and_removed(void **state)
     struct err err;
     bool there;
 
-    expect_list(bucket, STR_EMPTY, false, STR_EMPTY);
+    expect_list(bucket, STR_EMPTY, /*recursive=*/false, STR_EMPTY);
     put(bucket, STR("X/chunks/000001"), STR("0123456789"));
     put(bucket, STR("X/meta.json"), STR("{}"));
     put(bucket, STR("top"), STR("t"));
-    expect_list(bucket, STR_EMPTY, false, STR("X/ top "));
-    expect_list(bucket, STR("X/"), false, STR("X/chunks/ X/meta.json "));
-    expect_list(bucket, STR_EMPTY, true, STR("X/chunks/000001 X/meta.json top "));
-    assert_true(bucket_get(bucket, STR("X/chunks/000001"), 3, 4, &out, &err));
+    expect_list(bucket, STR_EMPTY, /*recursive=*/false, STR("X/ top "));
+    expect_list(bucket, STR("X/"), /*recursive=*/false, STR("X/chunks/ X/meta.json "));
+    expect_list(bucket, STR_EMPTY, /*recursive=*/true, STR("X/chunks/000001 X/meta.json top "));
+
+    /* Reads append to the buffer, and stop at the end of the object. */
+    assert_true(bucket_get(bucket, STR("X/chunks/000001"), /*offset=*/3, /*length=*/4, &out, &err));
     assert_str(buf_view(&out), STR("3456"));
-    assert_true(bucket_get(bucket, STR("X/chunks/000001"), 8, 100, &out, &err));
+    assert_true(
+        bucket_get(bucket, STR("X/chunks/000001"), /*offset=*/8, /*length=*/100, &out, &err));
     assert_str(buf_view(&out), STR("345689"));
+
+    /* Reading a missing object fails, but removing it succeeds. */
     assert_false(bucket_get(bucket, STR("Y/meta.json"), 0, BUCKET_TO_END, &out, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
     assert_true(bucket_remove(bucket, STR("Y/meta.json"), &err));
     assert_true(bucket_remove_dir(bucket, STR("X"), &err));
     assert_true(bucket_exists(bucket, STR("X/meta.json"), &there, &err));
     assert_false(there);
-    expect_list(bucket, STR_EMPTY, false, STR("top "));
+    expect_list(bucket, STR_EMPTY, /*recursive=*/false, STR("top "));
     buf_deinit(&out);
     bucket_free(bucket);
     memfs_free(disk);
 }
 
+/* Both buckets use the same directory. `bucket` has a prefix, and `all` shows the real names. */
 static void bucket_prefix_is_hidden_from_caller(void **state)
 {
     (void)state;
@@ -89,9 +95,9 @@ static void bucket_prefix_is_hidden_from_caller(void **state)
     buf_c(&bucket->prefix, "tenant/one/");
     put(bucket, STR("X/meta.json"), STR("{}"));
     put(all, STR("Y"), STR("other"));
-    expect_list(bucket, STR_EMPTY, false, STR("X/ "));
-    expect_list(bucket, STR("X"), false, STR("X/meta.json "));
-    expect_list(all, STR_EMPTY, true, STR("Y tenant/one/X/meta.json "));
+    expect_list(bucket, STR_EMPTY, /*recursive=*/false, STR("X/ "));
+    expect_list(bucket, STR("X"), /*recursive=*/false, STR("X/meta.json "));
+    expect_list(all, STR_EMPTY, /*recursive=*/true, STR("Y tenant/one/X/meta.json "));
     bucket_free(bucket);
     bucket_free(all);
     memfs_free(disk);
@@ -139,7 +145,8 @@ static void change(void)
         &err);
 }
 
-/* get NAME [--at=N] [--bytes=N]: how many bytes, and the last ten */
+/* get NAME [--at=OFFSET] [--bytes=N]: reads an object, and prints the number of bytes read and the
+ * last ten of them. */
 static void get(void)
 {
     struct buf out = { 0 };
@@ -169,7 +176,8 @@ static void head(void)
                   &err);
 }
 
-/* list DIRECTORY [--recursive] [--one] */
+/* list DIRECTORY [--recursive] [--one]: prints the objects. With --one, the callback fails after
+ * the first object. */
 static void list(void)
 {
     struct err err;

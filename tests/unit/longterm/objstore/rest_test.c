@@ -17,7 +17,7 @@ static struct {
     struct yaml_doc doc;
 } fixture;
 
-static bool output(bool ok, const struct err *err)
+static bool print_error_if_failed(bool ok, const struct err *err)
 {
     if (!ok)
         scenario_print_err(err);
@@ -29,6 +29,8 @@ static struct str input(void)
     return scenario_more().n ? scenario_more() : scenario_word(1);
 }
 
+/* Parses the step's input, a YAML mapping without its braces, into `object`. Later steps use the
+ * provider that `type` belongs to. */
 static void read_config(const struct bind_type *type, void *object)
 {
     struct binding binding = { .arena = scenario_arena() };
@@ -49,10 +51,11 @@ static void s3(void)
     struct err err;
     fixture.s3 = (struct s3_config){ 0 };
     read_config(&s3_config_bind, &fixture.s3);
-    output(s3_config_check(&fixture.s3, &err), &err);
+    print_error_if_failed(s3_config_check(&fixture.s3, &err), &err);
 }
 
-/* gcs CONFIG [--emulator=] */
+/* gcs CONFIG [--emulator=]: converts a GCS configuration to an S3 one and prints its main
+ * settings. */
 static void gcs(void)
 {
     struct gcs_config config = { 0 };
@@ -69,7 +72,8 @@ static void azure(void)
     struct azure_config config = { 0 };
     struct err err;
     read_config(&azure_config_bind, &config);
-    if (output(azure_target_from_config(scenario_arena(), &config, &fixture.azure, &err), &err))
+    if (print_error_if_failed(
+            azure_target_from_config(scenario_arena(), &config, &fixture.azure, &err), &err))
         scenario_print("%s as %.*s, key \"%s\", signature \"%.*s\"", fixture.azure.url.p,
                        STR_ARG(fixture.azure.account), fixture.azure.key.p,
                        STR_ARG(fixture.azure.sas));
@@ -78,7 +82,8 @@ static void azure(void)
 /* ---- Requests ---- */
 
 /* request KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=]
- * [--signed] */
+ * [--signed]: builds a request for the configured provider and prints its URL and headers. Nothing
+ * is sent. */
 static void send_request(void)
 {
     static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"),
@@ -102,10 +107,11 @@ static void send_request(void)
     struct rest_request request;
     struct err err;
 
-    if (!output(fixture.is_azure ? azure_request(scenario_arena(), &fixture.azure, NOW, &requested,
-                                                 &request, &err)
-                                 : s3_request(scenario_arena(), &place, &requested, &request, &err),
-                &err))
+    if (!print_error_if_failed(
+            fixture.is_azure
+                ? azure_request(scenario_arena(), &fixture.azure, NOW, &requested, &request, &err)
+                : s3_request(scenario_arena(), &place, &requested, &request, &err),
+            &err))
         return;
 
     scenario_print("%s%s", request.url.p, request.url_is_secret ? " (secret)" : "");
@@ -114,7 +120,7 @@ static void send_request(void)
                        STR_ARG(request.headers[i].value));
 }
 
-/* query [DIRECTORY] [--recursive] [--after=] */
+/* query [DIRECTORY] [--recursive] [--after=]: prints the query string of a listing request. */
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
@@ -138,7 +144,7 @@ static void parts(void)
             s3_complete_body(scenario_arena(), (struct str[]){ STR("\"a\""), STR("b") }, 2).p);
 }
 
-/* Adds too many headers and prints how many were kept. */
+/* headers: adds too many headers to a request. Room for those of the signature must remain. */
 static void headers(void)
 {
     struct rest_request request = { 0 };
@@ -158,16 +164,18 @@ static bool print_object(void *arg, const struct bucket_object *object, struct e
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
-/* page XML [--directory=] [--one] */
+/* page XML [--directory=] [--one]: parses a page of a listing, and prints its objects and the
+ * marker of the next page. With --one, the callback fails after the first object. */
 static void page(void)
 {
     struct str after = STR("untouched");
     struct err err;
-    if (output(fixture.is_azure
-                   ? azure_list_page(scenario_arena(), input(), print_object, NULL, &after, &err)
-                   : s3_list_page(scenario_arena(), &fixture.s3, scenario_option("directory"),
-                                  input(), print_object, NULL, &after, &err),
-               &err))
+    if (print_error_if_failed(
+            fixture.is_azure
+                ? azure_list_page(scenario_arena(), input(), print_object, NULL, &after, &err)
+                : s3_list_page(scenario_arena(), &fixture.s3, scenario_option("directory"), input(),
+                               print_object, NULL, &after, &err),
+            &err))
         scenario_print("next: %.*s.", STR_ARG(after));
 }
 
@@ -177,18 +185,19 @@ static void region(void)
     scenario_print("%.*s", STR_ARG(found));
 }
 
-/* rejected [XML] --status=N */
+/* rejected [XML] --status=N: prints the error that results from this HTTP response. */
 static void rejected(void)
 {
     struct err err;
-    assert_false(output(
+    assert_false(print_error_if_failed(
         rest_response_error(scenario_arena(), (int)scenario_number("status", 0), input(), &err),
         &err));
 }
 
 /* ---- objstore.yml ---- */
 
-/* Variables whose names start with "no" are unset. */
+/* A fake environment. Variables whose names start with "no" are unset. Any other has the value "v"
+ * followed by the length of its name. */
 static struct str environment(const char *name)
 {
     return str_starts(str_c(name), STR("no"))
@@ -205,7 +214,8 @@ static void expand(void)
     char *exact = mem_dup(text.p, text.n);
     struct buf out = { 0 };
     struct err err;
-    if (output(objstore_expand(str_of(exact, text.n), environment, &out, &err), &err))
+    if (print_error_if_failed(objstore_expand(str_of(exact, text.n), environment, &out, &err),
+                              &err))
         scenario_print("%s", str_eq(buf_view(&out), text) ? "as it was" : out.p);
     buf_deinit(&out);
     mem_free(exact);
@@ -215,7 +225,7 @@ static void open_store(void)
 {
     struct err err;
     struct objstore *objstore = objstore_open(input(), environment, site.fs, STR("test"), &err);
-    if (output(objstore != NULL, &err))
+    if (print_error_if_failed(objstore != NULL, &err))
         scenario_print("name \"%.*s\", directory \"%.*s\", prefix \"%s\"",
                        STR_ARG(objstore_name(objstore)), STR_ARG(objstore_dir(objstore)),
                        buf_view(&objstore_bucket(objstore)->prefix).p);

@@ -29,6 +29,7 @@ static struct str header(const struct rest_request *q, const char *name)
     return STR_EMPTY;
 }
 
+/* Builds a signed PUT request with the body "body" for the region eu-west-1. */
 static struct rest_request request(struct arena *arena, const struct s3_config *c,
                                    enum rest_kind kind, const char *name)
 {
@@ -49,6 +50,8 @@ static struct rest_request request(struct arena *arena, const struct s3_config *
     return q;
 }
 
+/* The bucket is "metrics", at first on the endpoint s3.eu-west-1.amazonaws.com. For AWS, the bucket
+ * is part of the host name. For other endpoints, it is in the path unless configured otherwise. */
 static void s3_urls_encode_bucket_and_object_names(void **state)
 {
     struct arena arena;
@@ -71,6 +74,7 @@ static void s3_urls_encode_bucket_and_object_names(void **state)
     arena_deinit(&arena);
 }
 
+/* The settings for metadata, encryption and checksums become headers of the upload request. */
 static void s3_objects_are_stored_as_configured(void **state)
 {
     static const struct str_pair metadata[] = { { STR_INIT("X-Amz-Storage-Class"),
@@ -90,11 +94,14 @@ static void s3_objects_are_stored_as_configured(void **state)
     assert_str(header(&q, "x-amz-server-side-encryption"), "AES256");
     assert_str(header(&q, "content-md5"), "hBotaJrYa9FhFEdFPCLG/A==");
     assert_true(str_contains(header(&q, "authorization"), STR("/eu-west-1/s3/aws4_request")));
+
+    /* With SSE-S3, a read has no encryption header. */
     assert_int_equal(header(&(struct rest_request[]){ request(&arena, &c, REST_READS, "X") }[0],
                             "x-amz-server-side-encryption")
                          .n,
                      0);
 
+    /* With SSE-C, a read must send the key that request() sets, in base64. */
     c.sse_config.type = STR("SSE-C");
     q = request(&arena, &c, REST_READS, "X");
     assert_str(header(&q, "x-amz-server-side-encryption-customer-key"),
@@ -128,12 +135,15 @@ static void s3_listing_is_paginated(void **state)
     arena_init(&arena, ARENA_NO_LIMIT);
 
     assert_str(
-        s3_list_query(&arena, &c, STR("X/"), false, STR("a+b=")),
+        s3_list_query(&arena, &c, STR("X/"), /*recursive=*/false, STR("a+b=")),
         "continuation-token=a%2Bb%3D&delimiter=%2F&encoding-type=url&list-type=2&prefix=X%2F");
+
+    /* Entries are URL-decoded and sorted, and the directory X/ itself is omitted. */
     assert_true(s3_list_page(&arena, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
     assert_str(buf_view(&seen), "X/chunks/=0 X/meta.json=12 X/z z=3 ");
     assert_str(after, "a+b=");
 
+    /* Version 1 continues after the last key instead of using a token. */
     c.list_objects_version = STR("v1");
     assert_true(s3_list_page(&arena, &c, STR("X/"), str_c(page), note, &seen, &after, &err));
     assert_str(after, "X/z z");
@@ -149,6 +159,8 @@ static void s3_error_response_reports_cause(void **state)
     struct err err;
     (void)state;
     arena_init(&arena, ARENA_NO_LIMIT);
+
+    /* Status 404 means that the object is missing, unless the body says that the bucket is. */
     assert_false(rest_response_error(&arena, 404, STR_EMPTY, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
     assert_false(rest_response_error(
@@ -156,6 +168,8 @@ static void s3_error_response_reports_cause(void **state)
         &err));
     assert_int_equal(err.code, ERR_IO);
     assert_string_equal(err.text, "NoSuchBucket: no bucket");
+
+    /* A truncated body does not hide the meaning of the status. */
     assert_false(rest_response_error(&arena, 503, STR("<Error><Code>SlowDown</Code>"), &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
     arena_deinit(&arena);
@@ -181,6 +195,9 @@ static void expect_config(struct fs *fs, const char *text, const char *error_tex
 
 #define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
 #define S3    "type: S3\nconfig:\n  bucket: b\n  endpoint: h:1\n  access_key: k\n"
+/* Each case has a configuration and a part of its error, or NULL if it is valid. The prefix S3
+ * lacks only secret_key, and AZURE has an account and a container. SECRET is the only environment
+ * variable that is set. */
 static void s3_bucket_config_is_parsed_and_validated(void **state)
 {
     struct memfs *disk = memfs_new();

@@ -30,9 +30,10 @@ static bool keep(void *arg, const struct encoded_chunk *e, struct err *err)
     return true;
 }
 
-/* A sample every step seconds, but not from gap to gap_end; the value is base + the time. */
-static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_t gap,
-                int64_t gap_end, double base)
+/* Adds a chunk with a sample every `step` seconds in [from, to], except in [gap, gap_end]. Each
+ * value is `base` plus the time in seconds. */
+static void add_chunk(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_t gap,
+                      int64_t gap_end, double base)
 {
     struct raw_samples s = { 0 };
     struct err err;
@@ -47,6 +48,9 @@ static void add(struct chunks *c, int64_t from, int64_t to, int64_t step, int64_
     raw_samples_deinit(&s);
 }
 
+/* Two replicas scrape every 10 s, 2 s apart, and the first has no samples from 80 s to 120 s. The
+ * result follows the first until 70 s, skips a penalty of two intervals, and then stays with the
+ * second. */
 static void deduplication_follows_a_replica_until_it_has_a_gap(void **state)
 {
     static const int64_t want[] = { 10,  20,  30,  40,  50,  60,  70,  92,  102,
@@ -56,8 +60,8 @@ static void deduplication_follows_a_replica_until_it_has_a_gap(void **state)
     struct err err;
     (void)state;
     arena_init(&c.arena, ARENA_NO_LIMIT);
-    add(&c, 10, 190, 10, 80, 120, 0);
-    add(&c, 12, 192, 10, 1000, 1000, 0);
+    add_chunk(&c, /*from=*/10, /*to=*/190, /*step=*/10, /*gap=*/80, /*gap_end=*/120, /*base=*/0);
+    add_chunk(&c, /*from=*/12, /*to=*/192, /*step=*/10, /*gap=*/1000, /*gap_end=*/1000, /*base=*/0);
     const struct view_series s = {
         .chunks = c.v, .chunks_count = c.n, .mint = 0, .maxt = 1000000, .dedup = true
     };
@@ -69,6 +73,7 @@ static void deduplication_follows_a_replica_until_it_has_a_gap(void **state)
     arena_deinit(&c.arena);
 }
 
+/* Two replicas, 1 ms apart, each have a sample and then a staleness marker. One of each remains. */
 static void deduplication_keeps_staleness_marker_at_series_end(void **state)
 {
     struct chunks c = { 0 };
@@ -90,6 +95,8 @@ static void deduplication_keeps_staleness_marker_at_series_end(void **state)
     arena_deinit(&c.arena);
 }
 
+/* The first replica's counter is 500 higher and ends at 70 s. The switch to the second replica must
+ * not look like a counter reset. */
 static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
 {
     struct chunks c = { 0 };
@@ -97,8 +104,9 @@ static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
     struct err err;
     (void)state;
     arena_init(&c.arena, ARENA_NO_LIMIT);
-    add(&c, 10, 70, 10, 1000, 1000, 500);
-    add(&c, 12, 192, 10, 1000, 1000, 0);
+    add_chunk(&c, /*from=*/10, /*to=*/70, /*step=*/10, /*gap=*/1000, /*gap_end=*/1000,
+              /*base=*/500);
+    add_chunk(&c, /*from=*/12, /*to=*/192, /*step=*/10, /*gap=*/1000, /*gap_end=*/1000, /*base=*/0);
     const struct view_series s = { .chunks = c.v,
                                    .chunks_count = c.n,
                                    .aggregate = VIEW_AGGREGATE_COUNTER,
@@ -113,7 +121,8 @@ static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
     arena_deinit(&c.arena);
 }
 
-/* Replicas a and b, as "seconds=value ...". */
+/* Merges the counter samples of replicas a and b with interval deduplication, and compares the
+ * result with `want`. Samples are written as "seconds=value" or "seconds=stale". */
 static void assert_spliced(const char *a, const char *b, const char *want)
 {
     struct chunks c = { 0 };
@@ -150,17 +159,24 @@ static void assert_spliced(const char *a, const char *b, const char *want)
     arena_deinit(&c.arena);
 }
 
+/* The arguments are the first replica, the second replica and the result, as "seconds=value". */
 static void interval_deduplication_fills_one_missed_sample(void **state)
 {
     (void)state;
+
+    /* The second replica fills in for a missing or stale sample at 30 s. */
     assert_spliced("10=10 20=20 40=40 50=50", "12=12 22=22 32=32 52=52",
                    "10=10 20=20 32=32 40=40 50=50");
     assert_spliced("10=10 20=20 30=stale 40=40", "12=12 22=22 32=32 42=42",
                    "10=10 20=20 32=32 42=42");
+
+    /* Nothing is added if both replicas become stale, or if no sample is missing. */
     assert_spliced("10=10 20=20 30=stale", "12=12 22=22 32=stale", "10=10 20=20 30=stale");
     assert_spliced("60=1 120=2 180=3", "70=1 130=2 190=3", "60=1 120=2 180=3");
 }
 
+/* The arguments are the first replica, the second replica and the result, as "seconds=value". When
+ * the first ends, the values of the second are shifted to continue it: by +500, -500 and 0. */
 static void interval_deduplication_adds_no_counter_dip_or_spike(void **state)
 {
     (void)state;
@@ -169,6 +185,8 @@ static void interval_deduplication_adds_no_counter_dip_or_spike(void **state)
     assert_spliced("10=0 20=100", "12=0 22=100 32=100", "10=0 20=100 32=100");
 }
 
+/* The arguments are the first replica, the second replica and the result, as "seconds=value". The
+ * reset happens well before, just after and just before the switch to the second replica. */
 static void interval_deduplication_shows_a_counter_reset_once(void **state)
 {
     (void)state;
@@ -184,6 +202,9 @@ static void promql_functions_select_their_downsampled_aggregates(void **state)
     assert_int_equal(view_aggregate_for(STR("sum")), VIEW_AGGREGATE_AVERAGE);
     assert_int_equal(view_aggregate_for(STR("sum_over_time")), VIEW_AGGREGATE_SUM);
     assert_int_equal(view_aggregate_for(STR_EMPTY), VIEW_AGGREGATE_AVERAGE);
+
+    /* The query accepts a resolution of 1 hour and has a range of 10 minutes. rate() needs two
+     * points in the range, so it gets 5 minutes. */
     assert_int_equal(view_resolution(3600000, STR("rate"), 600000), 300000);
     assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 3600000);
 }
@@ -207,7 +228,8 @@ static void replica(void)
     replicas_count++;
 }
 
-/* chunk SAMPLES; chunk [--count=SAMPLES] [--sum=] [--min=] [--max=] [--counter=] */
+/* Adds a chunk to the current replica. `chunk SAMPLES` adds a raw one. The options --count=,
+ * --sum=, --min=, --max= and --counter= give the samples of a downsampled one. */
 static void chunk(void)
 {
     static const char *const parts[STORE_PARTS] = { "", "count", "sum", "min", "max", "counter" };
@@ -221,9 +243,9 @@ static void chunk(void)
     }
 }
 
-/* read-with-penalty-dedup (the first replica's chunks) or read-with-interval-dedup [FUNCTION]
- * [--no-deduplication] [--from= --to=] [--query-from= --query-to=]. What the columns had before
- * stays. */
+/* Prints the deduplicated samples. read-with-penalty-dedup reads the first replica's chunks, and
+ * read-with-interval-dedup reads all replicas. Both take [FUNCTION] [--no-deduplication] [--from=
+ * --to=] [--query-from= --query-to=]. */
 static void read_samples(void)
 {
     const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
@@ -239,6 +261,8 @@ static void read_samples(void)
                                      scenario_span("query-to", INT64_MAX),
                                      !scenario_has("no-deduplication"),
                                      requested_aggregate == VIEW_AGGREGATE_COUNTER };
+
+    /* A read must append, so this sentinel must stay in place. It is not printed. */
     columns_push(&out, INT64_MAX, 7);
     if (str_eq(scenario_word(0), STR("read-with-penalty-dedup"))
             ? view_series_read(v, mint, maxt, &out, &err)

@@ -16,7 +16,7 @@ static void begin(void)
     messages_count = 0;
 }
 
-static void merge_responses(void)
+static void add_store_response(void)
 {
     assert_true(messages_count < ARRAY_LEN(messages));
     messages[messages_count++] = scenario_more();
@@ -36,6 +36,7 @@ static ProtobufCMessage **decode_all(const ProtobufCMessageDescriptor *type)
     return v;
 }
 
+/* Splits an option into at most four comma-separated values. */
 static struct str_list list_of(const char *option)
 {
     struct str *v = arena_alloc_array(scenario_arena(), 4, sizeof *v);
@@ -56,7 +57,8 @@ static size_t read_sets(struct matchers *sets)
     return n;
 }
 
-/* exemplars [MATCHERS] [--without=] */
+/* exemplars [MATCHERS] [--without=REPLICA_LABELS]: merges and prints the exemplars of the earlier
+ * `store-responds` steps. */
 static void exemplars(void)
 {
     struct view_exemplars all = { .arena = scenario_arena(), .replica_labels = list_of("without") };
@@ -96,8 +98,9 @@ static void print_json(struct buf *json)
     buf_deinit(json);
 }
 
-/* rules [MATCHERS...] [--without=] [--names=] [--groups=] [--files=]; alerts; targets [--without=];
- * metadata [--limit=N] */
+/* Merges the messages of the earlier `store-responds` steps and prints the JSON response.
+ * Implements `rules [MATCHERS...] [--names=] [--groups=] [--files=]`, `alerts`, `targets` and
+ * `metadata [--limit=N]`. --without= lists the replica labels. */
 static void respond(void)
 {
     const struct str verb = scenario_word(0);
@@ -124,7 +127,7 @@ static void respond(void)
 int main(void)
 {
     static const struct scenario_command commands[] = {
-        { "store-responds", merge_responses },
+        { "store-responds", add_store_response },
         { "exemplars", exemplars },
         { "rules", respond },
         { "alerts", respond },

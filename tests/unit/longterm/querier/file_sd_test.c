@@ -33,7 +33,8 @@ static void print_endpoint(const struct endpoint_spec *e)
                        c->insecure_skip_verify ? " insecure" : "");
 }
 
-/* endpoints [TEXT] [--file=PATH] [--flag=ADDRESS] [--ca=PATH]: the last two stand for flags. */
+/* endpoints [TEXT] [--file=PATH] [--flag=ADDRESS] [--ca=PATH]: reads an endpoint configuration and
+ * prints the endpoints. --flag and --ca simulate an endpoint and a CA given on the command line. */
 static void endpoints(void)
 {
     const struct sd_files f = { .fs = site.fs,

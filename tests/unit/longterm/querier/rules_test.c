@@ -32,7 +32,7 @@ static bool receive(void *arg, struct str message)
     return true;
 }
 
-static void add(struct seen *seen, const char *replica, const char *groups)
+static void add_replica_groups(struct seen *seen, const char *replica, const char *groups)
 {
     const struct label label = { STR("replica"), str_c(replica) };
     struct err err;
@@ -42,8 +42,8 @@ static void add(struct seen *seen, const char *replica, const char *groups)
         fail_msg("%s", err.text);
 }
 
-static const char *write(struct seen *seen, const struct view_rules_filter *filter,
-                         bool alerts_only)
+static const char *merge_as_json(struct seen *seen, const struct view_rules_filter *filter,
+                                 bool alerts_only)
 {
     struct json_writer writer;
     buf_reset(&seen->out);
@@ -58,6 +58,8 @@ static const char *write(struct seen *seen, const struct view_rules_filter *filt
     "\"0001-01-01T00:00:00Z\","                                                                    \
     "\"partialResponseStrategy\":\"ABORT\",\"limit\":0,\"rules\":["
 
+/* Replicas a and b report the same rule. It is listed once if "replica" is a replica label, and
+ * otherwise once for each. */
 static void querier_merges_the_rules_of_replicas(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
@@ -68,19 +70,22 @@ static void querier_merges_the_rules_of_replicas(void **state)
     const char *group = "{\"name\":\"g\",\"file\":\"f\",\"interval\":1,\"rules\":[{\"name\":\"r\","
                         "\"query\":\"1\",\"health\":\"ok\",\"type\":\"recording\"}]}";
 
-    add(&seen, "b", group);
-    add(&seen, "a", group);
+    add_replica_groups(&seen, "b", group);
+    add_replica_groups(&seen, "a", group);
     assert_string_equal(
-        write(&seen, &joined, false),
+        merge_as_json(&seen, &joined, /*alerts_only=*/false),
         "{\"groups\":[" HEAD
         "{\"name\":\"r\",\"query\":\"1\",\"labels\":{},\"health\":\"ok\",\"evaluationTime\":0,"
         "\"lastEvaluation\":\"0001-01-01T00:00:00Z\",\"type\":\"recording\"}]}]}");
-    assert_contains(str_c(write(&seen, &apart, false)), "{\"replica\":\"a\"}");
-    assert_contains(str_c(write(&seen, &apart, false)), "{\"replica\":\"b\"}");
+    assert_contains(str_c(merge_as_json(&seen, &apart, /*alerts_only=*/false)),
+                    "{\"replica\":\"a\"}");
+    assert_contains(str_c(merge_as_json(&seen, &apart, /*alerts_only=*/false)),
+                    "{\"replica\":\"b\"}");
     buf_deinit(&seen.out);
     arena_deinit(&seen.arena);
 }
 
+/* Alert A is pending with the value 1 on replica a, and firing with the value 2 on replica b. */
 static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") }, names[] = { STR_INIT("Other") };
@@ -90,17 +95,22 @@ static void querier_prefers_the_replica_whose_rule_is_firing(void **state)
     (void)state;
     arena_init(&seen.arena, ARENA_NO_LIMIT);
 
-    add(&seen, "a",
+    add_replica_groups(
+        &seen, "a",
         "{\"name\":\"g\",\"rules\":[{\"state\":\"pending\",\"name\":\"A\",\"alerts\":[{\"value\":"
         "\"1\",\"state\":\"pending\"}],\"type\":\"alerting\"}]}");
-    add(&seen, "b",
+    add_replica_groups(
+        &seen, "b",
         "{\"name\":\"g\",\"rules\":[{\"state\":\"firing\",\"name\":\"A\",\"alerts\":[{\"value\":"
         "\"2\",\"state\":\"firing\"}],\"type\":\"alerting\"}]},"
         "{\"name\":\"empty\",\"rules\":[]}");
-    assert_contains(str_c(write(&seen, &joined, true)), "\"value\":\"2\"");
-    assert_false(str_contains(str_c(write(&seen, &joined, true)), STR("\"value\":\"1\"")));
-    assert_contains(str_c(write(&seen, &joined, false)), "\"empty\"");
-    assert_string_equal(write(&seen, &other, false), "{\"groups\":[]}");
+    assert_contains(str_c(merge_as_json(&seen, &joined, /*alerts_only=*/true)), "\"value\":\"2\"");
+    assert_false(str_contains(str_c(merge_as_json(&seen, &joined, /*alerts_only=*/true)),
+                              STR("\"value\":\"1\"")));
+
+    /* A group without rules is listed, but not if a filter on rule names applies. */
+    assert_contains(str_c(merge_as_json(&seen, &joined, /*alerts_only=*/false)), "\"empty\"");
+    assert_string_equal(merge_as_json(&seen, &other, /*alerts_only=*/false), "{\"groups\":[]}");
     buf_deinit(&seen.out);
     arena_deinit(&seen.arena);
 }
@@ -111,12 +121,16 @@ static void rules_responses_may_be_odd_truncated_or_warnings(void **state)
     struct seen seen = { 0 };
     (void)state;
     arena_init(&seen.arena, ARENA_NO_LIMIT);
-    add(&seen, "a",
+    add_replica_groups(
+        &seen, "a",
         "{\"name\":\"g\",\"file\":\"f\",\"rules\":[{\"name\":\"A\",\"lastEvaluation\":\"2025-03-"
         "15T16:00:01.5Z\",\"alerts\":[{\"labels\":{\"a\":\"b\"}}],\"type\":\"alerting\"}]}");
-    ((Thanos__RuleGroup *)seen.groups[0])->interval = NAN;
-    assert_contains(str_c(write(&seen, &all, false)), "\"interval\":0,");
 
+    /* JSON has no NaN, so it is written as 0. */
+    ((Thanos__RuleGroup *)seen.groups[0])->interval = NAN;
+    assert_contains(str_c(merge_as_json(&seen, &all, /*alerts_only=*/false)), "\"interval\":0,");
+
+    /* Every truncation of the encoded response is invalid. */
     struct str warning;
     struct err err;
     for (size_t cut = 1; cut < seen.last.n; cut++) {
@@ -125,6 +139,8 @@ static void rules_responses_may_be_odd_truncated_or_warnings(void **state)
                                                 &err));
         assert_int_equal(err.code, ERR_INVALID);
     }
+
+    /* This response has only field 2, the warning "w". */
     assert_true(metadata_api_response_read(&seen.arena, METADATA_API_RULES, STR("\x12\x01w"),
                                            seen.groups, &warning, &err));
     assert_false(seen.groups[0]);

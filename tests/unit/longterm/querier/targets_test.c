@@ -30,7 +30,8 @@ static bool receive(void *arg, struct str message)
     return true;
 }
 
-static void add(struct seen *s, enum metadata_api t, const char *replica, const char *json)
+static void add_replica_response(struct seen *s, enum metadata_api t, const char *replica,
+                                 const char *json)
 {
     const struct label l = { STR("replica"), str_c(replica) };
     struct err err;
@@ -46,7 +47,7 @@ static void begin(struct seen *s)
     json_writer_init(&s->w, &s->out);
 }
 
-static void end(struct seen *s, const char *want)
+static void expect_json_and_clean_up(struct seen *s, const char *want)
 {
     buf_byte(&s->out, '\0');
     assert_string_equal(s->out.p, want);
@@ -54,6 +55,8 @@ static void end(struct seen *s, const char *want)
     arena_deinit(&s->arena);
 }
 
+/* Three replicas report the same target: a as up, b as down, and c as down with a later scrape. The
+ * entry of c wins. The dropped target that a and b share is listed once. */
 static void querier_prefers_down_then_newest_of_duplicate_targets(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
@@ -61,34 +64,42 @@ static void querier_prefers_down_then_newest_of_duplicate_targets(void **state)
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, METADATA_API_TARGETS, "a",
+    add_replica_response(
+        &s, METADATA_API_TARGETS, "a",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],"
         "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, METADATA_API_TARGETS, "b",
+    add_replica_response(
+        &s, METADATA_API_TARGETS, "b",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],"
         "\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
-    add(&s, METADATA_API_TARGETS, "c",
+    add_replica_response(
+        &s, METADATA_API_TARGETS, "c",
         "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},"
         "\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
     view_targets_write(&s.arena, s.messages, s.n, &replica, &s.w);
-    end(&s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":"
+    expect_json_and_clean_up(
+        &s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":"
             "\"\",\"scrapeUrl\":\"u\",\"globalUrl\":\"\",\"lastError\":\"\","
             "\"lastScrape\":\"2025-03-15T16:00:01Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}]"
             ",\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
 }
 
+/* Both replicas describe "up" with the help text "h", and b also with "i". The limit of one metric
+ * leaves out the others. */
 static void querier_lists_duplicate_metric_metadata_once(void **state)
 {
     struct seen s;
     (void)state;
     begin(&s);
-    add(&s, METADATA_API_METADATA, "a",
-        "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
-    add(&s, METADATA_API_METADATA, "b",
+    add_replica_response(&s, METADATA_API_METADATA, "a",
+                         "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"}],\"z\":[]}");
+    add_replica_response(
+        &s, METADATA_API_METADATA, "b",
         "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\",\"help\":"
         "\"i\",\"unit\":\"\"}],\"x\":[{\"type\":\"info\",\"help\":\"\",\"unit\":\"s\"}]}");
-    view_metadata_write(&s.arena, s.messages, s.n, 1, &s.w);
-    end(&s, "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\","
+    view_metadata_write(&s.arena, s.messages, s.n, /*limit=*/1, &s.w);
+    expect_json_and_clean_up(
+        &s, "{\"up\":[{\"type\":\"gauge\",\"help\":\"h\",\"unit\":\"\"},{\"type\":\"gauge\","
             "\"help\":\"i\",\"unit\":\"\"}]}");
 }
 
@@ -98,9 +109,11 @@ static void metadata_entry_without_a_value_is_omitted(void **state)
     (void)state;
     begin(&s);
     s.api = METADATA_API_METADATA;
+
+    /* The response has a map entry with the key "m" and no value. */
     receive(&s, STR("\x0a\x05\x0a\x03\x0a\x01m"));
-    view_metadata_write(&s.arena, s.messages, s.n, -1, &s.w);
-    end(&s, "{}");
+    view_metadata_write(&s.arena, s.messages, s.n, /*limit=*/-1, &s.w);
+    expect_json_and_clean_up(&s, "{}");
 }
 
 int main(void)

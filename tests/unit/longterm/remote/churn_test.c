@@ -79,6 +79,8 @@ static series_ref write_pods(int64_t now, unsigned first, unsigned count, int sa
     return item.ref;
 }
 
+/* Every hour, 200 pods start and 200 end. With a retention of six hours, the peak memory of the
+ * third week must be about that of the first. */
 static void memory_is_flat_under_three_weeks_of_churn(void **state)
 {
     (void)state;
@@ -93,17 +95,21 @@ static void memory_is_flat_under_three_weeks_of_churn(void **state)
     assert_in_range(peak_bytes[2], 0, peak_bytes[0] + 2 * WEEK_HOURS * PODS_PER_HOUR);
 }
 
+/* 10,000 pods write once, and only one of them continues for seven hours. The head's tables must
+ * shrink, and the surviving series must keep its reference. */
 static void head_shrinks_after_a_peak_and_grows_again(void **state)
 {
     (void)state;
     enum { PODS = 10000 };
-    series_ref removed = write_pods(0, 0, PODS, 1);
-    const series_ref survivor = write_pods(1, PODS / 2, 1, 1);
+    series_ref removed = write_pods(/*now=*/0, /*first=*/0, PODS, /*samples=*/1);
+    const series_ref survivor = write_pods(1, PODS / 2, /*count=*/1, /*samples=*/1);
     for (int64_t hour = 1; hour < 8; hour++)
-        assert_int_equal(write_pods(hour * HOUR_MS, PODS / 2, 1, 1), survivor);
+        assert_int_equal(write_pods(hour * HOUR_MS, PODS / 2, /*count=*/1, /*samples=*/1),
+                         survivor);
     assert_in_range(db->head.index.table_capacity + db->head.index.entries.capacity, 1, PODS / 4);
     assert_true(db->head.pool.empty_count > 0);
 
+    /* The reference of a removed series is no longer valid. */
     struct appender *appender;
     struct err err = { 0 };
     assert_true(storage_appender(tsdb_storage(db), NULL, &appender, &err));
@@ -121,7 +127,7 @@ static void wal_of_batched_samples_is_as_small_as_that_of_prometheus(void **stat
     struct fs *fs = fs_posix();
     struct fs_stat segment;
     struct err err = { 0 };
-    write_pods(0, 0, 1000, 110);
+    write_pods(/*now=*/0, /*first=*/0, /*count=*/1000, /*samples=*/110);
     assert_true(fs->stat(fs, PATH("%s/wal/00000000", dir), &segment, &err));
 
     /* Prometheus 3.14 wrote this much for the same request. */

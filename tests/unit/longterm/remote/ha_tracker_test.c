@@ -16,6 +16,8 @@ static const struct ha_tracker_config config = { .update_ms = 15000,
                                                  .clusters_max = 2 };
 static struct buf updates;
 
+/* Simulates a request from a replica `at` ms after NOW. Leaves what is to be broadcast in
+ * `updates`. */
 static enum ha_result check_replica(struct ha_tracker *t, const char *cluster, const char *replica,
                                     wall_ms at)
 {
@@ -24,6 +26,8 @@ static enum ha_result check_replica(struct ha_tracker *t, const char *cluster, c
     return ha_tracker_check(t, str_c(cluster), str_c(replica), NOW + at, &elected, &updates);
 }
 
+/* Replicas a and b of cluster c send requests at the given times in ms. The tracker refreshes an
+ * election after 15 s, fails over after 30 s, and holds at most two clusters. */
 static void ha_tracker_elects_standby_after_failover_timeout(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
@@ -38,15 +42,21 @@ static void ha_tracker_elects_standby_after_failover_timeout(void **state)
     assert_int_equal(updates.n, 0); /* There is nothing to broadcast yet. */
     assert_int_equal(check_replica(t, "c", "a", 16000), HA_ACCEPT);
     assert_true(updates.n > 0);
+
+    /* Replica a was last seen at 16 s, so b takes over at 46 s. */
     assert_int_equal(check_replica(t, "c", "b", 45000), HA_REJECT);
     assert_int_equal(check_replica(t, "c", "b", 46000), HA_ACCEPT);
     assert_int_equal(check_replica(t, "c", "a", 47000), HA_REJECT);
+
+    /* A second cluster fits, but a third does not. */
     assert_int_equal(check_replica(t, "d", "a", 47000), HA_ACCEPT);
     assert_int_equal(check_replica(t, "e", "a", 47000), HA_TOO_MANY);
     ha_tracker_free(t);
     buf_deinit(&updates);
 }
 
+/* Node x elects replica a, and node y later elects b. After they exchange their state, both follow
+ * the older election. */
 static void new_node_does_not_override_ha_tracker_election(void **state)
 {
     struct ha_tracker *x = ha_tracker_new(&config), *y = ha_tracker_new(&config);
@@ -65,6 +75,8 @@ static void new_node_does_not_override_ha_tracker_election(void **state)
     assert_int_equal(check_replica(x, "c", "b", 27000), HA_REJECT);
     assert_int_equal(check_replica(y, "c", "b", 27000), HA_REJECT);
     assert_int_equal(check_replica(y, "c", "a", 27000), HA_ACCEPT);
+
+    /* Corrupt state is rejected. */
     of_x.p[of_x.n - 1] ^= (char)0x80;
     assert_false(ha_tracker_merge(y, buf_view(&of_x), NOW, &err));
     buf_deinit(&of_x);
@@ -74,6 +86,9 @@ static void new_node_does_not_override_ha_tracker_election(void **state)
     ha_tracker_free(y);
 }
 
+/* If no replica has sent anything for the 30 s failover timeout, the receiver itself may have been
+ * unreachable. Standby b must then wait 15 s for the elected replica a, which returns the first
+ * time. */
 static void ha_tracker_grants_one_grace_period_after_own_outage(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
@@ -82,6 +97,8 @@ static void ha_tracker_grants_one_grace_period_after_own_outage(void **state)
     assert_int_equal(check_replica(t, "c", "b", 100000), HA_WAIT);
     assert_int_equal(check_replica(t, "c", "a", 105000), HA_ACCEPT);
     assert_int_equal(check_replica(t, "c", "b", 106000), HA_REJECT);
+
+    /* The second time, a stays away. Another long pause does not restart the wait. */
     assert_int_equal(check_replica(t, "c", "b", 200000), HA_WAIT);
     assert_int_equal(check_replica(t, "c", "b", 214000), HA_WAIT);
     assert_int_equal(check_replica(t, "c", "b", 300000), HA_ACCEPT);
@@ -89,6 +106,8 @@ static void ha_tracker_grants_one_grace_period_after_own_outage(void **state)
     buf_deinit(&updates);
 }
 
+/* A peer reports that cluster c (field 1) has elected replica b (field 2), last seen at INT64_MIN
+ * (field 4). The election counts as expired, so replica a is accepted. */
 static void ha_tracker_election_with_minimum_timestamp_is_ignored(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
@@ -141,6 +160,11 @@ static void assert_elections(const struct ha_tracker *t, const char *wanted)
     buf_deinit(&text);
 }
 
+/* At 100000 ms, the tracker knows that replica m was elected at 10 and last seen at 50000. Each
+ * case merges a peer's election and gives the result as "replica since seen". If the last-seen
+ * times differ by the failover timeout of 30000 or more, the later one wins. Otherwise the older
+ * election wins, and then the smaller name. Elections of the same replica are combined, a future
+ * time is clamped, and an empty name is ignored. */
 static void older_ha_tracker_election_wins_while_both_are_fresh(void **state)
 {
     static const struct {
@@ -164,6 +188,8 @@ static void older_ha_tracker_election_wins_while_both_are_fresh(void **state)
     }
 }
 
+/* The update interval and the grace period are 15000 ms, and the failover timeout is 30000 ms.
+ * Elections are shown as "replica elected-at last-seen". */
 static void ha_tracker_update_and_grace_periods_are_exact(void **state)
 {
     struct ha_tracker *t = ha_tracker_new(&config);
@@ -190,16 +216,21 @@ static void ha_tracker_update_and_grace_periods_are_exact(void **state)
     buf_deinit(&updates);
 }
 
+/* The tracker holds two clusters. A cluster expires after more than half an hour of inactivity. */
 static void ha_tracker_evicts_inactive_clusters_at_the_limit(void **state)
 {
     enum { HALF_HOUR = 1800000 };
     struct ha_tracker *t = ha_tracker_new(&config);
     (void)state;
-    merge_election(t, STR("c"), STR("a"), 0, 0, HALF_HOUR + 1);
+
+    /* A peer's election that has already expired is ignored. */
+    merge_election(t, STR("c"), STR("a"), /*since=*/0, /*seen=*/0, /*now=*/HALF_HOUR + 1);
     assert_elections(t, "");
-    merge_election(t, STR("c"), STR("a"), 0, 0, HALF_HOUR);
+
+    /* Clusters c and d, last seen at 0, fill the tracker. Cluster e fits only once they expire. */
+    merge_election(t, STR("c"), STR("a"), /*since=*/0, /*seen=*/0, /*now=*/HALF_HOUR);
     assert_int_equal(check_replica(t, "d", "a", 0), HA_ACCEPT);
-    merge_election(t, STR("e"), STR("a"), 1, 1, HALF_HOUR);
+    merge_election(t, STR("e"), STR("a"), /*since=*/1, /*seen=*/1, /*now=*/HALF_HOUR);
     assert_int_equal(check_replica(t, "e", "a", HALF_HOUR), HA_TOO_MANY);
     assert_int_equal(check_replica(t, "e", "b", HALF_HOUR + 1), HA_ACCEPT);
     assert_elections(t, "b 1800001 1800001");
@@ -217,15 +248,19 @@ static void ha_tracker_rejects_long_names_from_senders_and_peers(void **state)
     (void)state;
     assert_int_equal(ha_tracker_check(t, too_long, STR("a"), NOW, &elected, &updates), HA_TOO_LONG);
     assert_int_equal(ha_tracker_check(t, STR("c"), too_long, NOW, &elected, &updates), HA_TOO_LONG);
-    merge_election(t, too_long, STR("a"), 0, 0, 0);
-    merge_election(t, STR("c"), too_long, 0, 0, 0);
-    merge_election(t, STR_EMPTY, STR("a"), 0, 0, 0);
+    merge_election(t, too_long, STR("a"), /*since=*/0, /*seen=*/0, /*now=*/0);
+    merge_election(t, STR("c"), too_long, /*since=*/0, /*seen=*/0, /*now=*/0);
+    merge_election(t, STR_EMPTY, STR("a"), /*since=*/0, /*seen=*/0, /*now=*/0);
+
+    /* Malformed records from a peer are errors. */
     assert_false(ha_tracker_merge(t, STR("\x05\x0a"), NOW, &err));
     assert_string_equal(err.text, "HA tracker election records are truncated");
     assert_false(ha_tracker_merge(t, STR("\x01\x0a"), NOW, &err));
     assert_string_equal(err.text, "HA tracker election record is corrupt");
     assert_elections(t, "");
-    merge_election(t, longest, longest, 0, 0, 0);
+
+    /* Names of exactly the maximum length are accepted. */
+    merge_election(t, longest, longest, /*since=*/0, /*seen=*/0, /*now=*/0);
     assert_int_equal(ha_tracker_check(t, longest, STR("a"), NOW, &elected, &updates), HA_REJECT);
     assert_int_equal(ha_tracker_check(t, longest, longest, NOW, &elected, &updates), HA_ACCEPT);
     ha_tracker_free(t);

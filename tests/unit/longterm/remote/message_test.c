@@ -48,6 +48,8 @@ static struct out_series *add_series(struct fixture *f, uint64_t ref, const char
     return series_table_get(&f->table, ref, &dropped);
 }
 
+/* Encodes the batch as a 1.0 request without the samples before `oldest`, and decompresses it into
+ * `plain`. */
 static void write_v1(struct fixture *f, int64_t oldest, struct buf *plain, struct message_result *r)
 {
     struct buf packed = { 0 };
@@ -94,13 +96,13 @@ static void remote_write_request_round_trips_through_receiver(void **state)
     const struct int_histogram h = { .count = 3, .sum = 4, .positive = { &span, 1, deltas, 2 } };
     (void)state;
     begin(&f);
-    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b"),
-                      *c = add_series(&f, 3, "c");
+    struct out_series *a = add_series(&f, /*ref=*/1, "a"), *b = add_series(&f, /*ref=*/2, "b"),
+                      *c = add_series(&f, /*ref=*/3, "c");
     out_batch_float(f.batch, a, NOW, 1);
     out_batch_float(f.batch, b, NOW, 2);
     out_batch_float(f.batch, a, NOW + 1, 3);
     out_batch_histogram(f.batch, c, NOW, &h, NULL);
-    write_v1(&f, INT64_MIN, &plain, &r);
+    write_v1(&f, /*oldest=*/INT64_MIN, &plain, &r);
     assert_int_equal(r.sent.of[OUT_FLOAT], 3);
     assert_int_equal(r.sent.of[OUT_HISTOGRAM], 1);
     assert_int_equal(r.highest, NOW + 1);
@@ -120,7 +122,8 @@ static void remote_write_request_round_trips_through_receiver(void **state)
     end(&f);
 }
 
-/* The staleness marker of a histogram series is a float. */
+/* A series has a histogram, a float and another histogram, as happens with a staleness marker. The
+ * request must have three TimeSeries entries, so that the receiver appends them in time order. */
 static void remote_write_series_changing_sample_type_stays_in_order(void **state)
 {
     struct fixture f;
@@ -136,11 +139,11 @@ static void remote_write_series_changing_sample_type_stays_in_order(void **state
     const struct int_histogram h = { .schema = 1 };
     (void)state;
     begin(&f);
-    struct out_series *a = add_series(&f, 1, "a");
+    struct out_series *a = add_series(&f, /*ref=*/1, "a");
     out_batch_histogram(f.batch, a, NOW, &h, NULL);
     out_batch_float(f.batch, a, NOW + 1, 1);
     out_batch_histogram(f.batch, a, NOW + 2, &h, NULL);
-    write_v1(&f, INT64_MIN, &plain, &r);
+    write_v1(&f, /*oldest=*/INT64_MIN, &plain, &r);
     pb_reader_init(&pb, buf_view(&plain));
     while (pb_next(&pb, &field))
         series++;
@@ -155,6 +158,7 @@ static void remote_write_series_changing_sample_type_stays_in_order(void **state
     end(&f);
 }
 
+/* Series a has an exemplar and a sample that is 10 ms too old. Only the sample of b is sent. */
 static void remote_write_omits_old_samples_with_their_exemplars(void **state)
 {
     struct fixture f;
@@ -162,14 +166,16 @@ static void remote_write_omits_old_samples_with_their_exemplars(void **state)
     struct buf plain = { 0 };
     (void)state;
     begin(&f);
-    struct out_series *a = add_series(&f, 1, "a"), *b = add_series(&f, 2, "b");
+    struct out_series *a = add_series(&f, /*ref=*/1, "a"), *b = add_series(&f, /*ref=*/2, "b");
     out_batch_float(f.batch, a, NOW - 10, 1);
     out_batch_exemplar(f.batch, a, STR("\x11\0\0\0\0\0\0\0\0"));
     out_batch_float(f.batch, b, NOW, 1);
-    write_v1(&f, NOW, &plain, &r);
+    write_v1(&f, /*oldest=*/NOW, &plain, &r);
     assert_int_equal(r.sent.of[OUT_FLOAT], 1);
     assert_int_equal(r.sent.of[OUT_EXEMPLAR], 0);
     assert_int_equal(r.too_old.of[OUT_FLOAT] + r.too_old.of[OUT_EXEMPLAR], 2);
+
+    /* The name "a", with its length prefix, does not appear in the request. */
     assert_int_equal(str_find(buf_view(&plain), STR("\x01"
                                                     "a")),
                      STR_NPOS);
@@ -177,6 +183,8 @@ static void remote_write_omits_old_samples_with_their_exemplars(void **state)
     end(&f);
 }
 
+/* Encodes three series with job="j" as a 2.0 request, in which field 4 is a symbol and field 5 is a
+ * series. */
 static void remote_write_symbols_are_unique_and_first_is_empty(void **state)
 {
     struct fixture f;
@@ -237,6 +245,8 @@ static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_
     pb_end(expected, series);
 }
 
+/* Random batches are encoded and decompressed, and must equal the plain protobuf that add_random()
+ * builds. `variety` is the number of different label lengths. */
 static void remote_write_snappy_encoder_matches_plain_encoding(void **state)
 {
     struct fixture f;
@@ -252,7 +262,7 @@ static void remote_write_snappy_encoder_matches_plain_encoding(void **state)
         f.batch->number = variety;
         for (int i = 0; i < 700; i++)
             add_random(&f, &rng, ++ref, variety, &expected);
-        write_v1(&f, INT64_MIN, &plain, &r);
+        write_v1(&f, /*oldest=*/INT64_MIN, &plain, &r);
         assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
         assert_int_equal(r.sent.of[OUT_FLOAT], f.batch->n);
         buf_deinit(&plain);
@@ -261,13 +271,16 @@ static void remote_write_snappy_encoder_matches_plain_encoding(void **state)
     end(&f);
 }
 
+/* Reference 1 is assigned to a second series. The first must stay readable, because a queued batch
+ * may still point to it. */
 static void remote_write_series_ref_can_be_reassigned_while_queued(void **state)
 {
     struct fixture f;
     (void)state;
     begin(&f);
-    struct out_series *first = add_series(&f, 1, "first");
-    assert_true(str_eq(out_series_name(f.texts, add_series(&f, 1, "second")), STR("second")));
+    struct out_series *first = add_series(&f, /*ref=*/1, "first");
+    assert_true(
+        str_eq(out_series_name(f.texts, add_series(&f, /*ref=*/1, "second")), STR("second")));
     assert_true(str_eq(out_series_name(f.texts, first), STR("first")));
     end(&f);
 }
@@ -297,8 +310,8 @@ static void add_scrapes(struct fixture *f, enum values values, int scrapes)
         }
 }
 
-/* Tests ME3. The sizes are a snapshot of the current encoder. A change may lower them, but must
- * justify an increase. */
+/* Limits the compressed size of one or two scrapes of 480 series. The sizes are a snapshot of the
+ * current encoder. A change may lower them, but must justify an increase. */
 static void remote_write_snappy_encoding_of_a_scrape_stays_small(void **state)
 {
     static const struct {
@@ -317,7 +330,7 @@ static void remote_write_snappy_encoding_of_a_scrape_stays_small(void **state)
         begin(&f);
         f.batch->number = 1;
         add_scrapes(&f, rows[i].values, rows[i].scrapes);
-        write_v1(&f, INT64_MIN, &plain, &r);
+        write_v1(&f, /*oldest=*/INT64_MIN, &plain, &r);
 
         /* Alternating timestamps need the general encoder. */
         assert_int_equal(f.writer.plain.n > 0, rows[i].scrapes > 1);
@@ -341,15 +354,19 @@ static void remote_write_encodes_long_label_and_frees_the_buffer(void **state)
         struct buf plain = { 0 }, expected = { 0 };
         begin(&f);
         buf_fill(&name, 'x', lengths[i] - name.n);
-        out_batch_float(f.batch, add_series(&f, 1, name.p), 1, 0);
+        out_batch_float(f.batch, add_series(&f, /*ref=*/1, name.p), 1, 0);
+
+        /* The expected message has both labels and one sample with the value 0 at time 1. */
         size_t series = pb_begin(&expected, 1);
         out_label_write(&expected, STR("__name__"), buf_view(&name));
         out_label_write(&expected, STR("job"), STR("j"));
         pb_write_str(&expected, 2, STR("\x09\0\0\0\0\0\0\0\0\x10\x01"));
         pb_end(&expected, series);
-        write_v1(&f, INT64_MIN, &plain, &r);
+        write_v1(&f, /*oldest=*/INT64_MIN, &plain, &r);
         assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
         assert_true(f.packed_bytes < 60 + plain.n / 10);
+
+        /* The writer keeps its buffers for reuse, except after the last, 5 MiB request. */
         out_batch_exemplar(f.batch, f.batch->v->series, buf_view(&name));
         message_write_v2(&f.writer, &(struct message_request){ .batch = f.batch }, &plain, &r);
         assert_int_equal(f.writer.plain.capacity == 0, i + 1 == ARRAY_LEN(lengths));
@@ -361,6 +378,8 @@ static void remote_write_encodes_long_label_and_frees_the_buffer(void **state)
     buf_deinit(&name);
 }
 
+/* writer.stamp counts requests and identifies the cached labels of the current one. The same batch
+ * must give the same bytes after the counter wraps. */
 static void remote_write_request_counter_wrap_clears_label_cache(void **state)
 {
     struct fixture f;
@@ -368,7 +387,7 @@ static void remote_write_request_counter_wrap_clears_label_cache(void **state)
     struct buf first = { 0 }, later = { 0 };
     (void)state;
     begin(&f);
-    out_batch_float(f.batch, add_series(&f, 1, "a"), 0, 1);
+    out_batch_float(f.batch, add_series(&f, /*ref=*/1, "a"), 0, 1);
     const struct message_request q = { .batch = f.batch };
     message_write_v2(&f.writer, &q, &first, &r);
     f.writer.stamp = UINT32_MAX;

@@ -130,9 +130,10 @@ static const char request[] = JSON({
     } ]
 });
 
-/* Checks the stored series whose name matches: one line per series, then one line per exemplar. */
-static void assert_kept(const struct otlp_config *config, enum match_op op, struct str name,
-                        const char *want)
+/* Sends `request` to a new receiver, and compares the stored series whose name matches with `want`:
+ * one line per series, then one line per exemplar. */
+static void expect_stored_series(const struct otlp_config *config, enum match_op op,
+                                 struct str name, const char *want)
 {
     struct storage *st = memory_storage_new();
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
@@ -183,32 +184,39 @@ static void assert_kept(const struct otlp_config *config, enum match_op op, stru
     memory_storage_free(st);
 }
 
+/* The request comes from instance i1 of the service eu/shop. It has the counter "sent" in bytes,
+ * the histogram "wait" with an exemplar, the summary "took", and the exponential histograms "size"
+ * and "fine". The scale of "fine" is reduced from 9 to 8. The attributes x.y and x_y of "sent" get
+ * the same label name, so their values are joined. */
 static void every_kind_of_otlp_json_metric_becomes_series(void **state)
 {
     (void)state;
-    assert_kept(&(struct otlp_config){ .translation = OTLP_UNDERSCORE_WITH_SUFFIXES }, MATCH_NE,
-                STR_EMPTY,
-                "{__name__=\"fine\", instance=\"i1\", job=\"eu/shop\"}{count:6, sum:6, "
-                "(1,1.0027112750502025]:3, "
-                "(1.0027112750502025,1.0054299011128027]:3}\n"
-                "{__name__=\"sent_bytes_total\", instance=\"i1\", job=\"eu/shop\", "
-                "list=\"[0.5,\\\"s\\\"]\", "
-                "map=\"{\\\"a\\\":\\\"aGk=\\\",\\\"b\\\":1}\", x_y=\"1.5;-3\"} 7\n"
-                "{__name__=\"size\", instance=\"i1\", job=\"eu/shop\"}{count:11, sum:12, "
-                "[-1,-0.5):5, [-1e-128,1e-128]:1, (2,4]:2, "
-                "(8,16]:3}\n"
-                "{__name__=\"target_info\", host_name=\"h\", instance=\"i1\", job=\"eu/shop\"} 1\n"
-                "{__name__=\"took\", instance=\"i1\", job=\"eu/shop\", quantile=\"0.9\"} 3\n"
-                "{__name__=\"took_count\", instance=\"i1\", job=\"eu/shop\"} 4\n"
-                "{__name__=\"took_sum\", instance=\"i1\", job=\"eu/shop\"} 8\n"
-                "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"+Inf\"} 6\n"
-                "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"0.5\"} 0\n"
-                "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"1\"} 2\n"
-                "{__name__=\"wait_count\", instance=\"i1\", job=\"eu/shop\"} 6\n"
-                "{__name__=\"wait_sum\", instance=\"i1\", job=\"eu/shop\"} 9.5\n"
-                "le=1 {span_id=\"0102030405060708\", user=\"u\"} 1\n");
+    expect_stored_series(
+        &(struct otlp_config){ .translation = OTLP_UNDERSCORE_WITH_SUFFIXES }, MATCH_NE, STR_EMPTY,
+        "{__name__=\"fine\", instance=\"i1\", job=\"eu/shop\"}{count:6, sum:6, "
+        "(1,1.0027112750502025]:3, "
+        "(1.0027112750502025,1.0054299011128027]:3}\n"
+        "{__name__=\"sent_bytes_total\", instance=\"i1\", job=\"eu/shop\", "
+        "list=\"[0.5,\\\"s\\\"]\", "
+        "map=\"{\\\"a\\\":\\\"aGk=\\\",\\\"b\\\":1}\", x_y=\"1.5;-3\"} 7\n"
+        "{__name__=\"size\", instance=\"i1\", job=\"eu/shop\"}{count:11, sum:12, "
+        "[-1,-0.5):5, [-1e-128,1e-128]:1, (2,4]:2, "
+        "(8,16]:3}\n"
+        "{__name__=\"target_info\", host_name=\"h\", instance=\"i1\", job=\"eu/shop\"} 1\n"
+        "{__name__=\"took\", instance=\"i1\", job=\"eu/shop\", quantile=\"0.9\"} 3\n"
+        "{__name__=\"took_count\", instance=\"i1\", job=\"eu/shop\"} 4\n"
+        "{__name__=\"took_sum\", instance=\"i1\", job=\"eu/shop\"} 8\n"
+        "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"+Inf\"} 6\n"
+        "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"0.5\"} 0\n"
+        "{__name__=\"wait_bucket\", instance=\"i1\", job=\"eu/shop\", le=\"1\"} 2\n"
+        "{__name__=\"wait_count\", instance=\"i1\", job=\"eu/shop\"} 6\n"
+        "{__name__=\"wait_sum\", instance=\"i1\", job=\"eu/shop\"} 9.5\n"
+        "le=1 {span_id=\"0102030405060708\", user=\"u\"} 1\n");
 }
 
+/* The request has the classic histogram "wait", the resource attribute host.name, and the scope
+ * "lib" with the attribute a.b. "wait" becomes a native histogram with these as labels, and
+ * target_info keeps the service.* attributes. */
 static void otlp_attribute_promotion_and_histogram_conversion_apply(void **state)
 {
     (void)state;
@@ -219,16 +227,18 @@ static void otlp_attribute_promotion_and_histogram_conversion_apply(void **state
         .promote_resource_attributes = { (struct str[]){ STR("host.name") }, 1 },
         .keep_identifying_resource_attributes = true
     };
-    assert_kept(&c, MATCH_EQ, STR("wait"),
-                "{__name__=\"wait\", \"host.name\"=\"h\", instance=\"i1\", job=\"eu/shop\", "
-                "\"otel_scope_a.b\"=\"true\", "
-                "otel_scope_name=\"lib\", otel_scope_version=\"2\"}{count:6, sum:9.5, (0.5,1]:2, "
-                "(1,+Inf]:4}\n"
-                "le= {span_id=\"0102030405060708\", user=\"u\"} 1\n");
-    assert_kept(&c, MATCH_EQ, STR("target_info"),
-                "{__name__=\"target_info\", \"host.name\"=\"h\", instance=\"i1\", job=\"eu/shop\", "
-                "\"service.instance.id\"=\"i1\", "
-                "\"service.name\"=\"shop\", \"service.namespace\"=\"eu\"} 1\n");
+    expect_stored_series(
+        &c, MATCH_EQ, STR("wait"),
+        "{__name__=\"wait\", \"host.name\"=\"h\", instance=\"i1\", job=\"eu/shop\", "
+        "\"otel_scope_a.b\"=\"true\", "
+        "otel_scope_name=\"lib\", otel_scope_version=\"2\"}{count:6, sum:9.5, (0.5,1]:2, "
+        "(1,+Inf]:4}\n"
+        "le= {span_id=\"0102030405060708\", user=\"u\"} 1\n");
+    expect_stored_series(
+        &c, MATCH_EQ, STR("target_info"),
+        "{__name__=\"target_info\", \"host.name\"=\"h\", instance=\"i1\", job=\"eu/shop\", "
+        "\"service.instance.id\"=\"i1\", "
+        "\"service.name\"=\"shop\", \"service.namespace\"=\"eu\"} 1\n");
 }
 
 int main(void)

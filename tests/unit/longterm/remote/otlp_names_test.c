@@ -8,8 +8,8 @@
 #include "longterm/remote/receive.h"
 #include "longterm/remote/receive/otlp_int.h"
 
-static void named(enum otlp_translation how, const char *name, const char *unit,
-                  enum otlp_kind kind, const char *want)
+static void expect_metric_name(enum otlp_translation how, const char *name, const char *unit,
+                               enum otlp_kind kind, const char *want)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -19,23 +19,26 @@ static void named(enum otlp_translation how, const char *name, const char *unit,
     buf_deinit(&b);
 }
 
+/* The arguments are the strategy, the OTLP name, unit and kind, and the expected Prometheus name.
+ * "refused" stands for an error. */
 static void otlp_metric_names_get_unit_and_type_suffix_once(void **state)
 {
     (void)state;
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM,
-          "http_server_duration_seconds");
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "net_io_total.x", "By/s", OTLP_COUNTER,
-          "net_io_x_bytes_per_second_total");
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "ratio.used", "1", OTLP_GAUGE, "used_ratio");
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "2xx", "{request}", OTLP_SUM, "_2xx");
-    named(OTLP_UNDERSCORE_WITH_SUFFIXES, "..", "", OTLP_GAUGE, "refused");
-    named(OTLP_UNDERSCORE_WITHOUT_SUFFIXES, "a..b__c", "s", OTLP_COUNTER, "a_b__c");
-    named(OTLP_UTF8_WITH_SUFFIXES, "a.b", "ms", OTLP_COUNTER, "a.b_milliseconds_total");
-    named(OTLP_UTF8_WITH_SUFFIXES, "a.total", "", OTLP_COUNTER, "a_total");
-    named(OTLP_NO_TRANSLATION, "a.b", "ms", OTLP_COUNTER, "a.b");
+    expect_metric_name(OTLP_UNDERSCORE_WITH_SUFFIXES, "http.server.duration", "s", OTLP_HISTOGRAM,
+                       "http_server_duration_seconds");
+    expect_metric_name(OTLP_UNDERSCORE_WITH_SUFFIXES, "net_io_total.x", "By/s", OTLP_COUNTER,
+                       "net_io_x_bytes_per_second_total");
+    expect_metric_name(OTLP_UNDERSCORE_WITH_SUFFIXES, "ratio.used", "1", OTLP_GAUGE, "used_ratio");
+    expect_metric_name(OTLP_UNDERSCORE_WITH_SUFFIXES, "2xx", "{request}", OTLP_SUM, "_2xx");
+    expect_metric_name(OTLP_UNDERSCORE_WITH_SUFFIXES, "..", "", OTLP_GAUGE, "refused");
+    expect_metric_name(OTLP_UNDERSCORE_WITHOUT_SUFFIXES, "a..b__c", "s", OTLP_COUNTER, "a_b__c");
+    expect_metric_name(OTLP_UTF8_WITH_SUFFIXES, "a.b", "ms", OTLP_COUNTER,
+                       "a.b_milliseconds_total");
+    expect_metric_name(OTLP_UTF8_WITH_SUFFIXES, "a.total", "", OTLP_COUNTER, "a_total");
+    expect_metric_name(OTLP_NO_TRANSLATION, "a.b", "ms", OTLP_COUNTER, "a.b");
 }
 
-static void labelled(const struct otlp_config *c, const char *name, const char *want)
+static void expect_label_name(const struct otlp_config *c, const char *name, const char *want)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
@@ -50,16 +53,16 @@ static void otlp_labels_are_escaped_as_configured(void **state)
     struct otlp_config c = { .label_name_underscore_sanitization = true,
                              .label_name_preserve_multiple_underscores = true };
     (void)state;
-    labelled(&c, "a..b", "a__b");
-    labelled(&c, "1st", "key_1st");
-    labelled(&c, "_own", "key_own");
-    labelled(&c, "__x__", "__x__");
-    labelled(&c, "\xc3\xbc", "key_"); /* A multi-byte character becomes one underscore. */
+    expect_label_name(&c, "a..b", "a__b");
+    expect_label_name(&c, "1st", "key_1st");
+    expect_label_name(&c, "_own", "key_own");
+    expect_label_name(&c, "__x__", "__x__");
+    expect_label_name(&c, "\xc3\xbc", "key_"); /* A multi-byte character becomes one underscore. */
     c.label_name_preserve_multiple_underscores = c.label_name_underscore_sanitization = false;
-    labelled(&c, "a..b", "a_b");
-    labelled(&c, "_", "refused");
+    expect_label_name(&c, "a..b", "a_b");
+    expect_label_name(&c, "_", "refused");
     c.translation = OTLP_NO_TRANSLATION;
-    labelled(&c, "a..b", "a..b");
+    expect_label_name(&c, "a..b", "a..b");
 }
 
 static void otlp_histogram_merges_fine_buckets_and_skips_long_gaps(void **state)
@@ -68,6 +71,8 @@ static void otlp_histogram_merges_fine_buckets_and_skips_long_gaps(void **state)
     const uint64_t counts[] = { 1, 0, 0, 0, 0, 2, 3 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
+
+    /* At OTLP offset -2, the first bucket has index -1. The four empty buckets split the span. */
     struct int_side s = otlp_buckets(&a, counts, 7, -2, 0, true);
     assert_int_equal(s.spans_count, 2);
     assert_int_equal(s.spans[0].offset, -1);
@@ -75,12 +80,16 @@ static void otlp_histogram_merges_fine_buckets_and_skips_long_gaps(void **state)
     assert_int_equal(s.spans[1].offset, 4);
     assert_int_equal(s.spans[1].length, 2);
     assert_int_equal(s.deltas_count, 3);
-    s = otlp_buckets(&a, counts, 7, 0, 2, true); /* 0..3 and 4..6 */
+
+    /* Reducing the scale by 2 merges four buckets into one: the counts are 1 and 5. */
+    s = otlp_buckets(&a, counts, 7, 0, 2, true);
     assert_int_equal(s.spans_count, 1);
     assert_int_equal(s.deltas_count, 2);
     assert_int_equal(s.deltas[0], 1);
     assert_int_equal(s.deltas[1], 4);
-    s = otlp_buckets(&a, (const uint64_t[]){ 1, 0, 0, 0, 2, 3 }, 6, 0, 1, true); /* 1, 0 and 5 */
+
+    /* Reducing it by 1 gives the counts 1, 0 and 5. A gap this short stays in the span. */
+    s = otlp_buckets(&a, (const uint64_t[]){ 1, 0, 0, 0, 2, 3 }, 6, 0, 1, true);
     assert_int_equal(s.deltas_count, 3);
     assert_int_equal(s.deltas[1], -1);
     assert_int_equal(s.deltas[2], 5);
@@ -91,6 +100,8 @@ static void otlp_list_values_become_json_without_html_escaping(void **state)
 {
     (void)state;
     struct buf b = { 0 };
+
+    /* The input is an encoded AnyValue: an array with the one string "<&>". */
     otlp_value_text(&b, STR("\x2a\x07\x0a\x05\x0a\x03<&>"));
     assert_true(str_eq(buf_view(&b), STR("[\"<&>\"]")));
     buf_deinit(&b);
@@ -116,6 +127,8 @@ static void otlp_json_members_accept_proto_field_names(void **state)
     arena_deinit(&a);
 }
 
+/* The name "a..a..a" grows by one word at a time and always gets its suffixes. Up to 127 words, the
+ * test also checks that each word becomes "a_". */
 static void otlp_name_with_many_words_gets_suffixes(void **state)
 {
     struct buf name = { 0 };

@@ -39,7 +39,7 @@ static bool capped_appender(struct storage *st, const struct append_options *o, 
 }
 
 /* Appends a gauge with one data point that has one attribute. */
-static void gauge(struct buf *b, const char *name, const char *key, const char *value)
+static void append_gauge(struct buf *b, const char *name, const char *key, const char *value)
 {
     size_t metric = pb_begin(b, 2);
     pb_write_str(b, 1, str_c(name));
@@ -57,7 +57,7 @@ static void gauge(struct buf *b, const char *name, const char *key, const char *
 }
 
 /* Wraps `metrics` in a resource, appends it to b and empties `metrics`. */
-static void resource(struct buf *b, struct buf *metrics)
+static void append_resource(struct buf *b, struct buf *metrics)
 {
     size_t at = pb_begin(b, 1);
     pb_write_str(b, 2, buf_view(metrics));
@@ -67,7 +67,8 @@ static void resource(struct buf *b, struct buf *metrics)
 
 /* Sends and empties the message. `stored` lists the labels of the series expected to have samples.
  */
-static void check(struct buf *message, enum otlp_translation how, int status, const char *stored)
+static void send_and_expect(struct buf *message, enum otlp_translation how, int status,
+                            const char *stored)
 {
     static const struct storage_ops ops = { .appender = capped_appender };
     struct capped st = { { &ops }, memory_storage_new() };
@@ -98,55 +99,64 @@ static void check(struct buf *message, enum otlp_translation how, int status, co
     memory_storage_free(st.inner);
 }
 
+/* The test storage rejects the series "new" as over the series limit. The response is 400, but
+ * "known" is stored. */
 static void otlp_series_over_series_limit_does_not_affect_others(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
-    gauge(&metrics, "new", "k", "v");
-    resource(&m, &metrics);
-    gauge(&metrics, "known", "k", "v");
-    resource(&m, &metrics);
-    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
+    append_gauge(&metrics, "new", "k", "v");
+    append_resource(&m, &metrics);
+    append_gauge(&metrics, "known", "k", "v");
+    append_resource(&m, &metrics);
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "{__name__=\"known\", k=\"v\"}");
 }
 
+/* The test storage rejects "new" as over the series limit, which alone would let "known" be stored.
+ * The empty attribute name of "wrong" makes the whole request fail. */
 static void otlp_error_after_series_limit_still_rejects_request(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
-    gauge(&metrics, "known", "k", "v");
-    gauge(&metrics, "new", "k", "v");
-    gauge(&metrics, "wrong", "", "v");
-    resource(&m, &metrics);
-    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "");
+    append_gauge(&metrics, "known", "k", "v");
+    append_gauge(&metrics, "new", "k", "v");
+    append_gauge(&metrics, "wrong", "", "v");
+    append_resource(&m, &metrics);
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 400, "");
 }
 
 static void otlp_invalid_utf8_is_replaced(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
-    gauge(&metrics, "m\xff", "k\xff", "cut \xc3");
-    resource(&m, &metrics);
-    check(&m, OTLP_NO_TRANSLATION, 204, "{__name__=\"m\uFFFD\", \"k\uFFFD\"=\"cut \uFFFD\"}");
+    append_gauge(&metrics, "m\xff", "k\xff", "cut \xc3");
+    append_resource(&m, &metrics);
+    send_and_expect(&m, OTLP_NO_TRANSLATION, 204,
+                    "{__name__=\"m\uFFFD\", \"k\uFFFD\"=\"cut \uFFFD\"}");
 
     /* The byte before a suffix is removed with the suffix. */
-    gauge(&metrics, "m\u00E9ratio", "k", "v");
-    resource(&m, &metrics);
-    check(&m, OTLP_UTF8_WITH_SUFFIXES, 204, "{__name__=\"m\uFFFD_ratio\", k=\"v\"}");
+    append_gauge(&metrics, "m\u00E9ratio", "k", "v");
+    append_resource(&m, &metrics);
+    send_and_expect(&m, OTLP_UTF8_WITH_SUFFIXES, 204, "{__name__=\"m\uFFFD_ratio\", k=\"v\"}");
 }
 
 static void otlp_metric_without_points_is_harmless(void **state)
 {
     (void)state;
     struct buf m = { 0 }, metrics = { 0 };
+
+    /* A metric with the name "idle" (field 1) and a gauge (field 5) without data points. */
     size_t at = pb_begin(&metrics, 2);
     pb_write_str(&metrics, 1, STR("idle"));
     pb_write_str(&metrics, 5, STR_EMPTY);
     pb_end(&metrics, at);
-    gauge(&metrics, "busy", "k", "v");
-    resource(&m, &metrics);
-    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"busy\", k=\"v\"}");
+    append_gauge(&metrics, "busy", "k", "v");
+    append_resource(&m, &metrics);
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"busy\", k=\"v\"}");
 }
 
+/* The resource has the attributes a_b and a.b, each with its own name as the value. Both are
+ * promoted to the label a_b. */
 static void last_colliding_otlp_promoted_attribute_wins(void **state)
 {
     (void)state;
@@ -163,10 +173,11 @@ static void last_colliding_otlp_promoted_attribute_wins(void **state)
     }
     pb_end(&m, at);
     at = pb_begin(&m, 2);
-    gauge(&m, "m", "k", "v");
+    append_gauge(&m, "m", "k", "v");
     pb_end(&m, at);
     pb_end(&m, all);
-    check(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204, "{__name__=\"m\", a_b=\"a.b\", k=\"v\"}");
+    send_and_expect(&m, OTLP_UNDERSCORE_WITH_SUFFIXES, 204,
+                    "{__name__=\"m\", a_b=\"a.b\", k=\"v\"}");
 }
 
 int main(void)

@@ -95,17 +95,24 @@ static const char *values(struct fixture *f, const char *name)
     return arena_cstr(&f->arena, arena_str_take(&f->arena, &text));
 }
 
+/* Each point has a start and end in seconds and a delta. The totals are 3, 3 + 4 and 7 - 2. */
 static void repeated_and_late_deltas_are_dropped(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(post(f, SUM("m", SECONDS(1, 2), 3) "," SUM("m", SECONDS(4, 5), 4)), 204);
+
+    /* These are dropped: a repetition, an older point, and one that starts before the first. */
     assert_int_equal(post(f, SUM("m", SECONDS(4, 5), 4)), 204);
     assert_int_equal(post(f, SUM("m", SECONDS(2, 3), 100)), 204);
     assert_int_equal(post(f, SUM("m", SECONDS(0, 6), 100)), 204);
+
+    /* The next interval is counted. */
     assert_int_equal(post(f, SUM("m", SECONDS(5, 6), -2)), 204);
     assert_string_equal(values(f, "m"), "3 7 5 ");
 }
 
+/* The second request fails because the metric "empty" has no data. Its delta of 100 is not counted,
+ * so the totals are 3 and 3 + 4. */
 static void rejected_request_leaves_totals_unchanged(void **state)
 {
     struct fixture *f = *state;
@@ -115,6 +122,8 @@ static void rejected_request_leaves_totals_unchanged(void **state)
     assert_string_equal(values(f, "m"), "3 7 ");
 }
 
+/* The delta 2 ends 500 ns after the first, so it gets no sample of its own. The next total is 1 + 2
+ * + 4. */
 static void delta_in_the_same_millisecond_is_counted_in_the_next_sample(void **state)
 {
     struct fixture *f = *state;
@@ -124,6 +133,8 @@ static void delta_in_the_same_millisecond_is_counted_in_the_next_sample(void **s
     assert_string_equal(values(f, "m"), "1 7 ");
 }
 
+/* Each delta has three observations. The first two have the bucket bound 1 and add up to 6. The
+ * third has the bound 2 and starts again at 3. Runs for classic and native histograms. */
 static void changed_bounds_restart_a_histogram(void **state)
 {
     struct fixture *f = *state;
@@ -136,6 +147,7 @@ static void changed_bounds_restart_a_histogram(void **state)
     }
 }
 
+/* The series m, n0, n1 and so on are added until the totals reach their memory limit. */
 static void full_totals_reject_new_series_until_idle_ones_expire(void **state)
 {
     struct fixture *f = *state;
@@ -144,8 +156,12 @@ static void full_totals_reject_new_series_until_idle_ones_expire(void **state)
         status = post(f, arena_printf(&f->arena, SUM("n%d", SECONDS(1, 2), 1), i).p);
     assert_int_equal(status, 400);
 
+    /* After four minutes, a new series is still rejected, but m is updated. */
     f->now += 4 * 60 * 1000;
     assert_int_equal(post(f, SUM("newest", SECONDS(2, 3), 9) "," SUM("m", SECONDS(2, 3), 1)), 400);
+
+    /* After six minutes, the idle series have expired. The new one fits, and n0 starts from
+     * zero. */
     f->now += 2 * 60 * 1000;
     assert_int_equal(post(f, SUM("newest", SECONDS(3, 4), 5) "," SUM("m", SECONDS(3, 4), 1)), 204);
     post(f, SUM("n0", SECONDS(3, 4), 1));

@@ -16,6 +16,8 @@
 
 #define PATH STR("far")
 
+/* Saves two shards, updates the second in place, and reads both back. Each shard is written as {
+ * done, in_flight_end, newest_t }, and a position as { { segment, offset }, index }. */
 static void saved_remote_write_positions_are_read_back_and_updated(void **state)
 {
     struct memfs *m = memfs_new();
@@ -60,6 +62,8 @@ static void corruption_anywhere_discards_remote_write_progress_file(void **state
     assert_true(progress_save(&f, &(struct progress){ 1, &one }, &err));
     progress_close(&f);
     assert_true(memfs_get(m, PATH, &whole));
+
+    /* Flip a bit in each byte of the 32-byte header and of the shard's 44 bytes of data and CRC. */
     for (size_t i = 0; i < 32 + 44; i++) {
         whole.p[i] ^= 1;
         memfs_put(m, PATH, buf_view(&whole));
@@ -67,6 +71,8 @@ static void corruption_anywhere_discards_remote_write_progress_file(void **state
         progress_read(memfs_fs(m), PATH, &p);
         assert_int_equal(p.shards, 0);
     }
+
+    /* Truncate the file within the shard. */
     memfs_put(m, PATH, str_sub(buf_view(&whole), 0, 50));
     progress_read(memfs_fs(m), PATH, &p);
     assert_int_equal(p.shards, 0);
@@ -93,11 +99,13 @@ static struct buf build_file(const char *magic, uint32_t version, uint32_t shard
     return b;
 }
 
+/* Saves one shard, then two, and updates the second to equal the first. build_file() writes the
+ * same values, 1 to 7, by hand. */
 static void remote_write_progress_file_matches_documented_layout(void **state)
 {
     struct memfs *m = memfs_new();
     struct shard_progress v[2] = { { { { 1, 2 }, 3 }, { { 4, 5 }, 6 }, 7 } };
-    struct buf want = build_file("tocsinRW", 1, 2), got = { 0 };
+    struct buf want = build_file("tocsinRW", /*version=*/1, /*shards=*/2), got = { 0 };
     struct progress_file f;
     struct err err;
     (void)state;
@@ -113,6 +121,8 @@ static void remote_write_progress_file_matches_documented_layout(void **state)
     memfs_free(m);
 }
 
+/* Each row builds a file and removes `cut` bytes from its end. `read` is the expected number of
+ * shards, and `logged` is a part of the expected warning. */
 static void invalid_remote_write_progress_file_warns_unlike_missing(void **state)
 {
     static const struct {
@@ -121,9 +131,11 @@ static void invalid_remote_write_progress_file_warns_unlike_missing(void **state
         size_t cut, read;
         const char *logged;
     } rows[] = {
+        /* A missing file and valid files cause no warning. */
         { NULL, 0, 0, 0, 0, NULL },
         { "tocsinRW", 1, 0, 0, 0, NULL },
         { "tocsinRW", 1, PROGRESS_SHARDS_MAX, 0, PROGRESS_SHARDS_MAX, NULL },
+        /* Too many shards, two truncated files, an unknown version and a wrong magic. */
         { "tocsinRW", 1, PROGRESS_SHARDS_MAX + 1, 0, 0, "at the end of the WAL\" err=" },
         { "tocsinRW", 1, 2, 1, 0, "at the end of the WAL\" file=far" },
         { "tocsinRW", 1, 0, 1, 0, "at the end of the WAL\" file=far" },
@@ -146,6 +158,8 @@ static void invalid_remote_write_progress_file_warns_unlike_missing(void **state
         assert_int_equal(pread(fileno(log), line, sizeof line - 1, 0) > 0, rows[i].logged != NULL);
         assert_true(!rows[i].logged || strstr(line, rows[i].logged));
         assert_int_equal(p.shards, rows[i].read);
+
+        /* These are values that build_file() writes. */
         assert_true(p.shards == 0 || (p.v[0].newest_t == 7 && p.v[0].in_flight_end.index == 6 &&
                                       p.v[0].done.record.offset == 2));
         fclose(log);
@@ -167,6 +181,8 @@ static void failed_save_of_remote_write_progress_is_reported_once(void **state)
     memfs_set_faults(m, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 9 });
     assert_false(progress_update(&f, 0, &one, &err));
     assert_false(progress_save(&f, &(struct progress){ 1, &one }, &err));
+
+    /* Writes still fail, but updates after the failed save report no further error. */
     assert_true(progress_update(&f, 0, &one, &err));
     progress_close(&f);
     memfs_free(m);

@@ -18,7 +18,9 @@
 static struct label external_label = { STR_INIT("replica"), STR_INIT("a") };
 static const struct labels external = { &external_label, 1 };
 
-static void fill(struct storage *st)
+/* Adds m{i="0"} to m{i="2"}, with a sample every second for 100 s. The value is the time in
+ * seconds. */
+static void add_three_series(struct storage *st)
 {
     struct appender *a;
     struct err err = { 0 };
@@ -34,7 +36,7 @@ static void fill(struct storage *st)
 }
 
 /* The request that a client with these external labels makes for {__name__="m",i!="1"}. */
-static void request(struct arena *a, struct read_selector *q, struct buf *out)
+static void encode_test_request(struct arena *a, struct read_selector *q, struct buf *out)
 {
     struct matcher v[] = { { .op = MATCH_EQ, .name = STR("__name__"), .value = STR("m") },
                            { .op = MATCH_NE, .name = STR("i"), .value = STR("1") } };
@@ -51,7 +53,9 @@ static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
     return chunk_decode(c->encoding, c->bytes, 10000, 19000, arg, err);
 }
 
-static void check(struct series_set *set, size_t series, size_t samples)
+/* Checks the number of series, and that each has `samples` samples from 10 s to 19 s, starts with
+ * the value 10 and lacks the external label. */
+static void expect_series_and_samples(struct series_set *set, size_t series, size_t samples)
 {
     struct series *s;
     struct columns c = { 0 };
@@ -75,6 +79,8 @@ static void check(struct series_set *set, size_t series, size_t samples)
     columns_deinit(&c);
 }
 
+/* The request selects two of the three series and ten samples of each, so a sample limit of 20 is
+ * just enough. */
 static void remote_read_served_samples_round_trip_through_client(void **state)
 {
     struct arena a;
@@ -87,13 +93,13 @@ static void remote_read_served_samples_round_trip_through_client(void **state)
     const struct read_source from = { .storage = st, .external = external };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    fill(st);
-    request(&a, &q, &requested);
+    add_three_series(st);
+    encode_test_request(&a, &q, &requested);
     assert_true(read_request_parse(&a, buf_view(&requested), &r, &err));
     assert_true(r.streamed && r.n == 1 && r.queries[0].start == 10000);
     assert_true(read_samples(&r, &from, 20, &response, &err));
     assert_true(read_response_samples(&a, buf_view(&response), &q, &set, &err));
-    check(set, 2, 10);
+    expect_series_and_samples(set, /*series=*/2, /*samples=*/10);
     buf_reset(&response);
 
     /* The limit covers all series together. */
@@ -112,6 +118,7 @@ static bool abort_when_long(void *arg, size_t response_bytes, struct err *err)
     return response_bytes < 20 || err_set(err, ERR_CANCELLED, "enough");
 }
 
+/* The request selects two series. abort_when_long() cancels the response once it has 20 bytes. */
 static void callback_can_abort_long_remote_read_response(void **state)
 {
     struct arena a;
@@ -126,8 +133,8 @@ static void callback_can_abort_long_remote_read_response(void **state)
     };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    fill(st);
-    request(&a, &q, &requested);
+    add_three_series(st);
+    encode_test_request(&a, &q, &requested);
     assert_true(read_request_parse(&a, buf_view(&requested), &r, &err));
     assert_false(read_samples(&r, &from, 0, &response, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
@@ -139,6 +146,8 @@ static void callback_can_abort_long_remote_read_response(void **state)
     memory_storage_free(st);
 }
 
+/* Appends a frame of a streamed response to the buffer `arg`: the length, the CRC and a
+ * ChunkedReadResponse with this chunk of the series m. */
 static bool add_frame(void *arg, const struct encoded_chunk *c, struct err *err)
 {
     struct buf message = { 0 };
@@ -161,6 +170,8 @@ static bool add_frame(void *arg, const struct encoded_chunk *c, struct err *err)
     return true;
 }
 
+/* One series of 20 samples, one per second, is split into several frames. The client must return it
+ * as one series, with ten samples from 10 s to 19 s. */
 static void remote_read_frames_are_joined_and_corrupt_ones_rejected(void **state)
 {
     struct arena a;
@@ -175,9 +186,13 @@ static void remote_read_frames_are_joined_and_corrupt_ones_rejected(void **state
         raw_samples_push(&samples, &(struct raw_sample){ .t = t * 1000, .v = f64_bits((double)t) });
     assert_true(raw_encode(&samples, (struct raw_limits){ .samples = 6 }, add_frame, &body, &err));
     assert_true(read_response_frames(&a, buf_view(&body), &q, 1000, &set, &err));
-    check(set, 1, 10);
+    expect_series_and_samples(set, /*series=*/1, /*samples=*/10);
+
+    /* A frame limit of 10 bytes instead of 1000 is too small. */
     assert_false(read_response_frames(&a, buf_view(&body), &q, 10, &set, &err));
     assert_int_equal(err.code, ERR_LIMIT);
+
+    /* A flipped bit breaks the checksum of the last frame. */
     body.p[body.n - 1] ^= 1;
     assert_false(read_response_frames(&a, buf_view(&body), &q, 1000, &set, &err));
     raw_samples_deinit(&samples);
@@ -207,6 +222,8 @@ static bool decode_response_with(struct arena *a, int64_t first, int64_t second,
     return read_response_samples(a, body, &(struct read_selector){ 0 }, set, &err);
 }
 
+/* The series has two floats and a histogram. Reading it twice into the same columns simulates a
+ * second source and doubles the counts. Schema 30 is reduced to the highest supported one. */
 static void remote_read_appends_samples_after_another_source(void **state)
 {
     struct arena a;
@@ -231,8 +248,14 @@ static void invalid_remote_read_samples_fail_already_at_select(void **state)
     struct err err = { 0 };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
+
+    /* The float timestamps 20 and 10 are out of order. */
     assert_false(decode_response_with(&a, 20, 10, &(struct int_histogram){ 0 }, &set));
+
+    /* The histogram has a count but no buckets. */
     assert_false(decode_response_with(&a, 10, 20, &(struct int_histogram){ .count = 1 }, &set));
+
+    /* The response has no query result. */
     assert_false(read_response_samples(&a, STR_EMPTY, &(struct read_selector){ 0 }, &set, &err));
     arena_deinit(&a);
 }

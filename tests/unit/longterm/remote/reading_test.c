@@ -17,6 +17,8 @@ static struct {
 
 /* ---- serving ---- */
 
+/* Appends the whole streamed response to `out`, and prints the number of pieces if there are
+ * several. */
 static bool stream(struct read_request *q, const struct read_source *from, struct buf *out,
                    struct err *err)
 {
@@ -31,7 +33,8 @@ static bool stream(struct read_request *q, const struct read_source *from, struc
     return ok;
 }
 
-/* serve-request [--external-labels=] [--sample-limit=] [--frame-bytes=] [--quiet] */
+/* serve-request [--external-labels=] [--sample-limit=] [--frame-bytes=] [--quiet]: serves the
+ * ReadRequest in the step's body, prints the response, and keeps it for decode-served-response. */
 static void serve(void)
 {
     const struct read_source from = { .storage = w.store,
@@ -54,6 +57,8 @@ static void serve(void)
         scenario_print_err(&err);
     else if (!w.streamed && !scenario_has("quiet"))
         scenario_print("%s", pb_as_text("prometheus.ReadResponse", body));
+
+    /* A frame consists of a varint length, a 4-byte CRC and the message. */
     for (uint64_t n; w.streamed && !scenario_has("quiet") && uvarint_take(&body, &n);
          body = str_from(body, 4 + n))
         scenario_print("frame: %s",
@@ -63,7 +68,8 @@ static void serve(void)
 /* ---- client ---- */
 
 /* encode-request MATCHERS [--external-labels=] [--no-external-filter] [--required-matchers=]
- * [--hints] */
+ * [--hints]: prints the client's request for the time range [1, 2], or "not queried" if it skips
+ * the endpoint. The values of the hints are arbitrary. */
 static void encode_request(void)
 {
     const struct str grouping[] = { STR("a"), STR("b") };

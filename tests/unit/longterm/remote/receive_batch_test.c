@@ -34,6 +34,7 @@ static int tear_down(void **state)
     return 0;
 }
 
+/* Returns the bytes charged to the batch since the last call, and restores its full budget. */
 static size_t spent(void)
 {
     const size_t n = REMOTE_EXPANDED_BYTES_MAX - w.in.room;
@@ -41,6 +42,8 @@ static size_t spent(void)
     return n;
 }
 
+/* spent() returns the bytes charged since its last call. The label __name__="up" has 10 bytes. The
+ * histogram has 3 + 1 buckets as an integer histogram and 5 + 2 as a float one. */
 static void remote_write_size_counts_strings_and_fixed_cost_per_item(void **state)
 {
     struct histogram_message m = { .h = { .positive.deltas_count = 3, .negative.deltas_count = 1 },
@@ -57,6 +60,8 @@ static void remote_write_size_counts_strings_and_fixed_cost_per_item(void **stat
     m.is_float = true;
     assert_int_equal(in_batch_histogram(&w.in, &(series_ref){ 0 }, &up, &m), APPEND_OUT_OF_BOUNDS);
     assert_int_equal(spent(), COST_HISTOGRAM + 7 * COST_BUCKET);
+
+    /* The batch continues after a client error. A server error ends it and discards its samples. */
     assert_true(in_batch_problem(&w.in, 400, "bad") && spent() == COST_PROBLEM);
     assert_true(!in_batch_problem(&w.in, 500, "worse") && spent() == 0);
     assert_false(in_batch_problem(&w.in, 400, "bad again"));
@@ -65,6 +70,8 @@ static void remote_write_size_counts_strings_and_fixed_cost_per_item(void **stat
     assert_string_equal(w.response.text.p, "bad\nworse\nbad again");
 }
 
+/* The batch has an error and a sample when an exemplar exceeds its remaining size budget. Every
+ * later call fails, the sample is discarded, and the size error replaces the other messages. */
 static void oversized_remote_write_has_one_error_and_stores_nothing(void **state)
 {
     int64_t oldest;
@@ -84,6 +91,8 @@ static void oversized_remote_write_has_one_error_and_stores_nothing(void **state
         "request too large: its series, labels and samples expand to more than 256 MiB");
 }
 
+/* The label has exactly the maximum size, and then one byte more. With skips_oversized, rejecting
+ * it sets `partial`, which allows the rest of the request to be stored. */
 static void remote_write_labels_are_limited_to_one_mebibyte(void **state)
 {
     static const char text[REMOTE_LABEL_BYTES_MAX];
@@ -102,6 +111,8 @@ static void remote_write_labels_are_limited_to_one_mebibyte(void **state)
                    STR("labels too large: 1048577 bytes in one set, the limit is 1048576\n")));
 }
 
+/* The first message fills the 16 KiB of the response. Later messages are replaced by "...", and
+ * their labels are not formatted. */
 static void long_remote_write_error_response_is_truncated_once(void **state)
 {
     (void)state;

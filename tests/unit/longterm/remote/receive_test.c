@@ -28,6 +28,7 @@ static void sample(struct buf *b, double v, int64_t t)
     pb_end(b, at);
 }
 
+/* Passes a 1.0 request to a new receiver and returns the HTTP status. An error text goes to err. */
 static int receive(struct storage *st, const struct buf *message, struct err *err)
 {
     struct arena a;
@@ -68,6 +69,8 @@ static void remote_write_stores_valid_series_and_skips_invalid_ones(void **state
     label(&m, "__name__", "up");
     sample(&m, 1, NOW);
     pb_end(&m, at);
+
+    /* The second series is invalid, because it has no metric name. */
     at = pb_begin(&m, 1);
     label(&m, "job", "nameless");
     sample(&m, 1, NOW);
@@ -100,6 +103,7 @@ static void rejected_sample_rolls_back_remote_write_request(void **state)
     memory_storage_free(st);
 }
 
+/* Every truncation of a valid request gets status 400. */
 static void malformed_remote_write_request_is_rejected(void **state)
 {
     (void)state;
@@ -128,6 +132,9 @@ static void remote_write_reduces_histogram_schema_and_stores_metadata(void **sta
     struct storage *st = memory_storage_new();
     struct buf m = { 0 };
     struct err err = { 0 };
+
+    /* A histogram with count 3 (field 1), sum 3 (field 3), schema 52 (field 4) and one span of two
+     * buckets (fields 11 and 12). The schema is above HISTOGRAM_SCHEMA_MAX. */
     size_t at = pb_begin(&m, 1);
     label(&m, "__name__", "latency");
     size_t h = pb_begin(&m, 4);
@@ -143,6 +150,8 @@ static void remote_write_reduces_histogram_schema_and_stores_metadata(void **sta
     pb_write_i64(&m, 15, NOW);
     pb_end(&m, h);
     pb_end(&m, at);
+
+    /* The metadata has the type, the family name and the help text. */
     at = pb_begin(&m, 3);
     pb_write_u64(&m, 1, SERIES_TYPE_HISTOGRAM);
     pb_write_str(&m, 2, STR("latency"));
@@ -176,6 +185,8 @@ static void remote_write_reduces_histogram_schema_and_stores_metadata(void **sta
     memory_storage_free(st);
 }
 
+/* The histogram has a count but no buckets. The error must say so, and not blame schema 9, which
+ * could be reduced. */
 static void invalid_high_resolution_histogram_reports_actual_defect(void **state)
 {
     (void)state;
@@ -186,6 +197,8 @@ static void invalid_high_resolution_histogram_reports_actual_defect(void **state
     assert_non_null(strstr(err.text, "the Count field is 1"));
 }
 
+/* Each request has one series and the metadata of one family. The series gets the metadata if it
+ * has the family's name, or that name with a suffix that belongs to the family's type. */
 static void remote_write_metadata_applies_only_to_matching_type(void **state)
 {
     (void)state;
@@ -229,6 +242,8 @@ static void remote_write_metadata_applies_only_to_matching_type(void **state)
     }
 }
 
+/* Appends a 2.0 series with one sample at t. Its only label consists of the symbols 1 and
+ * `name`. */
 static void series_v2(struct buf *b, uint8_t name, int64_t t)
 {
     const char refs[] = { 1, (char)name };
@@ -238,6 +253,8 @@ static void series_v2(struct buf *b, uint8_t name, int64_t t)
     pb_end(b, at);
 }
 
+/* Each request has three symbols (field 4) and three series: a valid one, one that refers to the
+ * missing symbol 9, and one whose sample is out of order. */
 static void remote_write_v2_stores_valid_items_and_reports_the_rest(void **state)
 {
     (void)state;
@@ -268,7 +285,8 @@ static void remote_write_v2_stores_valid_items_and_reports_the_rest(void **state
     memory_storage_free(st);
 }
 
-/* The series "a" with an empty histogram at t, an exemplar and its type. */
+/* Sends a 2.0 request for the series "a" with an empty histogram at t, an exemplar {a="a"} at NOW,
+ * and the metric type. */
 static struct write_response receive_histogram(struct receiver *r, struct arena *a, int64_t t)
 {
     static const char refs[] = { 1, 2 };
@@ -296,6 +314,8 @@ static struct write_response receive_histogram(struct receiver *r, struct arena 
     return response;
 }
 
+/* Two requests each have a histogram and the exemplar {a="a"}. The second histogram is an hour in
+ * the future and is rejected, but its exemplar is still written. */
 static void remote_write_stores_exemplar_of_a_rejected_sample(void **state)
 {
     (void)state;
@@ -330,6 +350,8 @@ static bool appender_behind(struct storage *st, const struct append_options *o, 
     return storage_appender(behind, o, a, err);
 }
 
+/* The storage behind one receiver is replaced between two requests for the series "a". The cached
+ * reference becomes invalid, so the receiver must store the series and its metadata again. */
 static void recreated_histogram_series_gets_metadata_again(void **state)
 {
     (void)state;
@@ -361,6 +383,8 @@ static void recreated_histogram_series_gets_metadata_again(void **state)
     receiver_free(r);
 }
 
+/* Three 2.0 requests each have a sample with the value 5 and the start time NOW - 1000 (field 3).
+ * The storage must have these three samples and a single zero at the start time. */
 static void remote_write_start_time_inserts_one_zero_sample(void **state)
 {
     (void)state;
@@ -435,6 +459,9 @@ static int push_as(struct receiver *r, const char *replica, int64_t t)
     return response.status;
 }
 
+/* While replica a is elected, the requests of b get status 202 and are buffered. When b is elected,
+ * its samples after the last one of a are stored, but not the one at NOW - 50. The result is one
+ * series of four samples without the replica label. */
 static void remote_write_ha_failover_leaves_no_gaps_or_duplicates(void **state)
 {
     static const struct str replica = STR_INIT("__replica__");
@@ -477,7 +504,7 @@ static void remote_write_ha_failover_leaves_no_gaps_or_duplicates(void **state)
 }
 
 /* Sends a 2.0 request with many series that have one long label and no name. */
-static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const char *why)
+static void expect_long_labels_to_be_rejected(size_t label_bytes, size_t series, const char *why)
 {
     struct storage *st = memory_storage_new();
     struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
@@ -505,14 +532,18 @@ static void assert_bomb_is_rejected(size_t label_bytes, size_t series, const cha
     memory_storage_free(st);
 }
 
+/* The series of a request share one long label and have no metric name. One series of 100 kB fails
+ * only for the missing name. 3000 of them expand to more than the 256 MiB limit. */
 static void expanded_remote_write_request_size_is_limited(void **state)
 {
     (void)state;
-    assert_bomb_is_rejected(100000, 1, "invalid metric name");
-    assert_bomb_is_rejected(100000, 3000, "request too large");
-    assert_bomb_is_rejected(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
+    expect_long_labels_to_be_rejected(/*label_bytes=*/100000, /*series=*/1, "invalid metric name");
+    expect_long_labels_to_be_rejected(/*label_bytes=*/100000, /*series=*/3000, "request too large");
+    expect_long_labels_to_be_rejected(REMOTE_LABEL_BYTES_MAX, /*series=*/1, "labels too large");
 }
 
+/* Releases one 5 MiB buffer and 19 small ones, and acquires 20 again. Some of the small ones must
+ * be reused, but not all, and never the large one. */
 static void remote_write_buffer_pool_reuses_a_few_small_buffers(void **state)
 {
     struct receiver *r = receiver_new(&(struct receiver_options){ 0 });

@@ -17,6 +17,8 @@ static struct {
     wall_ms now;
 } w;
 
+/* Accepts the replica that elect-replica has set. Others get status 202, or 503 if none is
+ * elected. */
 static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now,
                   struct write_rejection *v)
 {

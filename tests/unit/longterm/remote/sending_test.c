@@ -143,7 +143,8 @@ static const char *show_counts(const struct out_counts *c)
         .p;
 }
 
-/* encode-v1, encode-v2 [--drop-before=] [--use-scraped-families] */
+/* encode-v1, encode-v2 [--drop-before=] [--use-scraped-families]: encodes the batch, and prints the
+ * decoded request and the counts of sent and dropped items. */
 static void write_message(void)
 {
     const struct message_request q = { .batch = w.batch,
@@ -154,6 +155,8 @@ static void write_message(void)
     struct message_result r;
     struct buf packed = { 0 }, plain = { 0 };
     struct err err = { 0 };
+
+    /* The encoder must replace what the buffer contains. */
     buf_c(&packed, "left from before");
     const bool is_v1 = str_eq(scenario_word(0), STR("encode-v1"));
     if (is_v1)
@@ -197,6 +200,8 @@ static void count_metric(void *arg, const struct metric_sample *s)
     *(size_t *)arg += s->labels_count > 0;
 }
 
+/* add-and-remove-queue-metrics: creates, updates and prints the metrics of one queue, and checks
+ * that removing the queue removes them all. The + 1 below is the duration histogram. */
 static void queue_manager_metrics(void)
 {
     struct sender_stats stats = { 0 };

@@ -28,6 +28,8 @@ static struct str value_of(const struct symtab *texts, const struct out_series *
     return STR_EMPTY;
 }
 
+/* Series 1 gets the external label "replica" but keeps its own "region". Series 2 is dropped by the
+ * relabeling rule, and series 3 is unknown. */
 static void remote_write_prefers_series_labels_and_applies_relabeling(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -53,21 +55,21 @@ static void remote_write_prefers_series_labels_and_applies_relabeling(void **sta
     t.rules = &rule;
     t.rules_count = 1;
     const struct tail_series a = series_of(1, kept, 3), b = series_of(2, gone, 2);
-    series_table_put(&t, &a, 7);
-    series_table_put(&t, &b, 7);
+    series_table_put(&t, &a, /*segment=*/7);
+    series_table_put(&t, &b, /*segment=*/7);
 
-    const struct out_series *s = series_table_get(&t, 1, &dropped);
+    const struct out_series *s = series_table_get(&t, /*ref=*/1, &dropped);
     assert_non_null(s);
     assert_int_equal(s->labels_count, 4);
     assert_true(str_eq(value_of(texts, s, STR("region")), STR("own")));
     assert_true(str_eq(value_of(texts, s, STR("replica")), STR("r1")));
-    assert_null(series_table_get(&t, 2, &dropped));
+    assert_null(series_table_get(&t, /*ref=*/2, &dropped));
     assert_true(dropped);
-    assert_null(series_table_get(&t, 3, &dropped));
+    assert_null(series_table_get(&t, /*ref=*/3, &dropped));
     assert_false(dropped);
 
-    series_table_collect(&t, 8); /* Neither series was logged again. */
-    assert_null(series_table_get(&t, 2, &dropped));
+    series_table_collect(&t, /*segment=*/8); /* Neither series was logged again. */
+    assert_null(series_table_get(&t, /*ref=*/2, &dropped));
     assert_false(dropped);
     series_table_deinit(&t);
     assert_int_equal(symtab_count(texts), 0);
@@ -75,6 +77,8 @@ static void remote_write_prefers_series_labels_and_applies_relabeling(void **sta
     symtab_free(texts);
 }
 
+/* The series is defined in WAL segment 1. It survives the removal of that segment while a batch
+ * holds it, and is freed by the next truncation after the batch is gone. */
 static void queued_remote_write_series_survives_wal_truncation(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -84,19 +88,21 @@ static void queued_remote_write_series_survives_wal_truncation(void **state)
     const struct tail_series reported = series_of(1, ls, 1);
     (void)state;
     series_table_init(&t, texts);
-    series_table_put(&t, &reported, 1);
+    series_table_put(&t, &reported, /*segment=*/1);
     struct out_batch *b = out_batch_new();
-    out_batch_float(b, series_table_get(&t, 1, &dropped), 0, 0);
+    out_batch_float(b, series_table_get(&t, /*ref=*/1, &dropped), 0, 0);
     out_batch_hold(b, 2);
-    series_table_collect(&t, 2);
-    assert_non_null(series_table_get(&t, 1, &dropped));
+    series_table_collect(&t, /*segment=*/2);
+    assert_non_null(series_table_get(&t, /*ref=*/1, &dropped));
     out_batch_free(b);
-    series_table_collect(&t, 3);
-    assert_null(series_table_get(&t, 1, &dropped));
+    series_table_collect(&t, /*segment=*/3);
+    assert_null(series_table_get(&t, /*ref=*/1, &dropped));
     series_table_deinit(&t);
     symtab_free(texts);
 }
 
+/* The first lookup for requests_total misses, because no family is known. The second finds the
+ * counter family "requests". */
 static void remote_write_series_gets_metadata_from_its_family(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -108,8 +114,8 @@ static void remote_write_series_gets_metadata_from_its_family(void **state)
     (void)state;
     series_table_init(&t, texts);
     family_table_init(&families, texts);
-    series_table_put(&t, &reported, 1);
-    struct out_series *s = series_table_get(&t, 1, &dropped);
+    series_table_put(&t, &reported, /*segment=*/1);
+    struct out_series *s = series_table_get(&t, /*ref=*/1, &dropped);
     family_table_end(&families);
     family_table_describe(&families, s);
     assert_true(families.missed);
@@ -124,6 +130,9 @@ static void remote_write_series_gets_metadata_from_its_family(void **state)
     symtab_free(texts);
 }
 
+/* out_batch_floats() returns how many samples it took. Of these 100, it must stop at number 70,
+ * whose series is unknown, at 80, which has a deferred exemplar, and at 90, which has another
+ * timestamp. */
 static void remote_write_fast_path_stops_at_first_unsuitable_sample(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -138,15 +147,17 @@ static void remote_write_fast_path_stops_at_first_unsuitable_sample(void **state
     series_table_init(&t, texts);
     for (size_t i = 0; i < ARRAY_LEN(v); i++) {
         const struct tail_series reported = series_of(i == 70 ? 1000 : i, ls, 1);
-        series_table_put(&t, &reported, 1);
+        series_table_put(&t, &reported, /*segment=*/1);
         v[i] = (struct tail_sample){ .ref = i, .t = i == 90 };
     }
     buf_c(&exemplar, "late");
-    series_table_set_deferred(&t, series_table_get(&t, 80, &dropped), &exemplar);
+    series_table_set_deferred(&t, series_table_get(&t, /*ref=*/80, &dropped), &exemplar);
     assert_int_equal(out_batch_floats(b, &t, v, 100, 0), 70);
     assert_int_equal(out_batch_floats(b, &t, v + 71, 29, 0), 9);
     assert_int_equal(out_batch_floats(b, &t, v + 81, 19, 0), 9);
     assert_false(b->repeats);
+
+    /* The first 50 series are added a second time, for a total of 70 + 9 + 9 + 50 samples. */
     assert_int_equal(out_batch_floats(b, &t, v, 50, 0), 50);
     assert_true(b->repeats);
     assert_int_equal(b->samples, 138);
@@ -155,6 +166,8 @@ static void remote_write_fast_path_stops_at_first_unsuitable_sample(void **state
     symtab_free(texts);
 }
 
+/* Adds the series {n="name"} from a WAL segment and returns it. An empty name gives a series
+ * without labels, which is dropped, and the result is NULL. */
 static struct out_series *put_series(struct series_table *t, uint64_t ref, const char *name,
                                      uint32_t segment)
 {
@@ -167,6 +180,8 @@ static struct out_series *put_series(struct series_table *t, uint64_t ref, const
     return s;
 }
 
+/* The series {n="z"} is defined in WAL segment 2, and {n="a"} in segment 1. Defining a series again
+ * with the same labels returns the same object. */
 static void remote_write_reuses_repeated_series_and_frees_old_one(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -180,19 +195,24 @@ static void remote_write_reuses_repeated_series_and_frees_old_one(void **state)
     assert_int_equal(first->hash, labels_fingerprint(
                                       (struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
     assert_int_equal(out_series_name(texts, first).n, 0);
+
+    /* Reference 0 changes its labels many times. The symbols for a, b and z remain until segment 1
+     * is removed, and then only the one for z. */
     for (int i = 0; i < 3 * SERIES_PAGE; i++)
         put_series(&t, 0, i % 2 ? "a" : "b", 1);
-    series_table_collect(&t, 1);
+    series_table_collect(&t, /*segment=*/1);
     assert_int_equal(symtab_count(texts), 3);
-    series_table_collect(&t, 2);
+    series_table_collect(&t, /*segment=*/2);
     assert_int_equal(symtab_count(texts), 1);
     assert_int_equal(t.pages.count, 1);
-    assert_null(series_table_get(&t, 0, &dropped));
-    assert_ptr_equal(series_table_get(&t, UINT64_MAX, &dropped), last_ref);
+    assert_null(series_table_get(&t, /*ref=*/0, &dropped));
+    assert_ptr_equal(series_table_get(&t, /*ref=*/UINT64_MAX, &dropped), last_ref);
     series_table_deinit(&t);
     symtab_free(texts);
 }
 
+/* A dropped series appears in WAL segments 6 and 7. It is reported as dropped until segment 7 is
+ * removed, and as unknown afterwards. */
 static void remote_write_remembers_dropped_series_while_in_wal(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -203,14 +223,16 @@ static void remote_write_remembers_dropped_series_while_in_wal(void **state)
     assert_null(put_series(&t, 1, "", 6)); /* No label is left after relabeling. */
     assert_null(put_series(&t, 1, "", 7));
     series_table_describe(&t, &(struct tail_metadata){ 1, { .type = SERIES_GAUGE } });
-    series_table_collect(&t, 7);
-    assert_true(!series_table_get(&t, 1, &dropped) && dropped);
-    series_table_collect(&t, 8);
-    assert_true(!series_table_get(&t, 1, &dropped) && !dropped);
+    series_table_collect(&t, /*segment=*/7);
+    assert_true(!series_table_get(&t, /*ref=*/1, &dropped) && dropped);
+    series_table_collect(&t, /*segment=*/8);
+    assert_true(!series_table_get(&t, /*ref=*/1, &dropped) && !dropped);
     series_table_deinit(&t);
     symtab_free(texts);
 }
 
+/* The series uses one symbol for its label and one for its metadata. The last row is empty, so it
+ * removes the metadata. */
 static void remote_write_treats_type_unit_or_help_alone_as_metadata(void **state)
 {
     static const struct series_metadata rows[] = {
@@ -236,6 +258,8 @@ static void remote_write_treats_type_unit_or_help_alone_as_metadata(void **state
     symtab_free(texts);
 }
 
+/* Each change of the families increments the generation, which wraps to 1 instead of reaching
+ * OUT_METADATA_FROM_WAL. */
 static void remote_write_metadata_version_skips_reserved_value(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -248,12 +272,16 @@ static void remote_write_metadata_version_skips_reserved_value(void **state)
         family_table_end(&families);
         assert_int_equal(families.generation, i ? 1 : OUT_METADATA_FROM_WAL - 1);
     }
+
+    /* The symbols of an unfinished update are also released. */
     family_table_add(&families, STR("incomplete"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
     family_table_deinit(&families);
     assert_int_equal(symtab_count(texts), 0);
     symtab_free(texts);
 }
 
+/* Runs with an exemplar of 9 bytes, whose buffer is kept, and one of 2 MiB, whose buffer is
+ * freed. */
 static void reset_remote_write_batch_is_empty_and_frees_large_buffer(void **state)
 {
     static const char large[2 << 20];
@@ -273,6 +301,9 @@ static void reset_remote_write_batch_is_empty_and_frees_large_buffer(void **stat
     mem_free(s);
 }
 
+/* A histogram with custom buckets is converted to four classic series: two buckets, the sum and the
+ * count. When its bound changes from 1 to 2, a fifth sample marks the old bucket as stale. That
+ * series and its symbol are freed once no batch holds it. */
 static void classic_series_are_freed_when_stale_and_not_queued(void **state)
 {
     struct symtab *texts = symtab_new();
@@ -288,7 +319,7 @@ static void classic_series_are_freed_when_stale_and_not_queued(void **state)
     bool dropped;
     (void)state;
     series_table_init(&table, texts);
-    series_table_put(&table, &record, 5);
+    series_table_put(&table, &record, /*segment=*/5);
     const struct out_series *source = series_table_get(&table, 1, &dropped);
 
     /* The symbols are four metric names and the bounds 1, 2 and +Inf. */
@@ -298,21 +329,21 @@ static void classic_series_are_freed_when_stale_and_not_queued(void **state)
     assert_int_equal(changed.n, 5);
     out_batch_float(batch, changed.v[0].series, 0, changed.v[0].value);
     out_batch_hold(batch, 4);
-    series_table_collect(&table, 4);
+    series_table_collect(&table, /*segment=*/4);
     assert_int_equal(symtab_count(texts), 7);
 
     out_batch_reset(batch);
-    series_table_collect(&table, 5);
+    series_table_collect(&table, /*segment=*/5);
     assert_int_equal(symtab_count(texts), 6);
 
     /* A queued bucket outlasts the WAL record of its source. */
     out_batch_float(batch, out_classic_bucket(&table, source, 1.5), 0, 0);
     out_batch_hold(batch, 6);
-    series_table_collect(&table, 6);
+    series_table_collect(&table, /*segment=*/6);
     assert_true(str_eq(value_of(texts, batch->v[0].series, STR("le")), STR("2.0")));
 
     out_batch_free(batch);
-    series_table_collect(&table, 7);
+    series_table_collect(&table, /*segment=*/7);
     assert_int_equal(symtab_count(texts), 0);
     series_table_deinit(&table);
     symtab_free(texts);

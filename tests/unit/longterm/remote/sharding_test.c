@@ -41,15 +41,23 @@ static void small_change_or_backlog_keeps_remote_write_shard_count(void **state)
         .shards = 10, .min = 1, .max = 50, .in = 1000, .sent = 1000, .busy = 12
     };
     (void)state;
+
+    /* A need of 12 shards is within 30% of the current 10, but a need of 1 is not. */
     assert_int_equal(choose(v), 10);
     v.busy = 1;
     assert_int_equal(choose(v), 1);
+
+    /* The count is not reduced while the queue is more than 10 s behind. */
     v.behind_s = 11;
     assert_int_equal(choose(v), 10);
+
+    /* Without sent samples, there is no estimate. */
     v.sent = 0;
     assert_int_equal(choose(v), 10);
 }
 
+/* 100 events in the 10 s update interval give a rate of 10. An interval without events lowers it by
+ * a fifth. */
 static void remote_write_rate_average_moves_a_fifth_toward_new_value(void **state)
 {
     struct moving_rate r = { .events = 100 };
@@ -60,6 +68,9 @@ static void remote_write_rate_average_moves_a_fifth_toward_new_value(void **stat
     assert_true(r.rate == 8);
 }
 
+/* The need is busy * (1 + 0.05 * behind_s), rounded up. The current 10 shards are kept if the need
+ * is from 7 to 13, or if it is lower and the queue is more than 10 s behind. The last two rows
+ * reach min and max. */
 static void resharding_tolerance_and_limits_have_exact_boundaries(void **state)
 {
     static const struct {
@@ -90,11 +101,17 @@ static void remote_write_desired_shards_are_reported_unclamped(void **state)
     };
     double wanted = -1;
     (void)state;
+
+    /* While nothing has been sent, there is no estimate and `wanted` is unchanged. */
     assert_true(sharding_choose(&v, &wanted) == 1 && wanted == -1);
+
+    /* The need is 1.25 * (1 + 0.05 * 20) = 2.5, although the maximum is 2. */
     v.sent = 2;
     assert_true(sharding_choose(&v, &wanted) == 2 && wanted == 2.5);
 }
 
+/* The empty first interval is ignored, so one event in 10 s gives a rate of 0.1. Two more empty
+ * intervals reduce it to 0.1 * 0.8 * 0.8. */
 static void remote_write_rate_average_starts_at_first_event(void **state)
 {
     struct moving_rate r = { 0 };

@@ -17,6 +17,8 @@ static void add(struct failover_window *w, const char *request, wall_ms now)
                         now);
 }
 
+/* Takes the requests of a sender such as "cr" (cluster c, replica r), and compares their
+ * identifying characters with `wanted`. */
 static void assert_taken(struct failover_window *w, const char *sender, wall_ms now,
                          const char *wanted)
 {
@@ -34,6 +36,9 @@ static void assert_taken(struct failover_window *w, const char *sender, wall_ms 
     buf_deinit(&all);
 }
 
+/* "cb3" is request 3 from replica b of cluster c. Requests are kept for 10 ms, so 1 and 2 have
+ * expired at time 11. Taking the requests of b also discards request 6 of the same cluster, but not
+ * request 4 of cluster d. */
 static void ha_failover_buffer_keeps_requests_of_other_replicas(void **state)
 {
     struct failover_window w;
@@ -52,6 +57,8 @@ static void ha_failover_buffer_keeps_requests_of_other_replicas(void **state)
     failover_window_deinit(&w);
 }
 
+/* "ca1" is request 1 from replica a of cluster c. Requests are kept for 10 ms. Both adding a
+ * request and taking those of another replica remove the expired ones. */
 static void ha_failover_buffer_expires_requests_without_an_election(void **state)
 {
     struct failover_window w;
@@ -69,6 +76,7 @@ static void ha_failover_buffer_expires_requests_without_an_election(void **state
     failover_window_deinit(&w);
 }
 
+/* Replica a of cluster c sends requests 1, 2 and 3, and there is room for only two. */
 static void ha_failover_buffer_evicts_oldest_request_at_size_limit(void **state)
 {
     struct failover_window w;

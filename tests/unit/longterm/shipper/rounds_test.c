@@ -16,7 +16,8 @@ static void end_process(void)
     s = NULL;
 }
 
-/* Simulates a new process. The option strings do not outlive the call. */
+/* shipper [--file=] [--staged] [--compacted] [--go-on] [--hashes]: replaces the shipper, as a
+ * restart does. The option strings are overwritten afterwards, to check that it has copied them. */
 static void shipper(void)
 {
     char dir[] = "tsdb", source[] = "ruler";
@@ -49,7 +50,8 @@ static void rounds(void)
         scenario_print("more");
 }
 
-/* state BLOCK... [--list=PATH] */
+/* state BLOCK... [--list=PATH]: prints whether the shipper still needs each block. With --list,
+ * prints whether the block is missing from that list of uploaded blocks. */
 static void state(void)
 {
     for (size_t i = 1; scenario_word(i).n; i++) {

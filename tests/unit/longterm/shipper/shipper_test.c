@@ -73,6 +73,7 @@ static const struct bucket_ops ops = {
     .get = get, .stat = stat_of, .put = put, .put_file = put_file, .remove = take, .list = list
 };
 
+/* Writes a local block with stub files. Level 0 stands for a level 1 block without samples. */
 static void write_block(struct fixture *f, const char *name, int from_h, int to_h, int level,
                         const char *sources)
 {
@@ -117,7 +118,7 @@ static void end(struct fixture *f)
     memfs_free(f->disk);
 }
 
-/* Runs rounds until nothing is left, and returns the number of uploads. */
+/* Runs rounds until nothing is left. Returns the number of uploads, or -1 if a round fails. */
 static int ship(struct fixture *f, struct err *err)
 {
     static struct label labels[] = { { STR_INIT("cluster"), STR_INIT("c") } };
@@ -130,7 +131,7 @@ static int ship(struct fixture *f, struct err *err)
     return uploads;
 }
 
-static bool arrived(struct fixture *f, const char *name)
+static bool is_in_bucket(struct fixture *f, const char *name)
 {
     struct buf path = { 0 };
     struct err err = { 0 };
@@ -148,6 +149,7 @@ static bool needs(struct fixture *f, const char *name)
     return shipper_needs(f->s, &id);
 }
 
+/* The local blocks are TWO (hours 0-2) and ONE (hours 2-4). Block BIG does not exist. */
 static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
 {
     (void)state;
@@ -156,32 +158,36 @@ static void blocks_are_uploaded_once_and_listed_in_thanos_format(void **state)
     struct buf text = { 0 };
     begin(&f);
     assert_int_equal(ship(&f, &err), 2);
-    assert_true(arrived(&f, ONE));
-    assert_true(arrived(&f, TWO));
+    assert_true(is_in_bucket(&f, ONE));
+    assert_true(is_in_bucket(&f, TWO));
     assert_false(needs(&f, ONE));
     assert_true(memfs_get(f.disk, STR("tsdb/thanos.shipper.json"), &text));
     assert_string_equal(text.p, "{\n\t\"version\": 1,\n\t\"uploaded\": [\n\t\t\"" TWO
                                 "\",\n\t\t\"" ONE "\"\n\t]\n}\n");
     assert_false(fs_exists(memfs_fs(f.disk), STR("tsdb/thanos/upload/" ONE)));
 
+    /* A block counts as lacking only if the list exists and does not contain it. */
     struct ulid one, big;
     assert_true(ulid_parse(STR(ONE), &one));
     assert_true(ulid_parse(STR(BIG), &big));
     assert_false(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &one) ||
                  shipper_list_lacks(f.o.fs, STR("none"), &big));
     assert_true(shipper_list_lacks(f.o.fs, STR("tsdb/thanos.shipper.json"), &big));
-    /* The compactor has removed it since. */
+    /* A block that a compactor has removed from the bucket is not uploaded again after a
+     * restart. */
     assert_true(bucket_remove_dir(f.under, STR(ONE), &err));
     shipper_free(f.s);
 
     f.s = NULL;
     assert_int_equal(ship(&f, &err), 0);
-    assert_false(arrived(&f, ONE));
+    assert_false(is_in_bucket(&f, ONE));
     buf_deinit(&text);
     end(&f);
 }
 
-static void missing_list_of_uploaded_blocks_is_rebuilt_from_bucket(void **state)
+/* After both local blocks are uploaded, the list is truncated and the shipper restarts. It finds
+ * the blocks in the bucket and uploads nothing. */
+static void truncated_list_of_uploaded_blocks_is_rebuilt_from_bucket(void **state)
 {
     (void)state;
     struct fixture f;
@@ -196,6 +202,8 @@ static void missing_list_of_uploaded_blocks_is_rebuilt_from_bucket(void **state)
     end(&f);
 }
 
+/* The bucket rejects the older block TWO, so ship() returns -1. The newer block ONE is uploaded
+ * only with allow_out_of_order. The remaining blocks follow when the bucket recovers. */
 static void failed_block_upload_stops_newer_ones_unless_configured(void **state)
 {
     (void)state;
@@ -206,7 +214,7 @@ static void failed_block_upload_stops_newer_ones_unless_configured(void **state)
         f.o.allow_out_of_order = go_on;
         f.reject = STR(TWO);
         assert_int_equal(ship(&f, &err), -1);
-        assert_int_equal(arrived(&f, ONE), go_on);
+        assert_int_equal(is_in_bucket(&f, ONE), go_on);
         assert_true(needs(&f, TWO));
         f.reject = STR_EMPTY;
         assert_int_equal(ship(&f, &err), go_on ? 1 : 2);
@@ -214,6 +222,8 @@ static void failed_block_upload_stops_newer_ones_unless_configured(void **state)
     }
 }
 
+/* The local block TWO is deleted just as its upload starts. With staging, hard links keep its files
+ * and the upload succeeds. Block ONE is uploaded in either case. */
 static void block_deleted_before_upload_is_not_an_error(void **state)
 {
     (void)state;
@@ -224,12 +234,14 @@ static void block_deleted_before_upload_is_not_an_error(void **state)
         f.o.staged = staged;
         f.vanish = STR("tsdb/" TWO);
         assert_int_equal(ship(&f, &err), staged ? 2 : 1);
-        assert_int_equal(arrived(&f, TWO), staged); /* hard links held on to it */
-        assert_true(arrived(&f, ONE));
+        assert_int_equal(is_in_bucket(&f, TWO), staged);
+        assert_true(is_in_bucket(&f, ONE));
         end(&f);
     }
 }
 
+/* BIG has compaction level 2, and ONE is rewritten without samples. Only the fixture's other block,
+ * TWO, is uploaded. */
 static void empty_and_compacted_blocks_are_not_uploaded(void **state)
 {
     (void)state;
@@ -239,10 +251,13 @@ static void empty_and_compacted_blocks_are_not_uploaded(void **state)
     write_block(&f, BIG, 4, 10, 2, "\"" BIG "\"");
     write_block(&f, ONE, 2, 4, 0, "\"" ONE "\"");
     assert_int_equal(ship(&f, &err), 1);
-    assert_false(arrived(&f, BIG) || arrived(&f, ONE) || needs(&f, BIG) || needs(&f, ONE));
+    assert_false(is_in_bucket(&f, BIG) || is_in_bucket(&f, ONE) || needs(&f, BIG) ||
+                 needs(&f, ONE));
     end(&f);
 }
 
+/* Blocks TWO (hours 0-2) and ONE (hours 2-4) are uploaded first. Each row then adds the level 2
+ * block BIG, and `goes` says whether it must be uploaded. */
 static void compacted_block_is_uploaded_if_bucket_lacks_its_data(void **state)
 {
     (void)state;
@@ -271,7 +286,7 @@ static void compacted_block_is_uploaded_if_bucket_lacks_its_data(void **state)
         write_block(&f, BIG, rows[i].from_h, rows[i].to_h, 2, rows[i].sources);
         assert_true(needs(&f, BIG));
         assert_int_equal(ship(&f, &err), rows[i].goes);
-        assert_int_equal(arrived(&f, BIG), rows[i].goes);
+        assert_int_equal(is_in_bucket(&f, BIG), rows[i].goes);
         assert_false(needs(&f, BIG));
         end(&f);
     }
@@ -281,7 +296,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(blocks_are_uploaded_once_and_listed_in_thanos_format),
-        cmocka_unit_test(missing_list_of_uploaded_blocks_is_rebuilt_from_bucket),
+        cmocka_unit_test(truncated_list_of_uploaded_blocks_is_rebuilt_from_bucket),
         cmocka_unit_test(failed_block_upload_stops_newer_ones_unless_configured),
         cmocka_unit_test(block_deleted_before_upload_is_not_an_error),
         cmocka_unit_test(empty_and_compacted_blocks_are_not_uploaded),

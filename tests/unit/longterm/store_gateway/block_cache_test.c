@@ -14,7 +14,7 @@ static struct {
     struct cached_block *one;
 } fixture;
 
-static void let_go(void)
+static void close_held_queriers(void)
 {
     while (fixture.held_count)
         querier_close(fixture.held[--fixture.held_count]);
@@ -22,7 +22,7 @@ static void let_go(void)
 
 static void end_process(void)
 {
-    let_go();
+    close_held_queriers();
     if (fixture.registry)
         metric_registry_free(fixture.registry);
     bucket_store_free(fixture.s);
@@ -46,6 +46,8 @@ static void store(void)
                                         .registry = fixture.registry,
                                         .parallel = scenario_has("parallel") ? spy_parallel : NULL,
                                         .parallel_arg = reads });
+
+    /* The store must have copied the name. */
     directory[0] = '?';
 }
 
@@ -82,6 +84,8 @@ static struct matchers matchers_of(const char *option)
     return ms;
 }
 
+/* Reads the series that match --read, and prints the number of samples and the last value. --first
+ * also prints the labels of the first series as they are after the iteration. */
 static void print_samples(struct querier *querier)
 {
     struct matchers ms = matchers_of("read");
@@ -109,7 +113,8 @@ static void print_samples(struct querier *querier)
 }
 
 /* request MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows]
- * [--read=MATCHERS [--first]] [--hold] */
+ * [--read=MATCHERS [--first]] [--hold]: opens the blocks for a request, and prints the labels,
+ * resolution and time range of each. --hold keeps them open until the `release` step. */
 static void send_request(void)
 {
     const struct store_source source = bucket_store_source(fixture.s);
@@ -184,6 +189,7 @@ static void need(void)
     if (!fixture.one->block->chunks.fetch(fixture.one, (size_t)file, at, n, &err)) {
         scenario_print_err(&err);
     } else {
+        /* The scenarios fill chunk files with 'x'. Check that the end of the range was fetched. */
         assert_true(site.fs->open(
             site.fs,
             arena_printf(scenario_arena(), "%s/chunks/%06d", fixture.one->dir.p, (int)file + 1),
@@ -214,7 +220,7 @@ int main(void)
         { "sync", sync_store },
         { "info", info },
         { "request", send_request },
-        { "release", let_go },
+        { "release", close_held_queriers },
         { "kept", kept },
         { "counters", counters },
         { "open", open_block },

@@ -11,6 +11,8 @@
 
 #include <cmocka.h>
 
+/* Blocks are written as { mint, maxt, resolution_ms, index }. block_set_choose() takes a time range
+ * and the coarsest acceptable resolution, which at first is 1 hour. */
 static void higher_resolution_blocks_fill_gaps_of_downsampled_ones(void **state)
 {
     /*          0    10   20   30   40
@@ -28,12 +30,17 @@ static void higher_resolution_blocks_fill_gaps_of_downsampled_ones(void **state)
     assert_int_equal(n, ARRAY_LEN(want));
     for (size_t i = 0; i < n; i++)
         assert_int_equal(out[i]->index, want[i]);
+
+    /* Below a resolution of 5 minutes, only raw blocks are chosen. */
     assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 0, 45, 0, out), 5);
     assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 12, 15, 299999, out), 1);
     assert_int_equal(out[0]->index, 1);
+
+    /* A block's maxt is exclusive, so no block contains time 50. */
     assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
 }
 
+/* Two raw blocks cover the times 0-40 and one covers 10-20. A query for 0-45 selects all three. */
 static void store_gateway_selects_block_nested_in_another(void **state)
 {
     struct known_block v[] = { { 0, 40, 0, 0 }, { 0, 40, 0, 1 }, { 10, 20, 0, 2 } };
@@ -49,6 +56,8 @@ static bool has(const struct known_block *b, int64_t t)
     return b->mint <= t && t < b->maxt;
 }
 
+/* The reference model: block b is selected if its resolution is at most max_ms and it covers a time
+ * in [mint, maxt] that no coarser acceptable block covers. */
 static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint,
                       int64_t maxt, int64_t max_ms)
 {
@@ -63,6 +72,8 @@ static bool is_wanted(const struct known_block *v, const struct known_block *b, 
     return false;
 }
 
+/* Compares block_set_choose() with the model is_wanted() for random blocks and queries. A block
+ * must be chosen exactly once if it has a queried time that no coarser acceptable block has. */
 static void store_gateway_selects_block_without_downsampled_copy(void **state)
 {
     struct rng rng;
@@ -80,6 +91,8 @@ static void store_gateway_selects_block_without_downsampled_copy(void **state)
         const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES),
                       maxt = mint + (int64_t)(rng_u64(&rng) % TIMES), max_ms = round % 4 - 1;
         block_set_sort(v, BLOCKS);
+
+        /* The order is by descending resolution, then by mint, then by maxt. */
         for (const struct known_block *b = v + 1; b < v + BLOCKS; b++)
             assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <=
                         -b->resolution_ms * 10000 + b->mint * 100 + b->maxt);

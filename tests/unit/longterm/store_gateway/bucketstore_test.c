@@ -73,13 +73,18 @@ static void store_gateway_cache_stays_bounded_across_syncs_and_restarts(void **s
                                &err));
     }
 
-    serve(bucket, fs, 1, BLOCKS);
+    /* Each serve() starts a new store and queries that many blocks. With a limit of one byte, only
+     * the block that was used last remains. */
+    serve(bucket, fs, /*bytes_max=*/1, BLOCKS);
     assert_int_equal(blocks_kept(fs), 1);
-    serve(bucket, fs, 1 << 20, BLOCKS);
-    serve(bucket, fs, 1 << 20, 0);
+
+    /* With enough room, all blocks stay cached across a restart. */
+    serve(bucket, fs, /*bytes_max=*/1 << 20, BLOCKS);
+    serve(bucket, fs, /*bytes_max=*/1 << 20, /*blocks=*/0);
     assert_int_equal(blocks_kept(fs), BLOCKS);
 
-    serve(bucket, fs, 1, 0);
+    /* A restart with a lower limit evicts them without any query. */
+    serve(bucket, fs, /*bytes_max=*/1, /*blocks=*/0);
     assert_int_equal(blocks_kept(fs), 0);
     bucket_free(bucket);
     memfs_free(disk);
@@ -105,6 +110,8 @@ static size_t count_served(struct bucket_store *store)
     return count;
 }
 
+/* A store with an owner serves the blocks whose labels are a subset of the owner's. For `replica`,
+ * these are its own block and `merged`. Setting the owner returns whether it changed. */
 static void store_with_an_owner_holds_only_its_blocks(void **state)
 {
     static const struct label a[] = { { STR_INIT("cluster"), STR_INIT("a") },

@@ -32,6 +32,8 @@ static struct str bytes(struct arena *a, const char *hex)
     return s;
 }
 
+/* The bytes are a SeriesRequest for __name__="up" in [1000, 2000], with the aggregates COUNT (1)
+ * and SUM (2) and without the label "replica". */
 static void store_api_series_request_is_decoded_and_encoded(void **state)
 {
     struct arena a;
@@ -58,12 +60,16 @@ static void store_api_series_request_is_decoded_and_encoded(void **state)
     store_request_deinit(&same);
     store_request_deinit(&q);
     buf_deinit(&again);
+
+    /* This request ends in the middle of a matcher. */
     assert_false(
         store_request_read(&a, STORE_METHOD_SERIES, bytes(&a, "1a0a080212016112036128"), &q, &err));
     store_request_deinit(&q);
     arena_deinit(&a);
 }
 
+/* 512 label names are accepted and 513 are not, both as replica labels (field 14) and as the labels
+ * (field 4) of the shard (field 13). */
 static void store_api_request_label_lists_are_bounded(void **state)
 {
     struct arena a;
@@ -89,6 +95,7 @@ static void store_api_request_label_lists_are_bounded(void **state)
     arena_deinit(&a);
 }
 
+/* Encodes a SeriesResponse whose chunk has the one sample 1 at time 1000. */
 static void store_api_series_are_written_and_read(void **state)
 {
     const struct label l[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("x") } };
@@ -103,11 +110,15 @@ static void store_api_series_are_written_and_read(void **state)
     store_series_end(&b, mark);
     expect_hex(&b, "0a320a0e0a085f5f6e616d655f5f120275700a080a036a6f62120178121608e80710e8071a0e120"
                    "c0001d00f3ff0000000000000");
+
+    /* Skip the tag and length of the series, and read its only chunk back. */
     struct str rest = str_from(buf_view(&b), 2);
     bool failed = false;
     assert_true(store_chunk_next(&rest, &read, &failed));
     assert_int_equal(store_chunk_cmp(&c, &read), 0);
     assert_false(store_chunk_next(&rest, &read, &failed) || failed);
+
+    /* A warning is field 2 of the response. */
     buf_reset(&b);
     store_warning_write(&b, STR("oops"));
     expect_hex(&b, "12046f6f7073");
@@ -115,6 +126,7 @@ static void store_api_series_are_written_and_read(void **state)
     arena_deinit(&a);
 }
 
+/* The bytes are the InfoResponse of a sidecar with cluster="c1" and data from time 1000 onwards. */
 static void store_api_info_response_is_encoded_and_decoded(void **state)
 {
     struct arena a;
@@ -132,6 +144,7 @@ static void store_api_info_response_is_encoded_and_decoded(void **state)
     arena_deinit(&a);
 }
 
+/* Shards 0 and 1 of 2 are selected by the label "pod". Each series must be in exactly one. */
 static void store_api_shards_partition_the_series(void **state)
 {
     const struct str pod = STR("pod");
@@ -247,6 +260,7 @@ static void chunks(void)
     mem_free(all.v);
 }
 
+/* reencode-label-values: decodes a LabelValuesResponse and encodes it again. */
 static void texts(void)
 {
     struct strs found, warnings;

@@ -26,7 +26,7 @@ static struct str input(void)
     return scenario_more().n ? scenario_more() : scenario_word(2);
 }
 
-/* api-path-for TOPIC MESSAGE */
+/* api-path-for TOPIC MESSAGE: prints the HTTP API path that serves this gRPC request. */
 static void path(void)
 {
     struct buf b = { 0 };
@@ -38,7 +38,7 @@ static void path(void)
     buf_deinit(&b);
 }
 
-/* extract-data --status=N BODY */
+/* extract-data --status=N BODY: prints the "data" member of an HTTP API response, or its error. */
 static void data(void)
 {
     struct str found = STR("untouched");
@@ -57,7 +57,8 @@ static bool receive(void *arg, struct str message)
     return !scenario_has("client-disconnects");
 }
 
-/* send TOPIC JSON [--external=LABELS] [--client-disconnects] */
+/* send TOPIC JSON [--external=LABELS] [--client-disconnects]: converts HTTP API data to gRPC
+ * responses and prints them. */
 static void send_topic(void)
 {
     struct err err;
@@ -76,7 +77,8 @@ static const void *decode(const ProtobufCMessageDescriptor *type, struct str tex
     return message;
 }
 
-/* to-json rule|group|alert|active|dropped|meta MESSAGE [--without=LABEL] */
+/* to-json rule|group|alert|active|dropped|meta MESSAGE [--without=LABEL]: prints a message of this
+ * type as a JSON array element, without the given replica label. */
 static void json(void)
 {
     static const struct str names[] = { STR_INIT("rule"),   STR_INIT("group"),   STR_INIT("alert"),

@@ -59,6 +59,9 @@ static void send_all(enum metadata_api t, const char *json, struct received *h, 
 
 #define EXPECT(path, text) assert_true(str_eq(find_field(buf_view(&h.last), path).bytes, STR(text)))
 
+/* Converts the JSON of each API with the external label cluster="c", and inspects the last message.
+ * A path such as "1.3.2" lists nested protobuf field numbers, and selects the last element of a
+ * repeated field. */
 static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
 {
     struct received h = { 0 };
@@ -72,7 +75,10 @@ static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
              "[{\"partialResponseStrategy\": \"ABORT\", \"labels\": {\"z\": \"1\"}, \"activeAt\": "
              "null, \"value\": \"3\"}],"
              " \"type\": \"alerting\"}]}]}",
-             &h, 2);
+             &h, /*messages=*/2);
+
+    /* 1 is the group, 1.6 its last evaluation time, 1.3.2 its alerting rule and 1.3.2.7 the alert.
+     * The strategy ABORT is 1, and the state "firing" is 3. */
     EXPECT("1.1", "g");
     EXPECT("1.3.2.2", "A");
     EXPECT("1.3.2.5.1.1", "x"); /* after the external one */
@@ -87,18 +93,23 @@ static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
     send_all(METADATA_API_TARGETS,
              "{\"activeTargets\": [{\"labels\": {\"cluster\": \"other\"}, \"health\": \"up\"}], "
              "\"droppedTargets\": null}",
-             &h, 1);
-    EXPECT("1.1.2.1.2", "c"); /* the external one wins */
+             &h, /*messages=*/1);
+
+    /* The external label replaces cluster="other". The health (field 9) "up" is 1. */
+    EXPECT("1.1.2.1.2", "c");
     assert_int_equal(find_field(buf_view(&h.last), "1.1.9").value, 1);
 
     send_all(METADATA_API_METADATA,
-             "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}", &h, 1);
+             "{\"up\": [{\"type\": \"gauge\", \"help\": \"h\", \"unit\": \"\"}]}", &h,
+             /*messages=*/1);
     EXPECT("1.1.1", "up");
     EXPECT("1.1.2.2.2", "h");
     send_all(METADATA_API_EXEMPLARS,
              "[{\"seriesLabels\": {}, \"exemplars\": [{\"labels\": {\"t\": \"1\"}, \"value\": "
              "\"6\", \"timestamp\": 1600096945.479}]}]",
-             &h, 1);
+             &h, /*messages=*/1);
+
+    /* The exemplar has its timestamp in milliseconds in field 3, and its value in field 2. */
     assert_int_equal(find_field(buf_view(&h.last), "1.2.3").value, INT64_C(1600096945479));
     assert_true(
         pb_f64(&(struct pb_field){ .value = find_field(buf_view(&h.last), "1.2.2").value }) == 6);
@@ -106,7 +117,7 @@ static void http_api_json_is_converted_to_thanos_grpc_messages(void **state)
     send_all(METADATA_API_STATISTICS,
              "{\"headStats\": {\"numSeries\": 5}, \"seriesCountByMetricName\": [{\"name\": \"up\", "
              "\"value\": 2}]}",
-             &h, 1);
+             &h, /*messages=*/1);
     assert_int_equal(find_field(buf_view(&h.last), "1.1.2.1.1").value, 5);
     EXPECT("1.1.2.2.1", "up");
     buf_deinit(&h.last);
@@ -117,10 +128,14 @@ static void thanos_api_proxy_separates_bad_json_from_disconnect(void **state)
     struct received h = { .wanted = 1 };
     struct err err = { 0 };
     (void)state;
+
+    /* The client disconnects after the first of two groups. */
     assert_false(metadata_api_send(METADATA_API_RULES, STR("{\"groups\": [{}, {}]}"), external,
                                    receive, &h, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
     assert_int_equal(h.n, 1);
+
+    /* "soon" is not a timestamp. */
     assert_false(metadata_api_send(METADATA_API_TARGETS,
                                    STR("{\"activeTargets\": [{\"lastScrape\": \"soon\"}]}"),
                                    external, receive, &h, &err));
@@ -128,6 +143,8 @@ static void thanos_api_proxy_separates_bad_json_from_disconnect(void **state)
     buf_deinit(&h.last);
 }
 
+/* Each row has an encoded gRPC request, whose fields appear as the parameters of the expected
+ * path. */
 static void thanos_grpc_requests_are_converted_to_http_paths(void **state)
 {
     static const struct {
@@ -153,6 +170,8 @@ static void thanos_grpc_requests_are_converted_to_http_paths(void **state)
         if (!str_eq(buf_view(&b), str_c(rows[i].path)))
             fail_msg("%.*s, not %s", STR_ARG(buf_view(&b)), rows[i].path);
     }
+
+    /* The field declares nine bytes but has only two. */
     assert_false(metadata_api_path(METADATA_API_RULES, STR("\x0a\x09up"), &b, &err));
     buf_deinit(&b);
 }

@@ -33,6 +33,8 @@ static int decode_repeated(const ProtobufCMessageDescriptor *type, struct str fi
     return ok ? 0 : (int)err.code;
 }
 
+/* Decodes 20,000 labels n="v". The last two arguments are the limit of the arena and that of the
+ * decoder, and 1 MiB is too little for either. */
 static void decode_stops_at_each_memory_limit(void **state)
 {
     const ProtobufCMessageDescriptor *labels = &thanos__zlabel_set__descriptor;
@@ -47,6 +49,8 @@ static void decode_stops_at_each_memory_limit(void **state)
     assert_int_equal(decode_repeated(&thanos__target_discovery__descriptor, STR_EMPTY, 20000,
                                      ARENA_NO_LIMIT, 64 * mib),
                      ERR_LIMIT);
+
+    /* A truncated label is reported as invalid, not as too large. */
     assert_int_equal(decode_repeated(labels, STR("\x0a\x09"), 1, ARENA_NO_LIMIT, mib), ERR_INVALID);
 }
 

@@ -14,6 +14,8 @@ static void send_request(void)
     struct pb_reader pb;
     const struct str request = pb_of_text("reflection.Request", scenario_more());
     store_reflect(request, &out);
+
+    /* Field 2 of the response repeats the request, and field 4 has the file descriptors. */
     assert_true(pb_last_fields(buf_view(&out), response, ARRAY_LEN(response)) &&
                 str_eq(response[2].bytes, request));
     if (response[4].bytes.n == 0) {

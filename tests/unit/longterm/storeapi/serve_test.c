@@ -208,6 +208,8 @@ static bool query(void *arg, struct str method, struct str message, const _Atomi
 
 /* ---- the client ---- */
 
+/* Appends the labels and chunks of a series to the buffer `arg`. The test chunks consist of a
+ * 2-byte sample count, which is skipped, and text. */
 static bool show_series(void *arg, const struct store_series *s, struct err *err)
 {
     static const char *const parts[] = { "", " count", " sum", " min", " max", " counter" };
@@ -312,7 +314,8 @@ static struct encoded_chunk parse_chunk(struct str word)
     return c;
 }
 
-/* series LABELS CHUNK... [--count=N] [--bytes=N]: of the last part. In labels ~ is the byte
+/* series LABELS CHUNK... [--count=N] [--bytes=N]: adds a series to the last part. --count adds N
+ * series that differ in the label i, and --bytes pads each chunk. In labels, ~ stands for the byte
  * 0xff. */
 static void add_series(void)
 {

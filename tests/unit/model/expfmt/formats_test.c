@@ -80,6 +80,8 @@ static bool show_exemplars(struct buf *b, struct expfmt_parser *p, struct err *e
     return true;
 }
 
+/* Appends the current sample as "LABELS VALUE [@TIME] [since START] [# EXEMPLAR]", and checks that
+ * its labels are sorted. */
 static bool show_sample(struct buf *b, struct expfmt_parser *p, enum expfmt_entry entry,
                         struct err *err)
 {
@@ -162,12 +164,15 @@ static struct str parse_body(struct str page, bool use_marks)
  * cached marks and the fast paths do not change the result. */
 static void print_body(struct str page)
 {
+    /* Parse every prefix of a body of up to 80 bytes, with and without marks. */
     for (size_t n = page.n > 80 ? page.n : 0; n < page.n; n++) {
         const struct str cut = parse_body(str_sub(page, 0, n), true);
         assert_string_equal(parse_body(str_sub(page, 0, n), false).p, cut.p);
     }
     const struct str output = parse_body(page, false);
     assert_string_equal(parse_body(page, true).p, output.p);
+
+    /* The fast paths need bytes after the line, so parse valid text again with padding. */
     for (int use_marks = 0; fixture.syntax == EXPFMT_SYNTAX_TEXT &&
                             !str_contains(output, STR("error: ")) && use_marks < 2;
          use_marks++)
@@ -190,6 +195,8 @@ static void add_line(struct buf *page, struct str line)
     buf_c(page, scenario_has("unterminated") ? "" : "\n");
 }
 
+/* Implements the commands text, openmetrics and protobuf. Each input line is parsed and printed as
+ * a separate scrape body, unless --one-body joins them. */
 static void read_pages(void)
 {
     const char first = scenario_word(0).p[0];

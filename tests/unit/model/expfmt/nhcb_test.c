@@ -49,13 +49,15 @@ static void expect(const char *text, bool keep_classic, const char *shown)
     "\nh_bucket{x=\"" x "\",le=\"+Inf\"} " inf "\n"                                                \
     "h_sum{x=\"" x "\"} 5\nh_count{x=\"" x "\"} " inf "\n"
 
+/* HISTOGRAM() writes a classic histogram with the label x, the cumulative counts for le=1, 2 and
+ * +Inf, and the sum 5. The two become separate native histograms, and a and c are unchanged. */
 static void classic_to_native_conversion_groups_series_by_labels(void **state)
 {
     (void)state;
     expect(
         "a 1\n# TYPE h histogram\n" HISTOGRAM("a", "1", "3", "4")
             HISTOGRAM("b", "0", "0.5", "2") "# TYPE c counter\nc 2\n",
-        false,
+        /*keep_classic=*/false,
         "{__name__=\"a\"} 1\n{__name__=\"h\", x=\"a\"}{count:4, sum:5, [-Inf,1]:1, (1,2]:2, "
         "(2,+Inf]:1}\n"
         "{__name__=\"h\", x=\"b\"}{count:2, sum:5, (1,2]:0.5, (2,+Inf]:1.5}\n{__name__=\"c\"} 2\n");
@@ -64,7 +66,7 @@ static void classic_to_native_conversion_groups_series_by_labels(void **state)
 static void classic_to_native_conversion_can_keep_classic_series(void **state)
 {
     (void)state;
-    expect("# TYPE h histogram\nh_bucket{le=\"+Inf\"} 4\nh_count 4\n", true,
+    expect("# TYPE h histogram\nh_bucket{le=\"+Inf\"} 4\nh_count 4\n", /*keep_classic=*/true,
            "{__name__=\"h_bucket\", le=\"+Inf\"} 4\n{__name__=\"h_count\"} "
            "4\n{__name__=\"h\"}{count:4, sum:0, [-Inf,+Inf]:4}\n");
 }
@@ -72,13 +74,16 @@ static void classic_to_native_conversion_can_keep_classic_series(void **state)
 static void classic_to_native_conversion_passes_other_series_through(void **state)
 {
     (void)state;
-    expect("h_bucket{le=\"1\"} 1\nh_count 1\n# TYPE h histogram\nh_other 3\n", false,
+
+    /* The first two series precede the TYPE line, and _other is not a histogram suffix. */
+    expect("h_bucket{le=\"1\"} 1\nh_count 1\n# TYPE h histogram\nh_other 3\n",
+           /*keep_classic=*/false,
            "{__name__=\"h_bucket\", le=\"1\"} 1\n{__name__=\"h_count\"} 1\n{__name__=\"h_other\"} "
            "3\n");
 
     /* An inconsistent histogram is dropped, as in Prometheus. */
     expect("# TYPE h histogram\nh_bucket{le=\"1\"} 5\nh_bucket{le=\"2\"} 1\nh_count 5\na 1\n",
-           false, "{__name__=\"a\"} 1\n");
+           /*keep_classic=*/false, "{__name__=\"a\"} 1\n");
 }
 
 int main(void)

@@ -69,6 +69,7 @@ static void expect_entries(enum expfmt_syntax syntax, const char *body, const ch
     buf_deinit(&out);
 }
 
+/* Each case has a scrape body and the expected entries, each followed by "|". */
 static void exposition_text_format_allows_blanks_between_tokens(void **state)
 {
     (void)state;
@@ -79,6 +80,9 @@ static void exposition_text_format_allows_blanks_between_tokens(void **state)
     expect_entries(text, "# HELP \"a.b\" text\n# TYPE \"q\\\"\" gauge\n{\"a.b\",c=\"d\"} 3\n",
                    "help a.b text|type q\" gauge|series {\"a.b\",c=\"d\"} 3|");
     expect_entries(text, "a{x=\"}\\\"\"} NaN\n", "series a{x=\"}\\\"\"} nan|");
+
+    /* These are invalid: a hexadecimal value, CRLF, invalid UTF-8, an unquoted label value, and a
+     * name that starts with a digit. */
     expect_entries(text, "a 1\na 0x1\n",
                    "series a 1|error: strconv.ParseFloat: parsing \"0x1\": invalid syntax while "
                    "parsing: \"a 0x1\"");
@@ -185,6 +189,8 @@ static void scraped_labels_are_sorted_and_duplicates_reported(void **state)
     arena_deinit(&arena);
 }
 
+/* The mark of the first line is the hash and length of its series text. It matches the second line,
+ * which has another value, but not the third, which has other labels. */
 static void cached_exposition_line_is_recognized_by_its_hash(void **state)
 {
     (void)state;
@@ -207,6 +213,8 @@ static void cached_exposition_line_is_recognized_by_its_hash(void **state)
     expfmt_parser_deinit(&parser);
 }
 
+/* The parser must return the same bits as num_parse_f64() for random decimal numbers. The trailing
+ * newlines provide the room that its fast path needs. */
 static void exposition_fast_path_values_are_correctly_rounded(void **state)
 {
     (void)state;
@@ -266,6 +274,8 @@ static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str body, in
     return mark;
 }
 
+/* The previous scrape had the 11-byte line "# HELP a b\n". The parser skips a line only if it is
+ * identical, complete and in the same format. */
 static void cached_exposition_comment_matches_only_in_same_format(void **state)
 {
     (void)state;
@@ -293,6 +303,9 @@ static void cached_exposition_comment_matches_only_in_same_format(void **state)
         assert_int_equal(parser.at, skipped_bytes);
         parser_end(&parser);
     }
+
+    /* A mark's length excludes the newline. It is 0 for what cannot be skipped: an unterminated
+     * line, a UNIT line that is needed for type and unit labels, and protobuf. */
     assert_int_equal(mark_of(text, STR("# HELP a b"), /*index=*/0, /*type_and_unit=*/false).n, 0);
     assert_int_equal(mark_of(text, STR("#\n"), /*index=*/0, /*type_and_unit=*/false).n, 1);
     assert_int_equal(
@@ -305,6 +318,9 @@ static void cached_exposition_comment_matches_only_in_same_format(void **state)
                      0);
 }
 
+/* The series "m" is cached. A line is a hit only if "m" is followed by spaces and a value. Hit or
+ * not, the line at offset 6 must give the value 1, and must not inherit the timestamp of the line
+ * before it. */
 static void cached_exposition_line_matches_only_if_value_follows(void **state)
 {
     (void)state;
@@ -336,6 +352,8 @@ static void cached_exposition_line_matches_only_if_value_follows(void **state)
     }
 }
 
+/* The series "m" is cached. expfmt_skip_plain() must either consume the line and return its sample,
+ * or leave the position unchanged for the general parser. */
 static void exposition_fast_path_needs_cached_series_and_plain_number(void **state)
 {
     (void)state;
@@ -345,14 +363,17 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         double value; /* 0 if the line must not be skipped. */
         int64_t t;    /* 0 if the line has no timestamp. */
     } cases[] = {
+        /* An integer needs 17 bytes of room and has at most 16 digits. */
         { .line = "m 7", .room = 17, .value = 7, .t = 0 },
         { .line = "m 7", .room = 16, .value = 0, .t = 0 },
         { .line = "m 1234567890123456", .room = 17, .value = 1234567890123456, .t = 0 },
         { .line = "m 12345678901234567", .room = 64, .value = 0, .t = 0 },
+        /* Other numbers need 45 bytes of room and have at most 15 digits. */
         { .line = "m -1.5", .room = 45, .value = -1.5, .t = 0 },
         { .line = "m -1.5", .room = 44, .value = 0, .t = 0 },
         { .line = "m 1234567.12345678", .room = 64, .value = 1234567.12345678, .t = 0 },
         { .line = "m 12345678.12345678", .room = 64, .value = 0, .t = 0 },
+        /* An exponent needs a sign and two digits, and the power of ten is limited to 22. */
         { .line = "m 2e+22", .room = 64, .value = 2e22, .t = 0 },
         { .line = "m 2e+23", .room = 64, .value = 0, .t = 0 },
         { .line = "m 0.2e-21", .room = 64, .value = 2e-22, .t = 0 },
@@ -361,6 +382,7 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         { .line = "m 2e101", .room = 64, .value = 0, .t = 0 },
         { .line = "m -", .room = 64, .value = 0, .t = 0 },
         { .line = "m ", .room = 64, .value = 0, .t = 0 },
+        /* A timestamp must be a short unsigned integer that ends the line. */
         { .line = "m 1 2", .room = 64, .value = 1, .t = 2 },
         { .line = "m 1.5e+03 1700000000123", .room = 64, .value = 1500, .t = 1700000000123 },
         { .line = "m 1 12345678901234567", .room = 64, .value = 0, .t = 0 },
@@ -368,6 +390,7 @@ static void exposition_fast_path_needs_cached_series_and_plain_number(void **sta
         { .line = "m 1 2.5", .room = 64, .value = 0, .t = 0 },
         { .line = "m 1 2 ", .room = 64, .value = 0, .t = 0 },
         { .line = "m 1 ", .room = 64, .value = 0, .t = 0 },
+        /* Extra spaces and other series are left to the general parser. */
         { .line = "m  1", .room = 64, .value = 0, .t = 0 },
         { .line = "m:12", .room = 64, .value = 0, .t = 0 },
         { .line = "n 1", .room = 64, .value = 0, .t = 0 },
@@ -400,6 +423,8 @@ static void exposition_label_count_and_error_length_are_limited(void **state)
     struct buf body = { 0 };
     struct err err;
     enum expfmt_entry entry;
+
+    /* The first line has the maximum number of labels, and the second has one more. */
     for (int line = 0; line < 2; line++) {
         buf_c(&body, "m{");
         for (int i = 0; i < EXPFMT_LABELS_MAX + line; i++)
@@ -414,6 +439,7 @@ static void exposition_label_count_and_error_length_are_limited(void **state)
     assert_string_equal(err.text, "more than 4096 labels");
     parser_end(&parser);
 
+    /* The error quotes only the first 128 bytes of a long value and of its line. */
     char line[256], wanted[512];
     snprintf(line, sizeof line, "m %0200dz", 0);
     snprintf(
@@ -454,6 +480,7 @@ static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct s
     return n;
 }
 
+/* `pair` encodes two series. Parsing 2000 copies of it must allocate as often as parsing two. */
 static void exposition_parser_allocations_do_not_grow_with_body_size(void **state)
 {
     (void)state;
@@ -499,6 +526,8 @@ static void scraped_histogram_allocation_depends_on_field_counts(void **state)
     buf_deinit(&body);
 }
 
+/* Simulates a hash collision with a mark that matches the 7-byte series text of an invalid line.
+ * The line counts as cached, but reading its labels must report the syntax error. */
 static void exposition_line_hash_collision_yields_a_parse_error(void **state)
 {
     (void)state;

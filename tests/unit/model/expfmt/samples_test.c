@@ -31,7 +31,9 @@ static const struct float_histogram nhcb = { .schema = HISTOGRAM_SCHEMA_CUSTOM,
                                              .custom_values = bounds,
                                              .custom_values_count = 3 };
 
-static void write(struct buf *out, const char *accept)
+/* Writes six samples in the format that the Accept header selects: three floats, a histogram with
+ * custom buckets, an exponential histogram at time 8, and a nameless sample, which is dropped. */
+static void write_example_samples(struct buf *out, const char *accept)
 {
     struct expfmt_samples w = { .out = out, .choice = expfmt_negotiate_samples(str_c(accept)) };
     const struct expfmt_sample samples[] = {
@@ -47,10 +49,13 @@ static void write(struct buf *out, const char *accept)
     expfmt_samples_end(&w);
 }
 
-static void expect(const char *accept, const char *label, const char *odd)
+/* Checks the text output of the example samples. `label` is the escaped form of the label name
+ * "la.bel", and `odd` is the output for the metric "nä_.1". The text format omits the exponential
+ * histogram. */
+static void expect_example_text(const char *accept, const char *label, const char *odd)
 {
     struct buf got = { 0 }, want = { 0 };
-    write(&got, accept);
+    write_example_samples(&got, accept);
     buf_printf(
         &want,
         "# TYPE m untyped\nm{a=\"q\\\"\\\\\\n\",instance=\"\"} 0 1000\nm +Inf -5\n# TYPE m "
@@ -66,18 +71,24 @@ static void expect(const char *accept, const char *label, const char *odd)
     buf_deinit(&want);
 }
 
+/* The samples have the label name "la.bel" and the metric name "nä_.1". Each case gives an Accept
+ * header, the expected label name and the expected output for that metric. */
 static void federation_text_names_use_negotiated_escaping(void **state)
 {
     (void)state;
-    expect("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
-    expect("text/plain;escaping=dots", "la_dot_bel",
-           "# TYPE n_____dot_1 untyped\nn_____dot_1{la_dot_bel=\"1\"} 1e+22 9\n");
-    expect("text/plain;escaping=values", "U__la_2e_bel",
-           "# TYPE U__n_e4____2e_1 untyped\nU__n_e4____2e_1{U__la_2e_bel=\"1\"} 1e+22 9\n");
-    expect("text/plain;version=0.0.4;escaping=allow-utf-8", "\"la.bel\"",
-           "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
+    expect_example_text("", "la_bel", "# TYPE n___1 untyped\nn___1{la_bel=\"1\"} 1e+22 9\n");
+    expect_example_text("text/plain;escaping=dots", "la_dot_bel",
+                        "# TYPE n_____dot_1 untyped\nn_____dot_1{la_dot_bel=\"1\"} 1e+22 9\n");
+    expect_example_text(
+        "text/plain;escaping=values", "U__la_2e_bel",
+        "# TYPE U__n_e4____2e_1 untyped\nU__n_e4____2e_1{U__la_2e_bel=\"1\"} 1e+22 9\n");
+    expect_example_text(
+        "text/plain;version=0.0.4;escaping=allow-utf-8", "\"la.bel\"",
+        "# TYPE \"n\xc3\xa4_.1\" untyped\n{\"n\xc3\xa4_.1\",\"la.bel\"=\"1\"} 1e+22 9\n");
 }
 
+/* The body has three floats, the exponential histogram `native` at time 8, and a histogram with
+ * three custom bounds. The last becomes six classic series: four buckets, a sum and a count. */
 static void federation_protobuf_includes_native_histograms(void **state)
 {
     (void)state;
@@ -86,11 +97,12 @@ static void federation_protobuf_includes_native_histograms(void **state)
     struct err err = { 0 };
     enum expfmt_entry entry;
     size_t series = 0, natives = 0;
-    write(&body, "application/"
-                 "vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;"
-                 "escaping=allow-utf-8");
+    write_example_samples(
+        &body, "application/"
+               "vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;"
+               "escaping=allow-utf-8");
     expfmt_parser_init(&p, EXPFMT_SYNTAX_PROTOBUF, buf_view(&body));
-    expfmt_parser_native(&p, true, false);
+    expfmt_parser_native(&p, /*native=*/true, /*keep_classic=*/false);
     while (expfmt_next(&p, &entry, &err) && entry != EXPFMT_END) {
         series += entry == EXPFMT_SERIES;
         if (entry != EXPFMT_HISTOGRAM)
@@ -133,6 +145,8 @@ static void federation_escapes_leading_digits_and_quotes(void **state)
     }
 }
 
+/* A new family starts when the name or the sample type changes. `dotted` is {"la.bel"="1"}. `nhcb`
+ * is a gauge histogram with the bounds 0.5, 1 and 2 and the counts 2, 0 and 3. */
 static void federation_protobuf_fields_match_schema(void **state)
 {
     (void)state;
@@ -155,6 +169,8 @@ static void federation_protobuf_fields_match_schema(void **state)
     for (size_t i = 0; i < ARRAY_LEN(samples); i++)
         expfmt_samples_put(&w, &samples[i]);
     expfmt_samples_end(&w);
+
+    /* A second call must write nothing. */
     expfmt_samples_end(&w);
 
     struct str families[] = {

@@ -57,7 +57,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void fill(struct fixture *f)
+static void record_example_values(struct fixture *f)
 {
     counter_add(&f->stats.requests, 1234567);
     gauge_set(&f->stats.active, -0.0);
@@ -75,10 +75,12 @@ static void fill(struct fixture *f)
     counter_add(metric_vec_counter(f->stats.sent, three), 3);
 }
 
+/* Families, labels and series are sorted, and help texts and label values are escaped. The latency
+ * histogram has observed 0.001, 2 and 7. The gauge of active silences is -0, which prints as 0. */
 static void metrics_text_output_matches_client_golang(void **state)
 {
     struct fixture *f = *state;
-    fill(f);
+    record_example_values(f);
     expfmt_write(&f->out, f->registry);
     assert_string_equal(buf_view(&f->out).p,
                         "# HELP x_gc_seconds Pauses.\n"
@@ -113,20 +115,23 @@ static void metrics_text_output_matches_client_golang(void **state)
                         "x_silences{state=\"pending\"} 2\n");
 }
 
-static bool has(const struct fixture *f, const char *text)
+static bool output_contains(const struct fixture *f, const char *text)
 {
     return str_contains(buf_view(&f->out), str_c(text));
 }
 
+/* Nothing has been recorded, so the vector x_sent_total has no series. The plain counter
+ * x_requests_total is still exposed. */
 static void metric_family_without_series_is_not_exposed(void **state)
 {
     struct fixture *f = *state;
     expfmt_write(&f->out, f->registry);
-    assert_false(has(f, "x_sent_total"));
-    assert_true(has(f, "x_requests_total 0\n"));
-    assert_false(has(f, "# EOF"));
+    assert_false(output_contains(f, "x_sent_total"));
+    assert_true(output_contains(f, "x_requests_total 0\n"));
+    assert_false(output_contains(f, "# EOF"));
 }
 
+/* Every Accept header, even a malformed one, gets text format 0.0.4. Only the escaping varies. */
 static void accept_header_selects_metrics_format(void **state)
 {
     (void)state;
@@ -154,6 +159,8 @@ static void accept_header_selects_metrics_format(void **state)
     }
 }
 
+/* Series sort by their number of labels and then by label values, not names. The quantiles of a
+ * summary without observations are NaN. */
 static void exposed_series_sort_by_label_count_and_have_quantiles(void **state)
 {
     (void)state;

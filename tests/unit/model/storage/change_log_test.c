@@ -9,6 +9,9 @@
 
 #include "base/rng.h"
 
+/* Records changes 5 s apart, of which one in 20 is up to a minute late. For every earlier version,
+ * the log must report a time no later than the oldest sample changed since. For recent versions,
+ * the time must also be within 1024 ms of that sample. */
 static void reported_time_is_never_later_than_a_modification(void **state)
 {
     enum { CHANGES = 3000 };

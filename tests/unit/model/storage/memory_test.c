@@ -36,6 +36,7 @@ static int tear_down(void **state)
     return 0;
 }
 
+/* Commits the batch if `keep` is set, or else rolls it back. Then opens a new appender. */
 static void next_batch(struct fixture *f, bool keep)
 {
     if (keep)
@@ -54,7 +55,8 @@ static struct labels *labels(struct fixture *f, const char *text)
     return ls;
 }
 
-static enum append_status put(struct fixture *f, const char *series, int64_t t, double v)
+/* Appends a float to a series in short form, in which "a1" is {a="1"}. */
+static enum append_status put_float(struct fixture *f, const char *series, int64_t t, double v)
 {
     return append_sample(f->a, &(series_ref){ 0 }, labels(f, series), t, v);
 }
@@ -65,21 +67,22 @@ static enum append_status put_histogram(struct fixture *f, const char *series, i
     return append_histogram(f->a, &(series_ref){ 0 }, labels(f, series), t, NULL, &h);
 }
 
-static struct querier *cut(struct fixture *f, int64_t mint, int64_t maxt)
+static struct querier *open_range_querier(struct fixture *f, int64_t mint, int64_t maxt)
 {
     struct querier *q;
     assert_true(storage_querier(f->st, &f->arena, mint, maxt, &q, &f->err));
     return q;
 }
 
-/* Returns all series in the form "ab 1@2 h0@3". A histogram is shown by its hint. */
+/* Returns up to `limit` series (0 for all) in the form "ab 1@2 h0@3". Each sample is VALUE@TIME. A
+ * histogram is shown by its reset hint: h0 for unknown and h3 for gauge. */
 static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_t limit)
 {
     struct series_set *set;
     struct series *s;
     struct columns c = { 0 };
     struct buf b = { 0 };
-    assert_true(querier_select(cut(f, mint, maxt), &(struct matchers){ 0 },
+    assert_true(querier_select(open_range_querier(f, mint, maxt), &(struct matchers){ 0 },
                                &(struct select_hints){ .limit = limit }, &set, &f->err));
     for (; series_set_next(set, &s, &f->err) && s; columns_reset(&c)) {
         assert_true(series_read(s, mint, maxt, &c, &f->err));
@@ -95,43 +98,54 @@ static const char *read_all(struct fixture *f, int64_t mint, int64_t maxt, size_
     return arena_str_take(&f->arena, &b).p;
 }
 
+/* Repeating the last sample is accepted. Another value or type at the same time is a duplicate. */
 static void memory_storage_rejects_duplicate_and_out_of_order_samples(void **state)
 {
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
-    assert_int_equal(put(f, "a1", -5, 0), APPEND_OK);
-    assert_int_equal(put(f, "a1", -5, 0), APPEND_OK);
-    assert_int_equal(put(f, "a1", -5, 2), APPEND_DUPLICATE);
+    assert_int_equal(put_float(f, "a1", /*t=*/-5, /*v=*/0), APPEND_OK);
+    assert_int_equal(put_float(f, "a1", /*t=*/-5, /*v=*/0), APPEND_OK);
+    assert_int_equal(put_float(f, "a1", /*t=*/-5, /*v=*/2), APPEND_DUPLICATE);
     assert_int_equal(put_histogram(f, "a1", -5, h), APPEND_DUPLICATE);
-    assert_int_equal(put(f, "a1", -6, 1), APPEND_OUT_OF_ORDER);
+    assert_int_equal(put_float(f, "a1", /*t=*/-6, /*v=*/1), APPEND_OUT_OF_ORDER);
     assert_string_equal(f->a->detail.text, "out of order sample");
     assert_int_equal(put_histogram(f, "a1", 0, h), APPEND_OK);
-    assert_int_equal(put(f, "a1", 0, 0), APPEND_DUPLICATE);
+    assert_int_equal(put_float(f, "a1", /*t=*/0, /*v=*/0), APPEND_DUPLICATE);
     assert_int_equal(put_histogram(f, "a1", -1, h), APPEND_OUT_OF_ORDER);
-    assert_string_equal(read_all(f, -9, 9, 0), "");
-    next_batch(f, true);
-    assert_string_equal(read_all(f, -9, 9, 0), "a1 0@-5 h0@0");
+
+    /* Samples become visible at the commit. They print as VALUE@TIME, and h0 is a histogram. */
+    assert_string_equal(read_all(f, -9, 9, /*limit=*/0), "");
+    next_batch(f, /*keep=*/true);
+    assert_string_equal(read_all(f, -9, 9, /*limit=*/0), "a1 0@-5 h0@0");
 }
 
 static void memory_storage_appends_by_series_ref_without_labels(void **state)
 {
     struct fixture *f = *state;
     series_ref ref = 0, dead;
+
+    /* The reference 0 names no series, so an append needs valid labels. */
     assert_int_equal(append_find(f->a, labels(f, "a1")), 0);
     assert_int_equal(append_sample(f->a, &ref, NULL, 1, 1), APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_sample(f->a, &ref, &(struct labels){ 0 }, 1, 1), APPEND_BAD_LABELS);
     assert_int_equal(append_exemplar(f->a, 0, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_metadata(f->a, 0, &(struct series_metadata){ 0 }),
                      APPEND_UNKNOWN_SERIES);
+
+    /* The first append with labels sets the reference, which is sufficient from then on. */
     assert_int_equal(append_sample(f->a, &ref, labels(f, "a1"), 1, 1), APPEND_OK);
     assert_int_equal(append_find(f->a, labels(f, "a1")), ref);
     assert_int_equal(append_sample(f->a, &ref, NULL, 2, 2), APPEND_OK);
+
+    /* A reference that was never assigned is rejected. */
     dead = ref + 1;
     assert_int_equal(append_histogram(f->a, &dead, NULL, 3, &(struct int_histogram){ 0 }, NULL),
                      APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_exemplar(f->a, dead, &(struct exemplar){ 0 }), APPEND_UNKNOWN_SERIES);
     assert_int_equal(append_metadata(f->a, dead, &(struct series_metadata){ 0 }),
                      APPEND_UNKNOWN_SERIES);
+
+    /* The label a1="" must not be confused with a="1". */
     assert_int_equal(
         append_find(f->a, &(struct labels){ &(struct label){ STR("a1"), STR_EMPTY }, 1 }), 0);
 }
@@ -141,19 +155,30 @@ static void memory_storage_rollback_restores_last_committed_sample(void **state)
     struct fixture *f = *state;
     const struct float_histogram h = { 0 };
     static const char *const all[] = { "aempty", "afloat", "ahistogram", "aboth" };
-    put_histogram(f, "afloat", 4, h), put(f, "afloat", 5, 7);
+
+    /* Commit samples up to time 5 to all series except "aempty". */
+    put_histogram(f, "afloat", 4, h), put_float(f, "afloat", 5, 7);
     put_histogram(f, "ahistogram", 5, h);
-    put(f, "aboth", 4, 0), put_histogram(f, "aboth", 5, h);
-    next_batch(f, true);
+    put_float(f, "aboth", 4, 0), put_histogram(f, "aboth", 5, h);
+    next_batch(f, /*keep=*/true);
+
+    /* Append at time 9 and roll back. */
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
-        assert_int_equal(put(f, all[i], 9, 9), APPEND_OK);
-    next_batch(f, false);
+        assert_int_equal(put_float(f, all[i], 9, 9), APPEND_OK);
+    next_batch(f, /*keep=*/false);
+
+    /* Only the empty series accepts time 4. At time 5, "afloat" also accepts its own value 7 again,
+     * but the two series that end in a histogram report a duplicate. */
     for (size_t i = 0; i < ARRAY_LEN(all); i++) {
-        assert_int_equal(put(f, all[i], 4, 0), i ? APPEND_OUT_OF_ORDER : APPEND_OK);
-        assert_int_equal(put(f, all[i], 5, i == 1 ? 7 : 0), i < 2 ? APPEND_OK : APPEND_DUPLICATE);
+        assert_int_equal(put_float(f, all[i], 4, 0), i ? APPEND_OUT_OF_ORDER : APPEND_OK);
+        assert_int_equal(put_float(f, all[i], 5, i == 1 ? 7 : 0),
+                         i < 2 ? APPEND_OK : APPEND_DUPLICATE);
     }
 }
 
+/* The rows are appended to one series in order, and `read` is the hint that is read back. It is
+ * RESET_NO only if a counter histogram follows one with the same schema, zero threshold and bounds,
+ * without a lower count or an explicit reset. */
 static void memory_storage_hints_no_reset_only_if_histogram_continues(void **state)
 {
     struct fixture *f = *state;
@@ -180,9 +205,9 @@ static void memory_storage_hints_no_reset_only_if_histogram_continues(void **sta
     };
     for (int64_t t = 0; t < (int64_t)ARRAY_LEN(row); t++) {
         assert_int_equal(put_histogram(f, "a1", t, row[t].h), APPEND_OK);
-        next_batch(f, true);
+        next_batch(f, /*keep=*/true);
         assert_string_equal(
-            read_all(f, t, t, 0),
+            read_all(f, t, t, /*limit=*/0),
             arena_printf(&f->arena, "a1 h%d@%lld", (int)row[t].read, (long long)t).p);
     }
 }
@@ -192,6 +217,8 @@ static const char *joined(struct fixture *f, struct strs s)
     return arena_concat(&f->arena, s.v, s.n).p;
 }
 
+/* "b2" is the series {b="2"}. Samples are appended as (time, value) and print as VALUE@TIME, with
+ * h0 for a histogram. Lists of label names and values are compared in concatenated form. */
 static void memory_storage_series_and_labels_are_sorted_and_limited(void **state)
 {
     struct fixture *f = *state;
@@ -201,26 +228,32 @@ static void memory_storage_series_and_labels_are_sorted_and_limited(void **state
     struct strs s;
     int64_t t = 0;
     assert_false(storage_start_time(f->st, &t));
-    put(f, "b2", 5, 1), put(f, "b2", 6, 2), put(f, "b2", 7, 3), put(f, "b1", 4, 4);
-    next_batch(f, true);
+    put_float(f, "b2", 5, 1), put_float(f, "b2", 6, 2), put_float(f, "b2", 7, 3),
+        put_float(f, "b1", 4, 4);
+    next_batch(f, /*keep=*/true);
     assert_true(storage_start_time(f->st, &t) && t == 4);
-    assert_string_equal(read_all(f, 4, 6, 0), "b1 4@4, b2 1@5 2@6");
+    assert_string_equal(read_all(f, 4, 6, /*limit=*/0), "b1 4@4, b2 1@5 2@6");
     put_histogram(f, "a3", 3, (struct float_histogram){ 0 }),
         put_histogram(f, "c4", 8, (struct float_histogram){ 0 });
-    next_batch(f, true);
+    next_batch(f, /*keep=*/true);
     assert_true(storage_start_time(f->st, &t) && t == 3);
-    assert_string_equal(read_all(f, 3, 9, 2), "a3 h0@3, b1 4@4");
-    assert_string_equal(read_all(f, 6, 7, 0), "b2 2@6 3@7");
-    assert_true(querier_label_names(cut(f, 0, 9), NULL, 0, &s, &f->err));
+    assert_string_equal(read_all(f, 3, 9, /*limit=*/2), "a3 h0@3, b1 4@4");
+    assert_string_equal(read_all(f, 6, 7, /*limit=*/0), "b2 2@6 3@7");
+    assert_true(querier_label_names(open_range_querier(f, 0, 9), NULL, /*limit=*/0, &s, &f->err));
     assert_string_equal(joined(f, s), "abc");
-    assert_true(querier_label_names(cut(f, 0, 9), &without_a, 1, &s, &f->err));
+    assert_true(
+        querier_label_names(open_range_querier(f, 0, 9), &without_a, /*limit=*/1, &s, &f->err));
     assert_string_equal(joined(f, s), "b");
-    assert_true(querier_label_values(cut(f, 0, 9), STR("b"), &without_a, 0, &s, &f->err));
+    assert_true(querier_label_values(open_range_querier(f, 0, 9), STR("b"), &without_a, /*limit=*/0,
+                                     &s, &f->err));
     assert_string_equal(joined(f, s), "12");
-    assert_true(querier_label_values(cut(f, 0, 9), STR("a"), &without_a, 0, &s, &f->err) &&
+    assert_true(querier_label_values(open_range_querier(f, 0, 9), STR("a"), &without_a, /*limit=*/0,
+                                     &s, &f->err) &&
                 s.n == 0);
 }
 
+/* "a1" is the series {a="1"}. The query selects a="1" or b!="" from time 2 to 5. It omits a2, which
+ * does not match, and b2, whose exemplar is too late. */
 static void memory_storage_exemplars_are_filtered_by_range_and_matchers(void **state)
 {
     struct fixture *f = *state;
@@ -236,19 +269,24 @@ static void memory_storage_exemplars_are_filtered_by_range_and_matchers(void **s
     struct series_metadata about;
     size_t n;
     for (size_t i = 0; i < ARRAY_LEN(given); i++) {
-        put(f, given[i].series, given[i].t, 0);
+        put_float(f, given[i].series, given[i].t, 0);
         assert_int_equal(append_exemplar(f->a, append_find(f->a, labels(f, given[i].series)),
                                          &(struct exemplar){ .t = given[i].t }),
                          APPEND_OK);
     }
-    assert_true(querier_exemplars(cut(f, 2, 5), sets, ARRAY_LEN(sets), &v, &n, &f->err));
+    assert_true(
+        querier_exemplars(open_range_querier(f, 2, 5), sets, ARRAY_LEN(sets), &v, &n, &f->err));
     assert_true(n == 2 && labels_eq(v[0].labels, *labels(f, "a1")) &&
                 labels_eq(v[1].labels, *labels(f, "b1")));
     assert_true(v[0].n == 2 && v[0].v[0].t == 2 && v[0].v[1].t == 5 && v[1].n == 1);
-    assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a1"), &about));
-    assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
+
+    /* No metadata was appended, so neither an existing nor an unknown series has any. */
+    assert_false(querier_metadata(open_range_querier(f, 0, 9), *labels(f, "a1"), &about));
+    assert_false(querier_metadata(open_range_querier(f, 0, 9), *labels(f, "a9"), &about));
 }
 
+/* The exemplar's label, the unit and the help text all point into `text`, which is overwritten
+ * after the commit. "h3@1" is a gauge histogram at time 1. */
 static void memory_storage_copies_appended_data(void **state)
 {
     struct fixture *f = *state;
@@ -258,7 +296,7 @@ static void memory_storage_copies_appended_data(void **state)
     struct series_metadata about;
     size_t n;
     series_ref ref = 0;
-    put(f, "a1", 1, 1);
+    put_float(f, "a1", 1, 1);
     assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1,
                                       &(struct int_histogram){ .hint = RESET_GAUGE }, NULL),
                      APPEND_OK);
@@ -268,16 +306,19 @@ static void memory_storage_copies_appended_data(void **state)
         append_metadata(f->a, ref,
                         &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }),
         APPEND_OK);
-    next_batch(f, true);
+    next_batch(f, /*keep=*/true);
     text[0] = 'x';
-    assert_string_equal(read_all(f, 1, 1, 0), "a1 1@1, a2 h3@1");
-    assert_true(querier_exemplars(cut(f, 1, 1), &(struct matchers){ 0 }, 1, &with, &n, &f->err));
+    assert_string_equal(read_all(f, 1, 1, /*limit=*/0), "a1 1@1, a2 h3@1");
+    assert_true(querier_exemplars(open_range_querier(f, 1, 1), &(struct matchers){ 0 }, 1, &with,
+                                  &n, &f->err));
     assert_true(n == 1 && with->v->value == 7 && str_eq(with->v->labels.v->value, STR("abc")));
-    assert_true(querier_metadata(cut(f, 1, 1), *labels(f, "a2"), &about));
+    assert_true(querier_metadata(open_range_querier(f, 1, 1), *labels(f, "a2"), &about));
     assert_true(about.type == SERIES_GAUGE && str_eq(about.unit, STR("a")) &&
                 str_eq(about.help, STR("ab")));
 }
 
+/* The names and values of all three label sets concatenate to "abcde". Each is a series of its
+ * own. */
 static void memory_storage_series_keys_are_unambiguous(void **state)
 {
     struct fixture *f = *state;
@@ -292,20 +333,24 @@ static void memory_storage_series_keys_are_unambiguous(void **state)
     }
 }
 
+/* Series a3 has histograms at times 2 and 4 and a staleness marker between them. The one at time 4
+ * therefore has an unknown reset hint, which prints as "h0@4". */
 static void memory_storage_range_is_inclusive_and_stale_clears_hint(void **state)
 {
     struct fixture *f = *state;
     int64_t t = 0;
-    put(f, "a1", 2, 1), put(f, "a2", 3, 1);
+    put_float(f, "a1", 2, 1), put_float(f, "a2", 3, 1);
     for (int64_t at = 2; at <= 4; at++)
         put_histogram(f, "a3", at, (struct float_histogram){ .sum = at == 3 ? stale_nan() : 0 });
-    next_batch(f, true);
+    next_batch(f, /*keep=*/true);
     assert_true(storage_start_time(f->st, &t) && t == 2);
-    assert_string_equal(read_all(f, 2, 2, 0), "a1 1@2, a3 h0@2");
-    assert_string_equal(read_all(f, 4, 9, 0), "a3 h0@4");
-    assert_string_equal(read_all(f, 0, 1, 0), "");
+    assert_string_equal(read_all(f, 2, 2, /*limit=*/0), "a1 1@2, a3 h0@2");
+    assert_string_equal(read_all(f, 4, 9, /*limit=*/0), "a3 h0@4");
+    assert_string_equal(read_all(f, 0, 1, /*limit=*/0), "");
 }
 
+/* Loading a sample twice fails. From time 30 to 60 there are three floats and one histogram, whose
+ * start timestamps are in `st` and `hst`. A missing one is 0. */
 static void memory_storage_load_keeps_start_timestamps(void **state)
 {
     struct fixture *f = *state;

@@ -48,7 +48,8 @@ static void put(struct storage *st, const char *name, int64_t t, double v)
     assert_true(append_commit(a, &err));
 }
 
-static struct querier *all(struct fixture *f, size_t n, const bool *optional)
+/* Returns a merged querier over the first n stores. If `optional` is NULL, all are required. */
+static struct querier *merge_first_stores(struct fixture *f, size_t n, const bool *optional)
 {
     struct merge_source src[3] = { { .querier = NULL } };
     struct err err = { 0 };
@@ -92,6 +93,7 @@ static void check(struct str got, const char *want)
     assert_string_equal(got.p, want);
 }
 
+/* put() takes a metric name, a time and a value. The dump has the form NAME:TIME=VALUE. */
 static void merged_series_are_unique_and_in_label_order(void **state)
 {
     struct fixture *f = *state;
@@ -99,9 +101,11 @@ static void merged_series_are_unique_and_in_label_order(void **state)
     put(f->st[1], "a", 1, 2);
     put(f->st[2], "c", 1, 3);
     put(f->st[2], "b", 5, 4);
-    check(dump(f, all(f, 3, NULL)), "a:1=2,;b:1=1,5=4,;c:1=3,;");
+    check(dump(f, merge_first_stores(f, 3, /*optional=*/NULL)), "a:1=2,;b:1=1,5=4,;c:1=3,;");
 }
 
+/* put() takes a time and then a value. Times 2 and 4 occur in two stores, and the values 20 and 40
+ * of store 0 win. */
 static void merge_of_equal_timestamps_prefers_first_storage(void **state)
 {
     struct fixture *f = *state;
@@ -112,7 +116,7 @@ static void merge_of_equal_timestamps_prefers_first_storage(void **state)
     put(f->st[1], "a", 3, 3);
     put(f->st[2], "a", 4, 4);
     put(f->st[2], "a", 5, 5);
-    check(dump(f, all(f, 3, NULL)), "a:1=1,2=20,3=3,4=40,5=5,;");
+    check(dump(f, merge_first_stores(f, 3, /*optional=*/NULL)), "a:1=1,2=20,3=3,4=40,5=5,;");
 }
 
 static void label_values_of_storages_are_merged_sorted_and_limited(void **state)
@@ -124,13 +128,13 @@ static void label_values_of_storages_are_merged_sorted_and_limited(void **state)
     put(f->st[0], "d", 1, 1);
     put(f->st[1], "a", 1, 1);
     put(f->st[1], "b", 1, 1);
-    struct querier *q = all(f, 3, NULL);
-    assert_true(querier_label_values(q, STR("__name__"), NULL, 0, &v, &err));
+    struct querier *q = merge_first_stores(f, 3, /*optional=*/NULL);
+    assert_true(querier_label_values(q, STR("__name__"), NULL, /*limit=*/0, &v, &err));
     assert_int_equal(v.n, 3);
     assert_true(str_eq(v.v[0], STR("a")) && str_eq(v.v[2], STR("d")));
-    assert_true(querier_label_values(q, STR("__name__"), NULL, 2, &v, &err));
+    assert_true(querier_label_values(q, STR("__name__"), NULL, /*limit=*/2, &v, &err));
     assert_int_equal(v.n, 2);
-    assert_true(querier_label_names(q, NULL, 0, &v, &err));
+    assert_true(querier_label_names(q, NULL, /*limit=*/0, &v, &err));
     assert_int_equal(v.n, 1);
 }
 
@@ -177,7 +181,7 @@ static void two_sample_sequences_merge_in_time_order(void **state)
                 is_histogram[t] = histogram;
             }
         }
-        columns_join_runs(&c, 0, 0, n1, hn1);
+        columns_join_runs(&c, /*first_run=*/0, /*first_h_run=*/0, n1, hn1);
         size_t n = 0, hn = 0;
         int last = 0;
         for (int64_t t = 0; t < TIMES; t++) {
@@ -214,6 +218,7 @@ static void nothing(struct querier *q)
 }
 static const struct querier_ops failing = { .select = fail_select, .close = nothing };
 
+/* The required store has one sample. The optional source fails with "peer is away". */
 static void failure_of_optional_storage_becomes_a_query_warning(void **state)
 {
     struct fixture *f = *state;
@@ -221,8 +226,9 @@ static void failure_of_optional_storage_becomes_a_query_warning(void **state)
     put(f->st[0], "a", 1, 1);
     struct querier bad = { .ops = &failing, .arena = &f->arena };
     struct merge_source src[2] = { { .optional = false }, { .querier = &bad, .optional = true } };
-    assert_true(storage_querier(f->st[0], &f->arena, 0, 10, &src[0].querier, &err));
-    struct querier *q = merge_querier(&f->arena, src, 2, 0, 10);
+    assert_true(
+        storage_querier(f->st[0], &f->arena, /*mint=*/0, /*maxt=*/10, &src[0].querier, &err));
+    struct querier *q = merge_querier(&f->arena, src, 2, /*mint=*/0, /*maxt=*/10);
     check(dump(f, q), "a:1=1,;");
     struct strs w = querier_warnings(q);
     assert_int_equal(w.n, 1);
@@ -237,8 +243,9 @@ static void failure_of_required_storage_fails_merged_select(void **state)
     struct series_set *set;
     struct querier bad = { .ops = &failing, .arena = &f->arena };
     struct merge_source src[2] = { { .optional = false }, { .querier = &bad } };
-    assert_true(storage_querier(f->st[0], &f->arena, 0, 10, &src[0].querier, &err));
-    struct querier *q = merge_querier(&f->arena, src, 2, 0, 10);
+    assert_true(
+        storage_querier(f->st[0], &f->arena, /*mint=*/0, /*maxt=*/10, &src[0].querier, &err));
+    struct querier *q = merge_querier(&f->arena, src, 2, /*mint=*/0, /*maxt=*/10);
     assert_false(querier_select(q, &none, NULL, &set, &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
 }
@@ -257,8 +264,9 @@ static void cancelled_optional_storage_fails_merged_select(void **state)
     struct err err = { 0 };
     struct series_set *set;
     struct querier cut = { .ops = &cancelled, .arena = &f->arena };
-    struct querier *q = merge_querier(
-        &f->arena, &(struct merge_source){ .querier = &cut, .optional = true }, 1, 0, 10);
+    struct querier *q =
+        merge_querier(&f->arena, &(struct merge_source){ .querier = &cut, .optional = true }, 1,
+                      /*mint=*/0, /*maxt=*/10);
     assert_false(querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
     assert_int_equal(err.code, ERR_CANCELLED);
 }
@@ -288,8 +296,9 @@ static void cancelled_optional_storage_fails_merged_series_set(void **state)
     struct series_set *set;
     struct series *s;
     struct querier source = { .ops = &ops, .arena = &f->arena };
-    struct querier *q = merge_querier(
-        &f->arena, &(struct merge_source){ .querier = &source, .optional = true }, 1, 0, 10);
+    struct querier *q =
+        merge_querier(&f->arena, &(struct merge_source){ .querier = &source, .optional = true }, 1,
+                      /*mint=*/0, /*maxt=*/10);
 
     assert_true(querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
     assert_false(series_set_next(set, &s, &err));
@@ -312,14 +321,19 @@ static void memory_storage_rejects_the_same_samples_as_tsdb(void **state)
     assert_int_equal(append_sample(a, &ref, NULL, 9, 1), APPEND_OUT_OF_ORDER);
     assert_int_equal(append_sample(a, &ref, NULL, 10, 2), APPEND_DUPLICATE);
     assert_int_equal(append_sample(a, &ref, NULL, 10, 1), APPEND_OK);
+
+    /* After a rollback, the store is empty and accepts an earlier time. */
     append_rollback(a);
-    check(dump(f, all(f, 1, NULL)), "");
+    check(dump(f, merge_first_stores(f, 1, /*optional=*/NULL)), "");
     assert_true(storage_appender(f->st[0], NULL, &a, &err));
     assert_int_equal(append_sample(a, &ref, NULL, 3, 7), APPEND_OK);
     assert_true(append_commit(a, &err));
-    check(dump(f, all(f, 1, NULL)), "x:3=7,;");
+    check(dump(f, merge_first_stores(f, 1, /*optional=*/NULL)), "x:3=7,;");
 }
 
+/* Store 0 has series a every 10 ms, except from 30 to 60. Store 1 has a and b, 4 ms later. Its
+ * samples are used only if they are at least 5 ms from those of store 0: in the gap of a, and for
+ * all of b. */
 static void gap_filling_storage_drops_samples_near_existing_ones(void **state)
 {
     struct fixture *f = *state;
@@ -367,7 +381,7 @@ static struct source *source_of(const struct querier *q)
     return (struct source *)(uintptr_t)q;
 }
 
-static bool is_up(const struct source *s, size_t at, struct err *err)
+static bool source_succeeds_at(const struct source *s, size_t at, struct err *err)
 {
     return at != s->fails_at || err_set(err, ERR_IO, "source %zu fails", s->number);
 }
@@ -399,7 +413,7 @@ static bool source_next(struct series_set *set, struct series **out, struct err 
 {
     struct source *s = container_of(set, struct source, set);
     *out = s->at < s->n ? &s->series[s->at].base : NULL;
-    return is_up(s, s->at++, err);
+    return source_succeeds_at(s, s->at++, err);
 }
 
 static bool source_select(struct querier *q, const struct matchers *ms,
@@ -419,7 +433,7 @@ static bool source_names(struct querier *q, const struct matchers *ms, size_t li
     *out = (struct strs){ arena_alloc_array(q->arena, NAMES, sizeof *out->v), 0 };
     for (; out->n < s->n && (limit == 0 || out->n < limit); out->n++)
         out->v[out->n] = s->series[out->n].base.labels.v->value;
-    return is_up(s, 0, err);
+    return source_succeeds_at(s, 0, err);
 }
 
 static bool source_values(struct querier *q, struct str name, const struct matchers *ms,
@@ -442,7 +456,7 @@ static bool source_exemplars(struct querier *q, const struct matchers *sets, siz
             if (s->series[i].kinds[t])
                 v[(*out)[i].n++].t = t;
     }
-    return is_up(s, 0, err);
+    return source_succeeds_at(s, 0, err);
 }
 
 static bool source_metadata(struct querier *q, struct labels series, struct series_metadata *out)
@@ -470,6 +484,8 @@ struct model {
     struct label names[NAMES];
 };
 
+/* Fills the model with random sources and returns their merged querier. Each source has about half
+ * of the series, and may be optional, fill only gaps, or fail at some series. */
 static struct querier *model_init(struct model *m, struct rng *rng, struct arena *a)
 {
     static const struct series_ops series_ops = { .read = source_read, .chunks = source_chunks };
@@ -520,6 +536,7 @@ static bool model_has(const struct model *m, size_t name, bool listed)
     return false;
 }
 
+/* Returns true if a required source fails while listing labels (`listed`) or iterating series. */
 static bool model_fails(const struct model *m, bool listed)
 {
     for (size_t i = 0; i < m->n; i++)
@@ -535,13 +552,15 @@ static bool note_chunk(void *arg, const struct encoded_chunk *c, struct err *err
     return true;
 }
 
+/* Checks that the merged series has the chunks of all sources, ordered by time and then source. */
 static void check_chunks(const struct model *m, size_t name, struct series *s)
 {
     struct buf want = { 0 }, got = { 0 };
     struct err err = { 0 };
     for (int t = 0; t < INSTANTS; t++)
         for (size_t i = 0; i < m->n; i++)
-            if (model_series(m, i, name, false) && model_series(m, i, name, false)->kinds[t])
+            if (model_series(m, i, name, /*listed=*/false) &&
+                model_series(m, i, name, /*listed=*/false)->kinds[t])
                 buf_printf(&want, "%zu@%d ", i, t);
     assert_true(series_chunks(s, 0, INSTANTS - 1, note_chunk, &got, &err));
     assert_string_equal(buf_view(&got).p, buf_view(&want).p);
@@ -549,6 +568,9 @@ static void check_chunks(const struct model *m, size_t name, struct series *s)
     buf_deinit(&got);
 }
 
+/* Checks the samples of a merged series. At each time the first source with a sample wins, unless
+ * an earlier source supplied one less than apart_ms away. A sample's value identifies its
+ * source. */
 static void check_samples(const struct model *m, size_t name, struct series *s)
 {
     uint8_t kinds[INSTANTS] = { 0 };
@@ -556,7 +578,7 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
     struct columns c = { 0 };
     struct err err = { 0 };
     for (size_t i = 0; i < m->n; i++) {
-        const struct source_series *own = model_series(m, i, name, false);
+        const struct source_series *own = model_series(m, i, name, /*listed=*/false);
         for (int64_t t = 0; own && t < INSTANTS; t++) {
             bool is_free = own->kinds[t] && !kinds[t];
             for (int64_t u = 0; u < INSTANTS; u++)
@@ -566,8 +588,9 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
                 kinds[t] = own->kinds[t], from[t] = i;
         }
     }
-    push_any(&c, 3, false, -1); /* Existing samples in the output must not affect the merge. */
-    push_any(&c, 5, true, -1);
+    push_any(&c, 3, /*histogram=*/false,
+             -1); /* Existing samples in the output must not affect the merge. */
+    push_any(&c, 5, /*histogram=*/true, -1);
     assert_true(series_read(s, 0, INSTANTS - 1, &c, &err));
     for (int64_t t = 0; t < INSTANTS; t++) {
         assert_true(kinds[t] != A_FLOAT || (n < c.n && c.t[n] == t && c.v[n++] == (double)from[t]));
@@ -578,6 +601,8 @@ static void check_samples(const struct model *m, size_t name, struct series *s)
     columns_deinit(&c);
 }
 
+/* Checks that a select returns the model's series in order, and fails only if a required source
+ * fails. A further call after the end must give the same outcome. */
 static void check_series(const struct model *m, struct querier *q)
 {
     struct series_set *set;
@@ -586,27 +611,32 @@ static void check_series(const struct model *m, struct querier *q)
     bool ok = querier_select(q, &(struct matchers){ 0 },
                              &(struct select_hints){ .step_ms = 5, .unsorted = true }, &set, &err);
     for (size_t name = 0; ok && name < NAMES; name++)
-        if (model_has(m, name, false) && (ok = series_set_next(set, &s, &err))) {
+        if (model_has(m, name, /*listed=*/false) && (ok = series_set_next(set, &s, &err))) {
             assert_true(s && s->labels.v == &m->names[name]);
             check_samples(m, name, s);
             check_chunks(m, name, s);
         }
     ok = ok && series_set_next(set, &s, &err);
-    assert_true(!s && ok == !model_fails(m, false) && ok == (err.code == ERR_NONE));
+    assert_true(!s && ok == !model_fails(m, /*listed=*/false) && ok == (err.code == ERR_NONE));
     assert_true(series_set_next(set, &s, &again) == ok && again.code == err.code);
+
+    /* All sources but the first return the same warning, which counts once. Each failure adds
+     * one. */
     size_t warnings = m->n > 1;
     for (size_t i = 0; i < m->n; i++)
         warnings += m->v[i].fails_at <= m->v[i].n;
     assert_true(!ok || querier_warnings(q).n == warnings);
 }
 
+/* Checks that label names, label values and exemplars are the sorted union of the sources that
+ * succeed. A fake source returns its label values as names too. A limit of 0 means none. */
 static void check_lists(const struct model *m, struct querier *q, size_t limit)
 {
     struct strs names, values;
     struct exemplar_series *with;
     struct err errs[3] = { 0 };
     size_t n = 0, count;
-    const bool ok = !model_fails(m, true);
+    const bool ok = !model_fails(m, /*listed=*/true);
     assert_int_equal(querier_label_names(q, NULL, limit, &names, &errs[0]), ok);
     assert_int_equal(querier_label_values(q, STR("n"), NULL, limit, &values, &errs[1]), ok);
     assert_int_equal(querier_exemplars(q, NULL, 0, &with, &count, &errs[2]), ok);
@@ -614,7 +644,7 @@ static void check_lists(const struct model *m, struct querier *q, size_t limit)
         assert_int_equal(errs[i].code, ok ? ERR_NONE : ERR_IO);
     for (size_t name = 0; ok && name < NAMES; name++) {
         size_t k = 0;
-        if (!model_has(m, name, true))
+        if (!model_has(m, name, /*listed=*/true))
             continue;
         if (limit == 0 || n < limit)
             assert_true(str_eq(names.v[n], m->names[name].value) &&
@@ -622,8 +652,8 @@ static void check_lists(const struct model *m, struct querier *q, size_t limit)
         for (int64_t t = 0; t < INSTANTS; t++) {
             bool there = false;
             for (size_t i = 0; i < m->n; i++)
-                there = there || (model_series(m, i, name, true) &&
-                                  model_series(m, i, name, true)->kinds[t]);
+                there = there || (model_series(m, i, name, /*listed=*/true) &&
+                                  model_series(m, i, name, /*listed=*/true)->kinds[t]);
             assert_true(!there || with[n].v[k++].t == t);
         }
         assert_true(with[n].labels.v == &m->names[name] && with[n++].n == k);
@@ -643,6 +673,9 @@ static void merge_of_random_storages_matches_reference_model(void **state)
         struct querier *q = model_init(&m, &rng, &f->arena);
         check_series(&m, q);
         check_lists(&m, q, rng_below(&rng, NAMES));
+
+        /* Sources from number 2 on have metadata, with their number as the type. The first one
+         * wins. */
         assert_true(querier_metadata(q, (struct labels){ 0 }, &about) ? about.type == 2 : m.n <= 2);
         querier_close(q);
         for (size_t i = 0; i < m.n; i++)
@@ -650,6 +683,8 @@ static void merge_of_random_storages_matches_reference_model(void **state)
     }
 }
 
+/* Merging a single querier, set or series returns it unchanged. With several, the first input wins
+ * at equal times, so merging a and b gives the values 1, 3 and 5 at times 1, 2 and 3. */
 static void series_sets_are_merged_without_a_querier(void **state)
 {
     struct fixture *f = *state;
@@ -676,6 +711,8 @@ static void series_sets_are_merged_without_a_querier(void **state)
     columns_deinit(&c);
 }
 
+/* Three stores each have an exemplar of the same series and time. They differ in value or labels,
+ * so all three are kept. */
 static void exemplars_are_deduplicated_only_if_equal(void **state)
 {
     struct fixture *f = *state;
@@ -694,18 +731,21 @@ static void exemplars_are_deduplicated_only_if_equal(void **state)
             append_exemplar(a, append_find(a, &(struct labels){ &name, 1 }), &given[i]), APPEND_OK);
         assert_true(append_commit(a, &err));
     }
-    assert_true(querier_exemplars(all(f, 3, NULL), &(struct matchers){ 0 }, 1, &with, &n, &err));
+    assert_true(querier_exemplars(merge_first_stores(f, 3, /*optional=*/NULL),
+                                  &(struct matchers){ 0 }, 1, &with, &n, &err));
     assert_true(n == 1 && with->n == 3 && with->v[0].value == 1 && with->v[1].labels.n == 0 &&
                 with->v[2].labels.n == 1);
 }
 
+/* Joins two runs of one histogram each. The first has RESET_NO. A counter at the start of the
+ * second run would get RESET_UNKNOWN, but a gauge keeps its hint. */
 static void histogram_gauge_hint_survives_merge_across_storages(void **state)
 {
     struct columns c = { 0 };
     (void)state;
-    push_any(&c, 1, true, 0), push_any(&c, 2, true, 0);
+    push_any(&c, 1, /*histogram=*/true, 0), push_any(&c, 2, /*histogram=*/true, 0);
     c.h[1]->hint = RESET_GAUGE;
-    columns_join_runs(&c, 0, 0, 0, 1);
+    columns_join_runs(&c, /*first_run=*/0, /*first_h_run=*/0, /*second_run=*/0, /*second_h_run=*/1);
     assert_true(c.hn == 2 && c.h[0]->hint == RESET_NO && c.h[1]->hint == RESET_GAUGE);
     columns_deinit(&c);
 }

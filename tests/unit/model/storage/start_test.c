@@ -10,6 +10,8 @@
 
 static struct buf appended;
 
+/* A fake append that records "VALUE@TIME" and rejects the sample. It checks that append_start()
+ * allows rejection and passes on the test's reference (7) and options. */
 static enum append_status report_sample(struct appender *a, series_ref *ref,
                                         const struct labels *ls, int64_t t, double v)
 {
@@ -20,6 +22,8 @@ static enum append_status report_sample(struct appender *a, series_ref *ref,
     return APPEND_OUT_OF_ORDER;
 }
 
+/* A fake append that records the type, schema, zero threshold, number of bounds and first bound. It
+ * records count + sum as the value, which is 0 for an empty histogram. */
 static enum append_status report_histogram(struct appender *a, series_ref *ref,
                                            const struct labels *ls, int64_t t,
                                            const struct int_histogram *h,
@@ -35,6 +39,9 @@ static enum append_status report_histogram(struct appender *a, series_ref *ref,
     return report_sample(a, ref, ls, t, h ? (double)h->count + h->sum : fh->count + fh->sum);
 }
 
+/* The sample is at time 10. A start of 0 (unknown) or at least 10 appends nothing. `reported` is
+ * the appended VALUE@TIME, preceded for a histogram by its type, schema, zero threshold, number of
+ * bounds and first bound. The appender's options must be restored afterwards. */
 static void earlier_start_timestamp_appends_zero_sample_of_same_type(void **state)
 {
     static const struct appender_ops ops = { .sample = report_sample,
@@ -70,8 +77,8 @@ static void earlier_start_timestamp_appends_zero_sample_of_same_type(void **stat
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct appender a = { .ops = &ops, .options = { .is_essential = true, .source = 3 } };
-        append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, 10, rows[i].h,
-                     rows[i].fh);
+        append_start(&a, &(series_ref){ 7 }, &(struct labels){ 0 }, rows[i].start, /*t=*/10,
+                     rows[i].h, rows[i].fh);
         assert_string_equal(buf_view(&appended).p, rows[i].reported);
         assert_true(a.options.is_essential && !a.options.discard_out_of_order &&
                     !a.options.may_be_rejected);

@@ -15,6 +15,7 @@ static const struct template_sample samples[] = {
     { { b_labels, 2 }, { .kind = TVAL_FLOAT, .v.f = 2 } }
 };
 
+/* A fake query function. "bad" fails, "none" is empty, and any other query returns both samples. */
 static bool query(void *arg, struct tval_call *call, struct str expr, struct tval *out,
                   struct err *err)
 {
@@ -81,6 +82,7 @@ static void template_lists_and_dicts_are_values(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+/* In `run`, now is 2023-11-14 22:13:20.5 UTC. */
 static void template_time_methods_match_go(void **state)
 {
     (void)state;
@@ -137,9 +139,11 @@ static void template_humanize_functions_format_numbers(void **state)
           .want = "1.5s 1.7000000005e+09 90" },
     };
     for (size_t i = 0; i < ARRAY_LEN(prometheus); i++)
-        check_rendering(TEMPLATE_PROMETHEUS, false, &run, &prometheus[i]);
+        check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &run, &prometheus[i]);
 }
 
+/* The fake query "x" returns {job="b"} 1.5 and {__value__="sv", job="a"} 2. The query "none" is
+ * empty and "bad" fails. The external URL is http://p/x, and the path prefix is /x. */
 static void template_functions_run_queries_and_build_links(void **state)
 {
     (void)state;
@@ -168,7 +172,7 @@ static void template_functions_run_queries_and_build_links(void **state)
           .want = "ABC DE Db.example.org 1H5m" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
+        check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &run, &rows[i]);
 }
 
 static void alertmanager_and_prometheus_template_functions_are_separate(void **state)
@@ -179,10 +183,12 @@ static void alertmanager_and_prometheus_template_functions_are_separate(void **s
                                                           "function \"humanize\" not defined" };
     static const struct rendering only_alertmanager = { .text = "{{ list 1 }}",
                                                         .error = "function \"list\" not defined" };
-    check_rendering(TEMPLATE_ALERTMANAGER, false, &run, &only_prometheus);
-    check_rendering(TEMPLATE_PROMETHEUS, false, &run, &only_alertmanager);
+    check_rendering(TEMPLATE_ALERTMANAGER, /*html=*/false, &run, &only_prometheus);
+    check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &run, &only_alertmanager);
 }
 
+/* The first loop grows a string to 20,000 bytes in 500 steps. Separate copies would need 5 MB, far
+ * above the limit. */
 static void template_accumulating_loop_shares_memory(void **state)
 {
     (void)state;
@@ -197,12 +203,15 @@ static void template_accumulating_loop_shares_memory(void **state)
                   "{{ $b := print $a \"b\" }}{{ $c := print $a \"c\" }}"
                   "{{ range list $s $a $b $c (print $s) }}{{ trimSpace . }} {{ end }}",
           .want = "1 1a 1ab 1ac 1 " },
+        /* These strings do not extend each other, so they need 1 MB. */
         { .text = "{{ range 500 }}{{ $s := printf \"%-2000d\" . }}{{ end }}",
           .error = "too much memory" },
     };
     CHECK_TEXTS(rows, &small);
 }
 
+/* Duration arguments are in nanoseconds: 60000000000 is a minute and 25200000000000 is seven
+ * hours. */
 static void template_times_and_durations_compare_round_and_count(void **state)
 {
     (void)state;
@@ -241,8 +250,8 @@ static void template_without_callbacks_has_no_queries_and_uses_utc(void **state)
     };
     static const struct rendering local = { .text = "{{ tz \"Local\" now }}",
                                             .want = "1970-01-01 00:00:00 +0000 UTC" };
-    check_rendering(TEMPLATE_PROMETHEUS, false, &bare, &no_query);
-    check_rendering(TEMPLATE_ALERTMANAGER, false, &bare, &local);
+    check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &bare, &no_query);
+    check_rendering(TEMPLATE_ALERTMANAGER, /*html=*/false, &bare, &local);
 }
 
 static void overflowing_template_duration_is_rejected(void **state)
@@ -252,10 +261,11 @@ static void overflowing_template_duration_is_rejected(void **state)
         { .text = "{{ toDuration 9223372036.854775808 }}",
           .error = "cannot be represented as a nanoseconds duration since it overflows int64" },
         { .text = "{{ toDuration \"NaN\" }}", .error = "value is NaN or Inf" },
+        /* humanizeDuration saturates at INT64_MAX seconds instead. */
         { .text = "{{ humanizeDuration 1e19 }}", .want = "106751991167300d 15h 30m 7s" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
+        check_rendering(TEMPLATE_PROMETHEUS, /*html=*/false, &run, &rows[i]);
 }
 
 static void write_name(void *arg, struct str name)

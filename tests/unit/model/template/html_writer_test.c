@@ -9,12 +9,13 @@
 
 static const struct template_run run;
 
-static void check(const struct rendering *rows, size_t n)
+static void check_html_renderings(const struct rendering *rows, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        check_rendering(TEMPLATE_ALERTMANAGER, true, &run, &rows[i]);
+        check_rendering(TEMPLATE_ALERTMANAGER, /*html=*/true, &run, &rows[i]);
 }
 
+/* As in Go, ZgotmplZ replaces a value that is unsafe in its context. */
 static void html_template_values_are_escaped_by_context(void **state)
 {
     (void)state;
@@ -44,7 +45,7 @@ static void html_template_values_are_escaped_by_context(void **state)
           .want = "<textarea>&lt;/textarea&gt;</textarea>" },
         { .text = "{{ print nil }}|{{ .x }}|", .want = "&lt;nil&gt;||" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
 static void html_template_trusts_safe_strings_in_matching_context(void **state)
@@ -56,9 +57,10 @@ static void html_template_trusts_safe_strings_in_matching_context(void **state)
         { .text = "<a href=\"{{ \"javascript:x\" | safeUrl }}\">{{ \"<\" | safeUrl }}",
           .want = "<a href=\"javascript:x\">&lt;" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
+/* HTML, CSS and JavaScript comments are removed, and a "<" that starts no tag is escaped. */
 static void html_template_literal_text_is_cleaned(void **state)
 {
     (void)state;
@@ -67,7 +69,7 @@ static void html_template_literal_text_is_cleaned(void **state)
         { .text = "<style>/* c */a</style><script>/* c\n */x // d\n</script>",
           .want = "<style> a</style><script>\nx \n</script>" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
 static void malformed_html_template_fails_without_output(void **state)
@@ -80,7 +82,7 @@ static void malformed_html_template_fails_without_output(void **state)
         { .text = "x{{ 1 }}<a b\"c>", .error = "unexpected character in an HTML tag" },
         { .text = "x<script>/[{{ 1 }}]/</script>", .error = "cannot be escaped" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 
     struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
     struct template_renderer *renderer = template_renderer_new(set);
@@ -108,7 +110,7 @@ static void html_template_is_escaped_for_each_calling_context(void **state)
                   "{{ end }}{{ template \"r\" true }}",
           .want = "<b></b>" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
 static void html_template_does_not_escape_twice_after_an_escaper(void **state)
@@ -118,9 +120,10 @@ static void html_template_does_not_escape_twice_after_an_escaper(void **state)
         { .text = "{{ \"<\" | html }}{{ html \"<\" 1 }}", .want = "&lt;&lt;1" },
         { .text = "<a href=\"/?{{ \"a b\" | urlquery }}\">", .want = "<a href=\"/?a&#43;b\">" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
+/* The same comment is removed in text, kept in an attribute and escaped in a title. */
 static void html_template_repeated_text_is_edited_for_each_context(void **state)
 {
     (void)state;
@@ -133,19 +136,23 @@ static void html_template_repeated_text_is_edited_for_each_context(void **state)
         { .text = "<b{{ range 12 }} {{ if eq . 11 }}on{{ end }}x{{ . }}={{ `a` }}{{ end }}>",
           .want = "<b x0=a x1=a x2=a x3=a x4=a x5=a x6=a x7=a x8=a x9=a x10=a onx11=&#34;a&#34;>" },
     };
-    check(rows, ARRAY_LEN(rows));
+    check_html_renderings(rows, ARRAY_LEN(rows));
 }
 
+/* Each loop processes 100,000 bytes 10,000 times but writes little. The first has a comment, which
+ * is removed. The second has an unsafe URL, which is replaced. */
 static void html_text_without_output_counts_toward_step_limit(void **state)
 {
     (void)state;
     struct buf text = { 0 };
     buf_printf(&text, "{{ range 10000 }}<!--%0100000d-->{{ end }}", 0);
-    check(&(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
+    check_html_renderings(
+        &(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
     buf_reset(&text);
     buf_printf(&text, "{{ $l := list `a:%0100000d` }}{{ range 10000 }}<a href='{{ $l }}'>{{ end }}",
                0);
-    check(&(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
+    check_html_renderings(
+        &(struct rendering){ .text = text.p, .error = "the template takes too many steps" }, 1);
     buf_deinit(&text);
 }
 
@@ -164,6 +171,8 @@ static void html_template_branches_are_checked_once_within_step_limit(void **sta
         assert_false(template_render_html(renderer, &limited, buf_view(&text), &out, &err));
         assert_int_equal(err.code, ERR_LIMIT);
     }
+
+    /* After one complete check, 100 steps are sufficient. */
     assert_true(template_render_html(renderer, &run, buf_view(&text), &out, &err));
     assert_true(template_render_html(renderer, &limited, buf_view(&text), &out, &err));
 

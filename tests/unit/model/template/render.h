@@ -13,6 +13,7 @@ struct rendering {
     const char *error;
 };
 
+/* Renders r->text with a new, empty template set, and checks the output or the error. */
 static inline void check_rendering(enum template_flavour flavour, bool html,
                                    const struct template_run *run, const struct rendering *r)
 {

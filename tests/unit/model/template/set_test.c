@@ -98,6 +98,7 @@ static void expect_html_error(const struct template_run *run, const char *text, 
         fail_msg("%.200s: the error is \"%s\"", text, err.text);
 }
 
+/* The first file, x.tmpl, has the body "out". The second replaces "a", but its "b" is blank. */
 static void later_template_file_overrides_unless_definition_is_blank(void **state)
 {
     (void)state;
@@ -137,6 +138,8 @@ static void template_names_are_resolved_separately_for_each_text(void **state)
     expect_text(&defaults, "{{ template \"b\" }}", "1");
 }
 
+/* The limit of 8 bytes applies to each rendering, not to what the buffer already holds. The second
+ * rendering fails at its ninth byte and keeps the first eight. */
 static void template_output_limit_is_removed_after_rendering(void **state)
 {
     struct template_run run = { .output_bytes_max = 8 };
@@ -190,6 +193,7 @@ static bool cancel_after_10000_steps(void *arg, uint64_t steps, struct err *erro
     return *spent < 10000 || err_set(error, ERR_CANCELLED, "enough");
 }
 
+/* The callback is called every 256 steps, so it sees at most that many beyond 10,000. */
 static void template_rendering_can_be_cancelled(void **state)
 {
     uint64_t spent = 0;
@@ -204,7 +208,9 @@ static void template_rendering_can_be_cancelled(void **state)
 static void long_template_results_are_charged_to_cost_callback(void **state)
 {
     (void)state;
-    /* This is the cost of one result, so no result can pass between two checks. */
+
+    /* A long result costs one step per 128 bytes, so each printf costs `steps`. The rendering must
+     * stop within one result and one reporting interval (256 steps) of the limit. */
     for (unsigned steps = 4096; steps < 4096 + 256; steps += 17) {
         char text[100];
         uint64_t spent = 0;
@@ -248,6 +254,8 @@ static void route_label_templates_render_lazily_and_report_cycles(void **state)
     expect_text(&run, "{{ routeLabels \"a\" }}{{ routeLabels \"nope\" }}", "v7v7");
     assert_false(render(&run, "{{ routeLabels \"c\" }}"));
     assert_non_null(strstr(err.text, "route label cycle detected: c -> d -> c"));
+
+    /* Labels that are marked as rendered are returned literally. */
     hooks.route_labels_rendered = true;
     expect_text(&run, "{{ routeLabels \"b\" }}", "v{{ .x }}");
 }
@@ -273,6 +281,8 @@ static void repeated_template_rendering_does_not_allocate(void **state)
     assert_int_equal(alloc_count() - before, 0);
 }
 
+/* Compiles 4,000 different regexes, which must leave less than 4 MiB allocated. Those for 39, 399
+ * and 3999 match. */
 static void template_regexes_compiled_in_loop_do_not_accumulate(void **state)
 {
     (void)state;
@@ -297,6 +307,8 @@ static const char *nested(struct buf *b, int n, const char *open, const char *mi
     return b->p;
 }
 
+/* Each text must render with exactly `steps` steps and fail with one fewer. An instruction is one
+ * step. A result of at least 1024 bytes adds one step per 128 bytes. */
 static void template_steps_count_instructions_and_long_results(void **state)
 {
     static const struct {
@@ -336,6 +348,9 @@ static bool record_cost(void *arg, uint64_t steps, struct err *error)
     return costs->calls != costs->abort_at || err_set(error, ERR_CANCELLED, "enough");
 }
 
+/* Each text calls the callback three times, with `costs`. A loop reports every 256 steps. A regex
+ * function reports its instructions plus a fixed 4096, then the compilation, then the search. Each
+ * call is made to fail in turn; abort_at 0 lets all succeed. */
 static void template_cost_callback_receives_steps_and_can_abort(void **state)
 {
     struct cost_log costs;
@@ -373,6 +388,7 @@ static void template_cost_callback_receives_steps_and_can_abort(void **state)
         }
 }
 
+/* The cache holds 256 regexes, so the second pass over 256 patterns compiles nothing. */
 static void template_regex_is_cached_until_cache_is_full(void **state)
 {
     struct cost_log costs = { 0 };
@@ -382,10 +398,14 @@ static void template_regex_is_cached_until_cache_is_full(void **state)
     assert_true(
         render(&run, "{{ range 2 }}{{ range 256 }}{{ match (print .) `` }}{{ end }}{{ end }}"));
     assert_int_equal(costs.compilations, 256);
+
+    /* `x` does not fit and evicts `0`, which is compiled again. The second `x` is cached. */
     assert_true(render(&run, "{{ match `x` `` }}{{ match `0` `` }}{{ match `x` `` }}"));
     assert_int_equal(costs.compilations, 258);
 }
 
+/* The first rendering measures the memory needed. Exactly that limit is sufficient for a second
+ * rendering in the same arena, and one byte less is not. */
 static void template_memory_limit_excludes_earlier_arena_use(void **state)
 {
     struct arena arena;
@@ -401,7 +421,9 @@ static void template_memory_limit_excludes_earlier_arena_use(void **state)
     arena_deinit(&arena);
 }
 
-/* The template builds a string of 1 KiB for each letter of the order. */
+/* The template builds a string of 1 KiB for each letter of `order`, and prints "!" if one is wrong.
+ * A string is stored again only if it is not among the eight most recently used. `copies` is the
+ * number of strings stored. */
 static void template_deduplicates_its_last_eight_long_strings(void **state)
 {
     static const struct {
@@ -427,6 +449,8 @@ static void template_deduplicates_its_last_eight_long_strings(void **state)
     }
 }
 
+/* With 1600 bytes of memory, a result may have 400. The dot has 401 bytes, and every listed
+ * template builds a result above the limit. */
 static void one_template_result_takes_at_most_a_quarter_of_memory(void **state)
 {
     static const char *const texts[] = {
@@ -457,6 +481,8 @@ static void one_template_result_takes_at_most_a_quarter_of_memory(void **state)
         expect_html_error(&run, pages[i], ERR_LIMIT, "the result is too large");
 }
 
+/* The rendering may write 4 bytes, and the buffer has its own limit of 3, 4 or 5. The buffer's
+ * overflow flag is set only if the 5-byte output exceeds that limit. */
 static void template_output_uses_lower_of_two_limits(void **state)
 {
     const struct template_run run = { .output_bytes_max = 4 };
@@ -471,12 +497,14 @@ static void template_output_uses_lower_of_two_limits(void **state)
     expect_text_error(&run, "12345{{ 1 }}", ERR_LIMIT, "at <12345>: the output is too large");
     expect_text_error(&run, "12345", ERR_LIMIT, "the output is too large");
 
+    /* A buffer that has already overflowed accepts only empty output, and keeps its flag. */
     out.overflow = true;
     assert_true(template_render_text(renderer, &run, STR_EMPTY, &out, &err));
     assert_false(template_render_text(renderer, &run, STR("a"), &out, &err));
     assert_true(out.overflow);
 }
 
+/* DEEP wraps the number 1 in n lists. print accepts 63 levels and toJson accepts 64. */
 static void template_value_nesting_is_limited_when_printing(void **state)
 {
     struct buf want = { 0 };
@@ -497,22 +525,31 @@ static void template_depth_limit_counts_only_open_constructs(void **state)
     (void)state;
     load_definitions("{{ define `r` }}{{ template `r` }}{{ end }}{{ define `p` }}{{ template `p` "
                      "((((((((((((1)))))))))))) }}{{ end }}");
+
+    /* Constructs that follow each other do not add to the depth. */
     expect_html(&defaults,
                 nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a",
                        "{{ define `t` }}{{ end }}"),
                 "a");
+
+    /* Nested constructs exceed the limit during parsing. */
     expect_text_error(&defaults,
                       nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"),
                       ERR_LIMIT, ":1: max expression depth exceeded");
     expect_text_error(&defaults,
                       nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"),
                       ERR_LIMIT, "max expression depth exceeded");
+
+    /* Endless recursion exceeds it during execution. That message ends with the limit in
+     * parentheses. */
     expect_text_error(&defaults, "{{ template `r` }}", ERR_LIMIT, ")");
     assert_non_null(strstr(err.text, ": exceeded maximum template depth ("));
     expect_text_error(&defaults, "{{ template `p` }}", ERR_LIMIT, ")");
     buf_deinit(&text);
 }
 
+/* Template `r` calls itself once per byte of the dot, which reaches the depth limit exactly. It
+ * prints "!" if its variables differ after the call. One more byte exceeds the limit. */
 static void template_call_frames_survive_growth_of_the_stack(void **state)
 {
     struct buf text = { 0 };
@@ -526,6 +563,7 @@ static void template_call_frames_survive_growth_of_the_stack(void **state)
     expect_text_error(&run, "{{ template `r` print . 1 }}", ERR_LIMIT,
                       "exceeded maximum template depth (1000)");
 
+    /* Call frames count toward the memory limit. */
     run.memory_bytes_max = 100000;
     expect_text_error(&run, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}",
                       ERR_LIMIT, "takes too much memory");
@@ -539,12 +577,16 @@ static void template_variables_in_scope_are_limited(void **state)
     expect_text(&defaults, nested(&text, 1024, "{{ $x := 1 }}", "{{ $x }}", ""), "1");
     expect_text_error(&defaults, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT,
                       "more than 1024 variables are in scope");
+
+    /* Assignments and variables whose scope has ended do not count. */
     expect_text(&defaults,
                 nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"),
                 "");
     buf_deinit(&text);
 }
 
+/* Each of the labels a to p refers to the next. The chain of 15 from b is allowed, and the chain of
+ * 16 from a is not. */
 static void route_label_template_nesting_is_limited(void **state)
 {
     struct arena arena;
@@ -609,10 +651,15 @@ static void template_text_is_cached_per_name_and_output_mode(void **state)
     (void)state;
     expect_text(RUN_WITH(.name = str_c(name)), text, "<");
 
+    /* The cache must have copied the name and the text, so overwriting them has no effect. */
     name[0] = text[4] = '>';
     expect_text(RUN_WITH(.name = STR("ab")), "{{ `<` }}", "<");
     expect_html(RUN_WITH(.name = STR("ab")), "{{ `<` }}", "&lt;");
+
+    /* Name and text concatenate to the same string as above, but are a different entry. */
     expect_text(RUN_WITH(.name = STR("a")), "b{{ `<` }}", "b<");
+
+    /* An error reports the name of its own rendering. */
     expect_text_error(RUN_WITH(.name = STR("a")), "{{ nil }}", ERR_INVALID,
                       "a:1:3: executing \"a\" at <nil>: nil is not a command");
     expect_text_error(RUN_WITH(.name = STR("b")), "{{ nil }}", ERR_INVALID,
@@ -620,6 +667,8 @@ static void template_text_is_cached_per_name_and_output_mode(void **state)
     expect_html_error(
         RUN_WITH(.name = STR("b")), "<a =", ERR_INVALID,
         "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
+
+    /* A text can call itself by its name, even if the set has a file of that name. */
     expect_text(RUN_WITH(.name = STR("x.tmpl"), .data = tval_bool(true)),
                 "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", "aa");
     expect_text_error(&defaults, "\n\n{{ end }}", ERR_INVALID, "unexpected {{end}}");
@@ -646,6 +695,9 @@ static void template_renderer_clears_cache_when_full(void **state)
         else
             expect_text(&defaults, text, text);
     }
+
+    /* The cache is full with 4096 texts. The new text "0" clears it, so "1" is compiled once
+     * more. */
     assert_true(is_cached("1"));
     assert_false(is_cached("0"));
     assert_false(is_cached("1"));
@@ -659,6 +711,8 @@ static struct zone *count_zones(void *arg, struct str name)
     return NULL;
 }
 
+/* The label `tag` calls now, which looks up the time zone. The number of lookups therefore shows
+ * how often the label is rendered. */
 static void route_label_template_renders_once_as_text_or_html(void **state)
 {
     static const struct label raw[] = {
@@ -680,7 +734,11 @@ static void route_label_template_renders_once_as_text_or_html(void **state)
         "}}",
         "<<<<<<<<<1");
     assert_int_equal(zone_lookups, 1);
+
+    /* In HTML, "<" is escaped in the label and again in the calling template. */
     expect_html(&run, "{{ routeLabels `tag` }}", "&amp;lt;");
+
+    /* A cycle and a syntax error are reported. An unknown label is empty. */
     expect_text_error(&run, "{{ routeLabels `a` }}", ERR_INVALID,
                       "route label cycle detected: b -> b");
     expect_text_error(&run, "{{ routeLabels `wrong` }}", ERR_INVALID,

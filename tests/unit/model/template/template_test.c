@@ -30,6 +30,7 @@ static void pair_count(const void *self, struct tval *out)
     *out = tval_int(((const struct pair *)self)->count);
 }
 
+/* The template method Scale(factor, succeeds). It returns count * factor, or fails on request. */
 static bool pair_scale(struct tval_call *call, const struct tval *self, const struct tval *args,
                        size_t args_count, struct tval *out, struct err *err)
 {
@@ -73,6 +74,8 @@ static const struct tval_class level_class = { STR_INIT("main.level"), TVAL_STR,
 static const struct label two[] = { { STR_INIT("a"), STR_INIT("1") },
                                     { STR_INIT("b"), STR_INIT("2") } };
 
+/* Returns the dot of all scenarios: a map with values of each kind, sorted by key. Same, OtherCount
+ * and OtherName are for comparisons with P. T and Z are the same instant in UTC and at -03:30. */
 static struct tval data(void)
 {
     static const struct pair pairs[] = {
@@ -147,6 +150,8 @@ static bool query(void *arg, struct tval_call *call, struct str expr, struct tva
     return !str_eq(expr, STR("?")) || err_set(err, ERR_INVALID, "no query");
 }
 
+/* Creates an empty template set and the zone Europe/Central. Both blocks of its TZif file have no
+ * transitions and one type, CET at +3600 s. The footer has the daylight saving rule. */
 static void begin(void)
 {
     struct buf tzif = { 0 };
@@ -209,21 +214,23 @@ static void file(void)
 
 static void text(void)
 {
-    print_rendered(set, false, scenario_bytes(1));
+    print_rendered(set, /*html=*/false, scenario_bytes(1));
 }
 
 static void html(void)
 {
-    print_rendered(set, true, scenario_bytes(1));
+    print_rendered(set, /*html=*/true, scenario_bytes(1));
 }
 
 static void prometheus(void)
 {
     struct template_set *own = template_set_new(TEMPLATE_PROMETHEUS);
-    print_rendered(own, false, scenario_bytes(1));
+    print_rendered(own, /*html=*/false, scenario_bytes(1));
     template_set_release(own);
 }
 
+/* probe TEXT: renders HTML with each @ replaced by an action that prints a:<.$. The escaping of
+ * that string shows the context of the action. */
 static void probe(void)
 {
     struct buf source = { 0 };
@@ -232,7 +239,7 @@ static void probe(void)
         buf_c(&source, action);
         buf_str(&source, part);
     }
-    print_rendered(set, true, arena_str_take(scenario_arena(), &source));
+    print_rendered(set, /*html=*/true, arena_str_take(scenario_arena(), &source));
 }
 
 int main(void)

@@ -24,6 +24,8 @@ static int setup(void **state)
     return 0;
 }
 
+/* .S is "text", .L is the label set {a="1", b="2"}, and .T is a time. A missing label is empty,
+ * whereas a missing key of the dot has no value. */
 static void template_actions_print_values_as_go_does(void **state)
 {
     (void)state;
@@ -39,6 +41,7 @@ static void template_actions_print_values_as_go_does(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+/* .S is "text" and .L is the label set {a="1", b="2"}. */
 static void template_control_structures_nest_and_scope_variables(void **state)
 {
     (void)state;
@@ -58,6 +61,7 @@ static void template_control_structures_nest_and_scope_variables(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+/* .S is "text". A call without an argument has no dot. */
 static void template_definitions_are_called_with_their_own_dot(void **state)
 {
     (void)state;
@@ -76,6 +80,7 @@ static void template_definitions_are_called_with_their_own_dot(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+/* .S is "text" and .L is the label set {a="1", b="2"}. */
 static void template_execution_errors_include_position_and_action(void **state)
 {
     (void)state;
@@ -152,6 +157,7 @@ static void template_time_value_keeps_its_location(void **state)
     CHECK_TEXTS(rows, &at);
 }
 
+/* The call of index would fail if it were evaluated. */
 static void template_logical_functions_stop_early_and_return_operands(void **state)
 {
     (void)state;
@@ -163,6 +169,7 @@ static void template_logical_functions_stop_early_and_return_operands(void **sta
     CHECK_TEXTS(rows, &run);
 }
 
+/* .S is a string and .L is a map. */
 static void template_comparisons_reject_mixed_kinds(void **state)
 {
     (void)state;
@@ -178,6 +185,7 @@ static void template_comparisons_reject_mixed_kinds(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+/* .S is the string "text", so .S.x fails. */
 static void template_output_before_failure_is_kept(void **state)
 {
     (void)state;

@@ -39,7 +39,7 @@ static void files(void)
     scenario_print("%.*s %.*s", STR_ARG(am->http.tls_config.ca_file), STR_ARG(lists.v[0]));
 }
 
-/* places GROUP...: prints the URLs. Each group lists its own labels and those of its targets,
+/* urls GROUP...: prints the URLs. Each group lists its own labels and those of its targets,
  * separated by semicolons. */
 static void list_urls(void)
 {
@@ -71,7 +71,8 @@ static void list_urls(void)
         target_group_release(groups[n]);
 }
 
-/* notify LABELS... [--external=] [--annotations=] [--url=] */
+/* notify LABELS... [--external=] [--annotations=] [--url=]: creates one alert per label set,
+ * applies the external labels and the relabeling rules, and prints the remaining alerts as JSON. */
 static void notify(void)
 {
     struct alert_spec alerts[4], kept[4];

@@ -39,7 +39,7 @@ static void sent_alerts_get_external_labels_without_replica_label(void **state)
     arena_deinit(&a);
 }
 
-static struct notifier_alert *text(const char *name)
+static struct notifier_alert *new_named_alert(const char *name)
 {
     const struct label l = { STR("alertname"), str_c(name) };
     return notifier_alert_new(&(struct alert_spec){
@@ -54,7 +54,9 @@ static void full_alert_queue_drops_the_oldest_alert(void **state)
     static const char *const names[] = { "a", "b", "c", "d", "e" };
     (void)state;
     for (size_t i = 0; i < 5; i++)
-        t[i] = text(names[i]);
+        t[i] = new_named_alert(names[i]);
+
+    /* The result is the number of dropped alerts. Adding c and d drops a, so b is sent first. */
     assert_int_equal(notifier_queue_add(&q, t, 2), 0);
     assert_int_equal(notifier_queue_add(&q, t + 2, 2), 1);
     assert_int_equal(notifier_queue_pop_batch(&q, 1, &body), 1);
@@ -99,6 +101,9 @@ static void alertmanager_urls_are_deduplicated(void **state)
     arena_deinit(&a);
 }
 
+/* Adds and removes random numbers of alerts, and compares the drop counts and the JSON batches with
+ * a model of two sequence numbers. t[] holds its 26 alerts twice, so that a batch can start at any
+ * of them. */
 static void alert_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
 {
     enum { TEXTS = 26 };
@@ -106,9 +111,9 @@ static void alert_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
     struct buf body = { 0 }, want = { 0 };
     struct rng rng;
     (void)state;
-    rng_seed(&rng, 1);
+    rng_seed(&rng, /*seed=*/1);
     for (size_t i = 0; i < TEXTS; i++)
-        t[i] = t[TEXTS + i] = text((char[]){ (char)('a' + i), 0 });
+        t[i] = t[TEXTS + i] = new_named_alert((char[]){ (char)('a' + i), 0 });
     for (size_t capacity = 1; capacity < 40; capacity += 3) {
         struct notifier_queue q = { .capacity = capacity };
         size_t oldest = 0, next = 0; /* The sequence numbers of the oldest and the next alert. */

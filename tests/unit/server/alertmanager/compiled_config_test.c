@@ -27,6 +27,8 @@ static struct compiled_config *build(struct str text, struct err *err)
     return compiled_config_new(c, &o, err);
 }
 
+/* TWO_RECEIVERS defines "a" with two webhooks, the second without send_resolved, and "spare", which
+ * no route uses. */
 static void only_receivers_that_a_route_uses_are_created(void **state)
 {
     (void)state;

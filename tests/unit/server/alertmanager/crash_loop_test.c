@@ -25,6 +25,8 @@ static struct crash_decision play(const int *minutes)
 }
 #define PLAY(...) play((const int[]){ __VA_ARGS__, 0 })
 
+/* Each number is the length of a run in minutes. A positive run crashes, and a negative one is
+ * killed. A crash is early within 10 minutes. Safe mode lasts 30 minutes, so it ends at 27 + 30. */
 static void only_three_early_crashes_in_a_row_start_safe_mode(void **state)
 {
     (void)state;
@@ -36,6 +38,8 @@ static void only_three_early_crashes_in_a_row_start_safe_mode(void **state)
     assert_int_equal(PLAY(-1, -1, -1, -1).run.safe_until, 0);
 }
 
+/* Three crashes after one minute each start safe mode until minute 33. A fourth crash at minute 23
+ * or 34 renews it for 30 minutes, but one at minute 44 does not. */
 static void one_crash_renews_safe_mode_until_soon_after_its_end(void **state)
 {
     (void)state;
@@ -44,6 +48,8 @@ static void one_crash_renews_safe_mode_until_soon_after_its_end(void **state)
     assert_false(PLAY(1, 1, 1, 41).sets_alerts_aside);
 }
 
+/* Three crashes after one minute each start safe mode until minute 33. The next run is killed after
+ * five minutes (-5), which is not a crash. */
 static void restart_in_safe_mode_keeps_its_end_and_new_alerts(void **state)
 {
     (void)state;
@@ -51,6 +57,7 @@ static void restart_in_safe_mode_keeps_its_end_and_new_alerts(void **state)
     assert_int_equal(PLAY(1, 1, 1, -5).run.safe_until, START + 33 * MINUTE_MS);
 }
 
+/* Tries all 256 combinations of extreme values in the four fields. Safe mode lasts 30 minutes. */
 static void damaged_crash_record_cannot_prolong_safe_mode(void **state)
 {
     (void)state;

@@ -14,7 +14,7 @@ static void check_file(struct fs *fs, const char *path, const char *expected)
 {
     struct buf text = { 0 };
     struct err err;
-    assert_true(fs_read_file(fs, str_c(path), 100, &text, &err));
+    assert_true(fs_read_file(fs, str_c(path), /*limit_bytes=*/100, &text, &err));
     assert_string_equal(buf_view(&text).p, expected);
     buf_deinit(&text);
 }
@@ -47,7 +47,7 @@ static void config_file_snapshot_hides_later_changes_until_cleared(void **state)
     assert_int_equal(count_matches(fs, "/absent/*.yml") + count_matches(fs, "/late.yml"), 0);
     check_file(fs, "/rules/a.yml", "old");
     check_file(fs, "/rules/empty.yml", "");
-    assert_false(fs_read_file(fs, STR("/absent/b.yml"), 100, &encoded, &err));
+    assert_false(fs_read_file(fs, STR("/absent/b.yml"), /*limit_bytes=*/100, &encoded, &err));
     file_snapshot_encode(original, &encoded);
 
     static const char *const paths[] = { "/rules/a.yml", "/rules/empty.yml", "/rules/b.yml",

@@ -18,6 +18,8 @@ static void check(struct metrics_merge *m, const char *own, const char *child, c
     buf_deinit(&out);
 }
 
+/* The arguments are the main process's metrics, the child's metrics and the merged result. Equal
+ * series are added, a NaN is ignored, and process_max_fds is not added. */
 static void metrics_of_two_processes_merge_sorted_and_add_up(void **state)
 {
     (void)state;
@@ -38,9 +40,13 @@ static void counters_summed_over_two_processes_never_decrease(void **state)
     struct metrics_merge m = { 0 };
     const char *own = COUNTER("c") "c 1\n" GAUGE("g") "g 1\n";
     const char *child = COUNTER("c") "c 10\n" COUNTER("d") "d 7\n" GAUGE("g") "g 10\n";
+
+    /* When the child reports nothing, its last value still counts in counter c but not in gauge
+     * g. */
     check(&m, own, child, COUNTER("c") "c 11\n" COUNTER("d") "d 7\n" GAUGE("g") "g 11\n");
     check(&m, own, "", COUNTER("c") "c 11\n" GAUGE("g") "g 1\n");
 
+    /* The child exits at c = 10, and its successor counts from zero: 1 + 10 + 2 = 13. */
     metrics_merge_retire(&m);
     check(&m, own, "", COUNTER("c") "c 11\n" GAUGE("g") "g 1\n");
     check(&m, own, COUNTER("c") "c 2\n", COUNTER("c") "c 13\n" GAUGE("g") "g 1\n");

@@ -17,6 +17,7 @@ static void metrics_process_restart_delay_doubles_up_to_its_limit(void **state)
     assert_int_equal(policy_restart_delay_ms(8), 30000);
     assert_int_equal(policy_restart_delay_ms(UINT32_MAX), 30000);
 
+    /* After four failures, the count restarts only if the process ran for five minutes. */
     assert_int_equal(policy_count_failure(4, 299999), 5);
     assert_int_equal(policy_count_failure(4, 300000), 1);
 }
@@ -29,6 +30,7 @@ static void missing_heartbeat_is_a_hang_sooner_than_a_stalled_thread(void **stat
     assert_true(policy_is_hung(&(struct liveness){ .stalled = 40 }));
 }
 
+/* The arguments are the usage and the limit. The delay is 1 ms per free MiB, from 10 to 1000 ms. */
 static void supervisor_measures_memory_more_often_near_the_limit(void **state)
 {
     (void)state;
@@ -88,6 +90,9 @@ static int ticks_until_hung(char state, int64_t cpu_ms_per_tick)
     return 0;
 }
 
+/* The arguments are the state in /proc (R running, S sleeping, T stopped) and the CPU milliseconds
+ * per tick. The result 0 means not hung. A running sender is hung after 4 s of CPU time, and a
+ * blocked one after four ticks. A stopped sender that still uses CPU time is only throttled. */
 static void sender_is_hung_if_it_spins_or_sleeps_but_not_throttled(void **state)
 {
     (void)state;

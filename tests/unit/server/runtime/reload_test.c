@@ -95,6 +95,8 @@ static void done(struct api_op *operation)
     fixture->answer = operation->err;
 }
 
+/* Creates PARTS participants and applies version 1 of the configuration. Every second participant
+ * commits asynchronously. */
 static void start(struct reload_fixture *fixture)
 {
     struct err err = { 0 };
@@ -175,6 +177,8 @@ static void reload_of_unreadable_config_reaches_no_component(void **state)
     request_reload(&fixture, &operation);
     assert_false(operation.ok);
     assert_non_null(strstr(fixture.answer.text, "line 3"));
+
+    /* Only the initial configuration was prepared. */
     assert_int_equal(fixture.parts[0].prepared, 1);
     end(&fixture);
 }
@@ -192,6 +196,8 @@ static void shutdown_fails_pending_reloads_and_prevents_new_ones(void **state)
     assert_int_equal(fixture.answer.code, ERR_UNAVAILABLE);
 
     loop_run_once(fixture.loop, 0);
+
+    /* Only the initial configuration was prepared. */
     assert_int_equal(fixture.parts[0].prepared, 1);
     end(&fixture);
 }

@@ -32,6 +32,7 @@ struct simulation {
     int64_t other_bytes, peak_bytes;
 };
 
+/* Creates a simulation with a memory limit of 100 MiB, of which other_mib are already in use. */
 static struct simulation *simulation_new(int64_t other_mib)
 {
     struct simulation *sim = MEM_NEW(struct simulation);
@@ -50,7 +51,8 @@ static void simulation_free(struct simulation *sim)
     mem_free(sim);
 }
 
-static struct attempt *add(struct simulation *sim, uint64_t integration, struct attempt attempt)
+static struct attempt *add_attempt(struct simulation *sim, uint64_t integration,
+                                   struct attempt attempt)
 {
     attempt.task.integration = integration;
     attempt.task.delivery = 1000 + sim->count;
@@ -131,6 +133,9 @@ static void run_until(struct simulation *sim, int64_t end_ms)
     }
 }
 
+/* One or two of 100 random attempts always crash their sender. All others must be delivered within
+ * 90% of the memory limit. With every third seed, there is no memory for a second sender
+ * process. */
 static void healthy_attempts_are_delivered_beside_crashes(void **state)
 {
     (void)state;
@@ -141,13 +146,13 @@ static void healthy_attempts_are_delivered_beside_crashes(void **state)
         struct simulation *sim = simulation_new(has_room ? 20 : 80);
         for (size_t i = 0; i < 100; i++) {
             struct attempt *attempt =
-                add(sim, rng_below(&rng, 10), (struct attempt){ .crashes = i <= seed % 2 });
+                add_attempt(sim, rng_below(&rng, 10), (struct attempt){ .crashes = i <= seed % 2 });
             attempt->due_ms = (int64_t)rng_below(&rng, 5000);
             attempt->response_ms = (int64_t)rng_below(&rng, 5000);
             attempt->task.render_bytes = INT64_C(1) << rng_below(&rng, 22);
         }
         const struct attempt *late =
-            add(sim, 10, (struct attempt){ .due_ms = 200000, .response_ms = 20000 });
+            add_attempt(sim, 10, (struct attempt){ .due_ms = 200000, .response_ms = 20000 });
 
         run_until(sim, 300000); /* The default group_interval. */
 
@@ -163,14 +168,16 @@ static void healthy_attempts_are_delivered_beside_crashes(void **state)
     }
 }
 
+/* 200 updates need 10 s of rendering. A first notification that arrives after 1 s must be delivered
+ * within a second, long before the last update, page[-1]. */
 static void first_notification_passes_waiting_updates(void **state)
 {
     (void)state;
-    struct simulation *sim = simulation_new(10);
+    struct simulation *sim = simulation_new(/*other_mib=*/10);
     for (uint64_t i = 0; i < 200; i++)
-        add(sim, i % 100, (struct attempt){ .render_ms = 50 });
+        add_attempt(sim, i % 100, (struct attempt){ .render_ms = 50 });
     const struct attempt *page =
-        add(sim, 0, (struct attempt){ .due_ms = 1000, .task.is_first = true });
+        add_attempt(sim, 0, (struct attempt){ .due_ms = 1000, .task.is_first = true });
 
     run_until(sim, 60000);
 
@@ -179,15 +186,19 @@ static void first_notification_passes_waiting_updates(void **state)
     simulation_free(sim);
 }
 
+/* 20 integrations have 60 attempts that each render for 1 s. A page of another integration waits
+ * for at most one of them. A later burst of 100 pages, which ends with page[-1], takes at most 6
+ * s. */
 static void page_waits_for_one_slow_rendering(void **state)
 {
     (void)state;
-    struct simulation *sim = simulation_new(10);
+    struct simulation *sim = simulation_new(/*other_mib=*/10);
     for (uint64_t i = 0; i < 60; i++)
-        add(sim, i % 20, (struct attempt){ .render_ms = 1000, .task.render_bytes = MIB / 2 });
+        add_attempt(sim, i % 20,
+                    (struct attempt){ .render_ms = 1000, .task.render_bytes = MIB / 2 });
     for (int i = 0; i < 100; i++)
-        add(sim, 99, (struct attempt){ .due_ms = 25000 });
-    const struct attempt *page = add(sim, 99, (struct attempt){ .due_ms = 2500 });
+        add_attempt(sim, 99, (struct attempt){ .due_ms = 25000 });
+    const struct attempt *page = add_attempt(sim, 99, (struct attempt){ .due_ms = 2500 });
 
     run_until(sim, 60000);
 
@@ -196,17 +207,20 @@ static void page_waits_for_one_slow_rendering(void **state)
     simulation_free(sim);
 }
 
+/* With 60 of 100 MiB in use, 390 attempts that get no response must not raise the usage above 75
+ * MiB. A page of another integration is then delivered even after other usage has grown. */
 static void receiver_that_hangs_leaves_memory_for_a_page(void **state)
 {
     (void)state;
-    struct simulation *sim = simulation_new(60);
+    struct simulation *sim = simulation_new(/*other_mib=*/60);
     for (uint64_t i = 0; i < 390; i++)
-        add(sim, i % 5, (struct attempt){ .response_ms = HOUR_MS, .task.render_bytes = 50000 });
+        add_attempt(sim, i % 5,
+                    (struct attempt){ .response_ms = HOUR_MS, .task.render_bytes = 50000 });
     run_until(sim, 10000);
     assert_in_range(sim->peak_bytes, 65 * MIB, 75 * MIB);
 
     sim->other_bytes += 17 * MIB;
-    const struct attempt *page = add(sim, 99, (struct attempt){ 0 });
+    const struct attempt *page = add_attempt(sim, 99, (struct attempt){ 0 });
     run_until(sim, 10500);
 
     assert_true(page->delivered_ms);
@@ -216,13 +230,13 @@ static void receiver_that_hangs_leaves_memory_for_a_page(void **state)
 static void new_page_passes_the_stalled_pages_of_its_own_receiver(void **state)
 {
     (void)state;
-    struct simulation *sim = simulation_new(60);
+    struct simulation *sim = simulation_new(/*other_mib=*/60);
     for (int i = 0; i < 390; i++)
-        add(sim, 0,
-            (struct attempt){ .response_ms = HOUR_MS,
-                              .task = { .render_bytes = 50000, .is_first = true } });
+        add_attempt(sim, 0,
+                    (struct attempt){ .response_ms = HOUR_MS,
+                                      .task = { .render_bytes = 50000, .is_first = true } });
     const struct attempt *page =
-        add(sim, 0, (struct attempt){ .due_ms = 10000, .task.is_first = true });
+        add_attempt(sim, 0, (struct attempt){ .due_ms = 10000, .task.is_first = true });
 
     run_until(sim, 10500);
 
@@ -230,17 +244,19 @@ static void new_page_passes_the_stalled_pages_of_its_own_receiver(void **state)
     simulation_free(sim);
 }
 
+/* With 50 MiB free, a stream of 12 MiB attempts leaves no room for one of 40 MiB. A later small
+ * attempt must not wait behind the large one, which must still be delivered. */
 static void large_attempt_is_passed_but_not_starved(void **state)
 {
     (void)state;
-    struct simulation *sim = simulation_new(50);
+    struct simulation *sim = simulation_new(/*other_mib=*/50);
     for (uint64_t i = 0; i < 300; i++)
-        add(sim, i % 3,
-            (struct attempt){ .response_ms = 3000 + 70 * (int64_t)i,
-                              .task.render_bytes = 12 * MIB });
+        add_attempt(sim, i % 3,
+                    (struct attempt){ .response_ms = 3000 + 70 * (int64_t)i,
+                                      .task.render_bytes = 12 * MIB });
     const struct attempt *large =
-        add(sim, 9, (struct attempt){ .due_ms = 1000, .task.render_bytes = 40 * MIB });
-    const struct attempt *small = add(sim, 9, (struct attempt){ .due_ms = 1500 });
+        add_attempt(sim, 9, (struct attempt){ .due_ms = 1000, .task.render_bytes = 40 * MIB });
+    const struct attempt *small = add_attempt(sim, 9, (struct attempt){ .due_ms = 1500 });
 
     run_until(sim, 20000);
 

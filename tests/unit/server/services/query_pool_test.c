@@ -23,6 +23,7 @@ struct job {
     int place;
 };
 
+/* Records the order in which jobs finish. An API job first waits until `held` is false. */
 static void run(struct query_job *base)
 {
     while (!base->is_rule && held)
@@ -31,6 +32,8 @@ static void run(struct query_job *base)
     query_job_ended(base);
 }
 
+/* Jobs 0 to 2 are API queries, which block while `held` is set. Job 3 is a rule query. The jobs
+ * must finish in the order 3, 0, 1, 2. */
 static void api_queries_run_in_order_and_never_block_rule_queries(void **state)
 {
     (void)state;
@@ -162,6 +165,8 @@ static void busy_rules_do_not_block_api_queries(void **state)
     assert_runs_beside(run_until_interrupted, &(struct job){ .base.run = run });
 }
 
+/* Three rule jobs wait for a lock in a pool with one rule slot. A fourth rule job must still run,
+ * and stopping the pool must cancel the three while the lock is held. */
 static void waiting_rules_free_their_slot_and_can_be_cancelled(void **state)
 {
     (void)state;

@@ -14,6 +14,7 @@ struct observed {
     bool exists, is_exiting, has_reported_ready, is_late, has_fresh_samples;
 };
 
+/* The reference model: returns what is known about the process after one more event. */
 static struct observed observe(struct observed process, enum child_event event)
 {
     if (event == CHILD_ON_EXITED)
@@ -36,6 +37,7 @@ static struct observed observe(struct observed process, enum child_event event)
     return process;
 }
 
+/* Compares the state machine with the model for every sequence of up to events_left events. */
 static void check_all_sequences(enum child_state state, struct observed process, int events_left)
 {
     assert_int_equal(state != CHILD_NONE, process.exists);

@@ -38,6 +38,8 @@ static void alerts_between_processes_round_trip_without_invalid_ones(void **stat
     assert_int_equal(g.group, 42);
     assert_int_equal(g.alerts_count, 1);
     assert_int_equal(g.invalid_count, 2);
+
+    /* The truncated UTF-8 sequence was replaced by U+FFFD. */
     assert_true(str_eq(labels_get(g.alerts[0].labels, STR("cut")), STR("\xef\xbf\xbd")));
     assert_true(labels_eq(g.alerts[0].annotations, good.annotations));
     assert_true(str_eq(g.alerts[0].generator_url, good.generator_url));

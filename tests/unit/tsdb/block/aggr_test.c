@@ -31,6 +31,9 @@ static void downsampled_chunk_parts_round_trip(void **state)
     in.parts[AGGR_COUNT] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&count) };
     in.parts[AGGR_COUNTER] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&counter) };
     aggr_chunk_encode(&in, &bytes);
+
+    /* A present part has a length byte and an encoding byte. The three absent ones take a byte
+     * each. */
     assert_int_equal(bytes.n, 1 + 1 + in.parts[AGGR_COUNT].bytes.n + 3 + 1 + 1 +
                                   in.parts[AGGR_COUNTER].bytes.n);
     assert_int_equal(chunk_samples(CHUNK_AGGR, buf_view(&bytes)), 2);
@@ -41,6 +44,8 @@ static void downsampled_chunk_parts_round_trip(void **state)
     assert_int_equal(c.n, 3);
     assert_memory_equal(c.t, t, sizeof t);
     assert_memory_equal(c.v, v, sizeof v);
+
+    /* Every truncation is detected. */
     for (size_t n = 0; n < bytes.n; n++) {
         assert_false(aggr_chunk_decode(str_of(bytes.p, n), &out, &err));
         assert_int_equal(err.code, ERR_CORRUPT);
@@ -82,10 +87,15 @@ static void non_xor_parts_of_downsampled_chunk_are_decoded_or_rejected(void **st
                      older = bits_of("int16(1) int8(4) double(6)");
     struct aggr_chunk out;
     struct columns c = { 0 };
+
+    /* A part is its length, its encoding and its data. Here the second part is invalid. */
     assert_rejected(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT,
                     "aggregate chunk: unknown encoding 7");
     assert_rejected(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT,
                     "aggregate chunk is cut short");
+
+    /* Read an XOR2 part with the sample (1, 5), an empty part, and an XOR part with (2, 6). A
+     * truncated part adds nothing. */
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR2, newer }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, STR("") }, &c, &w.err));
     assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, older }, &c, &w.err));
@@ -96,6 +106,8 @@ static void non_xor_parts_of_downsampled_chunk_are_decoded_or_rejected(void **st
     columns_deinit(&c);
 }
 
+/* Random samples include resets, NaNs and timestamps that repeat or go back. Replaying them in
+ * three pieces of eight must give the same result as replaying them one by one. */
 static void downsampled_counter_reads_alike_in_bulk_and_by_sample(void **state)
 {
     (void)state;

@@ -42,6 +42,8 @@ static void expect_unsigned(uint64_t v, size_t k)
     assert_int_equal(bit_reader_varbit_uint(&r), v);
 }
 
+/* The second argument is the expected index into classes[], from 0 (no bits) to 8 (64 bits). The
+ * loop tests the last value that fits each class and the first one that does not. */
 static void chunk_varbit_integer_uses_smallest_width(void **state)
 {
     (void)state;
@@ -62,6 +64,9 @@ static void chunk_varbit_integer_uses_smallest_width(void **state)
     }
 }
 
+/* `change` is the XOR with the previous value. "0" means unchanged, and "10" reuses the window.
+ * "11" starts a new window with the number of leading zeros (at most 31) and its width (0 means
+ * 64). */
 static void xor_encoding_reuses_bit_window_while_changes_fit(void **state)
 {
     (void)state;
@@ -91,6 +96,7 @@ static void xor_encoding_reuses_bit_window_while_changes_fit(void **state)
     }
 }
 
+/* Two leading zeros and a width of 63 exceed the 64 bits of a value. */
 static void invalid_xor_bit_window_fails_and_changes_nothing(void **state)
 {
     (void)state;

@@ -12,6 +12,8 @@ static bool open_and_release(void)
     return b;
 }
 
+/* An empty tombstones file has 9 bytes. The block also opens without that file, and is then smaller
+ * by as much. */
 static void block_size_is_sum_of_its_files(void **state)
 {
     (void)state;
@@ -29,6 +31,8 @@ static void block_size_is_sum_of_its_files(void **state)
     block_tombstones_release(NULL);
 }
 
+/* Flips a bit in the magic number of each file. The damage accumulates, so the cases are in the
+ * reverse of the order in which the files are read. */
 static void block_open_error_names_block_and_cause(void **state)
 {
     (void)state;
@@ -59,7 +63,7 @@ static void blocks_sort_by_metadata(void **state)
 }
 
 /* Returns the tombstones of the first two series as text. */
-static const char *deleted(struct block *b)
+static const char *tombstones_as_text(struct block *b)
 {
     struct shared_tombstones *t = block_tombstones(b);
     struct buf text = { 0 };
@@ -76,6 +80,9 @@ static const char *deleted(struct block *b)
     return taken(&text);
 }
 
+/* Series a=1 has chunks at 10..20, 30..40 and 60, and a=2 has one sample at 20. Each case deletes a
+ * range and lists the expected tombstones, which must survive a crash. A range that touches no
+ * chunk writes nothing. */
 static void block_deletion_is_clamped_per_series_and_durable(void **state)
 {
     (void)state;
@@ -103,11 +110,11 @@ static void block_deletion_is_clamped_per_series_and_durable(void **state)
         assert_true(block_delete(b, matchers_of(cases[i].matchers), cases[i].mint, cases[i].maxt,
                                  &changed, &w.err));
         assert_true(changed == (cases[i].count > 0) && changed == (memfs_ops(w.disk) > ops));
-        assert_string_equal(deleted(b), cases[i].deleted);
+        assert_string_equal(tombstones_as_text(b), cases[i].deleted);
         block_release(b);
         memfs_crash(w.disk, NULL);
         b = opened('A');
-        assert_string_equal(deleted(b), cases[i].deleted);
+        assert_string_equal(tombstones_as_text(b), cases[i].deleted);
         assert_int_equal(b->meta.stats.tombstones, cases[i].count);
         block_release(b);
     }
@@ -115,13 +122,16 @@ static void block_deletion_is_clamped_per_series_and_durable(void **state)
 
 static struct block *block;
 
+/* Checks that earlier failed attempts left the tombstones unchanged, and deletes another range. */
 static bool delete_more(void)
 {
     bool changed;
-    assert_string_equal(deleted(block), "10..12");
+    assert_string_equal(tombstones_as_text(block), "10..12");
     return block_delete(block, matchers_of("a=1"), 30, 32, &changed, &w.err);
 }
 
+/* A reader holds the tombstones of the first deletion and must not see the second. The second is
+ * retried with a fault at each file system call: four each for the tombstones and for meta.json. */
 static void series_deletion_is_visible_only_to_new_block_readers(void **state)
 {
     (void)state;
@@ -129,12 +139,13 @@ static void series_deletion_is_visible_only_to_new_block_readers(void **state)
     delete (block, "a=1", 10, 12);
     struct shared_tombstones *before = block_tombstones(block);
     assert_int_equal(check_each_fault_is_reported(delete_more), 2 * 4);
-    assert_string_equal(deleted(block), "10..12,30..32");
+    assert_string_equal(tombstones_as_text(block), "10..12,30..32");
     assert_int_equal(tombstones_count(&before->set), 1);
     block_tombstones_release(before);
     block_release(block);
 }
 
+/* Corrupts the first series entry (byte 34), and then the postings list of all series. */
 static void corrupt_index_prevents_series_deletion(void **state)
 {
     (void)state;
@@ -145,7 +156,7 @@ static void corrupt_index_prevents_series_deletion(void **state)
     b = with_damage(b, "index", b->index.all_at + 9);
     assert_rejected(block_delete(b, matchers_of(""), 0, 99, &changed, &w.err), ERR_CORRUPT,
                     "read postings: index: invalid checksum");
-    assert_string_equal(deleted(b), "");
+    assert_string_equal(tombstones_as_text(b), "");
     block_release(b);
 }
 

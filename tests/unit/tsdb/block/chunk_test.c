@@ -37,6 +37,8 @@ static const char *samples(const char *kind, int64_t from, int64_t to)
     return taken(&b);
 }
 
+/* Chunks have one to nine samples at the even times from 2. Every range, including empty ones, must
+ * return exactly its samples. Integer histograms are decoded as float histograms. */
 static void chunk_decode_returns_samples_in_range(void **state)
 {
     (void)state;
@@ -53,6 +55,8 @@ static void chunk_decode_returns_samples_in_range(void **state)
     }
 }
 
+/* Encodings 1 (XOR) and 4 (XOR2) hold floats, and 2, 3, 5 and 6 hold histograms. The sample count
+ * is the first 16 bits of a chunk, or the low 14 of them for encodings 5 and 6. */
 static void chunk_encodings_are_classified(void **state)
 {
     (void)state;
@@ -62,10 +66,14 @@ static void chunk_encodings_are_classified(void **state)
         assert_int_equal(chunk_samples(e, STR("\xc1\x02")), e == 5 || e == 6 ? 0x102 : 0xc102);
         assert_int_equal(chunk_samples(e, STR("\x01")), 0);
     }
+
+    /* An aggregate chunk has the count of its first part, or 0 if it is truncated. */
     assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00 00")), 7);
     assert_int_equal(chunk_samples(CHUNK_AGGR, bytes_of("02 01 0007 00 00 00")), 0);
 }
 
+/* Each case has the bits of a chunk, starting with the sample count, and the expected error. The
+ * empty chunk and the first XOR2 chunk are accepted, so `message` holds their samples. */
 static void corrupt_chunk_yields_no_samples(void **state)
 {
     (void)state;

@@ -3,7 +3,7 @@
 
 #include "tsdb/block/file.h"
 
-static struct file_out small_out(void)
+static struct file_out open_with_4_byte_buffer(void)
 {
     struct file_out o;
     assert_true(file_out_open(&o, w.fs, STR("f"), &w.err));
@@ -28,7 +28,7 @@ static void block_file_output_is_buffered_until_full(void **state)
 {
     (void)state;
     memfs_put(w.disk, STR("f"), STR("what was there before"));
-    struct file_out o = small_out();
+    struct file_out o = open_with_4_byte_buffer();
     char memory[8];
     file_out_append(&o, "ab", 2);
     file_out_append(&o, "cd", 2);
@@ -37,6 +37,8 @@ static void block_file_output_is_buffered_until_full(void **state)
     assert_int_equal(file_out_size(&o), 5);
     assert_text(file_out_read(&o, 1, memory, 3), "bcd");
     assert_text(file(STR("f")), "abcd");
+
+    /* Reading bytes that are still buffered causes the second write. */
     assert_text(file_out_read(&o, 1, memory, 4), "bcde");
     assert_text(file_out_read(&o, 3, memory, 8), "de");
     assert_text(file_out_read(&o, 5, memory, 8), "");
@@ -49,10 +51,11 @@ static void block_file_output_is_buffered_until_full(void **state)
     assert_text(file(STR("f")), "abcdef");
 }
 
+/* The second write to disk fails. Nothing is read, written or synced after that. */
 static void block_file_keeps_first_write_error(void **state)
 {
     (void)state;
-    struct file_out o = small_out();
+    struct file_out o = open_with_4_byte_buffer();
     char memory[8];
     w.calls_to_fault = 2;
     for (int i = 0; i < 4; i++)
@@ -66,7 +69,7 @@ static void block_file_keeps_first_write_error(void **state)
 static void truncated_block_file_is_detected(void **state)
 {
     (void)state;
-    struct file_out o = small_out();
+    struct file_out o = open_with_4_byte_buffer();
     char memory[8];
     file_out_append(&o, "abcd", 4);
     assert_text(file_out_read(&o, 0, memory, 8), "abcd");
@@ -90,6 +93,7 @@ static bool map_file(void)
     return true;
 }
 
+/* The counts are file system calls: open, size and map. An empty file needs no map call. */
 static void only_non_empty_block_files_are_mapped(void **state)
 {
     (void)state;
@@ -99,6 +103,9 @@ static void only_non_empty_block_files_are_mapped(void **state)
     assert_int_equal(check_each_fault_is_reported(map_file), 2);
 }
 
+/* Each eviction starts 256 KiB (262144 bytes) early and is clamped to the file. w.forgotten lists
+ * the ranges as "offset+length". A range beyond the file, or a file system without `forget`, adds
+ * none. */
 static void mapped_file_eviction_includes_earlier_pages(void **state)
 {
     (void)state;
@@ -112,6 +119,7 @@ static void mapped_file_eviction_includes_earlier_pages(void **state)
     assert_string_equal(taken(&w.forgotten), "0+9 1+299999 100000+900000 ");
 }
 
+/* A numeric name has at most 20 digits and fits an int32_t. "-" marks a rejected name. */
 static void block_file_names_are_iterated_and_parsed_as_numbers(void **state)
 {
     (void)state;

@@ -43,6 +43,7 @@ static struct {
 #define assert_rejected(ok, code, text)                                                            \
     assert_string_equal(outcome(ok), text_of("%d %s", code, text).p)
 
+/* Returns "no error", or the code and text of w.err, and clears w.err. */
 static inline const char *outcome(bool ok)
 {
     const char *text = ok ? "no error" : text_of("%d %s", w.err.code, w.err.text).p;
@@ -50,6 +51,7 @@ static inline const char *outcome(bool ok)
     return text;
 }
 
+/* Moves the contents of b to the test's arena and returns them as a C string. */
 static inline const char *taken(struct buf *b)
 {
     return arena_str_take(&w.arena, b).p;
@@ -88,6 +90,7 @@ static inline void show_number(struct buf *b, double v)
         num_write_f64(b, v, 'g', -1);
 }
 
+/* Parses hexadecimal words and words in single quotes, such as "85bd 'text'", into bytes. */
 static inline struct str bytes_of(const char *text)
 {
     struct buf b = { 0 };
@@ -137,6 +140,8 @@ static const char *const hint_words[] = {
     [RESET_UNKNOWN] = "", [RESET_YES] = "reset", [RESET_NO] = "not-reset", [RESET_GAUGE] = "gauge"
 };
 
+/* Parses a histogram such as "gauge count=3 positive(offset=0)=[1,2]" into the test's arena. The
+ * top of the file lists all fields. */
 static inline struct float_histogram *histogram_of(struct str text)
 {
     struct float_histogram *h = ARENA_NEW(&w.arena, struct float_histogram);
@@ -171,6 +176,7 @@ static inline struct float_histogram *histogram_of(struct str text)
     return h;
 }
 
+/* Converts absolute bucket counts to the deltas that an integer histogram stores. */
 static inline struct int_side deltas_of(const struct float_side *side)
 {
     int64_t *v = arena_alloc_array(&w.arena, side->buckets_count, sizeof *v);
@@ -208,6 +214,7 @@ static inline void show_side(struct buf *b, const char *sign, const struct float
     assert_int_equal(at, side->buckets_count);
 }
 
+/* Formats a histogram in the notation that histogram_of() parses. */
 static inline const char *shown_histogram(const struct float_histogram *h)
 {
     static const char *const keys[] = { " schema=", " threshold=", " zero=", " count=", " sum=" };
@@ -238,6 +245,7 @@ static inline const char *shown_int_histogram(const struct int_histogram *h)
 
 /* ---- File system with fault injection ---- */
 
+/* Counts one call. Returns false and sets err if w.calls_to_fault selects this call to fail. */
 static inline bool is_sound(struct err *err)
 {
     return !w.calls_to_fault || --w.calls_to_fault || err_set(err, ERR_IO, "fault");
@@ -342,6 +350,7 @@ static inline struct str corrupted(struct str bytes, size_t at)
     return str_of(p, bytes.n);
 }
 
+/* Returns the names in a directory, each followed by a space, without injecting faults. */
 static inline const char *listing(const char *dir)
 {
     struct buf b = { 0 };

@@ -5,7 +5,7 @@
 
 /* Returns "time: histogram | ..." followed by any error. Integer and float histograms print alike.
  */
-static const char *shown(uint8_t encoding, struct str bytes)
+static const char *decode_to_text(uint8_t encoding, struct str bytes)
 {
     struct histogram_reader r;
     struct buf b = { 0 };
@@ -37,10 +37,13 @@ static const char *shown(uint8_t encoding, struct str bytes)
 #define EMPTY_FIRST_FLOAT_SAMPLE " 0 double(0) double(0) double(0) "
 #define PREFIX_56_BITS           " 11111110 "
 
+/* Valid chunks and their samples. Encoding 2 holds integer and 3 float histograms. Encodings 5 and
+ * 6 are their variants with start times. */
 static const struct {
     uint8_t encoding;
     const char *bits, *message;
 } whole[] = {
+    /* An integer counter that ends with a staleness marker. */
     { 2,
       "int16(4) int8(128) int8(243) 10 001  10 001 10 010 10 111  10 001 10 001 10 010  10 011 10 "
       "111 10 001 "
@@ -53,6 +56,7 @@ static const struct {
       "zero=3 count=12 sum=3 positive(offset=-1)=[3,3] negative(offset=2)=[3] | "
       "24: not-reset schema=1 threshold=0.5 zero=4 count=17 sum=2 positive(offset=-1)=[4,4] "
       "negative(offset=2)=[5] | 35: not-reset sum=stale" },
+    /* A float gauge that ends with a staleness marker. */
     { 3,
       "int16(3) int8(192) int8(255) double(0.75) 0  10 001 10 010 0  10 001 10 001 0  10 111 "
       "double(4) double(2) double(8) double(2) double(1) double(4) "
@@ -63,19 +67,23 @@ static const struct {
       "negative(offset=0)=[4] | "
       "1: gauge threshold=0.75 zero=3 count=6 sum=12 positive(offset=0)=[2,1.5] "
       "negative(offset=0)=[6] | 3: gauge sum=stale" },
+    /* Custom bucket bounds. */
     { 2,
       ONE_SAMPLE_HEADER "int8(0) 1110 int9(-53) 10 010 10 001 10 001 10 001 0 0 10 011 0 "
                         "double(-1) 10 001 11110 int12(1501)" EMPTY_FIRST_SAMPLE "10 010 10 001",
       "0: schema=-53 positive(offset=1)=[2] positive(offset=0)=[3] bounds=-1,0,1.5" },
+    /* The smallest and the largest zero threshold that fit in one byte. */
     { 2, ONE_SAMPLE_HEADER "int8(1) 110 int6(-4) 0 0" EMPTY_FIRST_SAMPLE,
       "0: schema=-4 threshold=7.074749280333369e-74" },
     { 2, ONE_SAMPLE_HEADER "int8(254) 110 int6(8) 0 0" EMPTY_FIRST_SAMPLE,
       "0: schema=8 threshold=1024" },
+    /* Schemas above 8 are reduced to 8. */
     { 2,
       ONE_SAMPLE_HEADER "int8(0) 110 int6(9) 10 001 10 011 10 001 0" EMPTY_FIRST_SAMPLE
                         "10 001 10 001 10 001",
       "0: schema=8 positive(offset=1)=[3,3]" },
     { 2, ONE_SAMPLE_HEADER "int8(0) 1110 int9(52) 0 0" EMPTY_FIRST_SAMPLE, "0: schema=8" },
+    /* Span offsets at the limits of int32_t. */
     { 2,
       ONE_SAMPLE_HEADER "int8(0) 0 10 001 0" PREFIX_56_BITS
                         "int56(-2147483648) 10 001 0" PREFIX_56_BITS
@@ -102,16 +110,18 @@ static void valid_histogram_chunks_decode_to_expected_samples(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
-        assert_string_equal(shown(whole[i].encoding, bits_of(whole[i].bits)), whole[i].message);
-    assert_string_equal(shown(2, bits_of("int16(0) int8(0)")), "");
+        assert_string_equal(decode_to_text(whole[i].encoding, bits_of(whole[i].bits)),
+                            whole[i].message);
+    assert_string_equal(decode_to_text(2, bits_of("int16(0) int8(0)")), "");
 }
 
+/* Every proper prefix of every valid chunk in whole[] must fail to decode. */
 static void truncated_histogram_chunks_are_rejected(void **state)
 {
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(whole); i++)
         for (struct str bytes = bits_of(whole[i].bits); bytes.n--;)
-            assert_non_null(strstr(shown(whole[i].encoding, bytes), "error: "));
+            assert_non_null(strstr(decode_to_text(whole[i].encoding, bytes), "error: "));
 }
 
 static void histogram_chunk_corruption_errors_name_the_cause(void **state)
@@ -156,10 +166,12 @@ static void histogram_chunk_corruption_errors_name_the_cause(void **state)
           "0: error: times do not ascend" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_text(text_of("%zu %s", i, shown(2, bits_of(cases[i][0]))),
+        assert_text(text_of("%zu %s", i, decode_to_text(2, bits_of(cases[i][0]))),
                     text_of("%zu %s", i, cases[i][1]).p);
 }
 
+/* whole[2] is a chunk with two spans and three custom bounds. The arena's limit grows until the
+ * reader can be initialized, which takes 128 bytes. */
 static void histogram_chunk_layout_over_memory_limit_is_rejected(void **state)
 {
     (void)state;

@@ -43,6 +43,7 @@ static struct str chunk_bytes(enum kind kind, const char *samples)
     return bytes;
 }
 
+/* Decodes a chunk to the notation "a | b | ...", without "not-reset" hints. */
 static const char *read_back(enum kind kind, struct str bytes)
 {
     struct histogram_reader r;
@@ -61,6 +62,9 @@ static const char *read_back(enum kind kind, struct str bytes)
 
 #define TIME_100 " 1110 int9(100) "
 
+/* The expected bits start with the header, the layout and the first sample. Each of the last three
+ * lines is one more sample: the delta of deltas of the time, count and zero count, the XOR of the
+ * sum, and the buckets. The stale sample has no buckets. */
 static void integer_histogram_chunks_hold_deltas_of_deltas(void **state)
 {
     (void)state;
@@ -78,6 +82,8 @@ static void integer_histogram_chunks_hold_deltas_of_deltas(void **state)
                          "110 int6(10) 0 0 11 int5(2) int6(61) int61(2303591209400008705)"));
 }
 
+/* After the header and the layout, the first sample is five doubles. In the second, each field
+ * starts its own XOR window ("11", leading zeros, width, bits). The stale sample has no buckets. */
 static void float_histogram_chunks_xor_each_field_separately(void **state)
 {
     (void)state;
@@ -94,6 +100,7 @@ static void float_histogram_chunks_xor_each_field_separately(void **state)
                 "int5(2) int6(61) int61(2304717109306851329)"));
 }
 
+/* The schema, threshold, counts and buckets of a stale sample are all written as zero or empty. */
 static void histogram_chunk_starting_stale_has_no_layout(void **state)
 {
     (void)state;
@@ -105,6 +112,9 @@ static void histogram_chunk_starting_stale_has_no_layout(void **state)
                                                     "double(0) double(0) double(stale)"));
 }
 
+/* Each case is a histogram and the bits of its layout. A threshold that is a power of two from
+ * 2^-243 to 2^10 takes one byte, and any other is 255 and a double. A custom bound is written as
+ * 1000 * bound + 1 if that is a positive 25-bit integer, and otherwise as 0 and a double. */
 static void histogram_chunk_thresholds_and_bounds_use_short_forms(void **state)
 {
     (void)state;
@@ -277,6 +287,9 @@ static void reason_for_new_histogram_chunk_sets_its_reset_flag(void **state)
     }
 }
 
+/* Each case has the appended samples, separated by "|", and the samples that are read back. These
+ * all have the same buckets, with zeros where a sample had none. Both must encode to the same
+ * bytes. */
 static void histogram_chunk_layout_is_union_of_sample_layouts(void **state)
 {
     (void)state;
@@ -347,6 +360,8 @@ static void write_side(struct buf *b, const char *sign, const uint64_t counts[12
     }
 }
 
+/* Four samples each fill a random subset of 12 buckets per side. Each must be read back with the
+ * buckets of all four, which the bit masks in all[] collect. */
 static void gauge_histograms_with_any_layout_round_trip(void **state)
 {
     (void)state;
@@ -377,6 +392,7 @@ static void gauge_histograms_with_any_layout_round_trip(void **state)
     }
 }
 
+/* Each case has the appended samples, separated by "|", and the expected last sample. */
 static void histogram_chunk_last_sample_is_available_without_decoding(void **state)
 {
     (void)state;

@@ -20,7 +20,8 @@ struct fixture {
     struct arena arena;
 };
 
-/* Series i has {all="1", own="NNN"} and two chunks. Every second series also has odd="1". */
+/* Writes and opens an index in which series i has {all="001", own="NNN"}, with i as NNN, and a
+ * chunk from i to i + 10. Odd series also have odd="001" and a second chunk. */
 static void begin(struct fixture *w)
 {
     struct index_writer x;
@@ -71,6 +72,8 @@ static bool count_value(void *arg, struct str value, uint64_t list_at)
     return true;
 }
 
+/* Series i has all="001", its number in `own`, and a chunk from i to i + 10. Odd series have a
+ * third label and a second chunk. The chunk references are arbitrary numbers that begin() wrote. */
 static void block_index_finds_each_series_by_its_labels(void **state)
 {
     (void)state;
@@ -100,6 +103,8 @@ static void block_index_finds_each_series_by_its_labels(void **state)
     end(&w);
 }
 
+/* The index has the labels all, odd and own. `own` runs from "000" to "499", so ten values start
+ * with "12". Every second series has odd="001". */
 static void block_index_label_values_and_postings_are_complete(void **state)
 {
     (void)state;
@@ -135,6 +140,8 @@ static void corrupt_block_index_offset_table_is_rejected(void **state)
     struct index_reader r;
     struct err err = { 0 };
     begin(&w);
+
+    /* The magic number, the version, the symbols, the offset table, the TOC and its checksum. */
     size_t places[] = { 0, 4, w.r.symbols_at + 5, w.r.table_at + 9, w.bytes.n - 20, w.bytes.n - 1 };
     for (size_t i = 0; i < ARRAY_LEN(places); i++) {
         w.bytes.p[places[i]] ^= 0x10;

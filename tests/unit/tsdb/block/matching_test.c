@@ -53,6 +53,8 @@ static bool scan(struct postings_source *s, struct str name, struct str prefix,
 static struct matchers selector;
 static struct rwlock *source_lock; /* With a lock, a selector is evaluated in steps. */
 
+/* Evaluates `selector` and compares the result with matching every series directly. Records the
+ * lookups in `requested`. Returns false if the selection fails. */
 static bool select_series(void)
 {
     static const struct postings_source_ops ops = { equal, all, scan };
@@ -69,6 +71,9 @@ static bool select_series(void)
     return p;
 }
 
+/* Each case is a selector and its lookups in order. "a=x" fetches one postings list, and "all" the
+ * list of all series. "a:*" scans all values of a, "a:?" filters them, and "a:x?" filters those
+ * with the prefix x. No series has the label c, so requiring it ends the selection early. */
 static void selector_makes_only_necessary_index_lookups(void **state)
 {
     (void)state;
@@ -107,6 +112,8 @@ static void selector_makes_only_necessary_index_lookups(void **state)
     }
 }
 
+/* Combines two label names, four operators and nine values into pairs of matchers. select_series()
+ * compares each result with direct matching, with and without a lock on the source. */
 static void matcher_pairs_select_intersection_of_postings(void **state)
 {
     (void)state;

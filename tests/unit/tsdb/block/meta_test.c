@@ -16,6 +16,8 @@ static const char text[] =
     "\t\t\"hints\": [\"from-out-of-order\"]\n\t},\n\t\"version\": 1,\n\t\"thanos\": {\"labels\": "
     "{\"a\": \"b\"}}\n}";
 
+/* Decodes `text`, a meta.json with an extra "thanos" member, and checks its fields. The encoding
+ * must then be unchanged by another decode and a copy, and keep that member. */
 static void block_meta_json_round_trips(void **state)
 {
     (void)state;
@@ -103,6 +105,8 @@ static const char *rewritten(const char *members)
     return taken(&b);
 }
 
+/* A file that is read, copied and written again must be identical, including its whitespace and an
+ * unknown member. I/O errors are reported in both directions. */
 static void every_meta_json_field_is_written_as_prometheus_writes_it(void **state)
 {
     (void)state;
@@ -134,6 +138,8 @@ static void every_meta_json_field_is_written_as_prometheus_writes_it(void **stat
     block_meta_deinit(&copy);
 }
 
+/* Each case has members to decode, and the encoded result without quotes and whitespace. Unknown
+ * nested members and negative counts are dropped. A level outside 0..1000 becomes 1. */
 static void unusual_meta_json_fields_are_skipped_or_normalized(void **state)
 {
     (void)state;
@@ -190,6 +196,8 @@ static void new_block_is_own_source_and_sorts_by_time_then_ulid(void **state)
     assert_true(m.level == 1 && m.maxt == 2 && m.sources_count == 1);
     assert_true(block_meta_has_source(&m, &b) && !block_meta_has_source(&m, &a) &&
                 !block_meta_has_source(&ordered[0], &b));
+
+    /* Compare all nine pairs of ordered[]. */
     for (int i = 0; i < 9; i++) {
         const int order = block_meta_cmp(&ordered[i / 3], &ordered[i % 3]);
         assert_true((order < 0) == (i / 3 < i % 3) && (order > 0) == (i / 3 > i % 3));

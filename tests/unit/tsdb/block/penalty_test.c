@@ -60,6 +60,9 @@ static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
 }
 #define TIMES(...) ((const int64_t[]){ __VA_ARGS__, 0 })
 
+/* The arguments are the times of replica a, those of b, and the result, where b's are negative. The
+ * other replica is ignored for 5000 ms after the first sample, and later for twice the last
+ * interval. */
 static void deduplication_penalty_end_is_exact_to_the_millisecond(void **state)
 {
     (void)state;
@@ -69,6 +72,8 @@ static void deduplication_penalty_end_is_exact_to_the_millisecond(void **state)
     expect(TIMES(1, 10001), TIMES(2, 10002, 30001, 30002), TIMES(1, 10001, -30002));
 }
 
+/* The merge takes the samples at 0 and 1 from a, and those at 9000 and 9001 from b. Only the first
+ * one after the switch loses its hint, in either order of the inputs. */
 static void deduplication_clears_histogram_reset_hint_on_replica_switch(void **state)
 {
     (void)state;

@@ -63,6 +63,8 @@ static struct model random_union(struct rng *r)
     return x;
 }
 
+/* Builds a random iterator and its expected set. The kinds are 0 for a list, 1 for a union, 2 for
+ * an intersection and 3 for a difference. */
 static struct model random_tree(struct rng *r, int depth)
 {
     const uint64_t kind = rng_below(r, depth ? 4 : 2);
@@ -82,6 +84,8 @@ static struct model random_tree(struct rng *r, int depth)
     return m;
 }
 
+/* Walks each random iterator tree with a mix of next and seek calls. `at` is the position that the
+ * model expects. A seek to an earlier target must not move the iterator. */
 static void random_postings_expressions_return_their_set_in_order(void **state)
 {
     (void)state;
@@ -106,6 +110,8 @@ static void random_postings_expressions_return_their_set_in_order(void **state)
     }
 }
 
+/* The list is 1, 3, ..., 2n - 1, in native and in big-endian form. A seek to each target i / 2 must
+ * find the first odd number at or above it, and fail for 2n. */
 static void postings_seek_finds_every_position_within_bounds(void **state)
 {
     (void)state;
@@ -124,6 +130,8 @@ static void postings_seek_finds_every_position_within_bounds(void **state)
     }
 }
 
+/* two, three and four are lists of that length. An operation with an empty or a single operand
+ * returns an existing iterator. An intersection sorts its operands by length. */
 static void postings_skip_trivial_operands_and_start_with_shortest(void **state)
 {
     (void)state;
@@ -143,6 +151,9 @@ static void postings_skip_trivial_operands_and_start_with_shortest(void **state)
     assert_true(v[0] == two && v[1] == three && v[2] == four);
 }
 
+/* Each union has n references: consecutive ones from 191, and `last`. It becomes a bitmap above
+ * 4096 references, unless that takes more than about four 64-bit words per reference. It fails in
+ * an arena that is one byte smaller than `bytes`. */
 static void large_dense_postings_union_uses_a_bitmap(void **state)
 {
     (void)state;
@@ -174,21 +185,27 @@ static void large_dense_postings_union_uses_a_bitmap(void **state)
     }
 }
 
+/* A corrupt index can have unsorted lists. The bitmap is sized from the first and last entries,
+ * here 64 to 66, and entries outside it must be ignored. */
 static void unsorted_postings_list_stays_within_bitmap(void **state)
 {
     (void)state;
     static const uint32_t wild[] = { 64, 128, 0, UINT32_MAX, 65 }, backwards[] = { 640, 1 };
-    struct postings *v[] = { list_of(wild, 5, true), series_of(66, 0, 5000) };
+    struct postings *v[] = { list_of(wild, 5, /*big_endian=*/true), series_of(66, 0, 5000) };
     struct postings *p = postings_union(&w.arena, v, 2, &w.err);
     for (uint32_t i = 64; i < 67; i++)
         assert_true(postings_next(p) && p->at == i);
     assert_false(postings_next(p));
+
+    /* Lists that end below their start give a bitmap of one word. */
     struct postings *many[2100];
     for (size_t i = 0; i < ARRAY_LEN(many); i++)
-        many[i] = list_of(backwards, 2, false);
+        many[i] = list_of(backwards, 2, /*big_endian=*/false);
     assert_int_equal(postings_union(&w.arena, many, ARRAY_LEN(many), &w.err)->u.bits.n, 1);
 }
 
+/* The arena has room for arrays of 16 and 32 entries, so the 33rd list is rejected. NULL is an
+ * error, and an empty list is not stored. */
 static void label_value_list_grows_until_memory_limit(void **state)
 {
     (void)state;

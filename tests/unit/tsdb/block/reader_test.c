@@ -14,6 +14,7 @@ static const char *rejection(void)
     return text_of("%s", w.err.text).p;
 }
 
+/* Returns a series as "labels mint..maxt@chunk-reference ...", or the error. */
 static const char *shown_series(struct index_series *s, uint32_t ref)
 {
     struct label v[4];
@@ -39,6 +40,7 @@ static const char *shown_postings(struct postings *p)
     return p ? taken(&b) : rejection();
 }
 
+/* Returns the references of the series with name=value as text, or the error. */
 static const char *equal(const char *name, const char *value)
 {
     return shown_postings(
@@ -50,7 +52,9 @@ static bool differs(const void *text, struct str value)
     return !str_eq(value, str_c(text));
 }
 
-static const char *all_but(const char *name, const char *value)
+/* Returns the references of the series that have the label with any value other than `value`, or
+ * the error. NULL excludes no value. */
+static const char *postings_except_value(const char *name, const char *value)
 {
     struct value_list l = { .arena = &w.arena };
     const bool ok = r.source.ops->values(&r.source, str_c(name), STR_EMPTY, value ? differs : NULL,
@@ -58,6 +62,8 @@ static const char *all_but(const char *name, const char *value)
     return ok ? shown_postings(postings_union(&w.arena, l.v, l.n, &w.err)) : rejection();
 }
 
+/* SMALL_INDEX has the symbols a, b, x and y, and the series {a=x} and {a=y,b=x} with the references
+ * 2 and 3. Chunks are printed as "mint..maxt@reference". */
 static void small_block_index_is_read_completely(void **state)
 {
     (void)state;
@@ -77,9 +83,9 @@ static void small_block_index_is_read_completely(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(pairs); i++)
         assert_string_equal(equal(pairs[i][0], pairs[i][1]), pairs[i][2]);
-    assert_string_equal(all_but("a", NULL), "2 3 ");
-    assert_string_equal(all_but("a", "x"), "3 ");
-    assert_string_equal(all_but("c", NULL), "");
+    assert_string_equal(postings_except_value("a", NULL), "2 3 ");
+    assert_string_equal(postings_except_value("a", "x"), "3 ");
+    assert_string_equal(postings_except_value("c", NULL), "");
     for (uint32_t i = 0; i < 4; i++)
         assert_true(str_eq(symbol = index_symbol_after(&r, i, symbol), str_of(&"abxy"[i], 1)));
     assert_null(index_symbol_after(&r, 4, symbol).p);
@@ -88,6 +94,8 @@ static void small_block_index_is_read_completely(void **state)
     assert_true(!s.symbols && !r.data);
 }
 
+/* The symbol section starts at offset 5, with "a" at 0x0d and "y" at 0x13. The two series are at 25
+ * and 34. The second refers to 0x15, past the symbols, and must fail on every read. */
 static void block_index_version_1_references_are_offsets(void **state)
 {
     (void)state;
@@ -109,6 +117,8 @@ static void block_index_version_1_references_are_offsets(void **state)
     index_reader_close(&r);
 }
 
+/* Two indexes differ only in their symbols. Reading series 2 from both with the same index_series
+ * must give c=e for the second, not the cached a=x. */
 static void symbol_cache_is_not_shared_between_block_indexes(void **state)
 {
     (void)state;
@@ -127,7 +137,7 @@ static void symbol_cache_is_not_shared_between_block_indexes(void **state)
     index_reader_close(&r);
 }
 
-static const char *opening(struct str bytes)
+static const char *try_open_index(struct str bytes)
 {
     if (!open_index(bytes))
         return text_of("%s", w.err.text).p;
@@ -135,6 +145,8 @@ static const char *opening(struct str bytes)
     return "opens";
 }
 
+/* Returns a copy of an index with one entry of its table of contents set to v, and a valid
+ * checksum. */
 static struct str with_toc(struct str bytes, size_t entry, uint64_t v)
 {
     char *p = arena_alloc(&w.arena, bytes.n), *toc = p + bytes.n - 52;
@@ -144,40 +156,47 @@ static struct str with_toc(struct str bytes, size_t entry, uint64_t v)
     return str_of(p, bytes.n);
 }
 
+/* The header and the table of contents (TOC) take 57 bytes. Byte 3 is in the magic number, 14 in
+ * the symbols and 141 in the offset table. TOC entry 0 is the start of the symbols, and entry 2 the
+ * end of the series. */
 static void block_index_header_and_toc_are_checked_on_open(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
     const struct str good = index_of(x);
-    assert_string_equal(opening(str_sub(good, 0, 56)), "index: invalid size");
-    assert_string_equal(opening(str_sub(good, 0, 57)), "index: read TOC: invalid checksum");
-    assert_string_equal(opening(corrupted(good, 3)), "invalid magic number baaad701");
-    assert_string_equal(opening(corrupted(good, 14)), "read symbols: index: invalid checksum");
-    assert_string_equal(opening(corrupted(good, 141)),
+    assert_string_equal(try_open_index(str_sub(good, 0, 56)), "index: invalid size");
+    assert_string_equal(try_open_index(str_sub(good, 0, 57)), "index: read TOC: invalid checksum");
+    assert_string_equal(try_open_index(corrupted(good, 3)), "invalid magic number baaad701");
+    assert_string_equal(try_open_index(corrupted(good, 14)),
+                        "read symbols: index: invalid checksum");
+    assert_string_equal(try_open_index(corrupted(good, 141)),
                         "read postings table: index: invalid checksum");
-    assert_string_equal(opening(with_toc(good, 2, good.n)), "opens");
-    assert_string_equal(opening(with_toc(good, 2, good.n + 1)), "index: series end past the end");
-    assert_string_equal(opening(with_toc(good, 0, good.n + 1)),
+    assert_string_equal(try_open_index(with_toc(good, 2, good.n)), "opens");
+    assert_string_equal(try_open_index(with_toc(good, 2, good.n + 1)),
+                        "index: series end past the end");
+    assert_string_equal(try_open_index(with_toc(good, 0, good.n + 1)),
                         "read symbols: index: a section starts past the end");
-    assert_string_equal(opening(with_toc(good, 0, good.n - 7)),
+    assert_string_equal(try_open_index(with_toc(good, 0, good.n - 7)),
                         "read symbols: index: a section starts past the end");
-    assert_string_equal(opening(with_toc(good, 0, good.n - 8)),
+    assert_string_equal(try_open_index(with_toc(good, 0, good.n - 8)),
                         "read symbols: index: a section ends past the end");
 
     /* The lower half of the fourth TOC entry, 24 bytes before the end, is read as a section length.
      */
-    assert_string_equal(opening(with_toc(with_toc(good, 3, 16), 0, good.n - 24)),
+    assert_string_equal(try_open_index(with_toc(with_toc(good, 3, 16), 0, good.n - 24)),
                         "read symbols: index: invalid checksum");
-    assert_string_equal(opening(with_toc(with_toc(good, 3, 17), 0, good.n - 24)),
+    assert_string_equal(try_open_index(with_toc(with_toc(good, 3, 17), 0, good.n - 24)),
                         "read symbols: index: a section ends past the end");
     assert_true(open_index(with_toc(good, 4, 133)));
     index_reader_close(&r);
     static const char *const versions[] = { "unknown index file version 0", "opens", "opens",
                                             "opens", "unknown index file version 4" };
     for (x.version = 0; x.version < ARRAY_LEN(versions); x.version++)
-        assert_string_equal(opening(index_of(x)), versions[x.version]);
+        assert_string_equal(try_open_index(index_of(x)), versions[x.version]);
 }
 
+/* Each case is { symbol section, postings offset table, result }. Both sections start with a 32-bit
+ * count. A table entry is 02, a name, a value and an offset, and strings have a length prefix. */
 static void block_index_symbols_and_offset_table_are_checked_on_open(void **state)
 {
     (void)state;
@@ -195,11 +214,14 @@ static void block_index_symbols_and_offset_table_are_checked_on_open(void **stat
           "index: postings table is not sorted" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(
-            opening(index_of((struct index_parts){ 2, 16, cases[i][0], "", "", cases[i][1] })),
-            cases[i][2]);
+        assert_string_equal(try_open_index(index_of(
+                                (struct index_parts){ 2, 16, cases[i][0], "", "", cases[i][1] })),
+                            cases[i][2]);
 }
 
+/* Each case is a series entry in hexadecimal, and its chunks or the error. An entry has a label
+ * count, two symbols per label, a chunk count and three numbers per chunk. The index has four
+ * symbols. */
 static void block_index_series_is_checked_when_it_is_read(void **state)
 {
     (void)state;
@@ -221,6 +243,8 @@ static void block_index_series_is_checked_when_it_is_read(void **state)
         assert_string_equal(shown_series(&s, 2), cases[i][1]);
         index_reader_close(&r);
     }
+
+    /* Byte 34 is in series 2. Series 3 takes bytes 48 to 61 and fails if any of them is cut off. */
     const struct str good = index_of((struct index_parts)SMALL_INDEX);
     assert_true(open_index(corrupted(good, 34)));
     assert_string_equal(shown_series(&s, 2), "index: read series: invalid checksum");
@@ -235,11 +259,16 @@ static void block_index_postings_list_is_validated_when_read(void **state)
 {
     (void)state;
     struct index_parts x = SMALL_INDEX;
+
+    /* Byte 95 is in the list of a=x. The list of a=y, with series 3, is still readable. */
     assert_true(open_index(corrupted(index_of(x), 95)));
     assert_string_equal(equal("a", "x"), "read postings: index: invalid checksum");
-    assert_string_equal(all_but("a", NULL), "read postings: index: invalid checksum");
-    assert_string_equal(all_but("a", "x"), "3 ");
+    assert_string_equal(postings_except_value("a", NULL), "read postings: index: invalid checksum");
+    assert_string_equal(postings_except_value("a", "x"), "3 ");
     index_reader_close(&r);
+
+    /* The list of all series has fewer entries than its count, that of a=x has a truncated count,
+     * and a=y has the offset 0. */
     x.lists = "00000003 00000002 00000003 | 0000";
     x.table = "00000003  02 00 00 40  02 01 'a' 01 'x' 54  02 01 'a' 01 'y' 00";
     assert_true(open_index(index_of(x)));
@@ -249,7 +278,8 @@ static void block_index_postings_list_is_validated_when_read(void **state)
     assert_string_equal(equal("a", "y"), "");
     r.names[0].end--;
     assert_string_equal(equal("a", "y"), "index: postings table ends inside an entry");
-    assert_string_equal(all_but("a", "x"), "index: postings table ends inside an entry");
+    assert_string_equal(postings_except_value("a", "x"),
+                        "index: postings table ends inside an entry");
     index_reader_close(&r);
 }
 
@@ -261,6 +291,8 @@ static bool note_value(void *text, struct str value, uint64_t list_at)
     return b->n < 3 * strlen("00@0 ");
 }
 
+/* Label a has the values "00" to "65", and b has 33 values. The reader keeps every 32nd value and
+ * the last in memory. Each case is a prefix and its first three matches as "value@offset". */
 static void block_index_value_lookup_uses_sampled_offsets(void **state)
 {
     (void)state;

@@ -22,6 +22,7 @@ static struct encoded_chunk cut_short(struct encoded_chunk c)
     return c;
 }
 
+/* Samples are written as time=value. The range is 10..60, and `gone` deletes 20..30 and 50. */
 static void chunk_decode_skips_deleted_and_out_of_range_samples(void **state)
 {
     (void)state;
@@ -83,6 +84,9 @@ static struct raw_samples decoded(const char *text)
     return s;
 }
 
+/* Each case is { first input, second input, result } as time=value. Samples at time 0 are not
+ * merged and only give the next histogram the hint "not-reset". That hint is cleared wherever the
+ * result switches between the inputs. */
 static void chunk_merge_prefers_first_input_and_clears_reset_hints(void **state)
 {
     (void)state;
@@ -142,6 +146,8 @@ static void chunks_end_at_limit_type_change_or_reset(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf plain = { 0 }, got = { 0 };
+
+        /* Derive the input from the expected text by removing chunk boundaries ("|") and hints. */
         for (const char *c = cases[i].chunks; *c; c += *c == ',' ? strlen(",not-reset") : 1)
             buf_byte(&plain, *c == '|' || *c == ',' ? ' ' : *c);
         struct raw_samples s = samples_of(str_c(taken(&plain)));
@@ -151,6 +157,8 @@ static void chunks_end_at_limit_type_change_or_reset(void **state)
     }
 }
 
+/* The count drops from 2 to 1 and then the type changes, which gives three chunks. Byte 2 of a
+ * chunk is its flag: 0 for unknown, 0x80 for a reset and 0xc0 for a gauge. */
 static void chunk_after_counter_reset_has_reset_flag(void **state)
 {
     (void)state;
@@ -174,6 +182,8 @@ static void chunk_without_limit_ends_at_maximum_sample_count(void **state)
     chunk_list_deinit(&l);
 }
 
+/* Each sample needs its own chunk. take_few() accepts n chunks and then fails. Its counter wraps to
+ * SIZE_MAX at that call, which shows that no further call followed. */
 static void callback_error_stops_chunk_encoding(void **state)
 {
     (void)state;
@@ -187,6 +197,7 @@ static void callback_error_stops_chunk_encoding(void **state)
     raw_samples_deinit(&s);
 }
 
+/* Each case is a chunk (time=value) before and after deleting `gone`, the times 20..30 and 50. */
 static void deleting_samples_does_not_split_chunk(void **state)
 {
     (void)state;
@@ -232,6 +243,8 @@ static void only_overlapping_or_partial_chunks_are_reencoded(void **state)
                           out = { .arena = i % 2 ? &other : &w.arena };
         assert_true(
             chunks_normalize(&in, 10, 90, (struct raw_limits){ .samples = 2 }, &out, &w.err));
+
+        /* An unchanged chunk is copied only if the output uses another arena. */
         if (i / 2 == 1)
             assert_int_equal(out.v[0].bytes.p == in.v[0].bytes.p, out.arena == in.arena);
         assert_string_equal(shown_list(&out), cases[i / 2][1]);
@@ -247,6 +260,8 @@ static void last_wins(const struct raw_samples *x, const struct raw_samples *y, 
     raw_merge(y, x, a, out);
 }
 
+/* The callback logs its inputs to w.forgotten as "(merged so far)+(next chunk)" and prefers the
+ * second. The chunks arrive sorted, without the duplicate and the one outside the range 1..9. */
 static void chunk_merge_callback_receives_merged_samples_and_next_chunk(void **state)
 {
     (void)state;
@@ -268,10 +283,14 @@ static void sample_arrays_drop_deleted_samples_from_given_offset(void **state)
         columns_push_histogram(&c, t, histogram_of(text_of("count=%lld", (long long)t)));
     }
     rechunk_drop_deleted(&c, 0, 0, NULL);
+
+    /* Delete the times 20..30 and 50, but skip the first float and the first two histograms. */
     rechunk_drop_deleted(&c, 1, 2, &gone);
     assert_string_equal(shown_columns(&c),
                         "20=20 40=40 60=60 20=float-histogram(20) 30=float-histogram(30) "
                         "40=float-histogram(40) 60=float-histogram(60)");
+
+    /* Delete 20..30 from the start of both arrays. */
     rechunk_drop_deleted(&c, 0, 0, &(struct intervals){ holes, 1, 1 });
     assert_string_equal(shown_columns(&c),
                         "40=40 60=60 40=float-histogram(40) 60=float-histogram(60)");

@@ -7,6 +7,7 @@
 
 #define HEADER "85bd40dd 01 000000 "
 
+/* Returns the bytes of `head` and `summed`, followed by the CRC-32C of `summed`. */
 static struct str segment_of(const char *head, const char *summed)
 {
     const struct str bytes = bytes_of(summed);
@@ -51,7 +52,9 @@ static bool write_series(uint64_t limit_bytes, const char *series, struct buf *p
     return true;
 }
 
-/* A chunk has 6 bytes of overhead, but the size estimate assumes 10. */
+/* `series` lists chunk sizes, with "|" between series. `places` has "file:offset" for each chunk,
+ * and the number of files. The file header has 8 bytes. A chunk has 6 bytes of overhead, but the
+ * size estimate assumes 10. */
 static void series_stays_in_one_chunk_segment_file_where_it_fits(void **state)
 {
     (void)state;
@@ -74,10 +77,12 @@ static void series_stays_in_one_chunk_segment_file_where_it_fits(void **state)
     }
 }
 
+/* Chunks of 2 and 3 bytes need two files with a limit of 20 bytes. After a crash, each file still
+ * has the header and its chunk: length, encoding, data and checksum. */
 static void chunk_segment_files_are_numbered_and_durable(void **state)
 {
     (void)state;
-    assert_true(write_series(20, "2|3", &w.forgotten));
+    assert_true(write_series(/*limit_bytes=*/20, "2|3", &w.forgotten));
     assert_true(w.fs->sync_dir(w.fs, STR("b"), &w.err) && w.fs->sync_dir(w.fs, STR("."), &w.err));
     memfs_crash(w.disk, NULL);
     assert_string_equal(listing("b/chunks"), "000001 000002 ");
@@ -87,13 +92,18 @@ static void chunk_segment_files_are_numbered_and_durable(void **state)
 
 static bool write_three_files(void)
 {
-    return write_series(20, "2|2 2", &w.forgotten);
+    return write_series(/*limit_bytes=*/20, "2|2 2", &w.forgotten);
 }
 
 static void chunk_segment_io_errors_are_reported(void **state)
 {
     (void)state;
+
+    /* Writing takes two directory calls and three calls per file. Reading takes one listing and
+     * three calls per file. */
     assert_int_equal(check_each_fault_is_reported(write_three_files), 2 + 3 * 3 + 1 + 3 * 3);
+
+    /* A chunk that overflows the buffer reports the write error at once. */
     struct segments_writer x;
     const struct chunk_bytes large = {
         1, { arena_alloc(&w.arena, FILE_OUT_BUFFER), FILE_OUT_BUFFER }
@@ -134,6 +144,8 @@ static bool list_many(struct fs *fs, struct str path, struct buf *out, struct er
     return true;
 }
 
+/* The directory lists files that do not exist. ERR_NOT_FOUND therefore shows that SEGMENTS_MAX
+ * names passed the limit. */
 static void chunk_segment_file_count_is_limited(void **state)
 {
     (void)state;
@@ -170,6 +182,9 @@ static const char *chunk_at(struct str bytes, uint64_t ref)
 
 #define TOO_SHORT "corrupt: segment doesn't include enough bytes to read the chunk"
 
+/* The segment has one chunk at offset 8, with encoding 1 and the data "ab". A result lists the
+ * fetches as "file:offset+length", first for the size field and then for the chunk, followed by the
+ * chunk or the error. */
 static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
 {
     (void)state;
@@ -193,8 +208,10 @@ static void chunk_is_fetched_and_bounds_and_checksum_verified(void **state)
     assert_string_equal(chunk_at(good, 8), "1:8+5 1:8+12 fault");
 }
 
-/* Offsets are relative to 256 KiB, because each eviction starts that much earlier. The second file
- * ends at 150. */
+/* `places` are the positions of a scan as "file:offset", and `forgotten` the evicted ranges as
+ * "offset+length". Eviction starts once the scan has advanced by trail_bytes, or 1 MiB if that is
+ * 0. Positions are relative to 256 KiB, because each eviction starts that much earlier. The second
+ * file ends at 150. */
 static void only_long_chunk_scans_evict_mapped_pages(void **state)
 {
     (void)state;

@@ -43,6 +43,8 @@ static void postings_are_complete_after_spilling_to_disk(void **state)
     }
 }
 
+/* The disk starts to fail before the sort (sound = 0) or after it. In both cases, no references are
+ * returned, and the spill file holds the error. */
 static void read_error_of_spilled_postings_ends_sorted_output(void **state)
 {
     (void)state;

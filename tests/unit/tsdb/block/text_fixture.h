@@ -14,6 +14,7 @@
 #include "tsdb/block/bytes.h"
 #include "tsdb/block/rechunk.h"
 
+/* Parses samples such as "10=1.5 20=histogram(2)". The caller deinitializes the result. */
 static inline struct raw_samples samples_of(struct str text)
 {
     struct raw_samples s = { 0 };
@@ -128,6 +129,8 @@ struct index_parts {
  */
 #define SMALL_INDEX { 2, 16, SMALL_SYMBOLS, SMALL_SERIES, SMALL_LISTS, SMALL_TABLE }
 
+/* Pads b to a multiple of `align`, and appends the length, the bytes and the CRC-32C of `text`,
+ * which is in the notation of bytes_of(). */
 static inline void put_summed(struct buf *b, struct str text, size_t align,
                               void (*put_length)(struct buf *b, uint64_t n))
 {
@@ -143,6 +146,8 @@ static inline void put_section_length(struct buf *b, uint64_t n)
     buf_be32(b, (uint32_t)n);
 }
 
+/* Assembles an index file from its parts, adding the header, lengths, checksums and the table of
+ * contents. */
 static inline struct str index_of(struct index_parts x)
 {
     struct buf b = { 0 };
@@ -173,7 +178,9 @@ static inline struct ulid ulid_of(char last)
 }
 #define ULID(last) "0000000000000000000000000" last
 
-/* Writes the block "d/ULID". */
+/* Writes the block "d/ULID" from series such as "a=1: 10=1|20=2; a=2: 10=5". The first pass
+ * collects the symbols, and the second writes the series. On failure, returns false and sets
+ * w.err. */
 static inline bool write_block(struct block_meta *meta, const char *text, bool *written)
 {
     struct block_writer x;
@@ -184,7 +191,7 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
         for (struct str pair; next_fragment(&labels, ',', &pair);)
             while (next_fragment(&pair, '=', &symbols[n]))
                 n++;
-    n = str_sort_unique(symbols, n, 0);
+    n = str_sort_unique(symbols, n, /*limit=*/0);
     assert_true(w.sound.mkdir(w.fs, STR("d"), &w.err) && w.sound.sync_dir(w.fs, STR("."), &w.err));
     if (!block_writer_open(&x, w.fs, STR("d"), &meta->ulid, symbols, n, &w.err))
         return false;
@@ -220,6 +227,8 @@ static inline struct block *opened(char name)
     return b;
 }
 
+/* Writes and opens a block for the range [0, 1000) whose ULID ends in `name`. The caller releases
+ * it. */
 static inline struct block *given_block(char name, const char *text)
 {
     struct block_meta meta = block_meta_first(ulid_of(name), 0, 1000);
@@ -239,6 +248,7 @@ static inline struct block *with_damage(struct block *b, const char *name, size_
     return opened(last);
 }
 
+/* Releases b, replaces its index file, and returns the reopened block. */
 static inline struct block *with_index(struct block *b, struct index_parts x)
 {
     const char last = b->meta.ulid.text[ULID_TEXT - 1];

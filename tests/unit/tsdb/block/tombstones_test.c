@@ -8,11 +8,13 @@
 
 enum { MOMENTS = 64 };
 
+/* Adds eight random intervals, some of them empty, and compares lookups with the array gone[].
+ * Cutting the set at 30 must not change the answers from that time on. */
 static void tombstone_intervals_match_a_set_of_timestamps(void **state)
 {
     (void)state;
     struct rng rng;
-    rng_seed(&rng, 3);
+    rng_seed(&rng, /*seed=*/3);
     for (int round = 0; round < 300; round++) {
         struct intervals s = { 0 };
         bool gone[MOMENTS + 1] = { false };
@@ -24,7 +26,7 @@ static void tombstone_intervals_match_a_set_of_timestamps(void **state)
                 gone[t] = true;
         }
         for (size_t i = 1; i < s.n; i++)
-            assert_true(s.v[i - 1].maxt + 1 < s.v[i].mint); /* T1 */
+            assert_true(s.v[i - 1].maxt + 1 < s.v[i].mint); /* Sorted and not adjacent. */
         for (int64_t t = 0; t < MOMENTS; t++) {
             assert_int_equal(intervals_contain(&s, t, t), gone[t]);
             assert_int_equal(intervals_overlap(&s, t, t + 1),
@@ -69,12 +71,16 @@ static void tombstone_file_round_trips_and_corruption_is_detected(void **state)
     buf_deinit(&b);
 }
 
+/* Returns a tombstones file: the magic number, the version, the given entries and their
+ * checksum. */
 static struct str file_of(const char *entries)
 {
     const struct str bytes = bytes_of(entries);
     return bytes_of(text_of("0130ba30 01 %s %08x", entries, crc32c(0, bytes.p, bytes.n)).p);
 }
 
+/* An entry is a series reference and two zigzag varints, so -1..1 is "01 02" and 3..3 is "06 06".
+ * The empty interval of series 8 is not stored. */
 static void tombstone_file_bytes_match_format(void **state)
 {
     (void)state;

@@ -25,6 +25,8 @@ static bool write_small_index(void)
            index_writer_finish(&x, &w.err);
 }
 
+/* Writes the series {a=x} and {a=y,b=x}, first with a fault at each file system call. The final
+ * file must equal the handwritten SMALL_INDEX, and no temporary file may remain. */
 static void block_index_bytes_match_format(void **state)
 {
     (void)state;
@@ -33,6 +35,8 @@ static void block_index_bytes_match_format(void **state)
     assert_string_equal(listing("."), "index ");
 }
 
+/* Each case is written after the series `first` and must sort after it. `symbols` holds name and
+ * value references, of which `labels` pairs are used. A chunk is { mint, maxt, reference }. */
 static void block_writer_requires_ascending_series_and_chunks(void **state)
 {
     (void)state;
@@ -70,6 +74,8 @@ static void block_index_allows_unlabeled_first_series_and_64_gib(void **state)
     static const uint32_t labels[] = { 0, 2, 1, 2 };
     struct index_writer x;
     assert_true(begin_index(&x) && index_writer_series(&x, labels, 0, NULL, 0, &w.err));
+
+    /* A series reference is its offset / 16 in 32 bits. Move to the last offset that fits. */
     x.out.at = (uint64_t)UINT32_MAX * 16 - x.out.pending.n;
     assert_true(index_writer_series(&x, labels, 1, NULL, 0, &w.err));
     assert_rejected(index_writer_series(&x, labels, 2, NULL, 0, &w.err), ERR_LIMIT,
@@ -104,6 +110,8 @@ static bool write_whole_block(void)
     return ok && written;
 }
 
+/* write_whole_block() checks that a fault at any file system call leaves no temporary directory.
+ * The last attempt succeeds, and its block must survive a crash. */
 static void written_block_is_durable_or_leaves_no_files(void **state)
 {
     (void)state;
@@ -125,7 +133,9 @@ static void block_stats_count_written_data(void **state)
     bool written;
     assert_true(write_block(&meta, series, &written));
 
-    /* The second series takes 14 bytes of padding, a length, 7 bytes and a checksum. */
+    /* The block has 8 samples (4 floats and 4 histograms), 3 series, 5 chunks and no tombstones.
+     * The last two numbers are the sizes of the largest series entry and chunk. The second series
+     * takes 14 bytes of padding, a length, 7 bytes and a checksum. */
     const struct block_stats wanted = { 8, 4, 4,  3,
                                         5, 0, 26, 6 + chunk_of("6=float-histogram(1)").bytes.n };
     assert_memory_equal(&meta.stats, &wanted, sizeof wanted);

@@ -22,6 +22,8 @@ static const double values[] = {
     1, 1, 1, 2, 3, 3, 0, 3, -0.25, 1e300, 0, 1e300, 1.5e300
 }; /* 0 stands for a staleness marker. */
 
+/* chunks[] holds three encodings of times[] and values[] that Prometheus wrote. Only the whole
+ * chunk may decode. A 0 in values[] stands for a staleness marker. */
 static void xor2_chunks_decode_and_truncation_is_an_error(void **state)
 {
     (void)state;
@@ -61,6 +63,8 @@ static const char *last_of(unsigned n, const char *bits)
         .p;
 }
 
+/* `bits` follows two samples with the value 2, in a chunk of n samples. `last` has the last
+ * sample's deviation from the regular interval in milliseconds, and its value. */
 static void each_xor2_bit_prefix_decodes_its_time_and_value(void **state)
 {
     (void)state;
@@ -87,6 +91,8 @@ static void each_xor2_bit_prefix_decodes_its_time_and_value(void **state)
         assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
 }
 
+/* The chunk has start times and begins with a staleness marker. The second value is one set bit,
+ * which gives 2 only if it is XORed with zero instead of the marker. */
 static void xor2_decoder_skips_start_times_and_never_xors_with_stale_nan(void **state)
 {
     (void)state;
@@ -97,6 +103,8 @@ static void xor2_decoder_skips_start_times_and_never_xors_with_stale_nan(void **
     assert_true(xor2_decode((const uint8_t *)bytes.p, bytes.n, t, v, &w.err));
     assert_true(t[0] == 1 && is_stale_nan(v[0]) && t[1] == 2 && v[1] == 2 && t[2] == 3 &&
                 v[2] == 2);
+
+    /* A chunk without samples is valid. */
     assert_true(xor2_decode((const uint8_t *)"\0\0\0", 3, t, v, &w.err));
 }
 

@@ -62,6 +62,8 @@ static uint64_t random_value(struct rng *r, int kind, uint64_t last)
     }
 }
 
+/* Returns 15 s for kind 0. Otherwise returns a random interval, with upper bounds near the limits
+ * of the timestamp encodings. */
 static int64_t random_step(struct rng *r, int kind)
 {
     static const uint64_t spans[] = { 1,      3,      8191,
@@ -100,6 +102,8 @@ static void random_samples_round_trip_through_xor_chunk(void **state)
     }
 }
 
+/* Flips one random bit per chunk. decode_checked() fails if the decoder wrongly reports ascending
+ * times. `fell` confirms that the damage often produced times that do not ascend. */
 static void corrupt_xor_chunk_times_are_not_reported_as_ascending(void **state)
 {
     (void)state;
@@ -108,7 +112,7 @@ static void corrupt_xor_chunk_times_are_not_reported_as_ascending(void **state)
     static int64_t t[65536];
     static double v[65536];
     size_t fell = 0;
-    rng_seed(&r, 11);
+    rng_seed(&r, /*seed=*/11);
     for (int round = 0; round < 20000; round++) {
         struct err err = { 0 };
         bool ascends;
@@ -148,7 +152,7 @@ static void xor_chunk_truncation_is_detected_or_harmless(void **state)
     static struct chunk c;
     static int64_t t[SAMPLES_MAX];
     static double v[SAMPLES_MAX];
-    rng_seed(&r, 7);
+    rng_seed(&r, /*seed=*/7);
     c.state = (struct xor_state){ 0 };
     for (int i = 0; i < 120; i++)
         put(&c, i * 15000, rng_u64(&r));
@@ -170,7 +174,7 @@ static void xor_chunk_of_counter_round_trips_and_detects_truncation(void **state
     static int64_t want_t[N], t[N];
     static uint64_t want_v[N];
     static double v[N];
-    rng_seed(&r, 3);
+    rng_seed(&r, /*seed=*/3);
     for (unsigned width = 1; width <= 64; width++) {
         struct err err = { 0 };
         c.state = (struct xor_state){ 0 };
@@ -219,13 +223,16 @@ static void xor_chunk_of_counter_at_fixed_interval_stays_small(void **state)
     assert_true(xor_bytes(&c.state) < 52);
 }
 
+/* Encodes the same samples twice: `usual` with xor_append(), and `steady` with the fast path
+ * whenever it accepts the sample, which must be more than half of the time. The comparison skips
+ * the two-byte sample count. */
 static void xor_chunk_fast_path_writes_identical_bytes(void **state)
 {
     (void)state;
     static struct chunk usual, steady;
     struct rng r;
     size_t taken = 0;
-    rng_seed(&r, 7);
+    rng_seed(&r, /*seed=*/7);
     for (unsigned width = 1; width <= 64; width++) {
         usual.state = steady.state = (struct xor_state){ 0 };
         int64_t t = 0;
@@ -250,6 +257,9 @@ static void xor_chunk_fast_path_writes_identical_bytes(void **state)
     assert_true(taken > 64 * 500 / 2);
 }
 
+/* After two fixed samples, each step changes the interval by late_ms and XORs the value with
+ * `change`. `bits` is the expected timestamp code followed by the value code. The steps lie at the
+ * limits of the 14, 17 and 20-bit timestamp classes. */
 static void both_xor_encoders_use_shortest_deltas_and_reuse_window(void **state)
 {
     (void)state;
@@ -291,6 +301,8 @@ static void both_xor_encoders_use_shortest_deltas_and_reuse_window(void **state)
     mem_free(at_once.bytes);
 }
 
+/* The decoder reports ascending times only if each delta is from 1 to `calm` and the first time is
+ * within `far` of zero. These bounds are meant to exclude an overflow in a full chunk. */
 static void xor_chunk_times_count_as_ascending_if_they_cannot_overflow(void **state)
 {
     (void)state;

@@ -45,14 +45,15 @@ static int teardown(void **state)
     return 0;
 }
 
-static void start(struct wal_options o)
+static void open_empty_wal(struct wal_options o)
 {
     if (w.file)
         wal_close(&w);
     assert_true(fs_remove_tree(fs, STR("w"), &err) && wal_open(&w, fs, STR("w"), &o, &err));
 }
 
-static bool put(size_t n)
+/* Logs an uncompressed record of n bytes. Each of its fragments also takes a 7-byte header. */
+static bool log_record_of_size(size_t n)
 {
     buf_reset(&bytes);
     buf_fill(&bytes, 'x', n);
@@ -69,6 +70,8 @@ static void assert_place(void (*request)(struct wal *w, uint32_t *segment, uint6
     assert_int_equal(o, offset);
 }
 
+/* A segment has three pages, and ROOM is a page without its 7-byte fragment header. Each case has
+ * the sizes of two records, and the segment and offset at which the second must end. */
 static void wal_record_starts_new_segment_only_if_it_does_not_fit(void **state)
 {
     static const struct {
@@ -89,38 +92,43 @@ static void wal_record_starts_new_segment_only_if_it_does_not_fit(void **state)
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        start((struct wal_options){ .segment_bytes = 3 * PAGE });
-        assert_true(put(cases[i].first) && put(cases[i].second));
+        open_empty_wal((struct wal_options){ .segment_bytes = 3 * PAGE });
+        assert_true(log_record_of_size(cases[i].first) && log_record_of_size(cases[i].second));
         assert_place(wal_written, cases[i].segment, cases[i].end);
         assert_true(w.stats.records == 2 && w.stats.bytes == memfs_bytes(disk) &&
                     w.current_segment == cases[i].segment);
     }
 }
 
+/* Each record has a 7-byte header. The first two take 29 bytes and are written only by the flush.
+ * The next two take 23 and 7 bytes, which reaches the threshold of 30. */
 static void wal_buffer_is_written_when_it_reaches_threshold(void **state)
 {
     (void)state;
-    start((struct wal_options){ .write_bytes = 30 });
+    open_empty_wal((struct wal_options){ .write_bytes = 30 });
     assert_true(w.segment_bytes == 128 * MIB && w.pending_max_bytes == 256 * MIB);
-    assert_true(put(15) && put(0) && wal_flush(&w, &err) && put(16));
+    assert_true(log_record_of_size(15) && log_record_of_size(0) && wal_flush(&w, &err) &&
+                log_record_of_size(16));
     assert_place(wal_written, 0, 29);
     assert_int_equal(w.pending.n, 52 - 29);
-    assert_true(put(0));
+    assert_true(log_record_of_size(0));
     assert_place(wal_written, 0, 59);
     assert_true(wal_flush(&w, &err));
     assert_int_equal(memfs_writes(disk), 2);
 }
 
+/* The first six writes fail. With their 7-byte headers, two records of 8 bytes fill the 30-byte
+ * buffer exactly, whereas one of 9 does not fit. */
 static void wal_buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
 {
     (void)state;
-    start((struct wal_options){ .pending_max_bytes = 30 });
+    open_empty_wal((struct wal_options){ .pending_max_bytes = 30 });
     memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 6 });
-    assert_true(put(8) && w.is_stalled);
-    assert_false(put(9));
+    assert_true(log_record_of_size(8) && w.is_stalled);
+    assert_false(log_record_of_size(9));
     assert_int_equal(err.code, ERR_LIMIT);
     assert_string_equal(err.text, "write to WAL: write: input/output error");
-    assert_true(put(8));
+    assert_true(log_record_of_size(8));
     err = (struct err){ 0 };
     assert_false(wal_maintain(&w, &err));
     assert_string_equal(err.text, "write: input/output error");
@@ -129,27 +137,35 @@ static void wal_buffer_limit_is_exact_and_flush_precedes_rejection(void **state)
     assert_false(wal_cut(&w, &err));
     assert_string_equal(err.text, "write: input/output error");
     assert_true(w.stats.failed_writes == 6 && w.stats.records == 2);
-    assert_true(put(100) && !w.is_stalled);
+
+    /* The disk works again, so even a record larger than the limit is accepted. */
+    assert_true(log_record_of_size(100) && !w.is_stalled);
     assert_place(wal_written, 0, PAGE + 107);
 }
 
+/* After a failed write with a backlog of 4 MiB, four records are only buffered, and the fifth
+ * retries. The large buffer is then freed, and the overdue new segment starts with the next
+ * record. */
 static void wal_write_retry_backs_off_with_backlog_and_frees_buffer(void **state)
 {
     (void)state;
-    start((struct wal_options){ .segment_bytes = PAGE });
+    open_empty_wal((struct wal_options){ .segment_bytes = PAGE });
     memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1 });
-    assert_true(put(4 * MIB));
+    assert_true(log_record_of_size(4 * MIB));
     for (int i = 0; i < 4; i++)
-        assert_true(put(1) && w.is_stalled && w.segment == 0);
-    assert_true(put(1) && !w.is_stalled && w.pending.capacity == 0);
-    assert_true(put(1) && w.segment == 1 && w.pending.capacity > 0);
+        assert_true(log_record_of_size(1) && w.is_stalled && w.segment == 0);
+    assert_true(log_record_of_size(1) && !w.is_stalled && w.pending.capacity == 0);
+    assert_true(log_record_of_size(1) && w.segment == 1 && w.pending.capacity > 0);
 }
 
+/* A directory occupies the name of segment 1, so the second record goes past the end of segment
+ * 0. */
 static void failed_wal_rotation_extends_current_segment(void **state)
 {
     (void)state;
-    start((struct wal_options){ .segment_bytes = PAGE });
-    assert_true(fs->mkdir(fs, STR("w/00000001"), &err) && put(ROOM) && put(1));
+    open_empty_wal((struct wal_options){ .segment_bytes = PAGE });
+    assert_true(fs->mkdir(fs, STR("w/00000001"), &err) && log_record_of_size(ROOM) &&
+                log_record_of_size(1));
     assert_place(wal_written, 0, PAGE + 8);
     assert_int_equal(w.stats.failed_writes, 1);
     assert_false(wal_cut(&w, &err));
@@ -159,11 +175,16 @@ static void failed_wal_rotation_extends_current_segment(void **state)
 static void at_most_eight_finished_wal_segments_await_sync(void **state)
 {
     (void)state;
-    start((struct wal_options){ 0 });
+    open_empty_wal((struct wal_options){ 0 });
+
+    /* The ninth and the tenth cut must each sync a waiting segment. */
     for (uint64_t i = 1; i <= 10; i++) {
         assert_true(wal_cut(&w, &err));
         assert_int_equal(memfs_syncs(disk), i > 8 ? i - 8 : 0);
     }
+
+    /* Maintenance syncs the other eight, of which one fails. Closing syncs the last two
+     * segments. */
     memfs_set_faults(disk, &(struct memfs_faults){ .fail_sync_at = 1 });
     assert_false(wal_maintain(&w, &err));
     assert_true(wal_maintain(&w, &err) && wal_cut(&w, &err));
@@ -185,6 +206,8 @@ static void at_most_eight_finished_wal_segments_await_sync(void **state)
     assert_int_equal(memfs_syncs(disk), 12 + 4);
 }
 
+/* wal_pack() returns its input if that is too short or incompressible, or if compression is off.
+ * Otherwise it appends the compressed record to the buffer, after the 100 bytes already there. */
 static void wal_record_is_compressed_from_32_bytes_if_smaller(void **state)
 {
     static const char same[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
@@ -236,7 +259,7 @@ static void append_fragment(struct str type, struct str data)
 
 /* Creates a segment from fragments such as first(TEXT) and from hex(BYTES). fill-page-except(N) is
  * a record of equals signs that leaves N bytes of its page free. */
-static void give_segment(uint32_t number, const char *text)
+static void create_segment(uint32_t number, const char *text)
 {
     buf_reset(&bytes);
     for (struct str rest = str_c(text); rest.n > 0;) {
@@ -278,6 +301,8 @@ static const char *read_all(uint32_t first, uint32_t last, uint64_t offset)
     return buf_view(&bytes).p;
 }
 
+/* Each case has the fragments of segment 1, as type(data) or raw hex(bytes), and the expected
+ * report. A fragment has a 7-byte header, and a page has 32768 bytes. Segment 0 is always valid. */
 static void wal_reader_reports_corruption_and_last_record_end(void **state)
 {
 #define CORRUPTION_AT "| corruption in segment w/00000001 at "
@@ -323,20 +348,24 @@ static void wal_reader_reports_corruption_and_last_record_end(void **state)
     };
 #undef CORRUPTION_AT
     (void)state;
-    give_segment(0, "full(a)");
+    create_segment(0, "full(a)");
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        give_segment(1, cases[i][0]);
+        create_segment(1, cases[i][0]);
         assert_string_equal(read_all(0, 1, 0), PATH("'a' in segment 0 at 0-8; %s", cases[i][1]).p);
     }
-    give_segment(1, "full+snappy(b)");
+
+    /* These fragments have valid checksums but cannot be decompressed. */
+    create_segment(1, "full+snappy(b)");
     assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| valid up to segment 1 offset 0")));
-    give_segment(1, "full(b) full+zstd(c)");
+    create_segment(1, "full(b) full+zstd(c)");
     assert_true(str_ends(str_c(read_all(0, 1, 0)), STR("| valid up to segment 1 offset 8")));
     assert_true(str_ends(str_c(read_all(1, 1, 8)), STR("| valid up to segment 1 offset 8")));
+
+    /* An empty range of segments is valid, but a missing segment is an error. */
     assert_string_equal(read_all(1, 0, 0), "");
     assert_string_equal(read_all(2, 2, 0),
                         "open WAL segment: 2: open w/00000002: no such file or directory");
-    give_segment(1, "full(b) full(c)");
+    create_segment(1, "full(b) full(c)");
     assert_string_equal(read_all(1, 2, 8),
                         "'c' in segment 1 at 8-16; | open WAL segment: 2: open w/00000002: no such "
                         "file or directory | valid up to segment 1 offset 16");
@@ -350,9 +379,9 @@ static void wal_segment_truncated_during_read_is_corrupt(void **state)
     (void)state;
 
     /* The read-ahead that starts at b ends after c. */
-    give_segment(0, "full(a) full(b) fill-page-except(0) fill-page-except(0) fill-page-except(0) "
-                    "fill-page-except(0) fill-page-except(0) fill-page-except(0) "
-                    "fill-page-except(0) fill-page-except(0) full(c) full(d)");
+    create_segment(0, "full(a) full(b) fill-page-except(0) fill-page-except(0) fill-page-except(0) "
+                      "fill-page-except(0) fill-page-except(0) fill-page-except(0) "
+                      "fill-page-except(0) fill-page-except(0) full(c) full(d)");
     assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
     while (r.offset < 8 * PAGE)
         assert_true(wal_reader_next(&r, &record, &got, &err) && got);
@@ -366,6 +395,8 @@ static void wal_segment_truncated_during_read_is_corrupt(void **state)
     wal_reader_close(&r);
 }
 
+/* The type is the first byte of the uncompressed record, here 'a'. The result 0 means unknown, as
+ * for an empty record. */
 static void wal_record_type_is_visible_unless_zstd_compressed(void **state)
 {
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
@@ -388,11 +419,13 @@ static void wal_segments_are_sorted_and_repair_is_durable(void **state)
     (void)state;
     memfs_put(disk, STR("w/10"), STR(""));
     memfs_put(disk, STR("w/other"), STR(""));
-    give_segment(11, "full(a)");
-    give_segment(9, "fill-page-except(0) full(b)");
+    create_segment(11, "full(a)");
+    create_segment(9, "fill-page-except(0) full(b)");
     assert_true(wal_segments_list(fs, STR("w"), &s, &err));
     assert_true(s.n == 3 && s.v[0] == 9 && s.v[1] == 10 && s.v[2] == 11);
     wal_segments_deinit(&s);
+
+    /* The repair cuts segment 9 after its first page and removes the later segments. */
     assert_true(wal_repair(fs, STR("w"), 9, PAGE, &err));
     memfs_crash(disk, NULL);
     assert_true(memfs_bytes(disk) == PAGE && memfs_writes(disk) == 0 &&
@@ -408,6 +441,9 @@ static void assert_bounds(const struct wal_times *t, uint32_t segment, uint64_t 
     assert_true(b.mint == wanted.mint && b.maxt == wanted.maxt);
 }
 
+/* The index has one time range per MiB of a segment, so 7..9 and 6..8 merge into 6..9. The WAL
+ * takes over the index. Positions that were never added, or whose segment was truncated, are
+ * unknown. */
 static void wal_time_index_keeps_time_ranges_until_truncation(void **state)
 {
     struct wal_times t = { 0 }, copy;
@@ -419,7 +455,7 @@ static void wal_time_index_keeps_time_ranges_until_truncation(void **state)
     wal_times_add(&t, 1, 3 * MIB, WAL_BOUNDS_NONE);
     for (uint32_t segment = 3; segment < 40; segment++)
         wal_times_add(&t, segment, 0, (struct wal_bounds){ segment, 100 });
-    start((struct wal_options){ .times = &t });
+    open_empty_wal((struct wal_options){ .times = &t });
     assert_int_equal(t.n, 0);
     for (uint32_t below = 1; below < 5; below++) {
         assert_true(wal_truncate(&w, below, &err));
@@ -447,6 +483,8 @@ static bool keep_all(void *arg, uint64_t ref)
     return true;
 }
 
+/* Logs a record with samples at two times, enters `noted` in the time index, and ends the
+ * segment. */
 static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
 {
     buf_reset(&bytes);
@@ -457,6 +495,9 @@ static void put_samples(int64_t first, int64_t second, struct wal_bounds noted)
                 wal_cut(&w, &err));
 }
 
+/* The checkpoint keeps samples from time 10. Each case has two sample times, the range `noted` in
+ * the WAL's index, and the range expected in the checkpoint's. The first two cases note a false
+ * range, which shows that the record is dropped or copied without being decoded. */
 static void wal_checkpoint_uses_time_index_and_builds_its_own(void **state)
 {
     static const struct {
@@ -473,7 +514,7 @@ static void wal_checkpoint_uses_time_index_and_builds_its_own(void **state)
     struct wal_times times = { 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        start((struct wal_options){ 0 });
+        open_empty_wal((struct wal_options){ 0 });
         put_samples(cases[i].first, cases[i].second, cases[i].noted);
         struct checkpoint_plan p = { .fs = fs,
                                      .dir = STR("w"),
@@ -483,6 +524,8 @@ static void wal_checkpoint_uses_time_index_and_builds_its_own(void **state)
                                      .checkpoint_times = &times };
         assert_true(checkpoint_write(&p, &err));
         assert_bounds(&times, 0, 0, cases[i].kept);
+
+        /* A checkpoint that would skip segment 1 fails and leaves nothing behind. */
         p.first = p.upto = 2;
         assert_false(checkpoint_write(&p, &err));
         assert_string_equal(err.text, "unexpected gap to last checkpoint. expected:1, requested:2");
@@ -490,6 +533,8 @@ static void wal_checkpoint_uses_time_index_and_builds_its_own(void **state)
     }
 }
 
+/* Segments 0 to 2 have one record each. The checkpoints cover segments 0 to 1 and then 1 to 2. The
+ * second must have three records, without a duplicate from segment 1. */
 static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
 {
     struct wal_times times = { 0 };
@@ -502,7 +547,7 @@ static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
     bool found;
     uint32_t number;
     (void)state;
-    start((struct wal_options){ 0 });
+    open_empty_wal((struct wal_options){ 0 });
     for (int64_t t = 0; t < 3; t++)
         put_samples(t, t, WAL_BOUNDS_UNKNOWN);
     assert_true(checkpoint_write(&p, &err));
@@ -513,6 +558,9 @@ static void wal_checkpoint_skips_segments_covered_by_previous_one(void **state)
     assert_true(checkpoint_last(fs, STR("w"), &found, &number, &err) && found && number == 2);
     assert_true(checkpoints_remove_below(fs, STR("w"), 2, &err) &&
                 fs_exists(fs, STR("w/checkpoint.x")) && !fs_exists(fs, STR("w/checkpoint.1")));
+
+    /* Move the checkpoint's segment to where read_all() finds it, which prints one ";" per
+     * record. */
     assert_true(fs->rename(fs, STR("w/checkpoint.00000002/00000000"), STR("w/00000009"), &err));
     const char *records = read_all(9, 9, 0);
     size_t n = 0;
