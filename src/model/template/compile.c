@@ -920,8 +920,10 @@ static bool compile_action(struct compiler *compiler)
     skip_blanks(compiler);
     size_t start = compiler->at;
     struct str word = read_word(compiler);
-    /* A literal or variable must not touch the word before it, as in {{if$x}}. */
-    if (word.n > 0 && peek(compiler, 0) != '\0' && strchr("\"`'$+-", peek(compiler, 0)))
+
+    /* A literal or variable must not touch the name before it, as in {{if$x}}. */
+    const bool is_name = word.n > 0 && !ascii_is_digit(word.p[0]);
+    if (is_name && peek(compiler, 0) != '\0' && strchr("\"`'$+-", peek(compiler, 0)))
         return fail_bad_character(compiler);
     skip_blanks(compiler);
 
