@@ -372,7 +372,12 @@ def test_remote_write_metadata_is_batched_and_retried_like_samples():
             metadata_config={"send_interval": "50ms", "max_samples_per_send": 1},
         ),
     }
-    sender = start(config)
+
+    # A round that began during the first scrape would know only one of the metrics.
+    sender = start({"scrape_configs": config["scrape_configs"]})
+    wait_for("both metrics", lambda: len(get_json(sender.port, "/api/v1/metadata")["data"]) == 2)
+    reload(sender, config)
+
     held = endpoint.next()
     reload(sender, config)
     held.responses.put((503, {}, b""))
