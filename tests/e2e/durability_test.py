@@ -204,6 +204,11 @@ def test_acknowledged_writes_survive_kill_9():
 # ---- alerts and notifications across a restart ----
 
 
+def finished_requests(server):
+    """Returns the number of webhook requests whose results the server has processed."""
+    return samples(server.port)['alertmanager_notification_requests_total{integration="webhook"}']
+
+
 def all_is_written(server):
     """Waits until the notification log is on disk. Records are written in order, and a silence is
     acknowledged only after its record is synced.
@@ -248,10 +253,7 @@ def test_restart_notifies_at_once_only_if_route_changed():
         server = Server(config, storage=server.directory, extra=["--log.level=debug"])
         wait_for(
             "the notification",
-            lambda: (
-                samples(server.port)['alertmanager_notifications_total{integration="webhook"}']
-                and sink.calls
-            ),
+            lambda: finished_requests(server) and sink.calls,
             deadline=10,
         )
         # As in Alertmanager, the first report after a start flushes the group. A later one waits.
@@ -295,9 +297,7 @@ def test_alert_resolution_during_downtime_is_notified():
         wait_for("three firing calls", lambda: len(sink.calls) == 3)
         wait_for(
             "all are logged",
-            lambda: (
-                samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 3
-            ),
+            lambda: finished_requests(server) == 3,
         )
         all_is_written(server)
         end(server)
@@ -334,9 +334,7 @@ def test_restart_with_1000_alerts_notifies_only_changes():
     wait_for("a thousand calls", lambda: len(sink.calls) == 1000, deadline=60)
     wait_for(
         "all are logged",
-        lambda: (
-            samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] == 1000
-        ),
+        lambda: finished_requests(server) == 1000,
     )
 
     all_is_written(server)
@@ -417,7 +415,7 @@ def test_data_directory_round_trips_with_alertmanager():
     notified("First", "Second")  # The first is in the notification log that Alertmanager wrote.
     wait_for(
         "the second is logged",
-        lambda: samples(ours.port)['alertmanager_notifications_total{integration="webhook"}'] == 1,
+        lambda: finished_requests(ours) == 1,
     )
     assert ours.stop() == 0
 
