@@ -137,11 +137,18 @@ def test_peer_without_key_cannot_join():
     assert a.members() == b.members() == 1 and not b.silence_comments()
 
 
-def test_connection_flood_does_not_block_health_checks():
+def test_connection_flood_does_not_block_notifications():
     """Opens 900 idle connections, twice, to a server with 1,024 file descriptors. Health checks
-    must succeed during and after each flood."""
-    server = Server(QUIET, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024)))
-    for _ in range(2):
+    must succeed during and after each flood, and a new alert must be notified during it."""
+    sink = Sink()
+    config = (
+        "route: {receiver: r, group_by: [alertname], group_wait: 0s}\n"
+        f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n"
+    )
+    server = Server(
+        config, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
+    )
+    for flood in (1, 2):
         held = []
         for _ in range(900):
             connection = socket.socket()
@@ -153,6 +160,12 @@ def test_connection_flood_does_not_block_health_checks():
             lambda: call(server.port, "GET", "/-/healthy", timeout=3).status == 200,
             deadline=5,
         )
+        page = [alert(f"Flood{flood}")]
+        wait_for(
+            "the post", lambda: call(server.port, "POST", "/api/v2/alerts", page).status == 200
+        )
+        wait_for("the notification", lambda: len(sink.calls) == flood)
+
         for connection in held:
             connection.close()
         wait_for(
