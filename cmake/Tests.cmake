@@ -43,6 +43,8 @@ function(register_test name suite tier)
   if(tier STREQUAL "long")
     set(timeout_s 7200)
     set(configurations CONFIGURATIONS Long)
+  elseif(NOT suite MATCHES "^(unit|e2e)$")
+    set(timeout_s 3000) # ./dev gives these only the CPU time that the other suites leave.
   endif()
   add_test(NAME ${name} COMMAND ${arg_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} ${configurations})
   list(APPEND arg_ENVIRONMENT
