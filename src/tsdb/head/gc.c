@@ -512,13 +512,13 @@ bool head_truncate_wal(struct head *head, const struct wal_truncation *truncatio
         return false;
     }
 
-    checkpoint_files_of(head->fs, dir, &head->checkpoint);
     ok = wal_truncate(&head->wal, plan.upto + 1, err);
     if (ok) {
         counter_add(&head->stats.checkpoint_deletions, 1);
-        ok = checkpoints_remove_below(head->fs, dir, plan.upto, err);
+        ok = checkpoints_remove_except(head->fs, dir, plan.upto, err);
         counter_add(&head->stats.checkpoint_deletions_failed, !ok);
     }
+    checkpoint_files_of(head->fs, dir, &head->checkpoint);
 
     expire_kept_refs(head, filter.mint);
     histogram_observe(&head->stats.wal_truncate_seconds, stopwatch_seconds(watch));

@@ -58,7 +58,7 @@ static bool check_wal(struct head *head, enum wal_check how, struct wal_truncati
 
     const uint32_t current = atomic_load(&head->wal.current_segment);
 
-    /* The new checkpoint must have a higher number than any existing one. */
+    /* The new checkpoint gets a higher number than the existing one, if the WAL has reached it. */
     if (upto < now.next_segment && now.next_segment <= current)
         upto = now.next_segment;
 
