@@ -29,8 +29,12 @@ void recents_init(struct recents *r)
 
 void recents_deinit(struct recents *r)
 {
-    for (size_t i = 0; i < SERIES_SEGMENTS; i++)
-        mem_free(atomic_load_explicit(&r->segments[i], memory_order_relaxed));
+    /* Nearly all segments are unused, and the sanitizers record a stack trace for each free(). */
+    for (size_t i = 0; i < SERIES_SEGMENTS; i++) {
+        struct xor_state **segment = atomic_load_explicit(&r->segments[i], memory_order_relaxed);
+        if (segment)
+            mem_free(segment);
+    }
     mem_free(r->segments);
 }
 
