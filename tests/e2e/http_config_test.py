@@ -7,7 +7,7 @@ import ssl
 import urllib.parse
 
 from harness import *
-from local_servers import Authority, Gate, Proxy, server_tls, text_of, write
+from local_servers import Authority, Gate, Proxy, openssl, server_tls, text_of, write
 
 
 def b64url(text):
@@ -663,8 +663,8 @@ def test_each_oauth2_grant_yields_a_bearer_token():
         secret = w.file("oauth", "s3cr&t\n")
         rsa = os.path.join(w.directory, "rsa.key")
         public = os.path.join(w.directory, "rsa.pub")
-        Authority.openssl("genrsa", "-out", rsa, "2048")
-        Authority.openssl("rsa", "-in", rsa, "-pubout", "-out", public)
+        openssl("genrsa", "-out", rsa, "2048")
+        openssl("rsa", "-in", rsa, "-pubout", "-out", public)
 
         def by_header(form, r):
             if r.headers.get("authorization") != basic("client", urllib.parse.quote_plus("s3cr&t")):

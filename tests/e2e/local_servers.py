@@ -28,6 +28,14 @@ def text_of(path):
         return f.read()
 
 
+def openssl(*args):
+    """Runs openssl and returns its output. Loading the system's trusted certificates would take
+    most of its time, so it gets none."""
+    code, out, err = run(["openssl", *args], env={"SSL_CERT_FILE": os.devnull})
+    assert code == 0, err
+    return out
+
+
 class Authority:
     def __init__(self, name):
         self.directory = scratch()
@@ -35,7 +43,7 @@ class Authority:
             os.path.join(self.directory, "ca.crt"),
             os.path.join(self.directory, "ca.key"),
         )
-        self.openssl(
+        openssl(
             "req",
             "-x509",
             "-newkey",
@@ -53,17 +61,12 @@ class Authority:
             f"/CN={name}",
         )
 
-    @staticmethod
-    def openssl(*args):
-        code, _, err = run(["openssl", *args])
-        assert code == 0, err
-
     def issue(self, name, san="DNS:localhost,IP:127.0.0.1", usage=None):
         """Issues a certificate and returns the paths (certificate, key)."""
         crt, key, csr, ext = (
             os.path.join(self.directory, name + s) for s in (".crt", ".key", ".csr", ".ext")
         )
-        self.openssl(
+        openssl(
             "req",
             "-new",
             "-newkey",
@@ -82,7 +85,7 @@ class Authority:
             ext,
             (f"subjectAltName={san}\n" if san else "") + (f"keyUsage={usage}\n" if usage else ""),
         )
-        self.openssl(
+        openssl(
             "x509",
             "-req",
             "-in",

@@ -13,7 +13,7 @@ import ssl
 import threading
 
 from harness import run, wait_for
-from local_servers import text_of, write
+from local_servers import openssl, text_of, write
 
 CA = "basicConstraints=critical,CA:TRUE"
 NO_KEY_IDS = ("authorityKeyIdentifier=none", "subjectKeyIdentifier=none")
@@ -29,12 +29,6 @@ ALGORITHMS = {
     "ed25519": ["ED25519"],
     "ed448": ["ED448"],
 }
-
-
-def openssl(*args):
-    code, out, err = run(["openssl", *args])
-    assert code == 0, err
-    return out
 
 
 @functools.cache
