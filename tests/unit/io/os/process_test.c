@@ -178,8 +178,15 @@ static void socket_addresses_are_parsed_and_formatted(void **state)
 static void system_clocks_advance(void **state)
 {
     (void)state;
-    mono_ms a = clock_mono();
-    assert_false(mono_before(clock_mono(), a));
+    const mono_ms mono_start = clock_mono();
+    const wall_ms wall_start = clock_wall_ms();
+
+    usleep(20 * 1000);
+
+    assert_true(mono_before(mono_start, clock_mono()));
+    assert_true(wall_start < clock_wall_ms());
+
+    /* Both forms of the wall clock count from 1970. The constant is in November 2023. */
     assert_true(clock_wall().s > 1700000000);
     assert_true(clock_wall_ms() / 1000 - clock_wall().s <= 1);
 }
